@@ -406,8 +406,6 @@ export class FederatedKeySpace implements KeySpace {
         (kindOf(data) !== "request" || this.#mayServe()) && local.proposeAsLeader(data),
       pendingRevocations: () =>
         revocationsIn([...this.state.queue.all(), ...this.#host.group.unapplied()]),
-      // A standby's requests are not lost with its leader.
-      lostBeforeMs: () => (this.isStandby ? Number.NEGATIVE_INFINITY : local.lostBeforeMs()),
       readNow: () => local.readNow() && this.#mayServe(),
       ledMs: () =>
         this.#mayServe() && !this.#isEnding() ? local.ledMs() : Number.NEGATIVE_INFINITY,

@@ -27,6 +27,7 @@ import { processVars } from "../platform/node/process-metrics.ts";
 import type { Profiler } from "../platform/node/diagnostics/profiler.ts";
 import type { StepOutcome } from "../platform/sched/scheduler.ts";
 import { StartGate } from "../edge/http/start-gate.ts";
+import { HeldHandshakes } from "../edge/held-handshakes.ts";
 import { NO_CALL } from "../rpc/rpc.ts";
 
 function repairing(obstacle: string): Refusal {
@@ -53,6 +54,7 @@ export class FrontEnds {
   readonly #http: Http1Server;
   #repair: (() => string) | null = null;
   readonly #startGate = new StartGate();
+  readonly #handshakes = new HeldHandshakes((socket) => this.#grpc.accept(socket));
   readonly #mounts: HttpMount[];
   readonly #console: ConsoleMount;
   #gateway: gatewayModule.Gateway | undefined;
@@ -87,7 +89,7 @@ export class FrontEnds {
     registerRefusals(metrics, dispatcher);
     if (config.hasExtensiveMetrics) this.#grpc.counters.timeCalls(metrics);
     this.#http = new Http1Server(platform);
-    const http2: Takeover = (socket) => (this.#repair ? null : this.#grpc.accept(socket));
+    const http2: Takeover = (socket) => (this.#repair ? null : this.#handshakes.accept(socket));
     const http1: Takeover = (socket) => this.#http.accept(socket, handlers.client);
     const grpcOnly = { clock, memory, http2 };
     this.clientPort = new ClientPort(isSplit ? grpcOnly : { ...grpcOnly, http1 });
@@ -125,9 +127,10 @@ export class FrontEnds {
     return new Gateway({ clock, scheduler, memory, dispatcher, counters, limits, overWebSocket });
   }
 
-  /** Answers the HTTP requests that have waited for the member to be ready. */
+  /** Answers the HTTP requests and the handshakes that have waited for the member to be ready. */
   serve(): void {
     this.#startGate.open();
+    this.#handshakes.release();
     this.#console.start();
   }
 
@@ -147,6 +150,7 @@ export class FrontEnds {
   /** Refuses new calls. Calls `drained` when the last connection has closed. */
   shutdown(drained: () => void): void {
     for (const port of [this.clientPort, this.httpPort, this.metricsPort]) port.close();
+    this.#handshakes.release();
     this.#profiler?.close();
     this.#console.stop();
     let openServers = 2;

@@ -187,7 +187,7 @@ export class Replica implements Stores {
     const shared = new SharedParts(serviceOptions, () => this.service);
     const observers = requestMetrics(platform, shared, config.warningApplyDurationMs);
     this.applier = this.#newApplier(shared, observers.applyTimes);
-    this.group = this.#newGroup(this.applier);
+    this.group = this.#newGroup(this.applier, shared);
 
     // The key space needs all of the above, and the handlers need the key space.
     const host = this.#keySpaceHost(options.dispatcher, shared, observers.observeRequest);
@@ -456,7 +456,7 @@ export class Replica implements Stores {
     });
   }
 
-  #newGroup(stateMachine: Applier): Group {
+  #newGroup(stateMachine: Applier, { proposer }: SharedParts): Group {
     const { clock, random, logger } = this.#platform;
     const { heartbeatIntervalMs, electionTimeoutMs, preVote } = this.#config;
     return new Group({
@@ -471,6 +471,7 @@ export class Replica implements Stores {
       log: this.storage.wal,
       history: this.history,
       stateMachine,
+      owner: proposer,
       tickMs: heartbeatIntervalMs,
       electionTicks: Math.floor(electionTimeoutMs / heartbeatIntervalMs),
       keptEntriesMax: this.#config.snapshotCatchupEntries,
@@ -514,10 +515,10 @@ export class Replica implements Stores {
   }
 
   /** The side effects of applied entries. */
-  #applyEvents({ noSpace, proposer }: SharedParts): ApplyEvents {
+  #applyEvents({ noSpace }: SharedParts): ApplyEvents {
     const { storage, membership } = this;
     const service = (): Service => this.service;
-    const { clock, metrics, logger } = this.#platform;
+    const { metrics, logger } = this.#platform;
     const logChanges = membershipLog(logger, membership, this.start);
     return {
       ...leaseEvents({ metrics, config: this.#config, membership, service }),
@@ -533,8 +534,6 @@ export class Replica implements Stores {
         this.#events.onClusterChange();
       },
       onTermBegun: (term) => {
-        // All earlier terms are applied, so the proposals that still wait from then were lost.
-        clock.defer(() => proposer.expire());
         this.#keySpace.termBegun(term);
         logFormerAlarms(logger, this.alarms, membership.list());
       },

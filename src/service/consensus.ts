@@ -18,11 +18,6 @@ export interface Consensus<S extends Scope = Scope> {
    * forwarded, because another leader may have decided differently.
    */
   proposeAsLeader(data: Uint8Array): boolean;
-  /**
-   * Proposals made before this time (monotonic ms) and still not applied were lost with an old
-   * leader.
-   */
-  lostBeforeMs(): number;
   /** True when the applied state answers a linearizable read at once. */
   readNow(): boolean;
   /**

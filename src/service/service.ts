@@ -65,7 +65,9 @@ export class Service implements RpcService {
     this.shared = shared;
     this.proposer = shared.proposer;
     this.clusterReads = clusterReads;
-    this.#leaderAbsence = new LeaderAbsence(config.electionTimeoutMs, clock.monotonicMs());
+    this.#leaderAbsence = new LeaderAbsence(clock, config.electionTimeoutMs, () =>
+      shared.keyConsensus.hasLeader(),
+    );
 
     // Locks and elections are built on keys, watches and leases.
     const ranges = new RangeService(
@@ -131,7 +133,7 @@ export class Service implements RpcService {
   /** The checks that every call passes before its handler runs, in etcd's order. */
   admit(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null {
     const { id, method } = call;
-    const { keyConsensus, sink, gate } = this.shared;
+    const { sink, gate } = this.shared;
     const refusal = this.#options.keySpace().admit(method);
     if (refusal !== null) return refusal;
     if (this.cluster.isRestricted) {
@@ -140,7 +142,8 @@ export class Service implements RpcService {
         return WIRE_ERRORS.learnerUnsupported;
       }
     }
-    if (!keyConsensus.hasLeader() && needsLeader(sink, id)) return WIRE_ERRORS.noLeader;
+    const withoutLeader = this.#leaderAbsence.verdict();
+    if (withoutLeader !== null && needsLeader(sink, id)) return withoutLeader;
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
     return gate.admit(call, bytes, start, end);
   }
@@ -178,9 +181,9 @@ export class Service implements RpcService {
   /** Call once per Raft tick. Ends calls that have timed out, and closes idle read views. */
   tick(): void {
     const { platform, config, stores } = this.#options;
-    const { keyConsensus, keyReads, sink, unread } = this.shared;
+    const { keyReads, sink, unread } = this.shared;
     const nowMs = platform.clock.monotonicMs();
-    if (this.#leaderAbsence.check(keyConsensus.hasLeader(), nowMs)) {
+    if (this.#leaderAbsence.check()) {
       // These streams would wait here for events that only other members have.
       this.#abortStreams(WIRE_ERRORS.noLeader, (callId) => needsLeader(sink, callId));
     }

@@ -175,7 +175,8 @@ export class SharedParts {
     });
   }
 
-  #newProposer({ platform, config, stores, memberId, control }: ServiceOptions): Proposer {
+  #newProposer(options: ServiceOptions): Proposer {
+    const { platform, config, stores, memberId, control, dispatcher } = options;
     const { membership } = stores;
     const cluster = { memberId, membership, control, consensus: this.clusterConsensus };
     return new Proposer({
@@ -192,6 +193,7 @@ export class SharedParts {
       access: this.access,
       proposeChange: (change) => control.proposeChange(change),
       timeoutReason: (startedMs, ledMs) => timeoutReason(cluster, startedMs, ledMs),
+      isLive: (callId) => dispatcher.calls.find(callId) !== null,
       onGivenUp: (callId) => this.compactions.cancel(callId),
       lateHandlerOf: (callId) => this.inProcess.beginLate(callId),
     });
@@ -204,7 +206,6 @@ function currentConsensus(keySpace: () => KeySpace): KeyConsensus {
     propose: (data, hasPriority) => keySpace().consensus.propose(data, hasPriority),
     proposeAsLeader: (data) => keySpace().consensus.proposeAsLeader(data),
     pendingRevocations: () => keySpace().consensus.pendingRevocations(),
-    lostBeforeMs: () => keySpace().consensus.lostBeforeMs(),
     readNow: () => keySpace().consensus.readNow(),
     readIndex: () => keySpace().consensus.readIndex(),
     ledMs: () => keySpace().consensus.ledMs(),

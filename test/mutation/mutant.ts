@@ -22,11 +22,14 @@ interface Change {
 
 /**
  * A deliberate bug that a test suite must find. Its file begins with a description. Then it has,
- * for each place, a line `=== FILE`, the text to replace, a line `=>` and the new text.
+ * for each place, a line `=== FILE`, the text to replace, a line `=>` and the new text. A line
+ * `Killed by: FILE` in the description names the test file that must find the bug.
  */
 export interface Mutant {
   readonly name: string;
   readonly what: string;
+  /** The test file that must fail, if the description names one. */
+  readonly testFile: string | undefined;
   readonly changes: readonly Change[];
 }
 
@@ -36,7 +39,13 @@ export function readMutants(dir: string): readonly Mutant[] {
   return files.map((file) => {
     const text = readFileSync(path.join(dir, file), "utf8");
     const [what, ...places] = text.trimEnd().split("\n=== ");
-    return { name: path.basename(file, ".txt"), what: what!, changes: places.map(parseChange) };
+    const testFile = /^Killed by: (.+)$/mu.exec(what!)?.[1];
+    return {
+      name: path.basename(file, ".txt"),
+      what: what!,
+      testFile,
+      changes: places.map(parseChange),
+    };
   });
 }
 

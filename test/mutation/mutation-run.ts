@@ -1,4 +1,4 @@
-import { fork } from "node:child_process";
+import { execFile, fork } from "node:child_process";
 import path from "node:path";
 import type { LongOptions, LongResult, LongSize } from "../../scripts/test/long.ts";
 import { type Done, type Job, WORKER_FLAGS } from "../sim/seeds/worker.ts";
@@ -43,6 +43,10 @@ export async function runMutants(
   const work = async (): Promise<void> => {
     for (let next = left.shift(); next !== undefined; next = left.shift()) {
       const mutant = next;
+      if (mutant.testFile !== undefined) {
+        if (await withMutant(mutant, (root) => failsTest(root, mutant))) passed += 1;
+        continue;
+      }
       const found = await withMutant(mutant, (root) => search(root, mutation, { seed, seedsMax }));
       if (found.done !== null) passed += 1;
       console.log(describe(mutant, found));
@@ -50,6 +54,17 @@ export async function runMutants(
   };
   await Promise.all(Array.from({ length: WORKERS }, work));
   return { passed, failed: mutants.length - passed };
+}
+
+/** Runs the mutant's test file in the copy. A file that cannot be loaded has found nothing. */
+async function failsTest(root: string, { name, what, testFile }: Mutant): Promise<boolean> {
+  const output = await new Promise<string>((resolve) => {
+    const args = ["--test-reporter=tap", testFile!];
+    execFile(process.execPath, args, { cwd: root }, (_error, stdout) => resolve(stdout));
+  });
+  const failed = /^not ok \d+ - (.+)$/mu.exec(output)?.[1];
+  console.log(failed === undefined ? `NOT FOUND  ${name}: ${what}` : `found  ${name}: ${failed}`);
+  return failed !== undefined;
 }
 
 function describe({ name, what }: Mutant, { seeds, seconds, done }: Found): string {

@@ -15,6 +15,7 @@ test("a slow entry counts once, and time without entries not at all", () => {
     scheduler: new Scheduler(clock),
     stateMachine: { isBlocked: true, apply: () => (clock.monotonicMs() < doneMs ? 0 : 1) },
     applied: { index: 0, term: 1 },
+    onApplied: () => {},
     onMore: () => queue.run(),
   });
   const counts = [0, 90, 350, 0, 110].map((takesMs, at) => {
@@ -38,6 +39,7 @@ test("apply sleeps while the state machine waits for a read, and continues right
     scheduler: new Scheduler(clock),
     stateMachine: { isBlocked: false, wait, apply: () => calls++ },
     applied: { index: 0, term: 1 },
+    onApplied: () => {},
     onMore: () => queue.run(),
   });
   const work = new Message(MessageType.storageApply, 1n);

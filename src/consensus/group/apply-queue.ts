@@ -8,8 +8,8 @@ import {
   type Task,
 } from "../../platform/sched/scheduler.ts";
 import type { Message } from "../../raft/message.ts";
+import type { Entry } from "../../raft/types.ts";
 import type { StateMachine } from "../state-machine.ts";
-import type { TermHistory } from "./term-history.ts";
 
 /** An entry that takes longer counts as slow (etcd's default). */
 const SLOW_MS = 100;
@@ -20,7 +20,8 @@ export interface ApplyQueueOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly stateMachine: StateMachine;
-  readonly history?: TermHistory | undefined;
+  /** Gets each entry after the state machine has applied it. */
+  readonly onApplied: (entry: Entry) => void;
   /** The last entry that the state has at the start. */
   readonly applied: { readonly index: number; readonly term: number };
   /** Called from the scheduler when apply can continue. */
@@ -111,7 +112,7 @@ export class ApplyQueue implements Task {
     assert(entries[this.#done]!.index === this.index + 1, "apply: an entry is out of order");
     const count = this.#options.stateMachine.apply(entries, this.#done);
     if (count === 0) return false;
-    for (let at = 0; at < count; at += 1) this.#options.history?.add(entries[this.#done + at]!);
+    for (let at = 0; at < count; at += 1) this.#options.onApplied(entries[this.#done + at]!);
     this.#done += count;
     const { index, term } = entries[this.#done - 1]!;
     this.index = index;

@@ -10,6 +10,7 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import type { LogReader, LogStorage } from "../state-machine.ts";
 import { REPLICATED_BYTES_MAX } from "./catch-ups.ts";
+import { NO_OWNER } from "./testing/fakes.ts";
 import { Group } from "./group.ts";
 
 const MIB = 1024 * 1024;
@@ -122,6 +123,7 @@ class Rig {
         entries: [],
       },
       log,
+      owner: NO_OWNER,
       stateMachine: { apply: (entries, from) => entries.length - from, isBlocked: false },
       clock,
       random: new SeededRandom(1),

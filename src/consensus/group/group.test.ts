@@ -11,7 +11,7 @@ import { Group } from "./group.ts";
 import { APPLY_BACKLOG_MAX } from "./proposals.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
-import { CountingMachine, ManualLog } from "./testing/fakes.ts";
+import { CountingMachine, ManualLog, NO_OWNER } from "./testing/fakes.ts";
 
 interface Rig {
   readonly clock: VirtualClock;
@@ -45,6 +45,7 @@ function newRig(learners: readonly bigint[] = [], onTick = (): void => {}): Rig 
     },
     log,
     stateMachine: machine,
+    owner: NO_OWNER,
     clock,
     random: new SeededRandom(1),
     logger: QUIET,

@@ -16,9 +16,11 @@ import {
   type SoftState,
   StateType,
 } from "../../raft/types.ts";
+import type { StreamChange } from "../transport/peer.ts";
 import { ApplyQueue } from "./apply-queue.ts";
 import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog, needsDurability } from "./durable-log.ts";
+import { EarlyElection, type LeaderLoss } from "./early-election.ts";
 import { tickLearner } from "./learner-tick.ts";
 import { newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
@@ -48,6 +50,11 @@ export class Group {
   readonly #reads: ReadRounds;
   readonly #applying: ApplyQueue;
   readonly #catchUps: CatchUps;
+  readonly #election: EarlyElection;
+  /** The latest term whose leader has shown that it supports fail-over. */
+  #failoverTerm = 0;
+  /** The latest term in which this member has known a leader. */
+  #ledTerm = 0;
   #lastLead = NONE;
   #wasLeader = false;
   /** The last index at the latest membership change. Other members may have committed up to it. */
@@ -91,12 +98,27 @@ export class Group {
       scheduler,
       clock,
       stateMachine,
-      history: options.history,
+      onApplied: (entry) => {
+        options.history?.add(entry);
+        this.#proposals.applied(entry);
+      },
       applied: start.applied,
       onMore: () => this.#run(),
     });
     this.#proposalMemory = memory.account("proposals");
+    const leaderSupportsFailover = (): boolean => this.#failoverTerm === this.term;
+    this.#election = new EarlyElection({
+      clock,
+      node: this.#node,
+      tickMs: options.tickMs,
+      leaderSupportsFailover,
+      onCampaign: () => this.#schedule(),
+    });
     this.#proposals = new Proposals({
+      random,
+      owner: options.owner,
+      leaderSupportsFailover,
+      send: options.send,
       memory,
       clock,
       node: this.#node,
@@ -144,6 +166,16 @@ export class Group {
     return { slowRounds, lostRounds, slowApplies: this.#applying.slowApplies };
   }
 
+  /** How often this member has begun an early election, by reason. */
+  get earlyElections(): Readonly<Record<LeaderLoss, number>> {
+    return this.#election.counts;
+  }
+
+  /** See `Proposals.repeated`. */
+  get repeatedProposals(): number {
+    return this.#proposals.repeated;
+  }
+
   /** The entries of the log that are not wholly applied, committed or not. */
   unapplied(): readonly Entry[] {
     const { log } = this.#node.core;
@@ -161,6 +193,7 @@ export class Group {
   stop(): void {
     this.#stopped = true;
     this.#applying.stop();
+    this.#election.stop();
     this.#catchUps.clear();
   }
 
@@ -189,14 +222,6 @@ export class Group {
   proposeConfChange(change: EncodedConfChange): void {
     this.#proposals.addConfChange(change);
     this.#schedule();
-  }
-
-  /**
-   * Proposals made here before this time (monotonic ms) and still not applied were lost with an old
-   * leader.
-   */
-  lostBeforeMs(): number {
-    return this.#proposals.lostBeforeMs();
   }
 
   /** To be called for each configuration entry that is applied; see `RawNode.applyConfChange`. */
@@ -270,8 +295,22 @@ export class Group {
     if (!this.#stopped) this.#node.reportUnreachable(id);
   }
 
-  /** Handles a message from another member. */
-  receive(message: Message): void {
+  /** Reports a change of the streams to or from member `id`. */
+  reportStreams(id: bigint, change: StreamChange): void {
+    if (this.#stopped) return;
+    if (change === "refused") this.#election.refused(id);
+    else if (change !== "attached") this.#election.returned(id, change === "restarted");
+    // Raft itself repeats no proposal or read request that was lost with the previous stream.
+    if (id === this.leader && change === "attached") this.#proposals.resend();
+    if (id === this.leader && change !== "refused") this.#reads.retry();
+    this.#schedule();
+  }
+
+  /**
+   * Handles a message from another member. `supportsFailover` says whether the sender has announced
+   * that capability on the connection that carried the message.
+   */
+  receive(message: Message, supportsFailover = false): void {
     if (this.#stopped) return;
     const { type, term, entries } = message;
     assert(!isLocalMessage(type), "group: the transport has passed on a local message");
@@ -279,8 +318,10 @@ export class Group {
     if (type === MessageType.vote && isTransfer(message)) this.#proposals.handedOver(term);
     if (type === MessageType.app && entries.length > 0 && this.#isFarBehind()) return;
     this.#catchUps.heard(message.from, this.#node.core.log.applied);
-    if (type === MessageType.prop) this.#proposals.addForwarded(entries);
-    else this.#node.step(message);
+    if (type === MessageType.prop) this.#proposals.addForwarded(message);
+    else if (this.#election.admits(message)) this.#node.step(message);
+    const isFromLeader = type === MessageType.app || type === MessageType.heartbeat;
+    if (supportsFailover && isFromLeader && term === this.term) this.#failoverTerm = term;
     this.#schedule();
   }
 
@@ -348,7 +389,8 @@ export class Group {
 
   #tick(): void {
     if (this.#stopped) return;
-    this.#node.tick();
+    this.#election.tick();
+    this.#proposals.tick();
     this.#stuckDisk.tick(this.#node, this.#disk.oldest);
     tickLearner(this.#node);
     this.#options.onTick();
@@ -374,6 +416,7 @@ export class Group {
       this.#work();
       const appliedBefore = this.appliedIndex;
       this.#applying.run();
+      this.#proposals.afterApply();
       // Applied entries make room in the log.
       if (this.#proposals.isWaiting && this.appliedIndex > appliedBefore) this.#schedule();
       this.#afterApply();
@@ -445,7 +488,11 @@ export class Group {
 
   #changeRole({ lead, state }: SoftState): void {
     if (lead !== this.#lastLead) this.#reads.leaderChanged(this.#lastLead !== NONE);
-    if (lead !== this.#lastLead && lead !== NONE) this.leaderChanges += 1;
+    // A leader that is heard again after a false alarm is not a new one.
+    if (lead !== NONE && this.term !== this.#ledTerm) {
+      this.#ledTerm = this.term;
+      this.leaderChanges += 1;
+    }
     this.#lastLead = lead;
     const isLeader = state === StateType.leader;
     if (isLeader === this.#wasLeader) return;
@@ -473,7 +520,7 @@ export class Group {
     const isAlone = core.tracker.isSingleton;
     const kept = core.tracker.peers.length > 1 ? this.#options.keptEntriesMax : 0;
     this.#catchUps.trim(core, kept, this.#options.stateMachine.replayBarrier);
-    this.#proposalMemory.set(this.#proposals.pendingBytes);
+    this.#proposalMemory.set(this.#proposals.heldBytes);
     // The only voter need not wait for an election timeout: nobody else can lead.
     const isIdle = core.lead === NONE && core.state === StateType.follower;
     if (isAlone && isIdle && core.isPromotable && core.log.applied === core.log.committed) {

@@ -5,6 +5,7 @@ import type { RaftLogger } from "../../raft/logger.ts";
 import type { Message } from "../../raft/message.ts";
 import type { LogStorage, StateMachine } from "../state-machine.ts";
 import type { LogStart } from "./recent-log.ts";
+import type { ProposalOwner } from "./sent-proposals.ts";
 import type { TermHistory } from "./term-history.ts";
 
 export interface GroupOptions extends Resources {
@@ -12,6 +13,7 @@ export interface GroupOptions extends Resources {
   readonly start: LogStart;
   readonly log: LogStorage;
   readonly stateMachine: StateMachine;
+  readonly owner: ProposalOwner;
   /** Gets each applied entry. */
   readonly history?: TermHistory;
   readonly clock: Clock;

@@ -1,9 +1,18 @@
 import type { Clock } from "../../platform/clock.ts";
+import type { Random } from "../../platform/random.ts";
 import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import type { EncodedConfChange } from "../../raft/conf-change-codec.ts";
+import type { Message } from "../../raft/message.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, EntryType, NONE } from "../../raft/types.ts";
-import { WaitingProposals } from "./waiting-proposals.ts";
+import { BatchReceiver, BatchSender } from "./batch-numbers.ts";
+import { type Batch, type ProposalOwner, SentProposals } from "./sent-proposals.ts";
+import {
+  newProposal,
+  type Proposal,
+  PROPOSAL_BYTES,
+  WaitingProposals,
+} from "./waiting-proposals.ts";
 
 /**
  * Entries that may be in the log and not applied. Further proposals wait outside of the log, where
@@ -15,8 +24,6 @@ export const APPLY_BACKLOG_MAX = 5000;
  * this limit, an overloaded member would apply only writes whose calls have already timed out.
  */
 const PATIENCE_FRACTION = 1 / 2;
-/** The memory of a waiting proposal besides its data: its entry, and a view of its bytes. */
-const WAITING_ENTRY_BYTES = 192;
 
 /**
  * Forwarded proposals are dropped at this multiple of the `proposals` cap. It is above 1 because
@@ -25,16 +32,14 @@ const WAITING_ENTRY_BYTES = 192;
 const FORWARDED_FACTOR = 2;
 /**
  * Proposals wait while this part of the send queue to the leader is used. A full queue drops
- * messages, and proposals are never retransmitted.
+ * messages, and a proposal for an etcd leader is never sent again.
  */
 const FORWARDING_FRACTION = 1 / 4;
 /**
- * A replaced leader that is still alive forwards proposals that it had not put into its log. They
- * are applied within this time after the next leader's first entry, or never.
+ * A replaced leader that is still alive passes on the unbound proposals that it had not put into
+ * its log. They are usually applied within this time after the next leader's first entry.
  */
 const PASS_ON_MS = 1000;
-/** Smaller than the step between two different readings of the clock. */
-const INSTANT_MS = 0.001;
 
 /** Why a proposal was not taken. */
 export type Refusal = "uncommitted limit" | "too many requests";
@@ -43,6 +48,12 @@ export interface ProposalsOptions {
   readonly clock: Clock;
   readonly memory: MemoryBudget;
   readonly node: RawNode;
+  readonly random: Random;
+  readonly owner: ProposalOwner;
+  /** True if the leader of the current term is known to take numbered batches. */
+  readonly leaderSupportsFailover: () => boolean;
+  /** Sends messages to other members. It may drop them. */
+  readonly send: (messages: readonly Message[]) => void;
   /** Callers give up a proposal after this time. */
   readonly timeoutMs: number;
   /** The last applied entry. */
@@ -53,32 +64,29 @@ export interface ProposalsOptions {
   readonly queuedBytes: (id: bigint) => number;
 }
 
-/** One leader replaced another. */
-interface LeaderChange {
-  readonly term: number;
-  /** The previous leader; NONE if this member knew none. */
-  readonly before: bigint;
-  /** When this member last sent proposals to the previous leader. */
-  readonly givenMs: number;
-  /** When it was noticed that an entry of `term` is applied; null: none is yet. */
-  appliedMs: number | null;
-}
-
 /**
  * Passes proposals to the leader, local or remote. They are queued while there is no leader, during
  * a leadership transfer, while the leader is unreachable or its send queue is full, and while
  * apply is behind. So under overload, clients are slowed before they are refused.
+ *
+ * A proposal that a leader has provably lost goes to the next leader (ADR 0080).
+ *
+ * Invariant: at most one sending of a proposal can still commit.
+ * Invariant: bound proposals of this member commit in the order in which they were made.
  */
 export class Proposals {
+  /** How many proposals an old leader has lost, and this member has proposed again. */
+  repeated = 0;
   readonly #options: ProposalsOptions;
   readonly #bytesMax: number;
   readonly #forwardingBytesMax: number;
   readonly #waiting = new WaitingProposals();
-  /** The leader that last got proposals from here, its term, and when that was. */
-  #leader = NONE;
-  #term = 0;
-  #givenMs = Number.NEGATIVE_INFINITY;
-  #leaderChange: LeaderChange | null = null;
+  readonly #sent: SentProposals;
+  readonly #sender: BatchSender;
+  readonly #receiver = new BatchReceiver();
+  /** The term of the last applied entry, and when its first entry was applied, in monotonic ms. */
+  #appliedTerm = 0;
+  #appliedTermMs = 0;
   /** The last term that began with a leadership transfer (MsgTimeoutNow). */
   #handedOverTerm = 0;
 
@@ -87,12 +95,20 @@ export class Proposals {
     // The fixed cap: readers that use up the total must not make writes fail.
     this.#bytesMax = options.memory.capBytes("proposals");
     this.#forwardingBytesMax = options.memory.peerQueueBytesMax * FORWARDING_FRACTION;
+    const { node, random, owner } = options;
+    this.#sent = new SentProposals(node.id);
+    this.#sender = new BatchSender({ memberId: node.id, random, sent: this.#sent, owner });
+  }
+
+  /** All memory of proposals: the pending ones, and those that are kept to be sent again. */
+  get heldBytes(): number {
+    return this.#pendingBytes + this.#sent.forwardedBytes;
   }
 
   /** Memory of the proposals that are queued here or not committed yet. */
-  get pendingBytes(): number {
+  get #pendingBytes(): number {
     const { count, payloadBytes } = this.#waiting;
-    return this.#options.node.core.uncommittedBytes + payloadBytes + count * WAITING_ENTRY_BYTES;
+    return this.#options.node.core.uncommittedBytes + payloadBytes + count * PROPOSAL_BYTES;
   }
 
   /** True if `run` has proposals to pass on as soon as it can. */
@@ -110,9 +126,9 @@ export class Proposals {
       const waitedMs = clock.monotonicMs() - this.#waiting.oldestMs;
       if (waitedMs > timeoutMs * PATIENCE_FRACTION) return "too many requests";
     }
-    const bytes = this.pendingBytes;
+    const bytes = this.#pendingBytes;
     if (bytes > 0 && bytes + data.length > this.#bytesMax) return "uncommitted limit";
-    this.#waiting.add({ type: EntryType.normal, data });
+    this.#waiting.add(this.#own({ type: EntryType.normal, data }));
     return null;
   }
 
@@ -121,98 +137,186 @@ export class Proposals {
    * another leader.
    */
   addAsLeader(data: Uint8Array): boolean {
-    const { node, clock } = this.#options;
-    const { core } = node;
+    const { core } = this.#options.node;
     if (core.lead !== core.id || core.transferee !== NONE) return false;
-    const entry = { type: EntryType.normal, data, term: 0, index: 0 };
-    if (node.proposeAll([entry]) !== null) return false;
-    this.#given(clock.monotonicMs());
-    return true;
+    return this.#append([this.#own({ type: EntryType.normal, data })]);
   }
 
   /** Changes of membership are few, so they are always accepted. */
   addConfChange(change: EncodedConfChange): void {
-    this.#waiting.add(change);
+    this.#waiting.add(this.#own(change));
   }
 
   /**
    * Queues proposals that another member forwarded after checking its own limits. If this member is
    * over its limit, they are dropped like a lost message.
    */
-  addForwarded(entries: readonly Entry[]): void {
-    if (this.pendingBytes > FORWARDED_FACTOR * this.#bytesMax) return;
-    for (const entry of entries) this.#waiting.add(entry);
+  addForwarded(message: Message): void {
+    if (this.#pendingBytes > FORWARDED_FACTOR * this.#bytesMax) return;
+    const { from, term, entries } = message;
+    if (term !== 0) {
+      const isMember = this.#options.node.core.tracker.progress(from) !== undefined;
+      if (!isMember || !this.#leads(term) || !this.#receiver.take(message)) return;
+    }
+    for (const entry of entries) this.#waiting.add(newProposal(entry, 0, term));
   }
 
   /**
-   * The leader has chosen its successor for `term`, and will forward to it the proposals that it
-   * has not put into its log.
+   * The leader has chosen its successor for `term`, and will pass on to it the unbound proposals
+   * that it has not put into its log.
    */
   handedOver(term: number): void {
     this.#handedOverTerm = term;
   }
 
+  /** Call when messages to the leader may have been lost. `run` then sends its batches again. */
+  resend(): void {
+    this.#sender.rewind(this.#options.node.core.term);
+  }
+
+  /** Call for each entry once the state machine has taken it, whether or not a call is answered. */
+  applied(entry: Entry): void {
+    if (!this.#sent.isEmpty) this.#sent.applied(this.#options.owner.idOf(entry));
+  }
+
+  /** Call after entries were applied. The first entry of a term shows which proposals are lost. */
+  afterApply(): void {
+    const { clock, applied } = this.#options;
+    if (applied().term === this.#appliedTerm) return;
+    this.#appliedTerm = applied().term;
+    this.#appliedTermMs = clock.monotonicMs();
+    this.#settleOldTerms();
+  }
+
+  /** Call once a tick. */
+  tick(): void {
+    const { clock, node, timeoutMs, queuedBytes } = this.#options;
+    for (const batch of this.#sent.batches()) {
+      if (clock.monotonicMs() - batch.sentMs < timeoutMs) break;
+      this.#sent.remove(batch);
+    }
+    this.#settleOldTerms();
+    if (queuedBytes(node.core.lead) === 0) this.#sender.tick(node.core.term);
+  }
+
   /** Gives waiting proposals to the leader, if it can take them now. */
   run(): void {
-    const { clock, node, timeoutMs, applied } = this.#options;
+    const { clock, node, timeoutMs, applied, send } = this.#options;
+    const { core } = node;
     const waiting = this.#waiting;
+    while (this.#sender.hasDue && this.#hasRoom()) send([this.#sender.takeDue()]);
     if (waiting.count === 0) return;
-    const nowMs = clock.monotonicMs();
-    const keptBytes = waiting.payloadBytes - this.#availableBytes();
-    let room = APPLY_BACKLOG_MAX - (node.core.log.lastIndex() - applied().index);
-    while (waiting.count > 0) {
-      const entries = room > 0 && waiting.payloadBytes > keptBytes ? waiting.take(room) : null;
-      if (entries !== null && node.proposeAll(entries) === null) {
-        room -= entries.length;
-        this.#given(nowMs);
-        continue;
+    let room = APPLY_BACKLOG_MAX - (core.log.lastIndex() - applied().index);
+    while (waiting.count > 0 && room > 0 && this.#hasRoom() && !this.#awaitsOldTerm()) {
+      const proposals = this.#takeWanted(room);
+      if (proposals.length === 0) continue;
+      if (core.lead !== core.id) room -= this.#forward(proposals);
+      else if (this.#append(proposals)) room -= proposals.length;
+      else {
+        waiting.giveBack(proposals);
+        break;
       }
-      if (entries !== null) waiting.giveBack(entries);
-      waiting.hold(nowMs, timeoutMs);
-      return;
     }
+    if (waiting.count > 0) waiting.hold(clock.monotonicMs(), timeoutMs);
+  }
+
+  #own(entry: Pick<Entry, "type" | "data">): Proposal {
+    const { node, owner } = this.#options;
+    // A lone member never loses a proposal, so it saves the work of following it into the log.
+    return newProposal(entry, node.core.tracker.peers.length > 1 ? owner.idOf(entry) : 0);
+  }
+
+  #leads(term: number): boolean {
+    const { core } = this.#options.node;
+    return core.lead === core.id && core.term === term;
+  }
+
+  /** True if the leader can take a further message now. It takes none while it hands over. */
+  #hasRoom(): boolean {
+    const { node, canReach, queuedBytes } = this.#options;
+    const { id, lead, transferee } = node.core;
+    if (lead === NONE || transferee !== NONE) return false;
+    return lead === id || (canReach(lead) && queuedBytes(lead) < this.#forwardingBytesMax);
+  }
+
+  /** True while proposals of an earlier term may have to be repeated ahead of the waiting ones. */
+  #awaitsOldTerm(): boolean {
+    const { term } = this.#options.node.core;
+    if (this.#appliedTerm === term) return false;
+    return [...this.#sent.batches()].some((batch) => batch.isBound && batch.term < term);
+  }
+
+  /** Takes the next proposals, and drops those that must not enter the log any more. */
+  #takeWanted(countMax: number): readonly Proposal[] {
+    const taken = this.#waiting.take(countMax);
+    if (taken.every(this.#isWanted)) return taken;
+    const wanted: Proposal[] = [];
+    for (const proposal of taken) {
+      if (this.#isWanted(proposal)) wanted.push(proposal);
+      else if (proposal.isRepeated) this.#options.owner.lost(proposal.id);
+    }
+    return wanted;
+  }
+
+  readonly #isWanted = ({ id, boundTerm, isRepeated }: Proposal): boolean => {
+    if (boundTerm !== 0) return this.#leads(boundTerm);
+    return !isRepeated || this.#options.owner.mayRepeat(id);
+  };
+
+  /** Appends to this leader's own log. Returns false if the Raft core refuses. */
+  #append(proposals: readonly Proposal[]): boolean {
+    if (this.#options.node.proposeAll(proposals) !== null) return false;
+    this.#keep(proposals, true, 0);
+    return true;
+  }
+
+  /** Sends the first `proposals` in one message, and puts the rest back. Returns the count sent. */
+  #forward(proposals: readonly Proposal[]): number {
+    const isBound = this.#canBind(proposals[0]!);
+    const end = proposals.findIndex((proposal) => this.#canBind(proposal) !== isBound);
+    if (end > 0) this.#waiting.giveBack(proposals.slice(end));
+    const first = end > 0 ? proposals.slice(0, end) : proposals;
+    const batch = this.#keep(first, isBound, isBound ? this.#sender.nextNumber() : 0);
+    this.#options.send([this.#sender.messageOf(batch, first)]);
+    return first.length;
   }
 
   /**
-   * Proposals made here before this time, and still not applied, are lost: the old leader had them,
-   * and those that the next leader found in its log are applied by now. (They may still be applied
-   * later, if the old leader comes back.)
+   * Nobody repeats a change of membership, or a proposal that an etcd member has sent here. They
+   * stay unbound, so that a replaced leader can pass them on.
    */
-  lostBeforeMs(): number {
-    const { clock, node, applied, canReach } = this.#options;
-    const { core } = node;
-    if (core.lead !== NONE && core.term !== this.#term) this.#recordLeaderChange();
-    const leaderChange = this.#leaderChange;
-    if (leaderChange === null || applied().term < leaderChange.term)
-      return Number.NEGATIVE_INFINITY;
-    const nowMs = clock.monotonicMs();
-    leaderChange.appliedMs ??= nowMs;
-    const { before, appliedMs, givenMs, term } = leaderChange;
-    const isDead = term !== this.#handedOverTerm && !canReach(before);
-    const passesOn = before !== NONE && before !== core.id && !isDead;
-    if (passesOn && nowMs - appliedMs < PASS_ON_MS) return Number.NEGATIVE_INFINITY;
-    return givenMs + INSTANT_MS;
+  #canBind({ id, type }: Proposal): boolean {
+    return id !== 0 && type === EntryType.normal && this.#options.leaderSupportsFailover();
   }
 
-  /** Bytes that the leader can accept now; 0 during a leadership transfer. */
-  #availableBytes(): number {
-    const { node, canReach, queuedBytes } = this.#options;
-    const { id, lead, transferee } = node.core;
-    if (lead === NONE || transferee !== NONE) return 0;
-    if (lead === id) return Number.POSITIVE_INFINITY;
-    return canReach(lead) ? this.#forwardingBytesMax - queuedBytes(lead) : 0;
+  #keep(proposals: readonly Proposal[], isBound: boolean, number: number): Batch {
+    const { node, clock } = this.#options;
+    const { lead: leader, term } = node.core;
+    const batch = { leader, term, isBound, number, sentMs: clock.monotonicMs(), proposals };
+    this.#sent.add(batch);
+    return batch;
   }
 
-  #given(nowMs: number): void {
-    if (this.#options.node.core.term !== this.#term) this.#recordLeaderChange();
-    this.#givenMs = nowMs;
+  /** Repeats or fails the unapplied proposals of the terms before the applied one. */
+  #settleOldTerms(): void {
+    const { owner } = this.#options;
+    const again: Proposal[] = [];
+    for (const batch of this.#sent.batches()) {
+      if (batch.term >= this.#appliedTerm) break;
+      if (!batch.isBound && this.#mayBePassedOn(batch)) continue;
+      for (const proposal of this.#sent.remove(batch)) {
+        proposal.isRepeated = batch.isBound && owner.mayRepeat(proposal.id);
+        if (proposal.isRepeated) again.push(proposal);
+        else owner.lost(proposal.id);
+      }
+    }
+    this.repeated += again.length;
+    if (again.length > 0) this.#waiting.giveBack(again);
   }
 
-  #recordLeaderChange(): void {
-    const { core } = this.#options.node;
-    const { term } = core;
-    this.#leaderChange = { term, before: this.#leader, givenMs: this.#givenMs, appliedMs: null };
-    this.#term = term;
-    this.#leader = core.lead;
+  #mayBePassedOn({ leader }: Batch): boolean {
+    const { clock, canReach } = this.#options;
+    const isAlive = this.#appliedTerm === this.#handedOverTerm || canReach(leader);
+    return isAlive && clock.monotonicMs() - this.#appliedTermMs < PASS_ON_MS;
   }
 }

@@ -95,16 +95,19 @@ export class ReadRounds {
     onReadable(round);
   }
 
+  /** Begins another round at once if one is in flight, because its messages may have been lost. */
+  retry(): void {
+    this.#isWanted ||= this.#inFlight !== NO_ROUND;
+    this.#inFlight = NO_ROUND;
+  }
+
   /**
    * The round in flight is begun again at once with the new leader. It counts as lost if this
    * member `hadLeader`, so that one election counts once.
    */
   leaderChanged(hadLeader: boolean): void {
-    if (this.#inFlight !== NO_ROUND) {
-      this.#isWanted = true;
-      if (hadLeader) this.lostRounds += 1;
-    }
-    this.#inFlight = NO_ROUND;
+    if (this.#inFlight !== NO_ROUND && hadLeader) this.lostRounds += 1;
+    this.retry();
     this.#settled = this.#next - 1;
     this.#beganMs.clear();
     this.ledMs = Number.NEGATIVE_INFINITY;

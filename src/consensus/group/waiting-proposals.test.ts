@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EntryType } from "../../raft/types.ts";
-import { WaitingProposals } from "./waiting-proposals.ts";
+import { newProposal, WaitingProposals } from "./waiting-proposals.ts";
 
-const LARGE = { type: EntryType.normal, data: new Uint8Array(1024 * 1024) };
+const LARGE = newProposal({ type: EntryType.normal, data: new Uint8Array(1024 * 1024) });
 const WAIT_MS = 7000;
 
 test("proposals are dropped in time, also while a slow link takes one now and then", () => {

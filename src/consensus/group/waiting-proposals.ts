@@ -5,14 +5,38 @@ import type { Entry } from "../../raft/types.ts";
  */
 const MESSAGE_BYTES_MAX = 1024 * 1024;
 
-type Proposed = Pick<Entry, "type" | "data">;
+/** The memory of a proposal besides its data: its entry, and a view of its bytes. */
+export const PROPOSAL_BYTES = 192;
+
+/** An entry on its way into the log. Its term and its index are 0. */
+export interface Proposal extends Entry {
+  /** See `ProposalOwner.idOf`. It is 0 for a proposal that another member has forwarded. */
+  readonly id: number;
+  /** If not 0, this member may append the proposal only as the leader of this term. */
+  readonly boundTerm: number;
+  /** True if an earlier leader has lost the proposal. */
+  isRepeated: boolean;
+}
+
+/** Makes a proposal of `entry`. See `Proposal` for the other parameters. */
+export function newProposal(entry: Pick<Entry, "type" | "data">, id = 0, boundTerm = 0): Proposal {
+  return {
+    type: entry.type,
+    data: entry.data,
+    term: 0,
+    index: 0,
+    id,
+    boundTerm,
+    isRepeated: false,
+  };
+}
 
 /**
  * Proposals not yet given to the Raft core: those of this event-loop iteration, and those that wait
  * for a leader or for apply.
  */
 export class WaitingProposals {
-  #entries: Entry[] = [];
+  #entries: Proposal[] = [];
   #payloadBytes = 0;
   /** Batches of proposals that are held, oldest first. */
   #held: { count: number; readonly sinceMs: number }[] = [];
@@ -30,13 +54,13 @@ export class WaitingProposals {
     return this.#held[0]?.sinceMs ?? Number.POSITIVE_INFINITY;
   }
 
-  add({ type, data }: Proposed): void {
-    this.#entries.push({ type, data, term: 0, index: 0 });
-    this.#payloadBytes += data.length;
+  add(proposal: Proposal): void {
+    this.#entries.push(proposal);
+    this.#payloadBytes += proposal.data.length;
   }
 
   /** Removes the oldest proposals that fit into one message; at least one, if there are any. */
-  take(countMax = Number.POSITIVE_INFINITY): readonly Entry[] {
+  take(countMax = Number.POSITIVE_INFINITY): readonly Proposal[] {
     if (this.#payloadBytes <= MESSAGE_BYTES_MAX && this.#entries.length <= countMax) {
       this.#held = [];
       const all = this.#entries;
@@ -65,8 +89,9 @@ export class WaitingProposals {
     if (held.length > 0) held[0]!.count -= left;
   }
 
-  /** Puts back entries from `take` that the Raft core refused. */
-  giveBack(entries: readonly Entry[]): void {
+  /** Puts proposals back in front of the others. They count as being as old as the oldest. */
+  giveBack(entries: readonly Proposal[]): void {
+    if (this.#held.length > 0) this.#held[0]!.count += entries.length;
     this.#entries = [...entries, ...this.#entries];
     for (const { data } of entries) this.#payloadBytes += data.length;
   }

@@ -15,6 +15,8 @@ export interface Identity {
   readonly history?: { toString(): string };
   /** The text for VOTERS_FIELD. */
   readonly voters?: () => string;
+  /** The text for FAILOVER_FIELD. Without it, the member presents itself as etcd does. */
+  readonly runId?: string;
   /** --leader-priority. Default: 0. */
   readonly leaderPriority?: number;
 }
@@ -51,6 +53,18 @@ export function readLeaderPriority(fields: ReadonlyMap<string, string>): number 
   return /^-?\d{1,19}$/u.test(text) ? Number(text) : null;
 }
 
+/**
+ * In peer requests and in the responses that open streams. It announces that the sender supports
+ * fail-over: as a leader it takes numbered batches of proposals, and may be replaced early. The
+ * value is a random id that changes with each opening of the replica. etcd never sends the field.
+ */
+export const FAILOVER_FIELD = "x-skein-failover";
+
+/** The header fields that announce the support of fail-over; see FAILOVER_FIELD. */
+export function failoverFields({ runId }: Identity): HeadField[] {
+  return runId === undefined ? [] : [[FAILOVER_FIELD, runId]];
+}
+
 /** In the response to `/members` of a sharded cluster: its layout. */
 export const LAYOUT_FIELD = "x-skein-shards";
 /** The answer to a peer that would ignore that field. */
@@ -80,6 +94,7 @@ export function identityFields(identity: Identity): HeadField[] {
     [HISTORY_FIELD, String(identity.history ?? "")],
     [VOTERS_FIELD, identity.voters?.() ?? ""],
     [LEADER_PRIORITY_FIELD, String(identity.leaderPriority ?? 0)],
+    ...failoverFields(identity),
   ];
 }
 

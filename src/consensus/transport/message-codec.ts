@@ -7,13 +7,18 @@ import {
   type Snapshot as WireSnapshot,
 } from "../../proto/gen/raftpb.ts";
 import { SizeTape } from "../../proto/wire.ts";
-import { Message, type MessageType } from "../../raft/message.ts";
+import { Message, MessageType } from "../../raft/message.ts";
 import { type Entry, NO_CONF_STATE, type Snapshot } from "../../raft/types.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { LENGTH_BYTES, writeUint64 } from "./frames.ts";
 
 /** A message with an index or term at or above this limit is invalid. */
 const INDEX_MAX = Number.MAX_SAFE_INTEGER;
+
+/** True for a numbered batch of proposals. etcd must never get one, because it can panic. */
+export function isNumberedBatch({ type, term }: Message): boolean {
+  return type === MessageType.prop && term !== 0;
+}
 
 /** The bytes of a message between members: raftpb.Message. */
 export function encodeMessage(message: Message): Uint8Array {

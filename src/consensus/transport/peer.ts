@@ -5,6 +5,7 @@ import { type Message, MessageType } from "../../raft/message.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
 import { AppendEncoder } from "./append-stream.ts";
 import type { Identity } from "./identity.ts";
+import { isNumberedBatch } from "./message-codec.ts";
 import { MessageEncoder, type StreamEncoder } from "./message-stream.ts";
 import type { PeerSeries } from "./peer-metrics.ts";
 import { PeerUrls } from "./peer-urls.ts";
@@ -20,10 +21,21 @@ import { humanBytes } from "../../base/units.ts";
 /** The interval of stream heartbeats: a third of the receiver's idle timeout. */
 const HEARTBEAT_MS = 5000 / 3;
 
+/**
+ * What has happened to the streams between this member and a peer:
+ * - `refused`: both streams from the peer have ended, and it has refused a new one.
+ * - `resumed`: a stream from the peer is up again, and the peer has been running all the time.
+ * - `restarted`: a stream from the peer is up, and the peer is new or has restarted.
+ * - `attached`: the peer has dialled a new stream for this member's messages.
+ */
+export type StreamChange = "refused" | "resumed" | "restarted" | "attached";
+
 /** What a peer reports. */
 export interface PeerEvents {
-  /** A message from another member has arrived. */
-  onMessage(message: Message): void;
+  /** See `TransportGroup.onMessage`. */
+  onMessage(message: Message, supportsFailover: boolean): void;
+  /** The streams to or from peer `id` have changed. */
+  onStreams(id: bigint, change: StreamChange): void;
   /** A message to `id` was lost. */
   onUnreachable(id: bigint): void;
   /** This member was removed from the cluster. */
@@ -61,6 +73,8 @@ export interface PeerOptions {
 interface Attached {
   readonly body: ChunkedBody;
   readonly encoder: StreamEncoder;
+  /** True if the peer has sent FAILOVER_FIELD on this connection. */
+  readonly supportsFailover: boolean;
 }
 
 /**
@@ -89,6 +103,8 @@ export class Peer {
   leaderPriority: number | null | undefined;
   /** False when the last post failed. */
   #takesPosts = true;
+  /** The run id that the peer has sent with its latest message stream. */
+  #runId: string | undefined;
 
   constructor(options: PeerOptions) {
     const { id, clock, events } = options;
@@ -98,12 +114,12 @@ export class Peer {
     this.#options = options;
     const { urls } = this;
     const onRemoved = (): void => events.onRemoved();
-    const onChange = (kind: StreamKind, isUp: boolean, reason: string): void => {
+    const onChange = (kind: StreamKind, isUp: boolean, reason: string, runId?: string): void => {
       this.failure = reason;
       if (isUp) this.log.established("reader", kind);
       this.#noteActive(isUp, reason);
+      if (isUp && kind === StreamKind.message) this.#noteRun(runId);
     };
-    const onMessage = (message: Message): void => events.onMessage(message);
     this.#dialers = [StreamKind.append, StreamKind.message].map(
       (kind) =>
         new StreamDialer({
@@ -115,8 +131,11 @@ export class Peer {
           peerId: id,
           kind,
           urls,
-          onMessage,
-          onChange: (isUp, reason) => onChange(kind, isUp, reason),
+          onMessage: (message, supportsFailover) => events.onMessage(message, supportsFailover),
+          onRefused: () => {
+            if (!this.#dialers.some(({ isUp }) => isUp)) events.onStreams(id, "refused");
+          },
+          onChange: (isUp, reason, runId) => onChange(kind, isUp, reason, runId),
           onOtherCluster: (clusterId) => this.log.otherCluster(clusterId),
           onRemoved,
           onBytes: (count) => this.series?.received.bytes.add(count),
@@ -150,6 +169,12 @@ export class Peer {
   /** Bytes in the send queue of the message stream. */
   get queuedBytes(): number {
     return this.#message?.body.queuedBytes() ?? 0;
+  }
+
+  /** The bytes ahead of a new proposal. Infinity while a POST has proposals: one goes at a time. */
+  get bytesBeforeProposal(): number {
+    const mustWait = this.#message === null && this.#pipeline.hasProposals;
+    return mustWait ? Number.POSITIVE_INFINITY : this.queuedBytes;
   }
 
   /** Bytes in the send queue of the append stream. */
@@ -190,19 +215,21 @@ export class Peer {
   }
 
   /** Adopts a stream that the peer has dialled, replacing an older one of the same kind. */
-  attach(kind: StreamKind, body: ChunkedBody): void {
+  attach(kind: StreamKind, body: ChunkedBody, supportsFailover: boolean): void {
     const isAppend = kind === StreamKind.append;
     const before = isAppend ? this.#append : this.#message;
     const encoder = isAppend ? new AppendEncoder() : new MessageEncoder();
-    const attached = { body, encoder };
+    const attached = { body, encoder, supportsFailover };
     if (isAppend) this.#append = attached;
     else this.#message = attached;
     before?.body.end();
     this.log.established("writer", kind);
+    for (const dialer of this.#dialers) dialer.hurry();
     this.#noteActive(true, "");
     // Move queued messages to the stream: a lost POST would block them until it times out.
     for (const message of this.#pipeline.takeWaiting()) this.send(message);
     this.flush();
+    if (!isAppend) this.#options.events.onStreams(this.id, "attached");
   }
 
   /** The stream's connection is gone. */
@@ -224,7 +251,8 @@ export class Peer {
     }
     const stream = message.type === MessageType.app ? this.#append : this.#message;
     if (stream !== null) {
-      if (stream.body.queuedBytes() <= this.#options.queuedBytesMax) {
+      const isUnderstood = stream.supportsFailover || !isNumberedBatch(message);
+      if (isUnderstood && stream.body.queuedBytes() <= this.#options.queuedBytesMax) {
         const bytes = stream.encoder.encode(message, stream.body);
         this.series?.sent.bytes.add(bytes);
         return;
@@ -298,6 +326,12 @@ export class Peer {
     this.flush();
     this.#timer = this.#options.clock.startTimer(HEARTBEAT_MS, this.#beat);
   };
+
+  #noteRun(runId: string | undefined): void {
+    const isSameRun = runId !== undefined && runId === this.#runId;
+    this.#runId = runId;
+    this.#options.events.onStreams(this.id, isSameRun ? "resumed" : "restarted");
+  }
 
   #noteActive(isActive: boolean, reason: string): void {
     if (isActive === (this.activeSinceMs !== null)) return;

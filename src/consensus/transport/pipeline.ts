@@ -1,12 +1,15 @@
 import type { Clock } from "../../platform/clock.ts";
 import type { ByteSocket, Network } from "../../platform/network.ts";
-import type { Message } from "../../raft/message.ts";
+import { type Message, MessageType } from "../../raft/message.ts";
 import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { type Identity, identityFields } from "./identity.ts";
-import { encodeMessage } from "./message-codec.ts";
+import { encodeMessage, isNumberedBatch } from "./message-codec.ts";
 import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
+
+/** Numbered batches of proposals are posted to this path, so that etcd would answer with 404. */
+export const BATCH_PATH = "/raft/proposals";
 
 /** The maximum number of queued messages, as in etcd. Further ones are dropped. */
 const QUEUE_MAX = 64;
@@ -54,9 +57,15 @@ export class Pipeline {
     this.#options = options;
   }
 
-  /** Queues a message. Returns false if the queue is full. */
+  /** True while a message with proposals is queued or in flight. */
+  get hasProposals(): boolean {
+    return this.#queue.some(({ type }) => type === MessageType.prop);
+  }
+
+  /** Queues a message. Returns false if the queue is full. One MsgProp always finds room. */
   post(message: Message): boolean {
-    if (this.#queue.length >= QUEUE_MAX) return false;
+    const hasOwnRoom = message.type === MessageType.prop && !this.hasProposals;
+    if (this.#queue.length >= QUEUE_MAX && !hasOwnRoom) return false;
     this.#queue.push(message);
     this.#next();
     return true;
@@ -137,17 +146,18 @@ export class Pipeline {
 
   #write(socket: ByteSocket): void {
     const { clock, identity } = this.#options;
-    const body = encodeMessage(this.#queue[0]!);
+    const message = this.#queue[0]!;
+    const body = encodeMessage(message);
+    const path = isNumberedBatch(message) ? BATCH_PATH : "/raft";
     const fields: HeadField[] = [
       hostField(this.#url),
       ...identityFields(identity),
       ["Content-Type", "application/protobuf"],
       ["Content-Length", String(body.length)],
     ];
-    socket.write(encodeHead("POST /raft HTTP/1.1", fields));
+    socket.write(encodeHead(`POST ${path} HTTP/1.1`, fields));
     socket.write(body);
     this.#options.onBytes(body.length);
-    const message = this.#queue[0];
     clock.startTimer(this.#options.writeTimeoutMs ?? RESPONSE_TIMEOUT_MS, () => {
       if (this.#isBusy && this.#queue[0] === message && this.#socket === socket) socket.destroy();
     });

@@ -1,5 +1,7 @@
 import {
   CAPABILITIES_FIELD,
+  FAILOVER_FIELD,
+  failoverFields,
   HISTORY_FIELD,
   type Identity,
   isCompatible,
@@ -7,6 +9,7 @@ import {
 } from "./identity.ts";
 import { decodeMessage } from "./message-codec.ts";
 import type { Traffic } from "./peer-metrics.ts";
+import { BATCH_PATH } from "./pipeline.ts";
 import { StreamKind } from "./stream-dialer.ts";
 import type { Transport } from "./transport.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -78,7 +81,7 @@ export class RaftRoutes {
     const { method, target: path } = exchange.request;
     const isStream = path.startsWith(STREAM_PATH);
     const allowed = isStream ? "GET" : "POST";
-    if (!isStream && path !== "/raft" && path !== SNAPSHOT_PATH) {
+    if (!isStream && path !== "/raft" && path !== BATCH_PATH && path !== SNAPSHOT_PATH) {
       exchange.reply(errorReply(404, "404 page not found"));
     } else if (method !== allowed) {
       exchange.reply(methodNotAllowed(allowed));
@@ -209,7 +212,8 @@ export class RaftRoutes {
       this.#refuse(exchange, 400, "error unmarshalling raft message");
     } else if (this.#accepts(exchange, message)) {
       // A member may forward a proposal from a member that has since been removed.
-      if (!this.#isRemoved(message.from)) this.#transport.receive(message);
+      if (!this.#isRemoved(message.from))
+        this.#transport.receive(message, supportsFailover(exchange));
       exchange.reply({ status: 204, headers: [this.#clusterField()], body: "" });
     }
   }
@@ -243,6 +247,7 @@ export class RaftRoutes {
     const from = hexId(id);
     const to = exchange.request.headers.get("x-raft-to") ?? "";
     const isKnown = kind === StreamKind.append || kind === StreamKind.message;
+    const open = (): ChunkedBody => this.#open(exchange, from!, connection);
     if (!isKnown || from === null) {
       this.#refuse(exchange, 404, isKnown ? "invalid from" : "invalid path");
     } else if (this.#isRemoved(from)) {
@@ -253,7 +258,7 @@ export class RaftRoutes {
       this.#refuse(exchange, 412, "to field mismatch");
     } else if (!this.#transport.admits(from, historyOf(exchange.request))) {
       this.#refuse(exchange, 412, FORKED);
-    } else if (!this.#transport.attach(from, kind, () => this.#open(exchange, from, connection))) {
+    } else if (!this.#transport.attach(from, kind, open, supportsFailover(exchange))) {
       this.#learnRemote(exchange.request, callerOf(exchange.request));
       this.#refuse(exchange, 404, "error sender not found");
     }
@@ -265,6 +270,7 @@ export class RaftRoutes {
       ["X-Server-Version", serverVersion],
       this.#clusterField(),
       CAPABILITIES_FIELD,
+      ...failoverFields(this.#identity),
     ]);
     connection.onClose = () => this.#transport.detach(from, body);
     this.#transport.setLeaderPriority(from, readLeaderPriority(exchange.request.headers));
@@ -290,6 +296,10 @@ function messageOf(body: Uint8Array): ReturnType<typeof decodeMessage> {
 /** The member that a request claims to come from, or null. */
 export function callerOf({ headers }: HttpRequest): bigint | null {
   return hexId(headers.get("x-server-from") ?? "");
+}
+
+function supportsFailover({ request }: Exchange): boolean {
+  return request.headers.has(FAILOVER_FIELD);
 }
 
 function historyOf({ headers }: HttpRequest): string {

@@ -5,7 +5,7 @@ import type { Message } from "../../raft/message.ts";
 import { encodeHead, type Head } from "../../wire/http1/head.ts";
 import { Http1Reader } from "../../wire/http1/message-reader.ts";
 import { AppendDecoder } from "./append-stream.ts";
-import { capabilityRefusal, type Identity, identityFields } from "./identity.ts";
+import { capabilityRefusal, FAILOVER_FIELD, type Identity, identityFields } from "./identity.ts";
 import { MessageDecoder, type StreamDecoder, StreamError } from "./message-stream.ts";
 import { closedEarly, dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
@@ -18,6 +18,8 @@ export type StreamKind = (typeof StreamKind)[keyof typeof StreamKind];
 const IDLE_CHECK_MS = 1250;
 /** By default a stream is closed after three missed heartbeats. */
 const READ_TIMEOUT_MS = 5000;
+/** The errors of a dial which say that no process listens, unlike a time-out or a DNS failure. */
+const REFUSED = /ECONNREFUSED|ECONNRESET|ENOENT/u;
 /** What the refusal of a stream usually means. */
 const STATUS_CAUSES: Readonly<Record<string, string>> = {
   400: "; it may expect https",
@@ -39,13 +41,16 @@ export interface StreamDialerOptions {
   readonly peerId: bigint;
   readonly kind: StreamKind;
   readonly urls: PeerUrls;
-  readonly onMessage: (message: Message) => void;
+  /** `supportsFailover` is true if the peer has sent FAILOVER_FIELD on this connection. */
+  readonly onMessage: (message: Message, supportsFailover: boolean) => void;
+  /** The stream has ended, and the next connection was refused or closed without an answer. */
+  readonly onRefused: () => void;
   /** Reports the number of bytes received. */
   readonly onBytes: (count: number) => void;
   /** A malformed frame has arrived. */
   readonly onUnreadable: () => void;
-  /** The stream is up, or it ended with `reason`. */
-  readonly onChange: (isUp: boolean, reason: string) => void;
+  /** The stream is up, with the peer's FAILOVER_FIELD as `runId`, or it ended with `reason`. */
+  readonly onChange: (isUp: boolean, reason: string, runId?: string) => void;
   /** The server has refused the stream, and names another cluster, in hexadecimal. */
   readonly onOtherCluster: (clusterId: string) => void;
   /** The peer says that this member was removed from the cluster. */
@@ -63,6 +68,14 @@ export class StreamDialer {
   #url = "";
   /** The peer has answered with a stream, so its URL works. */
   #isUp = false;
+  /** When the last dial began, in monotonic ms. */
+  #dialledMs = 0;
+  /** True if the previous connection was a working stream. */
+  #isRedial = false;
+  /** True during the pause after a refused connection. */
+  #isRefused = false;
+  /** True if the peer has sent FAILOVER_FIELD with the current stream. */
+  #supportsFailover = false;
   #timer: TimerHandle | null = null;
   /** The number of checks since data last arrived. */
   #idleChecks = 0;
@@ -70,6 +83,18 @@ export class StreamDialer {
 
   constructor(options: StreamDialerOptions) {
     this.#options = options;
+    this.#dial();
+  }
+
+  /** True while the peer serves the stream. */
+  get isUp(): boolean {
+    return this.#isUp;
+  }
+
+  /** Ends the pause after a refused connection, because the peer has shown that it is running. */
+  hurry(): void {
+    if (!this.#isRefused || this.#timer === null || this.#isStopped) return;
+    this.#options.clock.cancelTimer(this.#timer);
     this.#dial();
   }
 
@@ -81,14 +106,16 @@ export class StreamDialer {
   }
 
   #dial(): void {
-    const { urls } = this.#options;
+    const { urls, clock } = this.#options;
     this.#url = urls.current;
-    this.#isUp = false;
+    this.#timer = null;
+    this.#isRefused = false;
+    this.#dialledMs = clock.monotonicMs();
     dialPeer(
       this.#options,
       this.#url,
       (socket) => this.#connected(socket),
-      (error) => this.#failed(error.message),
+      (error) => this.#failed(error.message, REFUSED.test(error.message)),
     );
   }
 
@@ -108,7 +135,9 @@ export class StreamDialer {
   }
 
   #handlerOf(socket: ByteSocket): SocketHandler {
-    const { kind, peerId, identity, onMessage, onBytes, onUnreadable } = this.#options;
+    const { kind, peerId, identity, onBytes, onUnreadable } = this.#options;
+    const onMessage = (message: Message): void =>
+      this.#options.onMessage(message, this.#supportsFailover);
     const decoder: StreamDecoder =
       kind === StreamKind.append
         ? new AppendDecoder(peerId, identity.memberId)
@@ -147,7 +176,9 @@ export class StreamDialer {
       onClose: (error) => {
         if (this.#socket !== socket) return;
         if (this.#isUp) this.#failed(error ?? ending ?? "the stream ended");
-        else this.#failed(ending ?? (this.#idleChecks > 1 ? "no answer" : closedEarly(this.#url)));
+        else if (ending !== undefined) this.#failed(ending);
+        else if (this.#idleChecks > 1) this.#failed("no answer");
+        else this.#failed(closedEarly(this.#url), true);
       },
     };
   }
@@ -166,7 +197,8 @@ export class StreamDialer {
     else if (refusal !== null) abort(refusal);
     else {
       this.#isUp = true;
-      this.#options.onChange(true, "");
+      this.#supportsFailover = fields.has(FAILOVER_FIELD);
+      this.#options.onChange(true, "", fields.get(FAILOVER_FIELD));
     }
   }
 
@@ -181,13 +213,21 @@ export class StreamDialer {
     });
   }
 
-  #failed(reason: string): void {
-    const { clock, urls, onChange } = this.#options;
+  #failed(reason: string, isRefused = false): void {
+    const { clock, urls, onChange, onRefused } = this.#options;
+    const wasUp = this.#isUp;
+    this.#isUp = false;
     this.#socket = null;
     if (this.#isStopped) return;
     onChange(false, reason);
-    if (!this.#isUp) urls.failed(this.#url);
+    if (isRefused && this.#isRedial) onRefused();
+    this.#isRedial = wasUp;
+    this.#isRefused = isRefused;
+    if (!wasUp) urls.failed(this.#url);
     if (this.#timer !== null) clock.cancelTimer(this.#timer);
-    this.#timer = clock.startTimer(RETRY_MS.unavailable, () => this.#dial());
+    // A stream that has worked for some time is dialled again at once, to learn if its peer lives.
+    const servedMs = wasUp ? clock.monotonicMs() - this.#dialledMs : 0;
+    const pauseMs = Math.max(0, RETRY_MS.unavailable - servedMs);
+    this.#timer = clock.startTimer(pauseMs, () => this.#dial());
   }
 }

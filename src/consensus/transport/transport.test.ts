@@ -18,7 +18,7 @@ const QUIET = { enabled: () => false, log: () => {}, with: () => assert.fail() }
 
 type Surroundings = Pick<TransportPlatform, "clock" | "network"> &
   Pick<TransportGroup, "onMessage"> &
-  Partial<Pick<TransportGroup, "onRemoved" | "features">>;
+  Partial<Pick<TransportGroup, "onRemoved" | "features" | "onStreams">>;
 
 function bodyTo(write: (bytes: Uint8Array) => void): ChunkedBody {
   return new ChunkedBody({ write, end: () => {}, queuedBytes: () => 0 });
@@ -216,4 +216,73 @@ test("the frames of one batch leave in one write, and large ones in order withou
   transport.send([1, 1000, 3].map(append));
   assert.deepEqual(writtenKib, [6, 1, 1003]);
   transport.stop();
+});
+
+/** A transport whose peer 2 answers each stream with `peer.fields`, and records all requests. */
+function withPeer() {
+  const clock = new VirtualClock();
+  const net = new VirtualSwitch({ clock, seed: 1 });
+  const peer = { fields: "X-Skein-Failover: 1\r\n", requests: "" };
+  const changes: string[] = [];
+  const accept = (socket: ByteSocket): void => {
+    const onData = (chunk: Uint8Array): void => {
+      const text = Buffer.from(chunk).toString("latin1");
+      peer.requests += text;
+      if (!text.includes("\r\n\r\n") || !text.includes("X-Raft-To")) return;
+      const head = "HTTP/1.1 200 OK\r\nX-Server-Version: 3.7.0\r\nTransfer-Encoding: chunked\r\n";
+      socket.write(Buffer.from(`${head}${peer.fields}\r\n`));
+    };
+    socket.attach({ onData, onDrain: () => {}, onEnd: () => {}, onClose: () => {} });
+  };
+  const listen = () =>
+    net.host("b").listen({ kind: "tcp", host: "b", port: 2380 }, accept, () => {});
+  listen();
+  const onStreams = (_id: bigint, change: string): void => void changes.push(change);
+  const transport = open({ clock, network: net.host("a"), onMessage: () => {}, onStreams });
+  transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
+  clock.runFor(1000);
+  changes.length = 0;
+  return { clock, net, peer, changes, listen, transport };
+}
+
+test("a dead peer is reported once and at once; a reset or silent one is not", () => {
+  const { clock, net, peer, changes, listen, transport } = withPeer();
+  net.reset("a", "b");
+  clock.runFor(1000);
+  assert.deepEqual(changes.splice(0), ["resumed"]);
+  net.crash("b");
+  clock.runFor(5);
+  assert.equal(changes.splice(0)[0], "refused");
+  clock.runFor(1010);
+  peer.fields = "X-Skein-Failover: 2\r\n";
+  listen();
+  transport.attach(2n, StreamKind.message, () => bodyTo(() => {}), true);
+  clock.runFor(5);
+  assert.deepEqual(changes.splice(0), ["attached", "restarted"], "it is dialled without a pause");
+  net.partition(["a"], ["b"]);
+  clock.runFor(20_000);
+  assert.deepEqual(changes, []);
+});
+
+test("a numbered batch never reaches a route that etcd serves", () => {
+  const { clock, peer, transport } = withPeer();
+  const batch = Object.assign(new Message(MessageType.prop, 2n), { term: 3, index: 1 });
+  transport.send([batch]);
+  clock.runFor(10);
+  assert.match(peer.requests, /POST \/raft\/proposals /u);
+  for (const supportsFailover of [true, false]) {
+    let isWritten = false;
+    const body = bodyTo(() => void (isWritten = true));
+    transport.attach(2n, StreamKind.message, () => body, supportsFailover);
+    transport.send([batch]);
+    assert.equal(isWritten, supportsFailover);
+  }
+});
+
+test("a full queue of POSTs takes one proposal, and makes further ones wait", () => {
+  const { transport } = withPeer();
+  transport.send(Array.from({ length: 100 }, () => new Message(MessageType.appResp, 2n)));
+  assert.equal(transport.queuedBytes(2n), 0);
+  transport.send([new Message(MessageType.prop, 2n)]);
+  assert.equal(transport.queuedBytes(2n), Number.POSITIVE_INFINITY);
 });

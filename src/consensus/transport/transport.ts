@@ -3,7 +3,7 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { isLocalMessage, type Message, MessageType } from "../../raft/message.ts";
 import type { Identity } from "./identity.ts";
 import type { ChunkedBody } from "../../wire/http1/chunked-body.ts";
-import { Peer } from "./peer.ts";
+import { Peer, type StreamChange } from "./peer.ts";
 import { type PeerMetrics, registerPeerMetrics, type Traffic } from "./peer-metrics.ts";
 import type { OutgoingSnapshot } from "./snapshot-post.ts";
 import type { StreamKind } from "./stream-dialer.ts";
@@ -36,8 +36,10 @@ export interface TransportGroup {
   readonly features?: () => readonly string[];
   /** Whether to serve peer `id`, which has sent this HISTORY_FIELD. Default: always. */
   readonly admits?: (id: bigint, history: string) => boolean;
-  /** A message for this member. */
-  readonly onMessage: (message: Message) => void;
+  /** A message for this member. `supportsFailover`: its connection has a FAILOVER_FIELD. */
+  readonly onMessage: (message: Message, supportsFailover: boolean) => void;
+  /** The streams to or from member `id` have changed. */
+  readonly onStreams?: (id: bigint, change: StreamChange) => void;
   /** A message to member `id` was lost. */
   readonly onUnreachable: (id: bigint) => void;
   /** The transfer of a Raft snapshot to `id` has ended. */
@@ -116,9 +118,9 @@ export class Transport {
   }
 
   /** Passes a peer's message to the Raft group, unless it is malformed or misdirected. */
-  receive(message: Message): void {
+  receive(message: Message, supportsFailover = false): void {
     if (this.#group === null || !isWellFormed(message)) return;
-    if (message.to === this.identity.memberId) this.#group.onMessage(message);
+    if (message.to === this.identity.memberId) this.#group.onMessage(message, supportsFailover);
   }
 
   /** See `TransportGroup.admits`. */
@@ -132,10 +134,10 @@ export class Transport {
   }
 
   /** Peer `id` dialled one of its streams. False when it is not known. */
-  attach(id: bigint, kind: StreamKind, open: () => ChunkedBody): boolean {
+  attach(id: bigint, kind: StreamKind, open: () => ChunkedBody, supportsFailover = false): boolean {
     const peer = this.#peers.get(id);
     if (peer === undefined || this.#remotes.has(id)) return false;
-    peer.attach(kind, open());
+    peer.attach(kind, open(), supportsFailover);
     return true;
   }
 
@@ -165,9 +167,9 @@ export class Transport {
     return this.#peers.get(id)?.canReach ?? false;
   }
 
-  /** See `Peer.queuedBytes`; 0 for an unknown `id`. */
+  /** See `Peer.bytesBeforeProposal`; 0 for an unknown `id`. */
   queuedBytes(id: bigint): number {
-    return this.#peers.get(id)?.queuedBytes ?? 0;
+    return this.#peers.get(id)?.bytesBeforeProposal ?? 0;
   }
 
   /** When member `id` became reachable, in monotonic ms; null while it is unreachable. */
@@ -206,7 +208,9 @@ export class Transport {
     const group = this.#group!;
     const { onUnreachable, onRemoved, onSnapshotDone } = group;
     const events = {
-      onMessage: (message: Message) => this.receive(message),
+      onMessage: (message: Message, supportsFailover: boolean) =>
+        this.receive(message, supportsFailover),
+      onStreams: (peerId: bigint, change: StreamChange) => group.onStreams?.(peerId, change),
       onUnreachable,
       onRemoved,
       onSnapshotDone,
@@ -249,8 +253,9 @@ function isWellFormed({ type, term, index, entries }: Message): boolean {
     // Snapshots come with a database, through `SnapshotReceiver`.
     case MessageType.snap:
       return false;
-    // Forwarded proposals and reads have no term.
+    // Only a numbered batch has a term. It may be empty when it is sent again.
     case MessageType.prop:
+      return term === 0 ? entries.length > 0 : index > 0;
     case MessageType.readIndex:
       return term === 0 && entries.length > 0;
     case MessageType.app:

@@ -55,6 +55,29 @@ export function registerClusterMetrics(metrics: MetricsRegistry, replica: Replic
     () => (replica.isInstallingSnapshot ? 1 : 0),
   );
   registerKnownPeers(metrics, replica);
+  registerFailover(metrics, replica);
+}
+
+function registerFailover(metrics: MetricsRegistry, { group }: Replica): void {
+  metrics.collected(
+    {
+      name: "skein_early_elections_total",
+      help: "How often this member has given up its leader and begun an early election.",
+      type: "counter",
+      labels: ["reason"],
+    },
+    (emit) => {
+      for (const [reason, count] of Object.entries(group.earlyElections)) emit(count, [reason]);
+    },
+  );
+  metrics.sampled(
+    {
+      name: "skein_proposals_repeated_total",
+      help: "Proposals that an old leader has lost, and that this member has proposed again.",
+      type: "counter",
+    },
+    () => group.repeatedProposals,
+  );
 }
 
 function registerKnownPeers(metrics: MetricsRegistry, { membership, start }: Replica): void {

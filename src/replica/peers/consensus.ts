@@ -7,7 +7,6 @@ export function consensusOf(group: () => Group): ClusterConsensus {
     scope: "cluster",
     propose: (data, hasPriority) => group().propose(data, hasPriority),
     proposeAsLeader: (data) => group().proposeAsLeader(data),
-    lostBeforeMs: () => group().lostBeforeMs(),
     readNow: () => group().readNow(),
     readIndex: () => group().readIndex(),
     ledMs: () => group().ledMs(),

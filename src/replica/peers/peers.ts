@@ -14,7 +14,7 @@ import { type Message, MessageType } from "../../raft/message.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { ForwardedProposals } from "../../service/propose/forwarded.ts";
-import type { Entry } from "../../raft/types.ts";
+import { type Entry, EntryType } from "../../raft/types.ts";
 import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
@@ -148,7 +148,7 @@ export class Peers {
       isLeader,
       propose: (ver) => {
         const request = encodeClusterVersionSetRequestToBytes({ ver });
-        service().proposer.proposeInternal(RequestField.clusterVersionSet, request, () => {});
+        service().proposer.proposeAsLeader(RequestField.clusterVersionSet, request, () => {});
       },
     });
   }
@@ -200,7 +200,7 @@ export class Peers {
   start(): void {
     if (this.#phase !== "new") return;
     this.#phase = "started";
-    const { config, start, group, openSnapshot } = this.#options;
+    const { platform, config, start, group, openSnapshot } = this.#options;
     this.transport.start({
       identity: {
         memberId: start.memberId,
@@ -210,18 +210,20 @@ export class Peers {
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
         history: this.#options.history,
         voters: () => this.forks.votersText(),
+        runId: platform.random.uint32().toString(16),
         leaderPriority: config.leaderPriority,
       },
       admits: (id, history) => this.forks.admits(id, history),
       features: () => this.#options.membership.features,
       readTimeoutMs: config.raftReadTimeoutMs,
       writeTimeoutMs: config.raftWriteTimeoutMs,
-      onMessage: (message) => this.#receive(message),
+      onMessage: (message, supportsFailover) => this.#receive(message, supportsFailover),
+      onStreams: (id, change) => group().reportStreams(id, change),
       onUnreachable: (id) => group().reportUnreachable(id),
       onSnapshotDone: (id, isDelivered) => group().reportSnapshot(id, isDelivered),
       openSnapshot,
       writes: group,
-      onRemoved: () => this.#removed(),
+      onRemoved: () => this.#toldRemoved(),
     });
     this.changed();
   }
@@ -231,7 +233,7 @@ export class Peers {
   }
 
   /** Detects lost data: a heartbeat never commits beyond what this member has acknowledged. */
-  #receive(message: Message): void {
+  #receive(message: Message, supportsFailover: boolean): void {
     if (!this.forks.accepts(message)) return;
     const group = this.#options.group();
     const { type, term, commit } = message;
@@ -246,7 +248,7 @@ export class Peers {
       const { start, onFatal } = this.#options;
       if (start.repaired) onFatal(new DamageError("log", text, OLDER_DATA_REMEDY));
       else onFatal(new StartError(text, OLDER_DATA_REMEDY));
-    } else group.receive(message);
+    } else group.receive(message, supportsFailover);
   }
 
   readonly #isValid = (entry: Entry): boolean => this.#forwarded.problemOf(entry) === null;
@@ -337,6 +339,19 @@ export class Peers {
     if (!wasRunning) return;
     this.transport.stop();
     this.#options.onPeerService(false);
+  }
+
+  /**
+   * A peer may apply this member's removal first. The member then runs on for a moment, so that it
+   * can answer the client that has asked for the removal.
+   */
+  #toldRemoved(): void {
+    const { platform, group } = this.#options;
+    const isApplying = group()
+      .unapplied()
+      .some(({ type }) => type !== EntryType.normal);
+    if (isApplying) platform.clock.startTimer(REMOVED_STOP_MS, () => this.#removed());
+    else this.#removed();
   }
 
   #removed(): void {

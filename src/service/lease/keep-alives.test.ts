@@ -60,7 +60,6 @@ class Rig {
       proposeAsLeader: (data) => proposed.push(data) > 0,
       scope: "keys",
       pendingRevocations: () => new IdMap(),
-      lostBeforeMs: () => Number.NEGATIVE_INFINITY,
       readNow: () => this.isCaughtUp,
       readIndex: () => this.nextRound,
       ledMs: () => clock.monotonicMs() - this.confirmationMs,
@@ -91,6 +90,7 @@ class Rig {
       electionTimeoutMs: 1000,
       sink,
       timeoutReason: () => "timeout",
+      isLive: () => true,
       onGivenUp: () => {},
       proposeChange: () => {},
     });

@@ -25,7 +25,7 @@ export interface DowngradesOptions {
   readonly membership: Membership;
   readonly consensus: Pick<ClusterConsensus, "scope" | "readNow">;
   readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
-  readonly proposer: Pick<Proposer, "proposeInternal">;
+  readonly proposer: Pick<Proposer, "proposeFor">;
   readonly sink: Pick<ReplySink, "reply" | "finish">;
   readonly header: () => ResponseHeader;
 }
@@ -77,7 +77,7 @@ export class Downgrades {
     const { proposer } = this.#options;
     const request = encodeDowngradeInfoSetRequestToBytes({ enabled: ver !== "", ver });
     const done = (error: Refusal | null): void => this.#answer(callId, error);
-    const refusal = proposer.proposeInternal(RequestField.downgradeInfoSet, request, done);
+    const refusal = proposer.proposeFor({ callId }, RequestField.downgradeInfoSet, request, done);
     if (refusal !== null) done(refusal);
   }
 

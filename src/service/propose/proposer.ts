@@ -2,6 +2,8 @@ import { Queue } from "../../base/queue.ts";
 import { RequestField } from "../../proto/log-request.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { NOBODY, ProposalTable } from "../../consensus/group/proposal-table.ts";
+import type { ProposalOwner } from "../../consensus/group/sent-proposals.ts";
+import type { Entry } from "../../raft/types.ts";
 import { joinLeaseId } from "../../state/lease/lease-id.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
@@ -15,7 +17,7 @@ import { Cursor } from "../../proto/wire.ts";
 import { isLongTxn } from "../../state/kv/txn/long-txn.ts";
 import { readPlainRequest } from "./plain-request.ts";
 import { EntryEncoder } from "./entry-encoder.ts";
-import { firstRequestId, requestIdHigh, requestIdLow } from "./request-id.ts";
+import { firstRequestId, requestIdHigh, requestIdLow, RequestIdReader } from "./request-id.ts";
 import { ANONYMOUS, type AuthInfo } from "../../state/auth/auth-store.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 
@@ -56,8 +58,13 @@ interface InternalProposal {
   readonly startedMs: number;
   /** The term during which the proposal cannot time out; null for the normal timeout. */
   readonly term: number | null;
+  /** Says whether the proposal may be sent again after it was lost. */
+  readonly mayRepeat: () => boolean;
   readonly done: InternalDone;
 }
+
+const ALWAYS = (): boolean => true;
+const NEVER = (): boolean => false;
 
 export interface ProposerOptions {
   readonly clock: Clock;
@@ -75,6 +82,8 @@ export interface ProposerOptions {
   readonly proposeChange: (change: EncodedConfChange) => void;
   /** See `timeoutReason`. */
   readonly timeoutReason: (startedMs: number, ledMs: number) => RequestError;
+  /** False once a call has ended, for example because its client has cancelled it. */
+  readonly isLive: (callId: CallId) => boolean;
   /** A proposal was refused or timed out: no result of it will be handed to `callId`. */
   readonly onGivenUp: (callId: CallId) => void;
   /**
@@ -92,10 +101,11 @@ interface LateHandler {
 }
 
 /** Turns requests into log entries, and remembers which call waits for which entry. */
-export class Proposer {
+export class Proposer implements ProposalOwner {
   readonly #options: ProposerOptions;
   readonly #encoder: EntryEncoder;
   readonly #cursor = new Cursor(new Uint8Array(0), 0, 0);
+  readonly #ids: RequestIdReader;
   readonly #table: ProposalTable;
   readonly #timeoutMs: number;
   /** Proposals of the member itself, by request id, oldest first. */
@@ -112,6 +122,7 @@ export class Proposer {
   constructor(options: ProposerOptions) {
     this.#options = options;
     this.#encoder = new EntryEncoder(options.memberId);
+    this.#ids = new RequestIdReader(options.memberId);
     this.#table = new ProposalTable(firstRequestId(options.random));
     this.#timeoutMs = proposalTimeoutMs(options.electionTimeoutMs);
   }
@@ -159,19 +170,25 @@ export class Proposer {
   /**
    * Proposes on behalf of the member itself. Returns the error if the proposal is refused.
    * Otherwise returns null and calls `done` later. A proposal that timed out may still be applied.
+   * It goes to whichever member leads, also after an earlier leader has lost it. So a decision that
+   * holds only under the current leader needs `proposeAsLeader`.
    */
   proposeInternal(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
-    return this.#proposeInternal(field, bytes, done, null);
+    return this.#proposeInternal(field, bytes, { term: null, mayRepeat: ALWAYS, done });
   }
 
-  /** Like `proposeInternal`, for an entry that is authorized at apply as a request of `user`. */
-  proposeAs(
-    user: AuthInfo,
+  /**
+   * Like `proposeInternal`, for a handler that answers its call by itself. The entry is repeated
+   * only while that call lives. At apply, it is authorized as a request of `user`.
+   */
+  proposeFor(
+    { callId, user }: { readonly callId: CallId; readonly user?: AuthInfo },
     field: RequestField,
     bytes: Uint8Array,
     done: InternalDone,
   ): RequestError | null {
-    return this.#proposeInternal(field, bytes, done, null, user);
+    const mayRepeat = (): boolean => this.#options.isLive(callId);
+    return this.#proposeInternal(field, bytes, { term: null, mayRepeat, done }, user);
   }
 
   /**
@@ -180,7 +197,7 @@ export class Proposer {
    */
   proposeAsLeader(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
     const { term } = this.#options.consensus.status();
-    return this.#proposeInternal(field, bytes, done, term);
+    return this.#proposeInternal(field, bytes, { term, mayRepeat: NEVER, done });
   }
 
   /** Like `proposeInternal`, but a leader puts it into its log ahead of waiting client writes. */
@@ -196,7 +213,9 @@ export class Proposer {
     const requestId = this.#table.addUnwaited();
     const high = BigInt(requestIdHigh(memberId, requestId));
     const id = (high << 32n) | BigInt(requestIdLow(requestId));
-    this.#internal.set(requestId, { startedMs: clock.monotonicMs(), term: null, done });
+    // A change that the leader refuses becomes an empty entry, and so looks like a lost one.
+    const startedMs = clock.monotonicMs();
+    this.#internal.set(requestId, { startedMs, term: null, mayRepeat: NEVER, done });
     proposeChange(encodeConfChange({ ...change, id }));
   }
 
@@ -236,18 +255,31 @@ export class Proposer {
     if (callId !== NOBODY) this.#giveUp(callId, error);
   }
 
-  /**
-   * Fails proposals that have timed out (etcd: 5 s + 2 × election timeout). Unlike etcd, it does
-   * not wait for the timeout if a proposal was lost in a leader change.
-   */
+  idOf(entry: Pick<Entry, "type" | "data">): number {
+    return this.#ids.read(entry);
+  }
+
+  mayRepeat(requestId: number): boolean {
+    const callId = this.#table.peek(requestId);
+    if (callId !== NOBODY) return this.#options.isLive(callId);
+    return this.#internal.get(requestId)?.mayRepeat() ?? false;
+  }
+
+  lost(requestId: number): void {
+    const callId = this.#table.take(requestId);
+    if (callId === NOBODY) this.#finishInternal(requestId, "timeout");
+    else this.#fail(callId, requestId, "leaderFailed");
+  }
+
+  /** Fails proposals that have timed out (etcd: 5 s + 2 × election timeout). */
   expire(): void {
     const { clock, consensus, timeoutReason } = this.#options;
     if (consensus.hasLeader()) this.#ledMs = clock.monotonicMs();
     const beforeMs = clock.monotonicMs() - this.#timeoutMs;
-    const lostBeforeMs = consensus.lostBeforeMs();
-    this.#expire(beforeMs, () => timeoutReason(beforeMs, this.#ledMs));
-    this.#expire(lostBeforeMs, () => "leaderFailed");
-    this.#expireInternal(Math.max(beforeMs, lostBeforeMs), "timeout");
+    this.#table.expire(beforeMs, (callId, requestId) => {
+      this.#fail(callId, requestId, timeoutReason(beforeMs, this.#ledMs));
+    });
+    this.#expireInternal(beforeMs, "timeout");
     this.#expireLateHandlers(clock.monotonicMs());
   }
 
@@ -275,8 +307,7 @@ export class Proposer {
   #proposeInternal(
     field: RequestField,
     bytes: Uint8Array,
-    done: InternalDone,
-    term: number | null,
+    { term, mayRepeat, done }: Omit<InternalProposal, "startedMs">,
     // Of the member's own entries, only the revocation of a lease is authorized at apply.
     user = field === RequestField.leaseRevoke ? this.#options.access.root() : ANONYMOUS,
   ): RequestError | null {
@@ -286,20 +317,19 @@ export class Proposer {
     const data = this.#encoder.encode(field, bytes, range, requestId, user);
     if (term !== null && !consensus.proposeAsLeader(data)) return "notLeader";
     if (term === null && consensus.propose(data) !== null) return "tooManyRequests";
-    this.#internal.set(requestId, { startedMs: clock.monotonicMs(), term, done });
+    this.#internal.set(requestId, { startedMs: clock.monotonicMs(), term, mayRepeat, done });
     return null;
   }
 
-  #expire(beforeMs: number, reason: () => RequestError): void {
+  /** Fails a call whose entry may still be applied. */
+  #fail(callId: CallId, requestId: number, reason: RequestError): void {
     const { clock, lateHandlerOf } = this.#options;
-    this.#table.expire(beforeMs, (callId, requestId) => {
-      this.failures += 1;
-      const lateHandler = lateHandlerOf?.(callId) ?? NO_CALL;
-      const untilMs = clock.monotonicMs() + LATE_RESULT_MS;
-      if (lateHandler !== NO_CALL)
-        this.#lateHandlers.set(requestId, { callId: lateHandler, untilMs });
-      this.#giveUp(callId, WIRE_ERRORS[reason()]);
-    });
+    this.failures += 1;
+    const lateHandler = lateHandlerOf?.(callId) ?? NO_CALL;
+    const untilMs = clock.monotonicMs() + LATE_RESULT_MS;
+    if (lateHandler !== NO_CALL)
+      this.#lateHandlers.set(requestId, { callId: lateHandler, untilMs });
+    this.#giveUp(callId, WIRE_ERRORS[reason]);
   }
 
   #expireLateHandlers(nowMs: number): void {

@@ -20,7 +20,7 @@ export interface SettingsServiceOptions {
   readonly membership: Membership;
   readonly consensus: Pick<KeyConsensus, "scope" | "readNow">;
   readonly reads: Pick<PendingReads<"keys">, "scope" | "add">;
-  readonly proposer: Pick<Proposer, "proposeAs">;
+  readonly proposer: Pick<Proposer, "proposeFor">;
   readonly access: Pick<AccessControl, "verdict" | "proposerOf">;
   readonly sink: Pick<ReplySink, "reply" | "finish">;
   readonly header: () => ResponseHeader;
@@ -119,7 +119,12 @@ export class SettingsService {
       const denied = access.verdict(callId, { case: "settingsChange", value });
       const plan = denied ?? planChange(backend, membership, change);
       if (plan === null || typeof plan === "string") return done(plan);
-      const refusal = proposer.proposeAs(user, RequestField.settingsChange, value, done);
+      const refusal = proposer.proposeFor(
+        { callId, user },
+        RequestField.settingsChange,
+        value,
+        done,
+      );
       if (refusal !== null) done(refusal);
     });
   }

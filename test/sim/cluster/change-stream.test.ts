@@ -152,8 +152,11 @@ test("entries that a new leader overwrote are not sent from the WAL after a rest
   const first = snapshotPosition(world, old);
   isolate(world, old);
   // More than will replace them, so that the WAL has a lost entry at every later index.
-  for (let at = 0; at < 10; at += 1) old.member!.call("Put", putBytes("k-lost", ""), () => {});
+  const put = () => old.member!.call("Put", putBytes("k-lost", ""), () => {});
+  const calls = Array.from({ length: 10 }, put);
   world.clock.runFor(5000);
+  // The member would propose the writes of living calls again.
+  for (const callId of calls) old.member!.cancel(callId);
   for (const key of ["k1", "k2", "k3"]) assert.ok(world.put(world.newLeader(old), key, "").ok);
   world.network.heal();
   world.clock.runFor(10_000);

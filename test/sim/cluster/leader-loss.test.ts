@@ -38,7 +38,7 @@ function start(
   return { world, leader, others: world.machines.filter((machine) => machine !== leader) };
 }
 
-test("a leader dies: its pending requests fail after the election, and new ones succeed", () => {
+test("a leader dies: its pending writes and new ones succeed without delay, and only once", () => {
   const { world, leader, others } = start(31);
   const lost = others.map((machine) => ask(machine, "lost"));
   // The writes are on their way to the leader.
@@ -48,15 +48,51 @@ test("a leader dies: its pending requests fail after the election, and new ones 
   const late = others.map((machine) => ask(machine, "late"));
   const all = [...lost, ...late];
   const isOver = (): boolean => all.every(({ outcome }) => outcome !== null);
-  assert.ok(world.clock.runUntil(isOver, ELECTION_MS + HAND_OVER_MS), "nobody waits for longer");
-  for (const { outcome } of lost) {
-    assert.deepEqual(outcome, {
-      ok: false,
-      code: 14,
-      text: "etcdserver: request timed out, possibly due to previous leader failure",
-    });
-  }
-  for (const { outcome } of late) assert.equal(outcome!.ok, true);
+  assert.ok(world.clock.runUntil(isOver, 50), "nobody waits for an election timeout");
+  for (const { outcome } of all) assert.equal(outcome!.ok, true);
+  world.clock.runFor(HEALTHY_MS);
+  assert.equal(others[0]!.member!.replica.store.currentRevision, 2 + all.length);
+});
+
+test("a call that requires a leader waits through an early election", () => {
+  const { world, leader, others } = start(34);
+  const { member } = others[0]!;
+  world.kill(leader, "kill");
+  assert.ok(world.clock.runUntil(() => member!.replica.group.leader === 0n, 50));
+  const outcomes: boolean[] = [];
+  const metadata = new Map([["hasleader", "true"]]);
+  member!.call(
+    "Put",
+    putBytes("k", "v"),
+    ({ ok }) => void outcomes.push(ok),
+    () => {},
+    metadata,
+  );
+  world.clock.runFor(HAND_OVER_MS);
+  assert.deepEqual(outcomes, [true]);
+});
+
+test("a write that may be inside a Raft snapshot fails, and is not proposed again", () => {
+  const world = new ClusterWorld(35, 3, {
+    config: { snapshotCount: 5, snapshotCatchupEntries: 1 },
+  });
+  world.start();
+  const leader = world.newLeader();
+  const [behind, next] = world.machines.filter((machine) => machine !== leader);
+  assert.ok(world.put(behind!, "before", "1").ok);
+  world.clock.runFor(HEALTHY_MS);
+  for (const { name } of [leader, next!]) world.network.block(name, behind!.name);
+  const asked = ask(behind!, "once");
+  for (let at = 0; at < 30; at += 1) assert.ok(world.put(leader, "other", `${at}`).ok);
+  leader.member!.replica.group.transferLeadership(next!.member!.replica.group.id);
+  world.clock.runFor(HAND_OVER_MS);
+  world.kill(leader, "kill");
+  world.network.heal();
+  world.clock.runFor(HEALTHY_MS);
+  assert.equal(world.replaced, 1);
+  assert.equal(asked.outcome?.ok, false);
+  assert.equal(world.get(next!, "once"), "v");
+  assert.equal(next!.member!.replica.store.currentRevision, 33);
 });
 
 test("a write that times out says so, unless there never was a leader to give it to", () => {

@@ -70,6 +70,8 @@ export class ClusterWorld {
   replaced = 0;
   /** The --leader-priority of each machine, from its next start on. */
   leaderPriorityOf = (_name: string): number => 0;
+  /** Further flags for the next start of each machine. */
+  flagsOf = (_name: string): Partial<MemberConfig> => ({});
   /** Options for members from their next start on. */
   tuning: Partial<SimMemberOptions> = {};
   readonly #seed: number;
@@ -242,6 +244,7 @@ export class ClusterWorld {
     return {
       leaderPriority: this.leaderPriorityOf(name),
       ...this.config,
+      ...this.flagsOf(name),
       name,
       initialClusterState: state,
       initialCluster: cluster.map((each) => ({ name: each, peerUrls: [peerUrl(each)] })),

@@ -1,6 +1,10 @@
 import assert from "node:assert/strict";
 import type { Entry, HardState } from "../../../raft/types.ts";
 import type { LogStorage, StateMachine } from "../../state-machine.ts";
+import type { ProposalOwner } from "../sent-proposals.ts";
+
+/** An owner that recognizes no entry, so that the group follows no proposal. */
+export const NO_OWNER: ProposalOwner = { idOf: () => 0, mayRepeat: () => false, lost: () => {} };
 
 /** A log whose durability the test decides. */
 export class ManualLog implements LogStorage {

@@ -1,4 +1,5 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import { Code } from "../../../../src/rpc/rpc.ts";
 import type { Outcome } from "../../sim-member.ts";
 import type { ClusterWorld, Machine } from "../world.ts";
 
@@ -6,6 +7,18 @@ import type { ClusterWorld, Machine } from "../world.ts";
 const LOOK_MS = 100;
 /** Time in ms after which a client gives up a call. */
 const PATIENCE_MS = 4000;
+
+/** Where availability is judged, a client waits for longer than a member's own time-out. */
+const JUDGED_PATIENCE_MS = 8000;
+/** These codes answer a request, such as one for a compacted revision or an expired lease. */
+const ANSWERS: readonly number[] = [Code.outOfRange, Code.notFound];
+
+/** Judges the availability of the members that have no fault. */
+export interface AvailabilityJudge {
+  isHealthy(machine: Machine, sinceMs: number): boolean;
+  /** Gets each call that such a member has failed. */
+  onFailure(problem: string): void;
+}
 
 /** A call with several messages, as the client sees it. */
 export interface Stream {
@@ -35,6 +48,8 @@ export class Calls {
   refused = 0;
   /** Range calls that a learner has answered. */
   learnerReads = 0;
+  /** Null if any call may fail. */
+  judge: AvailabilityJudge | null = null;
 
   constructor(world: ClusterWorld, prng: Prng) {
     this.#world = world;
@@ -53,6 +68,21 @@ export class Calls {
     return running.length === 0 ? null : running[this.#prng.below(running.length)]!;
   }
 
+  /** Returns the function that judges the outcome of a call which begins now; null is no answer. */
+  #judging(machine: Machine | null, method: string): (outcome: Outcome | null) => void {
+    const sinceMs = this.#world.clock.monotonicMs();
+    const replica = machine?.member?.replica;
+    return (outcome) => {
+      if (outcome !== null && (outcome.ok || ANSWERS.includes(outcome.code))) return;
+      if (machine === null || this.judge?.isHealthy(machine, sinceMs) !== true) return;
+      if (replica!.isInstallingSnapshot) return;
+      const call = `${method} of ${sinceMs.toFixed(0)} ms`;
+      this.judge.onFailure(
+        `healthy ${machine.name} failed ${call}: ${outcome?.text ?? "no answer"}`,
+      );
+    };
+  }
+
   /** Makes a call. `done` gets its outcome, or null when it is unknown. */
   ask(method: string, request: Uint8Array, done: (outcome: Outcome | null) => void): void {
     const { clock } = this.#world;
@@ -60,9 +90,11 @@ export class Calls {
     const member = machine?.member ?? null;
     let isOver = false;
     let callId = 0;
+    const judge = this.#judging(machine, method);
     const end = (outcome: Outcome | null): void => {
       if (isOver) return;
       isOver = true;
+      judge(outcome);
       if (outcome === null) this.inDoubt += 1;
       else if (!outcome.ok) this.refused += 1;
       else if (method === "Range" && member!.replica.service.cluster.isLearner)
@@ -74,7 +106,7 @@ export class Calls {
     member?.process.complete(() => {
       callId = member.call(method, request, end);
     });
-    const giveUpMs = clock.monotonicMs() + PATIENCE_MS;
+    const giveUpMs = clock.monotonicMs() + (this.judge === null ? PATIENCE_MS : JUDGED_PATIENCE_MS);
     const look = (): void => {
       if (isOver) return;
       const isLate = clock.monotonicMs() >= giveUpMs;
@@ -108,6 +140,11 @@ export class Calls {
       member?.process.complete(() => member.cancel(callId));
       onEnd();
     };
+    const judge = this.#judging(machine, method);
+    const endedByMember = (outcome: Outcome): void => {
+      if (!isOver) judge(outcome);
+      end();
+    };
     const take = (message: Uint8Array): void => {
       if (!isOver) onMessage(message);
     };
@@ -125,7 +162,7 @@ export class Calls {
     // In a later step, so that the caller has the returned object before the first message arrives.
     clock.startTimer(0, () => {
       member?.process.complete(() => {
-        if (!isOver) callId = member.open(method, take, end);
+        if (!isOver) callId = member.open(method, take, endedByMember);
       });
       send(request);
       look();

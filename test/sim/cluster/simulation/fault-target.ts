@@ -20,6 +20,8 @@ export class Host implements Victim<SimMember> {
   isRetired = false;
   /** True while it is being removed from the cluster; it may then stop by itself. */
   isLeaving = false;
+  /** True while its process shuts down gracefully. */
+  isStopping = false;
   /** Number of disk failures before the current process was started. */
   #hitsBefore = 0;
 

@@ -1,10 +1,14 @@
 import { inspect } from "node:util";
 import { crc32cUpdate } from "../../../../src/base/crc32c.ts";
 import { newSpan } from "../../../../src/base/span.ts";
+import { type Entry, EntryType } from "../../../../src/raft/types.ts";
 import type { KvStore } from "../../../../src/state/mvcc/store/store.ts";
 import { WatchLedger } from "../../watch/ledger.ts";
 import { applyChange, type Change, changeIn, type Key, type Keys } from "./keys.ts";
 import type { LeaseChecker } from "./lease-checker.ts";
+
+/** So many bytes at the end of an entry contain its header. */
+const HEADER_BYTES = 24;
 
 /** A request that may change keys. */
 export interface Write {
@@ -53,6 +57,8 @@ export class HistoryChecker {
   readonly #writes = new Map<string, Write>();
   /** Deletions. They write no value by which they could be recognised. */
   readonly #deletions: Write[] = [];
+  /** The index of each committed request, by the end of its entry, which has the request id. */
+  readonly #indexes = new Map<string, number>();
   readonly #span = newSpan();
   /** The newest revision that any client has seen. */
   shown = 1;
@@ -102,6 +108,15 @@ export class HistoryChecker {
         this.problems.push(String(error));
       }
     }
+  }
+
+  /** Gets each applied entry. No request may be in the log twice, even without effect. */
+  applied({ type, index, data }: Entry): void {
+    if (type !== EntryType.normal || data.length === 0) return;
+    const key = Buffer.from(data.subarray(-HEADER_BYTES)).toString("latin1");
+    const first = this.#indexes.get(key) ?? index;
+    this.#indexes.set(key, first);
+    if (first !== index) this.problems.push(`one request is in the entries ${first} and ${index}`);
   }
 
   /** To be called when a client requests a write. */

@@ -8,6 +8,7 @@ import {
   runPriorityPlan,
   TROUBLE_MS,
 } from "./run.ts";
+import { MINORITY_FAULTS } from "./sick-minority.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
 
@@ -19,6 +20,16 @@ test(`a cluster of whole members survives a seed, twice in the same way (SEED=${
   const counts = new Map(outcome.counts);
   assert.ok(CLUSTER_FAULTS.some((kind) => counts.has(kind)));
   assert.ok(counts.get("put")! > 0 && counts.get("read")! > 0);
+});
+
+test(`no request fails at the healthy members while a minority is sick (SEED=${SEED})`, () => {
+  const { wrong, message, counts } = runPlan({
+    seed: 4 * SEED,
+    without: [],
+    troubleMsMax: TROUBLE_MS,
+  });
+  assert.equal(wrong, null, message);
+  assert.ok(counts.some(([kind]) => MINORITY_FAULTS.includes(kind)));
 });
 
 test(`observers, automatic promotion and demotions survive a seed (SEED=${SEED})`, () => {

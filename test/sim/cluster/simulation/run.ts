@@ -1,5 +1,7 @@
 import { Prng } from "../../../../src/base/prng.ts";
 import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../../src/replica/config.ts";
+import type { Entry } from "../../../../src/raft/types.ts";
+import type { Replica } from "../../../../src/replica/replica.ts";
 import { BACKOFF_MS_MAX } from "../../../../src/replica/peers/transfer-backoff.ts";
 import { calm } from "../../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../../src/sim/workload/nemeses.ts";
@@ -18,6 +20,7 @@ import { Holders } from "./holders.ts";
 import { LeaseChecker } from "./lease-checker.ts";
 import { Operator } from "./operator.ts";
 import { probeMember } from "./final-probe.ts";
+import { SickMinority } from "./sick-minority.ts";
 import { Watchers } from "./watchers.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -63,18 +66,25 @@ const PROBLEMS_SHOWN = 5;
 const PRIORITY_FAULT_GAP_MS = { minMs: 200, maxMs: 9000 } as const;
 /** After the leadership has reached the highest priority, it must stay there for this long. */
 const SETTLED_MS = 20_000;
+/** One seed in this many has a sick minority, and judges the availability of the other members. */
+const MINORITY_EVERY = 4;
+/** The election timeouts of members whose flags differ, as they do during a rollout. */
+const MIXED_TIMEOUTS_MS = [500, 1000, 2500] as const;
 
 /** What distinguishes one kind of cluster simulation from another. */
 interface Variant {
   readonly config?: Partial<MemberConfig>;
   /** Each machine gets a random --leader-priority. */
   readonly hasPriorities?: boolean;
+  /** Only a minority has faults, and no request may fail at the other members. */
+  readonly hasSickMinority?: boolean;
 }
 
 /** One cluster simulation: a cluster of whole members under load, with one fault after another. */
 class ClusterSimulation {
   readonly #plan: Plan;
   readonly #hasPriorities: boolean;
+  readonly #hasSickMinority: boolean;
   readonly #prng: Prng;
   readonly #tally = new Tally();
   readonly #world: ClusterWorld;
@@ -96,13 +106,16 @@ class ClusterSimulation {
   /** Number of steps that the world has taken. */
   #steps = 0;
 
-  constructor(plan: Plan, { config = {}, hasPriorities = false }: Variant = {}) {
+  constructor(plan: Plan, variant: Variant) {
+    const { config = {}, hasPriorities = false, hasSickMinority = false } = variant;
+    this.#hasSickMinority = hasSickMinority;
     this.#plan = plan;
     this.#hasPriorities = hasPriorities;
     this.#prng = new Prng(plan.seed);
     const prng = this.#prng;
-    this.#isSkewed = prng.chance(0.2);
-    this.#world = newWorld(prng);
+    this.#isSkewed = !hasSickMinority && prng.chance(0.2);
+    this.#world = newWorld(prng, hasSickMinority && prng.chance(0.5) ? 5 : 3);
+    if (!hasSickMinority && prng.chance(0.25)) this.#mixTimeouts(prng.fork());
     Object.assign(this.#world.config, config);
     if (hasPriorities) this.#world.leaderPriorityOf = randomPriorities(prng.fork());
     if (prng.chance(0.25)) this.#world.network.latencyMs = FAR_MS;
@@ -111,13 +124,7 @@ class ClusterSimulation {
       // In half of the runs, code takes time, so that long work is done in slices.
       ...(prng.chance(0.5) ? { msPerRead: LOOK_MS } : {}),
       beforeRun: (replica, _surroundings, run) => {
-        const { watch } = replica.service;
-        const published = watch.published.bind(watch);
-        const name = replica.start.memberId.toString(16);
-        watch.published = () => {
-          this.#checker.published(name, replica.store, this.#world.clock.monotonicMs());
-          published();
-        };
+        this.#observe(replica);
         run();
       },
     };
@@ -130,6 +137,29 @@ class ClusterSimulation {
     this.#holders = new Holders({ ...shared, prng: prng.fork() });
     this.#watchers = new Watchers({ ...shared, prng: prng.fork() });
     this.#operator = new Operator(this.#faultTarget, { ...shared, prng: prng.fork() });
+  }
+
+  /** Gives each start of a member its own election timeout. */
+  #mixTimeouts(prng: Prng): void {
+    this.#tally.count("mixed timeouts");
+    this.#world.flagsOf = () => ({
+      electionTimeoutMs: MIXED_TIMEOUTS_MS[prng.below(MIXED_TIMEOUTS_MS.length)]!,
+    });
+  }
+
+  /** Shows the checker each entry and each revision that `replica` applies. */
+  #observe({ service, history, start, store }: Replica): void {
+    const { watch } = service;
+    const published = watch.published.bind(watch);
+    watch.published = () => {
+      this.#checker.published(start.memberId.toString(16), store, this.#world.clock.monotonicMs());
+      published();
+    };
+    const add = history.add.bind(history);
+    history.add = (entry: Entry) => {
+      this.#checker.applied(entry);
+      add(entry);
+    };
   }
 
   run(): Outcome {
@@ -158,10 +188,9 @@ class ClusterSimulation {
     for (let at = 0; at < RUSHES; at += 1) {
       this.#world.clock.startTimer(prng.below(TROUBLE_MS), () => this.#clients.rush());
     }
-    if (!this.#plan.without.includes("operator")) this.#operator.start();
-    const gap = this.#hasPriorities ? PRIORITY_FAULT_GAP_MS : FAULT_GAP_MS;
+    if (this.#hasSickMinority) this.#startSickMinority();
+    else this.#startAnyFaults();
     const troubleMs = this.#hasPriorities ? PRIORITY_TROUBLE_MS : TROUBLE_MS;
-    this.#play(every(prng.fork(), gap, clusterFaults(this.#faultTarget, this.#isSkewed)));
     this.#runFor(Math.min(troubleMs, this.#plan.troubleMsMax));
     this.#faultTarget.isCalm = true;
     for (const end of this.#ends) end();
@@ -170,6 +199,22 @@ class ClusterSimulation {
     for (const host of this.#faultTarget.machines) host.mendDisk();
     this.#converge();
     this.#judge();
+  }
+
+  #startAnyFaults(): void {
+    if (!this.#plan.without.includes("operator")) this.#operator.start();
+    const gap = this.#hasPriorities ? PRIORITY_FAULT_GAP_MS : FAULT_GAP_MS;
+    this.#play(every(this.#prng.fork(), gap, clusterFaults(this.#faultTarget, this.#isSkewed)));
+  }
+
+  #startSickMinority(): void {
+    const { without } = this.#plan;
+    const minority = new SickMinority(this.#faultTarget, this.#prng.fork(), this.#tally, without);
+    this.#calls.judge = {
+      isHealthy: (machine, sinceMs) => minority.isHealthy(machine, sinceMs),
+      onFailure: (problem) => this.#checker.problems.push(problem),
+    };
+    this.#ends.add(minority.start());
   }
 
   #count(): void {
@@ -263,6 +308,11 @@ class ClusterSimulation {
     if (answers.some(({ ttl }) => ttl !== 0)) problems.push("a lease that nobody has was renewed");
     this.#tally.count("lease expired", this.#checker.leases.expired);
     this.#tally.count("Raft snapshot", this.#world.replaced);
+    for (const { group } of members.map(({ replica }) => replica)) {
+      this.#tally.count("proposal repeated", group.repeatedProposals);
+      this.#tally.count("leader refused", group.earlyElections.refused);
+      this.#tally.count("leader silent", group.earlyElections.silent);
+    }
     this.#tally.count("in doubt", this.#calls.inDoubt);
     this.#tally.count("read on a learner", this.#calls.learnerReads);
     this.#tally.count("refused", this.#calls.refused);
@@ -321,7 +371,7 @@ class ClusterSimulation {
  * A cluster with few and small snapshots, segments and kept entries, so that logs are often too
  * short for members that were away.
  */
-function newWorld(prng: Prng): ClusterWorld {
+function newWorld(prng: Prng, size: number): ClusterWorld {
   const config = {
     snapshotCount: prng.between(15, 100),
     snapshotCatchupEntries: prng.between(1, 40),
@@ -334,7 +384,7 @@ function newWorld(prng: Prng): ClusterWorld {
     watchProgressNotifyIntervalMs: 2000,
   };
   const seed = prng.uint32();
-  const world = new ClusterWorld(seed, 3, { config, diskMs: DISK_MS });
+  const world = new ClusterWorld(seed, size, { config, diskMs: DISK_MS });
   world.hasColdReads = seed % 3 === 0;
   return world;
 }
@@ -361,7 +411,7 @@ function show({ name, running }: Host): string {
 
 /** Runs one cluster simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
-  return new ClusterSimulation(plan).run();
+  return new ClusterSimulation(plan, { hasSickMinority: plan.seed % MINORITY_EVERY === 0 }).run();
 }
 
 /** The same with learners that serve reads and promote themselves, and with demotions. */

@@ -2,6 +2,7 @@ import path from "node:path";
 import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { runSeeds } from "../../seeds/suite.ts";
 import { CLUSTER_FAULTS } from "./faults.ts";
+import { MINORITY_FAULTS } from "./sick-minority.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
 /**
@@ -13,16 +14,17 @@ export function run(options: LongOptions): Promise<LongResult> {
     name: "cluster-sim",
     worker: path.join(import.meta.dirname, "worker.ts"),
     runPlan,
-    seeds: { ci: 60, full: 5000 },
+    seeds: { ci: 80, full: 5000 },
     twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
-    faults: CLUSTER_FAULTS,
+    faults: [...CLUSTER_FAULTS, ...MINORITY_FAULTS],
     happenings: [
       ...["put", "create", "swap", "delete", "compact"],
       ...["get", "read", "read stale", "read the past"],
       ...["lease granted", "lease renewed", "lease revoked", "lease expired", "lease looked at"],
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
       ...["member added", "learner promoted", "member removed", "machine lost", "leader moved"],
+      ...["proposal repeated", "leader refused", "leader silent", "mixed timeouts"],
       ...["Raft snapshot", "stopped by its disk", "stopped when removed"],
     ],
   };

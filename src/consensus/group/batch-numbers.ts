@@ -1,0 +1,137 @@
+// Both ends of the numbering that lets a follower send a batch of proposals again within one term,
+// while the leader appends each batch at most once and in order (ADR 0080).
+//
+// A numbered batch is a MsgProp with fields that etcd leaves empty:
+//
+//   term     the only term in which the batch may be appended
+//   context  the id of the sender's run; each opening of a replica is a new run
+//   index    the number of the batch within that run
+//   commit   the sender no longer waits for any batch with a lower number
+import type { Random } from "../../platform/random.ts";
+import { Message, MessageType } from "../../raft/message.ts";
+import type { Entry } from "../../raft/types.ts";
+import type { Batch, ProposalOwner, SentProposals } from "./sent-proposals.ts";
+
+const RUN_ID_BYTES = 8;
+/**
+ * The runs of one member that a leader remembers, so that a member in a crash loop cannot fill its
+ * memory. No message stays in the network while its sender restarts so often.
+ */
+export const RUNS_MAX = 256;
+/**
+ * Batches are sent again when the oldest one has not been applied for this many ticks, and then
+ * after twice as many each time. A leader that is short of memory drops a batch without notice.
+ */
+const RESEND_TICKS = 5;
+
+export interface BatchSenderOptions {
+  readonly memberId: bigint;
+  readonly random: Random;
+  readonly sent: SentProposals;
+  readonly owner: Pick<ProposalOwner, "mayRepeat">;
+}
+
+/** Numbers a follower's batches, and decides which of them to send again. */
+export class BatchSender {
+  readonly #options: BatchSenderOptions;
+  readonly #runId = new Uint8Array(RUN_ID_BYTES);
+  #lastNumber = 0;
+  /** The batches that must be sent again before any new one, newest first. */
+  #due: Batch[] = [];
+  /** The oldest unapplied number at the last tick, and for how many ticks it has been so. */
+  #stuckNumber = 0;
+  #stuckTicks = 0;
+  #resendTicks = RESEND_TICKS;
+
+  constructor(options: BatchSenderOptions) {
+    this.#options = options;
+    const view = new DataView(this.#runId.buffer);
+    view.setUint32(0, options.random.uint32());
+    view.setUint32(4, options.random.uint32());
+  }
+
+  /** True while `takeDue` has a batch. */
+  get hasDue(): boolean {
+    return this.#due.length > 0;
+  }
+
+  /** Returns the number for a new batch. */
+  nextNumber(): number {
+    this.#lastNumber += 1;
+    return this.#lastNumber;
+  }
+
+  /** The message that carries `entries` of `batch`. An unbound batch gets etcd's plain MsgProp. */
+  messageOf(batch: Batch, entries: readonly Entry[]): Message {
+    const message = new Message(MessageType.prop, batch.leader);
+    message.from = this.#options.memberId;
+    message.entries = entries;
+    if (!batch.isBound) return message;
+    message.term = batch.term;
+    message.context = this.#runId;
+    message.index = batch.number;
+    message.commit = Math.min(batch.number, this.#oldestNumber());
+    return message;
+  }
+
+  /** Makes the unapplied batches of `term` due, because some of them may not have arrived. */
+  rewind(term: number): void {
+    const batches = [...this.#options.sent.batches()];
+    this.#due = batches.filter((batch) => batch.number > 0 && batch.term === term).reverse();
+  }
+
+  /**
+   * The message for the oldest due batch. It leaves out the proposals whose calls have ended, and
+   * may so be empty. The leader takes only one of the messages that have the same number.
+   */
+  takeDue(): Message {
+    const { sent, owner } = this.#options;
+    const batch = this.#due.pop()!;
+    const wanted = sent.unappliedOf(batch).filter(({ id }) => owner.mayRepeat(id));
+    return this.messageOf(batch, wanted);
+  }
+
+  /** Call once a tick, unless earlier messages to the leader of `term` are still queued. */
+  tick(term: number): void {
+    const oldest = this.#oldestNumber();
+    if (oldest !== this.#stuckNumber) {
+      this.#stuckNumber = oldest;
+      this.#stuckTicks = 0;
+      this.#resendTicks = RESEND_TICKS;
+    }
+    this.#stuckTicks += 1;
+    if (this.#stuckTicks < this.#resendTicks) return;
+    this.#resendTicks *= 2;
+    this.rewind(term);
+  }
+
+  #oldestNumber(): number {
+    for (const { number } of this.#options.sent.batches()) if (number > 0) return number;
+    return Number.POSITIVE_INFINITY;
+  }
+}
+
+/** A leader's record of the last batch that it has taken from each run of each member. */
+export class BatchReceiver {
+  #term = 0;
+  /** The last numbers in `#term`, by member id and then by run id, oldest run first. */
+  readonly #lastNumbers = new Map<bigint, Map<bigint, number>>();
+
+  /**
+   * Records a numbered batch of the term that this member leads. Returns false for a duplicate, and
+   * for a batch that follows a missing one: the caller must drop those.
+   */
+  take({ from, term, context, index: number, commit: oldestNumber }: Message): boolean {
+    if (context.length !== RUN_ID_BYTES) return false;
+    if (term !== this.#term) this.#lastNumbers.clear();
+    this.#term = term;
+    const runs = this.#lastNumbers.get(from) ?? new Map<bigint, number>();
+    this.#lastNumbers.set(from, runs);
+    const runId = new DataView(context.buffer, context.byteOffset).getBigUint64(0);
+    const expected = Math.max((runs.get(runId) ?? 0) + 1, oldestNumber);
+    if (number !== expected) return false;
+    runs.set(runId, number);
+    if (runs.size > RUNS_MAX) runs.delete(runs.keys().next().value!);
+    return true;
+  }
+}
