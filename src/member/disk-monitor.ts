@@ -113,7 +113,7 @@ export class DiskMonitor {
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
     this.#checkReads();
     const ageMs = this.#ageMs();
-    // `StuckDisk` acts sooner, but only on writes of the Raft log, and not after an earlier hang.
+    // `LeaderPolicy` acts sooner, but only on writes of the Raft log.
     if (this.#isHung() && !this.#isHandingOver) {
       this.#isHandingOver = true;
       this.#replica.handOver(() => (this.#isHandingOver = false));

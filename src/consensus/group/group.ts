@@ -24,7 +24,7 @@ import { EarlyElection, type LeaderLoss } from "./early-election.ts";
 import { tickLearner } from "./learner-tick.ts";
 import { newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
-import { StuckDisk } from "./stuck-disk.ts";
+import { DiskLag } from "./disk-lag.ts";
 import { Proposals, type Refusal } from "./proposals.ts";
 import { ReadRounds } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
@@ -60,7 +60,8 @@ export class Group {
   /** The last index at the latest membership change. Other members may have committed up to it. */
   #sharedUpTo = 0;
   readonly #disk: DurableLog;
-  readonly #stuckDisk = new StuckDisk();
+  /** How long the log waits for the disk, as of the last tick. */
+  readonly diskLag = new DiskLag();
   /** Callbacks that wait until the Raft core knows that an entry is applied. */
   #followUps: { readonly index: number; readonly run: () => void }[] = [];
   #scheduled = false;
@@ -391,7 +392,7 @@ export class Group {
     if (this.#stopped) return;
     this.#election.tick();
     this.#proposals.tick();
-    this.#stuckDisk.tick(this.#node, this.#disk.oldest);
+    this.diskLag.tick(this.#node, this.#disk.oldest);
     tickLearner(this.#node);
     this.#options.onTick();
     this.#run();

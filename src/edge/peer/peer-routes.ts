@@ -27,11 +27,7 @@ import {
 import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
 import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { type MemberStatuses, STATUS_PATH } from "../../service/cluster/member-statuses.ts";
-import {
-  TRANSFEREE_PATH,
-  type TransfereeCheck,
-  writeProblems,
-} from "../../service/cluster/transferee-check.ts";
+import { TRANSFEREE_PATH, type TransfereeCheck } from "../../service/cluster/transferee-check.ts";
 import { FEATURES_PATH, ownReport } from "../../service/settings/member-reports.ts";
 import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 
@@ -43,7 +39,7 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly changes: MemberChanges;
   readonly hashes: KvHashes;
   readonly statuses: Pick<MemberStatuses, "own">;
-  readonly transfereeCheck: Pick<TransfereeCheck, "run">;
+  readonly transfereeCheck: Pick<TransfereeCheck, "answer">;
   readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
   readonly versions: () => Versions;
   /** Null if self-repair is off. */
@@ -129,8 +125,8 @@ export class PeerRoutes {
   }
 
   #transferee(exchange: Exchange): void {
-    this.#options.transfereeCheck.run((problems) =>
-      this.#answerGet(exchange, "text/plain", writeProblems(problems)),
+    this.#options.transfereeCheck.answer(exchange.request.target, (body, fields) =>
+      this.#answerGet(exchange, "text/plain", body, fields),
     );
   }
 

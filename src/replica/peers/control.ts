@@ -22,6 +22,7 @@ export interface ControlOptions {
   readonly historyFields: () => readonly HeadField[];
   readonly timeoutMs: number;
   readonly leaderPriorityOf: (id: bigint) => number;
+  readonly recentDelayMs: () => number | null;
   /** Called before each transfer of leadership to member `to`. */
   readonly onTransfer: (to: bigint) => void;
 }
@@ -50,6 +51,7 @@ export function newControl(options: ControlOptions): ClusterControl {
       group().transferLeadership(to);
     },
     leaderPriorityOf: options.leaderPriorityOf,
+    recentDelayMs: options.recentDelayMs,
     activeSinceMs: (id) => transport.activeSinceMs(id),
     promoteRemotely: (id, token, done) => promoteRemotely(options, id, token, done),
   };

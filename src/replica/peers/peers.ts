@@ -23,7 +23,7 @@ import { DamageError, OLDER_DATA_REMEDY, RemovedError, StartError } from "../sta
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { ForkGuard } from "./fork-guard.ts";
-import { LeaderPriority } from "./leader-priority.ts";
+import { LeaderPolicy } from "./leader-policy.ts";
 import { pollPeers } from "../../service/cluster/peer-poll.ts";
 import { noteOtherHistory } from "./lone-member.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
@@ -73,7 +73,7 @@ export class Peers {
   readonly #versions: VersionMonitor;
   readonly #corruption: CorruptionMonitor;
   readonly #promotion: SelfPromotion;
-  readonly #priority: LeaderPriority;
+  readonly #policy: LeaderPolicy;
   readonly #options: PeersOptions;
   readonly #forwarded = new ForwardedProposals((request) =>
     this.#options.keySpace().problemOf(request),
@@ -117,8 +117,9 @@ export class Peers {
       historyFields,
       leaderUrls: () => membership.get(leader())?.peerUrls ?? [],
       timeoutMs,
-      leaderPriorityOf: (id) => this.#priority.of(id),
-      onTransfer: (to) => this.#transferRequested(to),
+      leaderPriorityOf: (id) => this.#policy.priorityOf(id),
+      recentDelayMs: () => this.#policy.delays.worstMs,
+      onTransfer: (to) => this.#policy.requested(to),
     });
     this.#corruption = new CorruptionMonitor({
       platform,
@@ -134,7 +135,7 @@ export class Peers {
     this.forks = this.#newForkGuard();
     this.#promotion = new SelfPromotion({ platform, config, memberId, membership, service });
     this.#versions = this.#newVersionMonitor(isLeader);
-    this.#priority = this.#newLeaderPriority();
+    this.#policy = this.#newLeaderPolicy();
   }
 
   #newVersionMonitor(isLeader: () => boolean): VersionMonitor {
@@ -153,9 +154,9 @@ export class Peers {
     });
   }
 
-  #newLeaderPriority(): LeaderPriority {
+  #newLeaderPolicy(): LeaderPolicy {
     const { platform, config, start, membership, transport, group, service } = this.#options;
-    return new LeaderPriority({
+    return new LeaderPolicy({
       platform,
       config,
       memberId: start.memberId,
@@ -165,12 +166,6 @@ export class Peers {
       check: () => service().cluster.transfereeCheck,
       pollPeers: (poll) => pollPeers(platform, poll),
     });
-  }
-
-  /** Keeps a leader that gives way on request from taking the leadership back for its priority. */
-  #transferRequested(to: bigint): void {
-    const { group, service } = this.#options;
-    if (group().isLeader && to !== group().id) service().cluster.transfereeCheck.holdBack();
   }
 
   #newForkGuard(): ForkGuard {
@@ -240,7 +235,7 @@ export class Peers {
     if (type === MessageType.prop && !message.entries.every(this.#isValid))
       this.#dropInvalid(message);
     // Raft names the transferee as the sender of this message.
-    if (type === MessageType.transferLeader) this.#transferRequested(message.from);
+    if (type === MessageType.transferLeader) this.#policy.requested(message.from);
     if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
       // If the start has cut off a torn tail, that was damage. An intact log was put here by
@@ -275,7 +270,7 @@ export class Peers {
     this.#versions.tick();
     this.#corruption.tick();
     this.#promotion.tick();
-    this.#priority.tick();
+    this.#policy.tick();
     if (this.#advanceTicksLeft > 0) this.#advanceElection();
   }
 

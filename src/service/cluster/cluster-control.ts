@@ -28,6 +28,8 @@ export interface ClusterControl {
   transferLeadership(to: bigint): void;
   /** The --leader-priority of member `id`; 0 if it is unknown. */
   leaderPriorityOf(id: bigint): number;
+  /** This member's longest recent pause or wait for its disk; null just after its start. */
+  recentDelayMs(): number | null;
   /** Since when member `id` has been reachable, monotonic ms; null: it is not. */
   activeSinceMs(id: bigint): number | null;
   /**

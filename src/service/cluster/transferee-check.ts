@@ -2,16 +2,21 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
+import type { ClusterConsensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 
-/** The peer route that returns the problems of `TransfereeCheck.run`. etcd answers 404. */
+/** The peer route that `TransfereeCheck.answer` serves. etcd answers 404. */
 export const TRANSFEREE_PATH = "/skein/transferee";
 /**
  * How long a member declines the leadership after `move-leader` has taken it away. That is enough
  * for the usual next step of a script, which is to defragment or to stop the member.
  */
 export const HELD_BACK_MS = 60_000;
+/** The response header with the member's longest recent delay, in whole ms. */
+const DELAY_FIELD = "x-skein-delay-ms";
+const BEHIND = "it has not applied the log in time";
 
 /** The parts of a member that `TransfereeCheck` examines. */
 export interface TransfereeCheckOptions {
@@ -21,13 +26,14 @@ export interface TransfereeCheckOptions {
   readonly alarms: Pick<Alarms, "has">;
   readonly dispatcher: Pick<Dispatcher, "refusals">;
   readonly reads: Pick<PendingReads<"cluster">, "add">;
-  readonly control: Pick<ClusterControl, "activeSinceMs">;
+  readonly control: Pick<ClusterControl, "activeSinceMs" | "recentDelayMs">;
+  readonly consensus: Pick<ClusterConsensus, "status">;
   readonly electionTimeoutMs: number;
 }
 
 /**
- * Lists the reasons why this member should not be given the leadership for its priority. Each
- * reason is a sentence, and equal reasons have equal texts on all members.
+ * Lists the reasons why this member should not be given the leadership. Each reason is a
+ * sentence, and equal reasons have equal texts on all members.
  */
 export class TransfereeCheck {
   readonly #options: TransfereeCheckOptions;
@@ -37,7 +43,7 @@ export class TransfereeCheck {
     this.#options = options;
   }
 
-  /** Call when this member leads, and a transfer is requested for another reason than priority. */
+  /** Call when this member leads, and a transfer is requested, as by `move-leader`. */
   holdBack(): void {
     this.#heldBackUntilMs = this.#options.clock.monotonicMs() + HELD_BACK_MS;
   }
@@ -54,8 +60,22 @@ export class TransfereeCheck {
   run(done: (problems: readonly string[]) => void): void {
     const { clock, reads, electionTimeoutMs } = this.#options;
     const endMs = clock.monotonicMs() + electionTimeoutMs;
-    const behind = (): void => done([...this.problems(), "it has not applied the log in time"]);
+    const behind = (): void => done([...this.problems(), BEHIND]);
     reads.add(() => (clock.monotonicMs() > endMs ? behind() : done(this.problems())), behind);
+  }
+
+  /** Answers a request for a `transfereeTarget`. The body has one line for each problem. */
+  answer(target: string, done: (body: string, fields: readonly HeadField[]) => void): void {
+    const { consensus, control } = this.#options;
+    const reply = (problems: readonly string[]): void => {
+      const delayMs = control.recentDelayMs();
+      const body = problems.map((problem) => `${problem}\n`).join("");
+      done(body, delayMs === null ? [] : [[DELAY_FIELD, String(Math.round(delayMs))]]);
+    };
+    const index = /\?applied=(\d+)$/u.exec(target)?.[1];
+    if (index === undefined) this.run(reply);
+    else if (consensus.status().appliedIndex < Number(index)) reply([...this.problems(), BEHIND]);
+    else reply(this.problems());
   }
 
   /** The reasons that this member knows without asking the leader. */
@@ -77,12 +97,21 @@ export class TransfereeCheck {
   }
 }
 
-/** The body of a response from `TRANSFEREE_PATH`: one line for each problem. */
-export function writeProblems(problems: readonly string[]): string {
-  return problems.map((problem) => `${problem}\n`).join("");
+/**
+ * The request target for a check. The member must have applied `appliedIndex`. With null, it must
+ * complete a linearizable read instead.
+ */
+export function transfereeTarget(appliedIndex: number | null): string {
+  return appliedIndex === null ? TRANSFEREE_PATH : `${TRANSFEREE_PATH}?applied=${appliedIndex}`;
 }
 
-/** The inverse of `writeProblems`. */
+/** The member's longest recent delay from the headers of its answer; null if they have none. */
+export function readDelayMs(fields: ReadonlyMap<string, string>): number | null {
+  const text = fields.get(DELAY_FIELD) ?? "";
+  return /^\d+$/u.test(text) ? Number(text) : null;
+}
+
+/** The problems in the body of a member's answer. */
 export function readProblems(body: Uint8Array): readonly string[] {
   const lines = new TextDecoder().decode(body).split("\n");
   return lines.filter((line) => line !== "");

@@ -10,7 +10,7 @@ import {
 import { encodeFeatureRequestToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { MessageType } from "../../../src/raft/message.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
-import { ETCD_LEADER_WAIT_MS } from "../../../src/replica/peers/leader-priority.ts";
+import { ETCD_LEADER_WAIT_MS } from "../../../src/replica/peers/leader-policy.ts";
 import { HELD_BACK_MS } from "../../../src/service/cluster/transferee-check.ts";
 import { AlarmType } from "../../../src/state/membership/alarms.ts";
 import { ClusterWorld, type Machine, putBytes } from "./world.ts";

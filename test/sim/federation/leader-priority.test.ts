@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Calls } from "./calls.ts";
+import { started } from "./setup.ts";
 import { type Cluster, FederationWorld, serves } from "./world.ts";
 
 function leaderOf({ hosts }: Cluster): string | undefined {
@@ -26,4 +27,21 @@ test("the primary and the standby each follow their own priorities", () => {
   calls.put(west.hosts[0]!, "after", "2");
   assert.equal(calls.get(west.hosts[1]!, "before"), "1");
   assert.equal(calls.get(east.hosts[1]!, "after"), "2");
+});
+
+test("the slow leaders of the primary and of the standby give way", () => {
+  const { world, calls, east, west, w } = started({ size: 3 });
+  world.clock.runFor(4000);
+  const slow = [...east.hosts, ...west.hosts].filter(
+    ({ member }) => member!.replica.group.isLeader,
+  );
+  assert.equal(slow.length, 2);
+  for (let period = 0; period < 10; period += 1) {
+    world.stall(slow);
+    world.clock.runFor(450);
+    world.resume(slow);
+    world.clock.runFor(50);
+  }
+  for (const { cluster, name } of slow) assert.notEqual(leaderOf(cluster), name);
+  calls.put(w, "after", "1");
 });

@@ -4,20 +4,26 @@ import type { Acknowledgement } from "./durable-log.ts";
 
 /** A write is stuck if it takes this many times as long as recent writes. */
 const SLOWER = 3;
+const NOBODY: readonly bigint[] = [];
 
 /**
- * Transfers leadership away from a leader whose disk is stuck. The followers can commit without it,
- * but it applies only entries that are durable locally, so its clients and lease expiry would wait.
- * (etcd sends no heartbeats while it writes, so another member is elected.)
+ * Measures how long the log waits for the disk. It counts ticks, so a pause of the process does not
+ * look like a slow disk.
  *
- * The transfer needs a write that lags an election timeout behind the followers, and a quorum of
- * active followers. The write must also be much slower than recent ones: if all disks are slow, the
- * next leader would be no better, and its election would be slow too.
+ * A leader's disk is stuck if a write lags an election timeout behind the followers. The write must
+ * also be much slower than recent ones: if all disks are slow, the next leader would be no better,
+ * and its election would be slow too.
  */
-export class StuckDisk {
+export class DiskLag {
+  /** Ticks since the current write began. */
+  waitTicks = 0;
+  /**
+   * The active voters that can replace this leader because its disk is stuck. Empty unless they are
+   * a quorum and no transfer is in progress.
+   */
+  successors = NOBODY;
   #oldest: Acknowledgement | undefined;
-  /** Ticks since the current write began, and since the followers committed its entries. */
-  #ticks = 0;
+  /** Ticks since the followers committed the entries of the current write. */
   #lateTicks = 0;
   /** The duration of recent slow writes. It decays while writes are faster. */
   #usualTicks = 0;
@@ -26,22 +32,22 @@ export class StuckDisk {
   tick(node: RawNode, oldest: Acknowledgement | undefined): void {
     const { state, settings, transferee, tracker, id, log } = node.core;
     if (oldest !== undefined && oldest === this.#oldest) {
-      this.#ticks += 1;
+      this.waitTicks += 1;
       if ((tracker.progress(id)?.match ?? 0) < log.committed) this.#lateTicks += 1;
     } else {
-      this.#usualTicks = Math.max(this.#ticks, this.#usualTicks - 1);
-      this.#ticks = 0;
+      this.#usualTicks = Math.max(this.waitTicks, this.#usualTicks - 1);
+      this.waitTicks = 0;
       this.#lateTicks = 0;
     }
     this.#oldest = oldest;
-    const isStuck = this.#ticks >= SLOWER * this.#usualTicks;
+    this.successors = NOBODY;
+    const isStuck = this.waitTicks >= SLOWER * this.#usualTicks;
     if (!isStuck || this.#lateTicks < settings.electionTicks) return;
     if (state !== StateType.leader || transferee !== NONE) return;
     const others = tracker.peers.filter((peer) => {
       return peer.id !== id && !peer.isLearner && peer.recentActive;
     });
-    if (others.length * 2 <= tracker.voterIds.length) return;
-    const next = others.reduce((best, peer) => (peer.match > best.match ? peer : best));
-    node.transferLeader(next.id);
+    if (others.length * 2 > tracker.voterIds.length)
+      this.successors = others.map((peer) => peer.id);
   }
 }

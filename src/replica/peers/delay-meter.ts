@@ -1,0 +1,75 @@
+import type { MemberConfig } from "../config.ts";
+
+/**
+ * A pause or a wait for the disk is slow from this length on. It exceeds the 100 ms for which a CPU
+ * limit throttles a container: a leader that is slow for its load would only pass that load on.
+ */
+const SLOW_MS = 150;
+/** A window ends at the first tick after this time. So one pause of any length is in one window. */
+const WINDOW_MS = 800;
+/** A member remembers this many windows, and is slow if most of them are: after about 3 s. */
+const WINDOWS = 5;
+/** The times above hold up to this election timeout, and grow in proportion to a longer one. */
+const BASE_TIMEOUT_MS = 1000;
+
+/** What delays a member: pauses of its process, or the disk of its log. */
+export type DelayCause = "pauses" | "slow-disk";
+
+/** A delay and its cause. */
+export interface Delay {
+  readonly cause: DelayCause;
+  readonly ms: number;
+}
+
+const NO_DELAY: Delay = { cause: "pauses", ms: 0 };
+
+/** Measures this member's pauses and its waits for the disk over the last seconds. */
+export class DelayMeter {
+  /** A delay is slow from this many ms on. */
+  readonly slowMs: number;
+  readonly #windowMs: number;
+  readonly #tickMs: number;
+  /** The longest delay of each of the last windows, oldest first. */
+  readonly #windows: Delay[] = [];
+  /** The longest delay of the open window. */
+  #longest = NO_DELAY;
+  #windowEndMs: number | null = null;
+  #lastTickMs: number | null = null;
+
+  constructor(config: Pick<MemberConfig, "electionTimeoutMs" | "heartbeatIntervalMs">) {
+    const scale = Math.max(1, config.electionTimeoutMs / BASE_TIMEOUT_MS);
+    this.slowMs = SLOW_MS * scale;
+    this.#windowMs = WINDOW_MS * scale;
+    this.#tickMs = config.heartbeatIntervalMs;
+  }
+
+  /** To be called once a tick. The log's current write has been waiting for `diskWaitTicks`. */
+  tick(nowMs: number, diskWaitTicks: number): void {
+    this.#observe("pauses", nowMs - (this.#lastTickMs ?? nowMs) - this.#tickMs);
+    this.#observe("slow-disk", diskWaitTicks * this.#tickMs);
+    this.#lastTickMs = nowMs;
+    this.#windowEndMs ??= nowMs + this.#windowMs;
+    if (nowMs < this.#windowEndMs) return;
+    this.#windows.push(this.#longest);
+    if (this.#windows.length > WINDOWS) this.#windows.shift();
+    this.#longest = NO_DELAY;
+    this.#windowEndMs = nowMs + this.#windowMs;
+  }
+
+  #observe(cause: DelayCause, ms: number): void {
+    if (ms > this.#longest.ms) this.#longest = { cause, ms };
+  }
+
+  /** The longest recent delay in ms. Null until the member has run for long enough to know. */
+  get worstMs(): number | null {
+    if (this.#windows.length < WINDOWS) return null;
+    return Math.max(this.#longest.ms, ...this.#windows.map(({ ms }) => ms));
+  }
+
+  /** The median delay if the member has been slow for some seconds and still is; else null. */
+  get lasting(): Delay | null {
+    if (this.#windows.length < WINDOWS || this.#windows.at(-1)!.ms < this.slowMs) return null;
+    const median = this.#windows.toSorted((a, b) => a.ms - b.ms)[Math.floor(WINDOWS / 2)]!;
+    return median.ms >= this.slowMs ? median : null;
+  }
+}
