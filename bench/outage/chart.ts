@@ -15,7 +15,8 @@ const PLOT_PX = 104;
 const ROW_PX = HEADING_PX + PLOT_PX + 22;
 /** A plot begins this long before the fault. */
 const BEFORE_MS = 2000;
-const TIME_STEP_MS = 2000;
+/** The time axis has about this many labels, at whole seconds. */
+const TIME_LABELS = 6;
 /** The ends of the logarithmic latency axis. */
 const WAIT_MS_MIN = 0.4;
 const WAIT_MS_MAX = 16_000;
@@ -55,7 +56,8 @@ function plot(outcome: Outcome, width: number, endMs: number): string[] {
   const xOf = (ms: number) => Math.round((width * (ms + BEFORE_MS)) / (endMs + BEFORE_MS));
   const pointOf = ({ dueMs, waitMs }: Request) => `${xOf(dueMs)} ${yOf(waitMs)}`;
   const shown = outcome.requests.filter(({ dueMs }) => dueMs >= -BEFORE_MS);
-  const times = Array.from({ length: endMs / TIME_STEP_MS }, (_, at) => at * TIME_STEP_MS);
+  const stepMs = 1000 * Math.round(endMs / TIME_LABELS / 1000);
+  const times = Array.from({ length: endMs / stepMs }, (_, at) => at * stepMs);
   return [
     text(0, -7, verdict(outcome)),
     `<rect x="${xOf(0)}" width="${width - xOf(0)}" height="${PLOT_PX}" fill="#f4f5f7"/>`,

@@ -2,6 +2,7 @@
 import { assert } from "../base/assert.ts";
 import { RETRY_MS } from "../platform/sched/retry.ts";
 import type { KeeperFailure, LeaseKeeper } from "../service/lease/lease-keeper.ts";
+import { promotionExtensionMs } from "../state/lease/limits.ts";
 import type { Context } from "./context.ts";
 import { callPeer, type Links } from "./links.ts";
 import { CallError } from "./remote.ts";
@@ -127,8 +128,8 @@ export class LessorDuty {
     if (state.appliedSequence < this.#barrier.sequence) return;
     this.#barrier = null;
     assert(state.stored === null || state.isPrimary, "federation: a standby would expire leases");
-    // A deposed leader of the previous primary renews for up to its own election timeout.
+    // A deposed leader of the previous primary renews for at most its own election timeout.
     const previousMs = 1000 * (state.shared?.epochs.at(-2)?.ttlMinSeconds ?? 0);
-    lessor.promote(Math.max(config.electionTimeoutMs, previousMs), now());
+    lessor.promote(Math.max(promotionExtensionMs(config.electionTimeoutMs), previousMs), now());
   }
 }

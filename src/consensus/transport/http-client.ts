@@ -4,7 +4,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Network } from "../../platform/network.ts";
 import { encodeHead, type HeadField } from "../../wire/http1/head.ts";
 import { Http1Reader } from "../../wire/http1/message-reader.ts";
-import { type IdleConnections, ReusableConnection } from "./idle-connections.ts";
+import { type Dial, type IdleConnections, ReusableConnection } from "./idle-connections.ts";
 import { closedEarly, dialPeer, hostField } from "./peer-address.ts";
 import { CAPABILITIES_FIELD } from "./identity.ts";
 
@@ -55,7 +55,9 @@ export function sendRequest(
     if (isOver) return;
     isOver = true;
     clock.cancelTimer(timer);
-    connection?.socket.destroy();
+    if (pool === undefined) connection?.socket.destroy();
+    else if (connection === null) pool.withdraw(borrower);
+    else pool.discard(connection);
   };
   const finish = (answer: PeerResponse | null, isReusable = false): void => {
     if (isOver) return;
@@ -81,10 +83,10 @@ export function sendRequest(
     request.onSent?.();
     exchange(opened, request, finish);
   };
-  const idle = pool?.take(url);
-  if (idle === undefined)
-    dialPeer(platform, url, (socket) => connected(new ReusableConnection(socket)), failed);
-  else connected(idle);
+  const borrower = { connected, failed };
+  const dial: Dial = (onSocket, onError) => dialPeer(platform, url, onSocket, onError);
+  if (pool === undefined) dial((socket) => connected(new ReusableConnection(socket)), failed);
+  else pool.borrow(url, dial, borrower);
   return cancel;
 }
 

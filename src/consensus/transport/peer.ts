@@ -10,6 +10,7 @@ import { MessageEncoder, type StreamEncoder } from "./message-stream.ts";
 import type { PeerSeries } from "./peer-metrics.ts";
 import { PeerUrls } from "./peer-urls.ts";
 import { Pipeline } from "./pipeline.ts";
+import type { IdleConnections } from "./idle-connections.ts";
 import { Prober } from "./prober.ts";
 import { SnapshotPost, type OutgoingSnapshot } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
@@ -180,6 +181,11 @@ export class Peer {
   /** Bytes in the send queue of the append stream. */
   get queuedAppendBytes(): number {
     return this.#append?.body.queuedBytes() ?? 0;
+  }
+
+  /** The pool in which the probes keep a connection open; undefined before `monitor`. */
+  get pool(): IdleConnections | undefined {
+    return this.#prober?.pool;
   }
 
   /** Starts metrics and probing, once the peer is known to be a member. Idempotent. */

@@ -37,20 +37,21 @@ export interface ProberOptions {
  * the log and the metrics only.
  */
 export class Prober {
+  /** The probes keep a connection of this pool open. Other short requests may use it too. */
+  readonly pool: IdleConnections;
   readonly #options: ProberOptions;
   /** When each warning was last given, monotonic ms. */
   readonly #warnedMs = new Map<string, number>();
   /** The logged reason why the peer is still unhealthy, or empty. */
   #reported = "";
   #smoothedMs: number | null = null;
-  readonly #pool: IdleConnections;
   #endedMs = 0;
   #timer: TimerHandle;
   #cancel = (): void => {};
 
   constructor(options: ProberOptions) {
     this.#options = options;
-    this.#pool = new IdleConnections(options.clock, REUSE_MS);
+    this.pool = new IdleConnections(options.clock, REUSE_MS);
     this.#timer = options.clock.startTimer(PAUSE_MS, this.#probe);
   }
 
@@ -58,14 +59,14 @@ export class Prober {
   stop(): void {
     this.#options.clock.cancelTimer(this.#timer);
     this.#cancel();
-    this.#pool.clear();
+    this.pool.clear();
   }
 
   readonly #probe = (): void => {
     const { clock, urls } = this.#options;
     const url = urls.current;
     // After a stall of this process, the probe runs before the timer of the pool.
-    if (clock.monotonicMs() - this.#endedMs > REUSE_MS) this.#pool.clear();
+    if (clock.monotonicMs() - this.#endedMs > REUSE_MS) this.pool.clear();
     let sentMs = 0;
     const onSent = (): void => {
       sentMs = clock.monotonicMs();
@@ -74,7 +75,7 @@ export class Prober {
     const onFailure = (cause: string): void => void (failure = cause);
     this.#cancel = sendRequest(
       this.#options,
-      { ...PROBE, method: "GET", url, pool: this.#pool, onSent, onFailure },
+      { ...PROBE, method: "GET", url, pool: this.pool, onSent, onFailure },
       (answer) => {
         this.#endedMs = clock.monotonicMs();
         this.#timer = clock.startTimer(PAUSE_MS, this.#probe);

@@ -141,6 +141,11 @@ export class Transport {
     return true;
   }
 
+  /** The pool in which the probes keep a connection to member `id` open. */
+  poolOf(id: bigint): Peer["pool"] {
+    return this.#peers.get(id)?.pool;
+  }
+
   /** Logs that `id` has asked this member for a stream of `wantedId`, if `id` is a member. */
   noteMisdirected(id: bigint, wantedId: bigint): void {
     if (!this.#remotes.has(id)) this.#peers.get(id)?.log.misdirected(wantedId.toString(16));

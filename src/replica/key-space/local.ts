@@ -13,6 +13,7 @@ import type { KeySpace, KeyStorage } from "../../service/key-space.ts";
 import type { LeaseKeeper } from "../../service/lease/lease-keeper.ts";
 import { revocationsIn } from "../../service/lease/pending-revocations.ts";
 import { LocalLockStore } from "../../service/lock/lock-store.ts";
+import { promotionExtensionMs } from "../../state/lease/limits.ts";
 import { WatchHub } from "../../state/mvcc/watch/hub.ts";
 import type { KeySpaceHost } from "./host.ts";
 
@@ -163,5 +164,5 @@ export function promoteLessor(host: KeySpaceHost, term: number): void {
   const { lessor, group, config, platform } = host;
   // A refused conf change is also an empty entry, so the lessor may be primary already.
   if (lessor.isPrimary || !group.isLeader || term !== group.term) return;
-  lessor.promote(config.electionTimeoutMs, platform.clock.monotonicMs());
+  lessor.promote(promotionExtensionMs(config.electionTimeoutMs), platform.clock.monotonicMs());
 }

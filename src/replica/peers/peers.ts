@@ -103,6 +103,7 @@ export class Peers {
       leader,
       memberId,
       isPrimary,
+      poolOf: (id) => this.transport.poolOf(id),
       timeoutMs,
       electionTimeoutMs: config.electionTimeoutMs,
       historyFields,

@@ -1,4 +1,5 @@
 import type { Lessor } from "../../state/lease/lessor.ts";
+import { confirmationValidMs } from "../../state/lease/limits.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { KeyConsensus } from "../consensus.ts";
 
@@ -20,14 +21,14 @@ export interface LeadershipCheckOptions {
 export class LeadershipCheck {
   readonly #options: LeadershipCheckOptions;
   /**
-   * How long a confirmation is valid. A newer leader extends every lease by this time beyond its
-   * full TTL (`Lessor.promote`).
+   * How long a confirmation is valid. A newer leader extends every lease by at least this time
+   * beyond its full TTL (`Lessor.promote`).
    */
   readonly #sureMs: number;
 
   constructor(options: LeadershipCheckOptions) {
     this.#options = options;
-    this.#sureMs = options.electionTimeoutMs;
+    this.#sureMs = confirmationValidMs(options.electionTimeoutMs);
   }
 
   /**

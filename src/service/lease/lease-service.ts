@@ -72,18 +72,21 @@ export class LeaseService {
 
   grant(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const request = decodeLeaseGrantRequest(bytes, start, end);
-    const { quota, noSpace, proposer, sink } = this.#options;
+    const { lessor, quota, noSpace, proposer, sink } = this.#options;
     const refusal = this.#checkGrantee(callId);
     if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
     if (!quota.admits(LEASE_GRANT_BYTES)) {
       noSpace.refuse((error) => this.#fail(callId, error));
       return;
     }
-    if (request.id !== 0n) {
+    // The entry has the raised TTL, because the leader's minimum may be lower than this member's.
+    const ttl = Math.max(request.ttl, lessor.ttlMinSeconds);
+    if (request.id !== 0n && ttl === request.ttl) {
       proposer.propose(RequestField.leaseGrant, bytes, { start, end }, callId);
       return;
     }
-    const own = encodeLeaseGrantRequestToBytes({ ttl: request.ttl, id: proposer.newLeaseId() });
+    const id = request.id === 0n ? proposer.newLeaseId() : request.id;
+    const own = encodeLeaseGrantRequestToBytes({ ttl, id });
     proposer.propose(RequestField.leaseGrant, own, { start: 0, end: own.length }, callId);
   }
 

@@ -53,6 +53,7 @@ function newRig(
     membership: { get: () => ({ peerUrls }) } as unknown as Membership,
     leader: () => 2n,
     memberId: 1n,
+    poolOf: () => undefined,
     isPrimary: () => false,
     timeoutMs: TIMEOUT_MS,
     electionTimeoutMs,

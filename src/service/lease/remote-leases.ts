@@ -1,4 +1,4 @@
-import { RETRY_MS } from "../../platform/sched/retry.ts";
+import { POLL_MS, RETRY_MS } from "../../platform/sched/retry.ts";
 import { RoundRobin } from "../../platform/sched/round-robin.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
@@ -35,21 +35,34 @@ export interface RemoteLeasesOptions {
   readonly memberId: bigint;
   /** True if this member is the primary lessor, which it becomes some time after its election. */
   readonly isPrimary: () => boolean;
+  /** The pool in which the transport keeps a connection to member `id` open. */
+  readonly poolOf: (id: bigint) => IdleConnections | undefined;
   /** Lets the leader refuse a member with another history. */
   readonly historyFields: () => readonly HeadField[];
   readonly timeoutMs: number;
   readonly electionTimeoutMs: number;
 }
 
+/** A request that waits for the answer of member `to`. */
+interface Sending {
+  readonly to: bigint;
+  /** Gives the request up, and sends it to the current leader. */
+  readonly redirect: () => void;
+}
+
 /** Forwards renewals and TTL queries to the leader's peer URLs, retrying until the timeout. */
 export class RemoteLeases implements LeaseKeeper {
   readonly #options: RemoteLeasesOptions;
+  /** For the URLs to which the transport has no open connection. */
   readonly #pool: IdleConnections;
   readonly #answerMs: number;
   #tries = 0;
   /** The URL that answered last; empty when it does not any more. */
   #answering = "";
-  #inFlight = 0;
+  /** The URL of the last request that got no answer. */
+  #failing = "";
+  readonly #inFlight = new Set<Sending>();
+  #isWatching = false;
   readonly #waiting = new RoundRobin<() => void>();
 
   constructor(options: RemoteLeasesOptions) {
@@ -87,14 +100,11 @@ export class RemoteLeases implements LeaseKeeper {
     done: (result: number | KeeperFailure) => void,
     read: (bytes: Uint8Array) => number | null,
   ): void {
-    const { platform, membership, leader, memberId, isPrimary, timeoutMs } = this.#options;
+    const { platform, leader, isPrimary, timeoutMs } = this.#options;
     const { clock } = platform;
     const endMs = clock.monotonicMs() + timeoutMs;
-    const take = (answer: PeerResponse | null): void => {
-      this.#inFlight -= 1;
-      // Start queued requests before calling `done`, which may send another request and starve
-      // them. This is a loop because a queued request can finish without being sent.
-      while (this.#inFlight < FORWARDED_MAX && this.#waiting.size > 0) this.#waiting.take()();
+    const take = (answer: PeerResponse | null | "redirected"): void => {
+      if (answer === "redirected") return attempt();
       const result = answer?.status === 200 ? numberIn(answer.body, read) : null;
       if (result !== null) done(result);
       else if (answer?.status === 404) done("not found");
@@ -109,33 +119,70 @@ export class RemoteLeases implements LeaseKeeper {
         done(leader() === 0n ? "noLeader" : "timeout");
         return;
       }
-      if (this.#inFlight === FORWARDED_MAX) {
+      if (this.#inFlight.size === FORWARDED_MAX) {
         this.#waiting.add([owner, path], attempt);
         return;
       }
-      const leaderId = leader();
-      const urls = leaderId === memberId ? [] : (membership.get(leaderId)?.peerUrls ?? []);
-      // Prefer the URL that responded last. An unreachable one could delay renewals past expiry.
-      const isKnown = urls.includes(this.#answering);
-      const url = isKnown ? this.#answering : urls[this.#tries % Math.max(urls.length, 1)];
-      this.#tries += 1;
-      if (url === undefined) {
-        clock.startTimer(RETRY_MS.request, attempt);
-        return;
-      }
-      this.#inFlight += 1;
-      const fields = [
-        ["Content-Type", "application/protobuf"],
-        ...this.#options.historyFields(),
-      ] as const;
-      const request = { url, method: "POST", path, fields, body, pool: this.#pool } as const;
-      sendRequest(platform, { ...request, timeoutMs: this.#answerMs }, (answer) => {
-        if (answer !== null) this.#answering = url;
-        else if (this.#answering === url) this.#answering = "";
-        take(answer);
-      });
+      const to = leader();
+      const url = this.#urlOf(to);
+      if (url === undefined) clock.startTimer(RETRY_MS.request, attempt);
+      else this.#post({ to, url, path, body }, take);
     };
     attempt();
+  }
+
+  /** Prefers a URL that is known to work. An unreachable one could delay renewals past expiry. */
+  #urlOf(id: bigint): string | undefined {
+    const { membership, memberId, poolOf } = this.#options;
+    const urls = id === memberId ? [] : (membership.get(id)?.peerUrls ?? []);
+    const next = urls[this.#tries % Math.max(urls.length, 1)];
+    this.#tries += 1;
+    if (urls.includes(this.#answering)) return this.#answering;
+    return urls.find((url) => url !== this.#failing && poolOf(id)?.reaches(url)) ?? next;
+  }
+
+  #post(
+    { to, url, path, body }: { to: bigint; url: string; path: string; body: Uint8Array },
+    done: (answer: PeerResponse | null | "redirected") => void,
+  ): void {
+    const { platform, historyFields, poolOf } = this.#options;
+    const end: typeof done = (answer) => {
+      this.#inFlight.delete(sending);
+      // Start queued requests before calling `done`, which may send another request and starve
+      // them. This is a loop because a queued request can finish without being sent.
+      while (this.#inFlight.size < FORWARDED_MAX && this.#waiting.size > 0) this.#waiting.take()();
+      done(answer);
+    };
+    const redirect = (): void => {
+      cancel();
+      end("redirected");
+    };
+    const sending = { to, redirect };
+    this.#inFlight.add(sending);
+    // A new connection may need DNS at both ends, which can fail while Raft's streams stay open.
+    const probed = poolOf(to);
+    const pool = probed?.reaches(url) === true ? probed : this.#pool;
+    const fields = [["Content-Type", "application/protobuf"], ...historyFields()] as const;
+    const request = { url, method: "POST", path, fields, body, pool } as const;
+    const cancel = sendRequest(platform, { ...request, timeoutMs: this.#answerMs }, (answer) => {
+      if (answer === null) this.#failing = url;
+      if (answer !== null) this.#answering = url;
+      else if (this.#answering === url) this.#answering = "";
+      end(answer);
+    });
+    this.#watchLeader();
+  }
+
+  /** Redirects the requests in flight when another member leads. The old leader may be frozen. */
+  #watchLeader(): void {
+    if (this.#isWatching || this.#inFlight.size === 0) return;
+    this.#isWatching = true;
+    this.#options.platform.clock.startTimer(POLL_MS.leader, () => {
+      this.#isWatching = false;
+      const leader = this.#options.leader();
+      for (const { to, redirect } of this.#inFlight) if (leader !== 0n && to !== leader) redirect();
+      this.#watchLeader();
+    });
   }
 }
 

@@ -273,3 +273,14 @@ test("ticks that are only a little late are no pause", () => {
   assert.deepEqual(expired(lessor, 999_999), []);
   assert.deepEqual(expired(lessor, 1_000_000), [1n]);
 });
+
+test("a high minimum TTL is kept for etcd's sake, but is not promised", () => {
+  const lessor = new Lessor({ hashSeed: 7, ttlMinSeconds: 8, hasCheckpoints: false });
+  lessor.promote(0, 0);
+  lessor.grant(1n, 3, 0);
+  assert.equal(lessor.nextExpiryMs, 8000);
+  assert.equal(renew(lessor, 1n, 1000), 3);
+  assert.equal(lessor.nextExpiryMs, 9000);
+  lessor.restore({ id: 2n, ttl: 1, remaining: 0 });
+  assert.equal(lessor.ttlOf(lessor.find(2n)), 2);
+});

@@ -4,7 +4,7 @@ import { Attachments } from "./attachments.ts";
 import { DueHeap } from "./due-heap.ts";
 import { joinLeaseId, type LeaseId } from "./lease-id.ts";
 import { LeaseTable, NO_SLOT } from "./lease-table.ts";
-import { TTL_MAX_S } from "./limits.ts";
+import { COMMON_TTL_MIN_S, TTL_MAX_S } from "./limits.ts";
 import { RunningTime } from "./running-time.ts";
 import type { ByteSpan } from "../../base/span.ts";
 
@@ -34,7 +34,7 @@ export const Renewal = {
 export interface LessorOptions {
   /** Up to 53 bits, unpredictable in production: so that clients cannot aim at one hash bucket. */
   readonly hashSeed: number;
-  /** Shorter TTLs are raised to this value (see limits.ts). */
+  /** This member keeps each lease for at least this long (see limits.ts). */
   readonly ttlMinSeconds: number;
   /** True when long leases get checkpoints (feature LeaseCheckpoint). */
   readonly hasCheckpoints: boolean;
@@ -70,7 +70,7 @@ export interface DueCheckpoint {
 export class Lessor {
   /** Called after a key was attached to the lease in `slot`. */
   onAttach: ((slot: number, key: ByteSpan) => void) | null = null;
-  /** Shorter TTLs are raised to this. In a federation it is the primary cluster's. */
+  /** The shortest TTL that this member proposes. In a federation it is the primary cluster's. */
   ttlMinSeconds: number;
   readonly #options: LessorOptions;
   readonly #table: LeaseTable;
@@ -133,17 +133,20 @@ export class Lessor {
   /** Adds a lease from the backend at startup. `leaseChanged` attaches its keys afterwards. */
   restore({ id, ttl, remaining }: StoredLease): void {
     if (this.has(id)) return;
-    const slot = this.#table.add(id, Math.max(ttl, this.#options.ttlMinSeconds));
+    const slot = this.#table.add(id, promisedTtl(ttl, this.#options.ttlMinSeconds));
     this.#table.remaining[slot] = Math.max(0, remaining);
   }
 
-  /** Grants a lease and returns its slot, or an error. A TTL below the minimum is raised. */
+  /** Grants a lease and returns its slot, or an error. See `promisedTtl` for a short TTL. */
   grant(id: bigint, ttlSeconds: number, nowMs: number): number | GrantError {
     if (id === 0n) return "leaseNotFound";
     if (ttlSeconds > TTL_MAX_S) return "leaseTtlTooLarge";
     if (this.has(id)) return "leaseExists";
-    const slot = this.#table.add(id, Math.max(ttlSeconds, this.ttlMinSeconds));
-    if (this.#isPrimary) this.#start(slot, 0, this.#time.at(nowMs));
+    const slot = this.#table.add(id, promisedTtl(ttlSeconds, this.ttlMinSeconds));
+    if (this.#isPrimary) {
+      const runningMs = this.#time.at(nowMs);
+      this.#start(slot, runningMs + this.#keptSeconds(slot) * MS_PER_S, runningMs);
+    }
     this.granted += 1;
     return slot;
   }
@@ -290,7 +293,7 @@ export class Lessor {
     const ttl = table.ttl[slot]!;
     // Keep the extension from a promotion: the previous leader may have renewed the lease before it
     // noticed that it was deposed.
-    const expiryMs = Math.max(endMs, runningMs + ttl * MS_PER_S);
+    const expiryMs = Math.max(endMs, runningMs + this.#keptSeconds(slot) * MS_PER_S);
     table.expiryMs[slot] = expiryMs;
     this.#expiries.set(slot, expiryMs);
     return ttl;
@@ -318,7 +321,7 @@ export class Lessor {
     for (let slot = this.#nextStart; slot < end; slot += 1) {
       // Leases granted or renewed since the promotion already have an expiry time.
       if (this.#table.ttl[slot]! === 0 || this.#hasExpiry(slot)) continue;
-      this.#start(slot, this.#extendMs, this.#promotedMs);
+      this.#start(slot, this.#promotedExpiryMs(slot), this.#promotedMs);
     }
     this.#nextStart = end < this.#table.top ? end : Number.POSITIVE_INFINITY;
     return end < this.#table.top;
@@ -399,10 +402,9 @@ export class Lessor {
     if (this.#table.checkpointing[slot]! > 0) this.#table.checkpointing[slot]! -= 1;
   }
 
-  /** Starts the lease's timer, from the checkpointed remaining TTL if there is one. */
-  #start(slot: number, extendMs: number, runningMs: number): void {
+  /** Starts the lease's timer. */
+  #start(slot: number, expiryMs: number, runningMs: number): void {
     assert(this.#isPrimary, "lease: only the primary starts timers");
-    const expiryMs = runningMs + extendMs + this.#secondsLeft(slot) * MS_PER_S;
     this.#table.expiryMs[slot] = expiryMs;
     this.#expiries.set(slot, expiryMs);
     this.#scheduleCheckpoint(slot, runningMs);
@@ -412,7 +414,7 @@ export class Lessor {
     return this.#table.expiryMs[slot]! !== Number.POSITIVE_INFINITY;
   }
 
-  /** The expiry time of a lease that `startMore` has not reached yet. */
+  /** The expiry time that the last promotion gives a lease. */
   #promotedExpiryMs(slot: number): number {
     return this.#promotedMs + this.#extendMs + this.#secondsLeft(slot) * MS_PER_S;
   }
@@ -423,8 +425,23 @@ export class Lessor {
     this.#checkpoints.set(slot, runningMs + CHECKPOINT_INTERVAL_MS);
   }
 
+  /** The time that a new leader owes a lease: its checkpointed remaining TTL, if it has one. */
   #secondsLeft(slot: number): number {
     const remaining = this.#table.remaining[slot]!;
-    return remaining > 0 ? remaining : this.#table.ttl[slot]!;
+    return remaining > 0 ? remaining : Math.max(this.#keptSeconds(slot), COMMON_TTL_MIN_S);
   }
+
+  /** An etcd member with the same flags promises the minimum, whatever TTL its entry has. */
+  #keptSeconds(slot: number): number {
+    return Math.max(this.#table.ttl[slot]!, this.ttlMinSeconds);
+  }
+}
+
+/**
+ * The TTL that a member stores and tells clients for a lease whose entry has `ttlSeconds`. A
+ * minimum above the common one counts only if the proposer has put it into the entry, because the
+ * next leader may have a shorter election timeout.
+ */
+function promisedTtl(ttlSeconds: number, ttlMinSeconds: number): number {
+  return Math.max(ttlSeconds, Math.min(ttlMinSeconds, COMMON_TTL_MIN_S));
 }

@@ -14,3 +14,30 @@ export function ttlMinSeconds(electionTimeoutMs: number, heartbeatMs: number): n
   const ticks = Math.floor((MIN_TTL_HALF_ELECTIONS * electionTicks) / 2);
   return Math.ceil((ticks * heartbeatMs) / MS_PER_S);
 }
+
+/**
+ * The minimum TTL at the default election timeout. No member promises more than this or the TTL in
+ * the log, whichever is longer, and every new leader gives a lease at least that much.
+ */
+export const COMMON_TTL_MIN_S = 2;
+
+/**
+ * The default election timeout. Members do not know each other's timeouts, so this constant
+ * separates what an old leader may promise from what a new leader must allow for.
+ *
+ * Invariant: confirmationValidMs(a) <= promotionExtensionMs(b), for any timeouts a and b.
+ */
+const LEADER_OVERLAP_MS = 1000;
+
+/** For how long a leader renews leases after it began a read round that a quorum has confirmed. */
+export function confirmationValidMs(electionTimeoutMs: number): number {
+  return Math.min(electionTimeoutMs, LEADER_OVERLAP_MS);
+}
+
+/**
+ * The time that a new leader adds to each lease. It was elected after the old leader's last
+ * confirmed round began, so this covers all renewals of that leader, even after an early election.
+ */
+export function promotionExtensionMs(electionTimeoutMs: number): number {
+  return Math.max(electionTimeoutMs, LEADER_OVERLAP_MS);
+}

@@ -3,16 +3,26 @@
  * third of the TTL, so the shortest lease of 2 s outlasts a pause that is too short to be noticed.
  */
 const PAUSE_MS_MIN = 500;
+/** With each pause of a series, at most this much more counts. The shortest lease outlasts it. */
+const USUAL_STEP_MS = 1000;
+/** A series of pauses ends when the process has run for this long: a typical session's TTL. */
+const CALM_MS = 10_000;
 
 /**
  * Monotonic time without the pauses in which the process did not run: it was stopped, its machine
  * was suspended, or its event loop waited for a disk.
+ *
+ * Pauses that keep coming do count, or a stuttering leader would hardly ever end a lease. Clients
+ * can renew between them. Only the part of a pause that exceeds the usual length is left out.
  */
 export class RunningTime {
-  /** The sum of all pauses that `at` has noticed. */
+  /** The sum of all time that `at` has left out. */
   pausedMs = 0;
   readonly #tickMs: number;
   #lastMs: number | null = null;
+  /** The usual length of a pause. It approaches the longest pause of the current series. */
+  #usualMs = 0;
+  #pauseEndedMs = Number.NEGATIVE_INFINITY;
 
   /** While the process runs, `at` must be called at least once in `tickMs`. */
   constructor(tickMs: number) {
@@ -23,7 +33,13 @@ export class RunningTime {
   at(nowMs: number): number {
     const lastMs = this.#lastMs ?? nowMs;
     const lateMs = nowMs - lastMs - this.#tickMs;
-    if (lateMs >= PAUSE_MS_MIN) this.pausedMs += lateMs;
+    if (lateMs >= PAUSE_MS_MIN) {
+      if (lastMs - this.#pauseEndedMs >= CALM_MS) this.#usualMs = 0;
+      const unusualMs = Math.max(0, lateMs - this.#usualMs);
+      this.pausedMs += unusualMs;
+      this.#usualMs += Math.min(unusualMs, USUAL_STEP_MS);
+      this.#pauseEndedMs = nowMs;
+    }
     this.#lastMs = Math.max(lastMs, nowMs);
     return nowMs - this.pausedMs;
   }
