@@ -87,6 +87,7 @@ export interface ClientOptions {
   /**
    * By default, the client checks a connection with calls after 2 s of silence, in a way that no
    * server limits. Null turns that off. An object adds HTTP/2 pings; servers allow one per 5 s.
+   * With pings, their timeout decides when a write to a silent member fails.
    */
   readonly keepalive?: Keepalive | null;
   readonly maxSendBytes?: number;
@@ -302,7 +303,8 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     const call = (method: Method, request: Uint8Array, timeoutMs: number) =>
       probes.unary(method, request, { timeoutMs, token: credentials?.token });
     const hasKeepalive = options.keepalive !== null;
-    pool.watchdog = new Watchdog({ platform, pool, hasKeepalive, call });
+    const hasPings = hasKeepalive && options.keepalive !== undefined;
+    pool.watchdog = new Watchdog({ platform, pool, hasKeepalive, hasPings, call });
     // A federation has no shards, and only the history guard may choose among its connections.
     if (options.shardRouting === false || options.clusters !== undefined) return;
     pool.router = new ShardRouter({

@@ -99,7 +99,7 @@ export class Election {
     const client = this.#client;
     const { platform, closed } = client;
     const { ttl, signal = closed } = options;
-    const report = reporter(client, options);
+    const report = reporter(client, { recipe: "Election", key: this.#name }, options);
     if (signal.aborted || closed.aborted) return;
     await within({ platform, parent: closed, signal }, async (stop) => {
       while (!stop.aborted) {

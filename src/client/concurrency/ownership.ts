@@ -3,7 +3,7 @@ import { compare, ops } from "../ops.ts";
 import type { Condition } from "../ops.ts";
 import type { Bytes } from "../types.ts";
 import type { ClientView } from "../view.ts";
-import type { Session } from "./session.ts";
+import { closeOwnSession, type Session } from "./session.ts";
 import { WatchCompactedError } from "../watch.ts";
 import { resumingWatch } from "./resuming-watch.ts";
 import { retry } from "./retry.ts";
@@ -88,7 +88,7 @@ export class Ownership {
   }
 
   async #release(): Promise<void> {
-    if (this.#ownsSession) return this.session[Symbol.asyncDispose]();
+    if (this.#ownsSession) return closeOwnSession(this.session);
     const { signal } = this.session;
     const { kv, platform } = this.client;
     const removal = { compare: [this.isHeld()], success: [ops.delete(this.key)] };

@@ -6,7 +6,7 @@ import type { LeaseRef } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { LocalMutexes } from "./local-mutex.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
-import { retry } from "./retry.ts";
+import { isTransient, retry } from "./retry.ts";
 import { limitOptionsOf, checkLimitOptions, TTL_OPTIONS } from "../transport/options.ts";
 
 /** Default session TTL in seconds, as in etcd's client. */
@@ -14,8 +14,8 @@ const TTL_S = 60;
 const MS_PER_S = 1000;
 
 /**
- * How long a failed acquisition waits for its session to close, in ms. The caller may close the
- * client next, and a key that is left behind blocks other waiters until the lease expires.
+ * How long a recipe waits for the revocation of its lease after a failure, in ms. The caller may
+ * close the client next, and a key that is left behind blocks others until the lease expires.
  */
 const CLEANUP_MS = 1000;
 
@@ -140,6 +140,39 @@ export class Session implements AsyncDisposable {
   }
 }
 
+/**
+ * Closes a session that a recipe has opened for itself. All work under its lease must have ended.
+ * Rejects like `Session.close`.
+ *
+ * Unlike `Session.close`, it also revokes a lease that was not renewed in time, and it keeps trying
+ * in the background during an outage. A cluster that recovers gives each lease its full TTL again,
+ * so the keys of an abandoned lease would block all waiters for that long.
+ */
+export async function closeOwnSession(session: Session): Promise<void> {
+  try {
+    await session[Symbol.asyncDispose]();
+  } catch (error) {
+    if (error instanceof EtcdError && isTransient(error)) void revokeWhenReachable(session);
+    throw error;
+  }
+  const { client, lost } = session;
+  if (lost === null || lost.code === "LeaseNotFound") return;
+  await waitForCleanup(client, revokeWhenReachable(session));
+}
+
+/** Tries to revoke the session's lease until the cluster answers or the client closes. */
+async function revokeWhenReachable(session: Session): Promise<void> {
+  const { lease, platform, closed } = session.client;
+  // If the cluster refuses, the lease is gone already, or it expires.
+  await retry(platform, closed, (signal) => lease.revoke(session, { signal })).catch(() => {});
+}
+
+/** Waits for `cleanup`, but for no longer than `CLEANUP_MS`. Never rejects. */
+async function waitForCleanup({ platform }: ClientView, cleanup: Promise<void>): Promise<void> {
+  const limits = { platform, timeoutMs: CLEANUP_MS };
+  await within(limits, (signal) => orAborted(cleanup, signal)).catch(() => {});
+}
+
 /** What errors say about an acquisition, and what it does if its lease is lost while it waits. */
 interface Subject {
   readonly call: string;
@@ -208,9 +241,7 @@ export async function withOwnSession<T>(
     return result;
   } finally {
     if (result === null && session !== undefined) {
-      const closing = session.close().catch(() => {});
-      const limits = { platform, timeoutMs: CLEANUP_MS };
-      await within(limits, (signal) => orAborted(closing, signal)).catch(() => {});
+      await waitForCleanup(client, closeOwnSession(session));
     }
   }
 }

@@ -31,7 +31,7 @@ export class Config<T extends object> extends Live<Readonly<T>> {
   readonly #options: ConfigOptions<T>;
 
   private constructor(client: ClientView, start: LiveStart<T>, options: ConfigOptions<T>) {
-    super(client, start, options);
+    super(client, "Config", start, options);
     this.#client = client;
     this.#prefix = start.source.prefix;
     this.#options = options;
@@ -61,7 +61,7 @@ export class Config<T extends object> extends Live<Readonly<T>> {
     });
     const hasSeparator = /(^|[/.:_-])$/.test(string(prefix, "prefix"));
     const source = keysUnder(client, hasSeparator ? prefix : `${prefix}/`);
-    const report = reporter(client, options);
+    const report = reporter(client, { recipe: "Config", key: source.prefix }, options);
     const fields = Object.keys(options.defaults);
     let known = new Set(fields);
     const view = (keys: Keys): T => {

@@ -2,6 +2,7 @@ import { pause } from "../transport/pause.ts";
 import { within } from "../transport/within.ts";
 import type { ClientView } from "../view.ts";
 import { follow, type Keys, type Snapshot, type Source } from "./follow.ts";
+import { bytesToKeyText } from "../../base/text.ts";
 
 /** Pause after the server refused a read or watch, in ms. An administrator may repair that. */
 const REFUSED_PAUSE_MS = 1000;
@@ -15,16 +16,19 @@ export interface BackgroundOptions {
 /**
  * Returns a function that passes an error to `onError`. If that throws, the exception is uncaught,
  * as in any listener. Without `onError`, it warns of each error that differs from the last one.
+ * The warning begins with the name of the recipe and its key, including the client's namespace.
  */
 export function reporter(
-  { platform }: ClientView,
+  { platform, prefix }: ClientView,
+  { recipe, key }: { readonly recipe: string; readonly key: string },
   options: BackgroundOptions,
 ): (error: unknown) => Error {
+  const subject = `${recipe} ${JSON.stringify(bytesToKeyText(prefix) + key)}`;
   let lastMessage = "";
   return (error) => {
     const reason = error instanceof Error ? error : new Error(String(error));
     if (options.onError !== undefined) platform.defer(() => options.onError?.(reason));
-    else if (reason.message !== lastMessage) platform.warn?.(reason.message);
+    else if (reason.message !== lastMessage) platform.warn?.(`${subject}: ${reason.message}`);
     lastMessage = reason.message;
     return reason;
   };
@@ -53,11 +57,16 @@ export class Live<T> implements AsyncIterable<T>, Disposable, AsyncDisposable {
   readonly #waiters: (() => void)[] = [];
 
   /** @throws what `view` throws for the first state. Later it keeps the last good value. */
-  protected constructor(client: ClientView, start: LiveStart<T>, options: BackgroundOptions) {
+  protected constructor(
+    client: ClientView,
+    recipe: string,
+    start: LiveStart<T>,
+    options: BackgroundOptions,
+  ) {
     const { source, view } = start;
     let first: Snapshot<Keys> | undefined = start.first;
     this.#value = view(first.state);
-    const report = reporter(client, options);
+    const report = reporter(client, { recipe, key: source.prefix }, options);
     const fail = (error: unknown): void => void (this.#error = report(error));
     const limits = {
       platform: client.platform,

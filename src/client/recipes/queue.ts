@@ -1,7 +1,12 @@
 import { jsonText, nonEmpty } from "../arguments.ts";
 import { NotOwnerError } from "../errors.ts";
 import { retry } from "../concurrency/retry.ts";
-import { type Session, type TtlOptions, withOwnSession } from "../concurrency/session.ts";
+import {
+  closeOwnSession,
+  type Session,
+  type TtlOptions,
+  withOwnSession,
+} from "../concurrency/session.ts";
 import { compare, type Condition, type Op, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
@@ -213,7 +218,7 @@ export class Job<T> implements AsyncDisposable {
 
   /** Returns the item to the queue, unless it was acknowledged. Idempotent. */
   release(): Promise<void> {
-    return this.#session[Symbol.asyncDispose]();
+    return closeOwnSession(this.#session);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -1,6 +1,6 @@
 import { positive, wrongType } from "../arguments.ts";
 import { ATTEMPT_MS } from "../concurrency/retry.ts";
-import { Session } from "../concurrency/session.ts";
+import { closeOwnSession, Session } from "../concurrency/session.ts";
 import { EtcdError } from "../errors.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import { pause } from "../transport/pause.ts";
@@ -58,6 +58,8 @@ export class Registration implements AsyncDisposable {
   readonly #closing = new AbortController();
   #running: Promise<void> = Promise.resolve();
   #session: Session | null = null;
+  /** Earlier sessions that were lost. The key may still be attached to one of their leases. */
+  readonly #lostSessions: Session[] = [];
   /** The key for which `#session` was opened. */
   #sessionKey = "";
   /** The value that was written with `#session`, if any. */
@@ -72,7 +74,7 @@ export class Registration implements AsyncDisposable {
     this.#client = client;
     this.#entry = entry;
     this.#options = options;
-    this.#report = reporter(client, options);
+    this.#report = reporter(client, { recipe: "Registration", key: entry.key }, options);
     this.#ttl = positive(options.ttl ?? TTL_S, "ttl");
     this.#intervalMs = positive(options.checkIntervalMs ?? CHECK_INTERVAL_MS, "checkIntervalMs");
     this.#failuresMax = positive(options.failuresMax ?? FAILURES_MAX, "failuresMax");
@@ -192,6 +194,8 @@ export class Registration implements AsyncDisposable {
     if (this.#session?.signal.aborted !== false) {
       this.#written = null;
       this.#sessionKey = key;
+      if (this.#session !== null) this.#lostSessions.push(this.#session);
+      this.#session = null;
       this.#session = await Session.open(this.#client, { ...options, ttl: this.#ttl });
     }
     if (this.#written === value && (await kv.exists(key, options))) return;
@@ -203,12 +207,15 @@ export class Registration implements AsyncDisposable {
       if (error instanceof EtcdError && error.code === "LeaseNotFound") this.#session.release();
       throw error;
     }
+    // The key now has the new lease, so these revocations do not interrupt the listing.
+    await Promise.all(this.#lostSessions.splice(0).map(closeOwnSession));
   }
 
   async #withdraw(): Promise<void> {
-    const session = this.#session;
+    const sessions = this.#lostSessions.splice(0);
+    if (this.#session !== null) sessions.push(this.#session);
     this.#session = null;
-    await session?.[Symbol.asyncDispose]();
+    await Promise.all(sessions.map(closeOwnSession));
   }
 }
 

@@ -138,7 +138,7 @@ export class Service<M = unknown> extends Live<readonly Instance<M>[]> {
     start: LiveStart<readonly Instance<M>[]>,
     options: BackgroundOptions & { readonly name: string },
   ) {
-    super(client, start, options);
+    super(client, "Service", start, options);
     this.name = options.name;
     // Short-lived processes must not all begin with the same instance.
     this.#next = Math.floor(client.platform.random() * this.value.length);

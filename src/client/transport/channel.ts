@@ -153,6 +153,8 @@ export class Channel {
     );
     if (call === null) return null;
     call.endpoint = connection.endpoint.text;
+    call.requestBytes = message?.length ?? 0;
+    if (method.policy === "write" && method.isSlow !== true && !isOpen) call.shortWrite = method;
     if (how.moves !== null && method.policy !== "write") {
       call.movable = method;
       call.moves = how.moves;

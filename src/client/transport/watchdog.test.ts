@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Client } from "../index.ts";
+import type { Client, ClientOptions, EtcdError } from "../index.ts";
 import { answer, outcome, rig, silent } from "../testing/rig.ts";
 
 function eventsOf(client: Client): string[] {
@@ -61,14 +61,59 @@ test("a silent connection to the only endpoint is replaced, and only its read mo
   for (const connection of cluster.servers[0]!.connections) connection.receive = silent;
   const read = outcome(client.kv.get("k"));
   const write = outcome(client.kv.put("k", "v"));
-  await cluster.advance(7000);
-  assert.equal(read.state, "done");
+  const costly = outcome(client.kv.compact(1));
+  await cluster.advance(5500);
   assert.equal(write.state, undefined);
+  await cluster.advance(1500);
+  assert.equal(read.state, "done");
+  assert.match(write.state!, /^Unavailable: .*no answer for 6 s.*outcome of the write is unknown/);
+  assert.equal(costly.state, undefined);
   await cluster.advance(34_000);
-  assert.match(write.state!, /^Unavailable: .*no answer for 40 s/);
+  assert.match(costly.state!, /^Unavailable: .*no answer for 40 s/);
   assert.equal(cluster.seen.length, 1);
   assert.deepEqual(events, [
     "disconnected 10.0.0.1:1000 no answer for 6 s",
     "connected 10.0.0.1:1000",
   ]);
+});
+
+const put = (client: Client) => client.kv.put("k", "v");
+const PINGS = { timeMs: 10_000, timeoutMs: 5000, withoutStream: false };
+const FROZEN_WRITES: [
+  name: string,
+  failsAfterMs: number,
+  write: (client: Client) => Promise<unknown>,
+  options?: ClientOptions,
+][] = [
+  ["a put", 3000, put],
+  ["a put with a long time limit", 3000, put, { timeoutMs: 60_000 }],
+  ["a deletion", 3000, (client) => client.kv.delete("k")],
+  ["a put that may still be on its way", 13_000, (c) => c.kv.put("k", "v".repeat(640_000))],
+  ["a put of a client with pings", 15_000, put, { keepalive: PINGS }],
+  ["a put of a client without keepalives", 30_000, put, { keepalive: null }],
+];
+
+for (const [name, failsAfterMs, write, options] of FROZEN_WRITES) {
+  test(`at a frozen member, ${name} fails after ${failsAfterMs} ms, and is not repeated`, async () => {
+    const { cluster, client } = await rig(2, options);
+    for (const connection of cluster.servers[0]!.connections) connection.receive = silent;
+    const errors: EtcdError[] = [];
+    // Calls go round-robin, so each member gets one write.
+    for (const _ of cluster.servers) write(client).catch((error: EtcdError) => errors.push(error));
+    await cluster.advance(failsAfterMs - 500);
+    assert.equal(errors.length, 0);
+    await cluster.advance(1000);
+    assert.equal(errors[0]?.mayHaveApplied, true);
+    assert.equal(cluster.seen.filter(({ path }) => path.includes(".KV/")).length, 1);
+  });
+}
+
+test("a write keeps waiting at a slow member that answers keepalives", async () => {
+  const { cluster, client } = await rig(2);
+  cluster.servers[0]!.behaviour = (call) => {
+    if (call.path.endsWith("Put")) cluster.startTimer(20_000, () => answer(call));
+  };
+  const writes = outcome(Promise.all([put(client), put(client)]));
+  await cluster.advance(21_000);
+  assert.equal(writes.state, "done");
 });

@@ -8,6 +8,8 @@
  *    calls move to another connection if they are safe to repeat. The other calls keep waiting.
  * 4. A costly call may be the reason why its member is slow, and would slow the next member down
  *    too. It stays for its expected delay, unless the member also ignores keepalives.
+ * 5. If a member sends nothing at all for some seconds, its writes fail with an unknown outcome.
+ *    They are never repeated, but their callers can go on with another member.
  *
  * Time is counted in ticks, so that a pause of the client's own process is not blamed on a member.
  */
@@ -25,6 +27,16 @@ const LATE_TICKS = 2;
 const IDLE_STREAM_TICKS = 1600 / TICK_MS;
 /** Silence before a keepalive. It bounds how long an idle watch stays on a frozen member. */
 const KEEPALIVE_TICKS = 2000 / TICK_MS;
+/**
+ * Silence before writes fail, if another member answers. By then the cluster has usually replaced a
+ * frozen leader. Without another member, the writes wait for `REDIAL_TICKS`.
+ */
+const FAIL_WRITES_TICKS = 3000 / TICK_MS;
+/**
+ * The slowest upload that is not taken for silence: 0.5 Mbit/s. A keepalive travels behind the
+ * requests, so the member cannot answer it before they have arrived.
+ */
+const UPLOAD_BYTES_PER_TICK = 64 * TICK_MS;
 /** Silence before the endpoint is dialled again. A load balancer may then choose another member. */
 const REDIAL_TICKS = 6000 / TICK_MS;
 /** Silence before the remaining calls fail. It is longer than the default timeout of a call. */
@@ -40,6 +52,8 @@ export interface WatchdogOptions {
   readonly pool: Pool;
   /** If false, a connection may be silent for any time. */
   readonly hasKeepalive: boolean;
+  /** True if the user has configured pings. Their timeout then decides when writes fail. */
+  readonly hasPings: boolean;
   /** Makes one attempt of a call. Rejects with EtcdError. */
   readonly call: (method: Method, request: Uint8Array, timeoutMs: number) => Promise<unknown>;
 }
@@ -94,6 +108,21 @@ export class Watchdog {
     else if (ticks === REDIAL_TICKS) {
       connection.isSlow = true;
       connection.drain(reason());
+    }
+    if (ticks >= FAIL_WRITES_TICKS && !this.#options.hasPings)
+      this.#failWrites(connection, reason());
+  }
+
+  #failWrites(connection: Connection, reason: string): void {
+    const calls = [...connection.calls()];
+    const bytes = calls.reduce((sum, call) => sum + (call.isAwaited ? call.requestBytes : 0), 0);
+    const ticks = connection.silentTicks - Math.floor(bytes / UPLOAD_BYTES_PER_TICK);
+    const message = `${connection.endpoint.text}: ${reason}, so the outcome of the write is unknown`;
+    for (const call of calls) {
+      if (call.shortWrite === null) continue;
+      const hasOther = connection.isSlow && this.#options.pool.hasResponsive(call.shortWrite);
+      if (ticks >= (hasOther ? FAIL_WRITES_TICKS : REDIAL_TICKS))
+        connection.interrupt(call, message);
     }
   }
 

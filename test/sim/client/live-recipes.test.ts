@@ -300,7 +300,10 @@ scenario(
       (name) => `Config ignores "c/${name}"; its fields are port`,
     );
     assert.deepEqual(errors, expected);
-    assert.deepEqual(warnings, expected);
+    assert.deepEqual(
+      warnings,
+      expected.map((message) => `Config "c/": ${message}`),
+    );
     assert.deepEqual(config.value, { port: 2 });
   },
 );

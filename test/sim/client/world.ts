@@ -73,12 +73,13 @@ export class ClientWorld {
     this.net.partition([`client-${client}`], [SERVER]);
   }
 
-  /** Kills the member's process and starts a new one on its files. Resolves when it serves. */
-  restartMember(): Promise<void> {
+  /** Kills the member, and starts it on its files after `downMs`. Resolves when it serves. */
+  async restartMember(downMs = 0): Promise<void> {
     this.#serverClock.die();
     this.net.crash(SERVER);
     this.#disk = this.#disk.crash("kill");
     this.#serverClock = new ProcessClock(this.clock);
+    if (downMs > 0) await this.sleep(downMs);
     return this.#startMember();
   }
 
