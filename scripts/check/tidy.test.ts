@@ -27,6 +27,13 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
     { "src/replica/a.ts": 'import "../edge/peer/b.ts";', "src/edge/peer/b.ts": "" },
   ],
   ["a program that calls fetch", "dialing", { "src/programs/a.ts": "fetch(url);" }],
+  ["a timer that a test can fake", "globals", { "src/embed/a.ts": "setImmediate(run);" }],
+  ["a clock that a test can fake", "globals", { "src/x509/a.ts": "use(Date.now());" }],
+  [
+    "real time in the core",
+    "imports",
+    { "src/service/a.ts": 'import "../base/node/b.ts";', "src/base/node/b.ts": "" },
+  ],
   ["a WebSocket", "dialing", { "src/cli/a.ts": "new globalThis.WebSocket(url);" }],
   ["an import of https", "dialing", { "src/programs/a.ts": 'import "node:https";' }],
   ["a late import of tls", "dialing", { "src/cli/a.ts": 'load("node:tls");' }],

@@ -90,6 +90,8 @@ export function packedManifest(manifest: Manifest): object {
   return {
     ...Object.fromEntries(Object.entries(manifest).filter(([key]) => !CLONE_FIELDS.includes(key))),
     type: "commonjs",
+    // Yarn would not install the server's package on Node 22, where `skeindb/testing` works.
+    ...(manifest.bin && { engines: { node: ">=22.12" } }),
     bin:
       manifest.bin &&
       Object.fromEntries(Object.keys(manifest.bin).map((name) => [name, `dist/${name}.cjs`])),

@@ -8,7 +8,7 @@ import type { TestContext } from "node:test";
 import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../base/testing/tcp-probes.ts";
 import { decodePutRequest, encodeRangeResponseToBytes } from "../proto/gen/etcdserverpb.ts";
 import { Client } from "./index.ts";
-import { nodePlatform } from "./node-socket.ts";
+import { Timers } from "./node-socket.ts";
 import type { EtcdError } from "./index.ts";
 
 /** A gRPC server on Node's own HTTP/2: answers `Put` with nothing, `Range` with a value. */
@@ -101,19 +101,19 @@ test("real sockets: a closed port, and a server without HTTP/2", async (t) => {
 
 test("timers of any length wait for their time", (t) => {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const platform = nodePlatform();
+  const timers = new Timers(globalThis);
   const longestMs = 2 ** 31 - 1;
   const due: string[] = [];
-  platform.startTimer(5, () => due.push("5 ms"));
-  platform.startTimer(2 * longestMs + 1000, () => due.push("50 days"));
-  platform.startTimer(Number.POSITIVE_INFINITY, () => due.push("never"));
-  const cancelled = platform.startTimer(longestMs + 1000, () => due.push("cancelled"));
+  timers.start(5, () => due.push("5 ms"));
+  timers.start(2 * longestMs + 1000, () => due.push("50 days"));
+  timers.start(Number.POSITIVE_INFINITY, () => due.push("never"));
+  const cancelled = timers.start(longestMs + 1000, () => due.push("cancelled"));
   t.mock.timers.tick(4);
   assert.deepEqual(due, []);
   t.mock.timers.tick(1);
   assert.deepEqual(due, ["5 ms"]);
   t.mock.timers.tick(longestMs - 5);
-  platform.cancelTimer(cancelled);
+  timers.cancel(cancelled);
   t.mock.timers.tick(longestMs);
   assert.deepEqual(due, ["5 ms"]);
   t.mock.timers.tick(1000);

@@ -8,6 +8,7 @@ import type {
   TimerHandle,
   TlsOptions,
 } from "./platform.ts";
+import { clearTimeout, monotonicMs, setImmediate, setTimeout } from "../base/node/real-time.ts";
 
 /** Read buffer of a plaintext socket; it holds dozens of typical responses. */
 const READ_BUFFER_BYTES = 64 * 1024;
@@ -79,9 +80,14 @@ function connectTls(
 }
 
 /** Node's timers, for delays of any length. */
-class Timers {
+export class Timers {
   readonly #timers = new Map<TimerHandle, NodeJS.Timeout>();
+  readonly #node: { setTimeout: typeof setTimeout; clearTimeout: typeof clearTimeout };
   #lastHandle = 0;
+
+  constructor(node = { setTimeout, clearTimeout }) {
+    this.#node = node;
+  }
 
   start(delayMs: number, callback: () => void): TimerHandle {
     const handle = ++this.#lastHandle;
@@ -90,13 +96,13 @@ class Timers {
   }
 
   cancel(handle: TimerHandle): void {
-    clearTimeout(this.#timers.get(handle));
+    this.#node.clearTimeout(this.#timers.get(handle));
     this.#timers.delete(handle);
   }
 
   #arm(handle: TimerHandle, delayMs: number, callback: () => void): void {
     const laterMs = delayMs - DELAY_MS_MAX;
-    const timer = setTimeout(
+    const timer = this.#node.setTimeout(
       () => {
         if (laterMs > 0) return this.#arm(handle, laterMs, callback);
         this.#timers.delete(handle);
@@ -112,7 +118,7 @@ class Timers {
 export function nodePlatform(lookup?: LookupFunction): ClientPlatform {
   const timers = new Timers();
   return {
-    monotonicMs: () => performance.now(),
+    monotonicMs,
     startTimer: (delayMs, callback) => timers.start(delayMs, callback),
     cancelTimer: (handle) => timers.cancel(handle),
     defer: (callback) => {

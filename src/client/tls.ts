@@ -27,6 +27,7 @@ import {
 import { readSentChain } from "../x509/sent-chain.ts";
 import { chainError } from "../x509/verify.ts";
 import type { Target, TlsOptions } from "./platform.ts";
+import { wallMs } from "../base/node/real-time.ts";
 
 /** A certificate, key or CA cannot be used. The message names the file or option. */
 export class TlsConfigError extends Error {
@@ -138,7 +139,7 @@ function serverError(socket: Tls.TLSSocket, name: string, given?: Certificate[])
   try {
     const sent = readSentChain(socket);
     const roots = given ?? defaultRoots(sent);
-    const error = chainError(sent, { roots, usage: "serverAuth", nowMs: Date.now() });
+    const error = chainError(sent, { roots, usage: "serverAuth", nowMs: wallMs() });
     return error ?? hostError(sent[0]!.altNames, name);
   } catch (error) {
     return `tls: failed to parse certificate from server: ${(error as Error).message}`;

@@ -5,11 +5,12 @@ import type { Member, MemberStatus } from "../member/member.ts";
 import type { Disk } from "../platform/disk.ts";
 import type { LogFields, Logger } from "../platform/logger.ts";
 import type { Platform } from "../platform/platform.ts";
-import { nodePlatform } from "../platform/node/platform.ts";
+import { nodePlatform, requireMemberNode } from "../platform/node/platform.ts";
 import { checkOptions, type LogEntry, type MemberOptions } from "./options.ts";
 import { runMember, SILENT } from "./run-member.ts";
 import type { Encryption } from "../cli/server/encryption-keys.ts";
 import { openEncryption } from "../cli/server/encryption.ts";
+import { queueMicrotask, requireRealTime } from "../base/node/real-time.ts";
 
 const LOG_LEVELS = ["debug", "info", "warn", "error"];
 
@@ -60,6 +61,8 @@ export async function startEmbedded(
   options: MemberOptions,
   world: { readonly disk?: Disk; readonly adapt?: (platform: Platform) => Platform } = {},
 ): Promise<{ embedded: EmbeddedMember; member: Member }> {
+  requireMemberNode(options?.inMemory === true ? "in memory" : "on disk");
+  requireRealTime();
   const { config, logLevel, notes } = checkOptions(options);
   const logger = options.onLog === undefined ? SILENT : callbackLogger(options.onLog, logLevel, {});
   for (const { level, message, fields } of notes) logger.log(level, message, fields);

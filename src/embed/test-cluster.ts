@@ -1,19 +1,19 @@
 // A cluster inside one process. Members reach each other over the simulator's network, in real
 // time, so peers need no ports and can be cut off. Clients use real loopback sockets.
 
-import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../client/client.ts";
 import { KeptLease } from "../client/lease/kept-lease.ts";
 import type { LeaseRef } from "../client/types.ts";
 import { localClient } from "../member/local-client.ts";
 import type { Member } from "../member/member.ts";
 import { NodeClock } from "../platform/node/clock.ts";
-import { requireServerNode } from "../platform/node/platform.ts";
+import { requireMemberNode } from "../platform/node/platform.ts";
 import { VirtualSwitch } from "../sim/world/network.ts";
 import { startEmbedded } from "./embedded-member.ts";
 import { MemberProcess } from "./member-process.ts";
 import { memoryDisk } from "./memory-disk.ts";
 import type { MemberOptions } from "./options.ts";
+import { setTimeout } from "../base/node/real-time.ts";
 
 /** A lease or its id, or what has one: a session, a lock, a leadership or a key. */
 export type LeaseHolder = LeaseRef | { readonly lease: LeaseRef };
@@ -188,7 +188,7 @@ export class InMemoryCluster implements TestCluster {
 
   /** Starts `size` members, and resolves when all of them serve. */
   static async start(size: number, options: MemberOptions): Promise<InMemoryCluster> {
-    requireServerNode();
+    requireMemberNode("in memory");
     const cluster = new InMemoryCluster(size, options);
     try {
       await Promise.all(cluster.members.map((member) => member.start()));
@@ -227,7 +227,7 @@ export class InMemoryCluster implements TestCluster {
         return followers.includes(candidate) && followers.length > this.members.length / 2;
       });
       if (leader !== undefined) return leader;
-      await sleep(LEADER_POLL_MS);
+      await new Promise<void>((resolve) => setTimeout(resolve, LEADER_POLL_MS));
     }
     throw new Error("the cluster has no leader; start or heal a majority of its members");
   }

@@ -11,6 +11,7 @@ import {
   type LeaseHolder,
   type TestCluster,
 } from "./test-cluster.ts";
+import { setImmediate } from "../base/node/real-time.ts";
 
 export type { LeaseHolder, TestCluster, TestClusterMember } from "./test-cluster.ts";
 
@@ -46,7 +47,7 @@ const SIZE_MAX = 9;
 
 /**
  * Starts a member with an empty store. With `context`, it is closed when the test ends; otherwise
- * use `await using` or `close`.
+ * use `await using` or `close`, as in Jest. The member and its clients ignore fake timers.
  * @example
  * ```ts
  * test("stores a value", async (t) => {
@@ -60,7 +61,7 @@ export function testMember(
   first?: TestContext | TestMemberOptions,
   second?: TestMemberOptions,
 ): Promise<TestMember> {
-  return startFor(first, second, async (options) => {
+  return startFor("testMember", first, second, async (options) => {
     const own = {
       ...options,
       inMemory: true,
@@ -106,7 +107,7 @@ export function testCluster(
   first?: TestContext | TestClusterOptions,
   second?: TestClusterOptions,
 ): Promise<TestCluster> {
-  return startFor(first, second, ({ size = 3, ...options }) => {
+  return startFor("testCluster", first, second, ({ size = 3, ...options }) => {
     if (!Number.isInteger(size) || size < 1 || size > SIZE_MAX) {
       throw new RangeError(`testCluster: size must be an integer from 1 to ${SIZE_MAX}`);
     }
@@ -132,11 +133,29 @@ function recordingClients(platform: Platform, sockets: ByteSocket[]): Platform {
   return { ...platform, clientNetwork };
 }
 
+/** @throws TypeError if `first` is the `done` callback that Jest passes instead of a context. */
+function refuseCallback(name: string, first: object | undefined): void {
+  // Vitest's context is a function too.
+  if (typeof first !== "function" || isContext(first)) return;
+  const error = new TypeError(
+    `${name} got a "done" callback, because Jest and Mocha pass no test context. ` +
+      `Remove the parameter of your test function, and write:\n\n` +
+      `  let server;\n` +
+      `  beforeEach(async () => { server = await ${name}(); });\n` +
+      `  afterEach(() => server.close());\n`,
+  );
+  // Jest records the rejection, but would still wait for `done` until its time limit.
+  if (first.name === "done") setImmediate(() => (first as (error: Error) => void)(error));
+  throw error;
+}
+
 async function startFor<Options extends object, Started extends { close(): Promise<void> }>(
+  name: string,
   first: TestContext | Options | undefined,
   second: Options | undefined,
   start: (options: Partial<Options>) => Promise<Started>,
 ): Promise<Started> {
+  refuseCallback(name, first);
   if (first === undefined || !isContext(first)) return start(first ?? {});
   const starting = start(second ?? {});
   // Registered before the start ends, so that a test that times out leaves nothing running.

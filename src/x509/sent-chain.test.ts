@@ -33,6 +33,13 @@ test("all certificates are read, but before Node 26.10 only those of one path", 
   }
 });
 
+test("a certificate may come as a plain Uint8Array, as in Deno", async () => {
+  await using server = await echoServer(presenting([LOOPBACK]));
+  const raw = new Uint8Array((await connect(server.port)).end().getPeerCertificate().raw);
+  const socket = { getPeerCertificate: () => ({ raw }) } as unknown as tls.TLSSocket;
+  assert.equal(readSentChain(socket, "26.5.1")[0]?.commonName, "leaf");
+});
+
 test("the certificates can neither change by renegotiation nor be compressed", async () => {
   const options = { ...presenting([LOOPBACK]), secureOptions: secureOptions() };
   await using server = await echoServer({ ...options, maxVersion: "TLSv1.2" });

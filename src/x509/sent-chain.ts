@@ -23,7 +23,8 @@ export function readSentChain(
     return sent;
   }
   for (let each = socket.getPeerCertificate(true); each?.raw; each = each.issuerCertificate) {
-    sent.push(parseCertificate(each.raw));
+    // In Deno, `raw` is a plain Uint8Array.
+    sent.push(parseCertificate(Buffer.from(each.raw)));
     if (each.issuerCertificate === each) break;
   }
   return sent;

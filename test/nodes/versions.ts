@@ -9,6 +9,8 @@ import { output } from "../package/programs.ts";
 
 /** The oldest Node that the client library and skeinctl accept. */
 export const OLDEST_CLIENT_NODE = "20.16.0";
+/** The oldest Node that runs members in memory, and so `skeindb/testing`. */
+export const OLDEST_TESTING_NODE = "22.12.0";
 const OLDEST_SERVER_NODE = `${manifest.engines.node.slice(">=".length)}.0`;
 
 const SYSTEM = `${process.platform}-${process.arch}`;

@@ -10,9 +10,16 @@ import { build } from "rolldown";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { readManifest } from "../../scripts/package/manifest.ts";
 import { cleanEnv, withTempDir } from "../integration/program.ts";
-import { installNode, OLDEST_CLIENT_NODE, serverVersions } from "../nodes/versions.ts";
+import {
+  installNode,
+  OLDEST_CLIENT_NODE,
+  OLDEST_TESTING_NODE,
+  serverVersions,
+} from "../nodes/versions.ts";
+import { DENO_PACKAGE, useTlsInDeno } from "./deno.ts";
 import { lintTarball } from "./lint.ts";
 import { output, usePrograms } from "./programs.ts";
+import { RUNNER_PACKAGES, useRunner } from "./runners.ts";
 import { walkFirstPages } from "./walk.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
@@ -140,6 +147,10 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     await assert.rejects(run("node_modules/.bin/skein"), /needs Node 24\.12 or newer/);
     const embed = 'require("skeindb").startMember({ dataDir: "old" })';
     await assert.rejects(run("-e", embed), /needs Node 24\.12 or newer/);
+    await assert.rejects(
+      run("-e", 'require("skeindb/testing").testCluster()'),
+      /needs Node 22\.12/,
+    );
     const useOldCtl = `(async () => {
       const server = await require("skeindb/testing").testMember();
       const execFile = util.promisify(child_process.execFile);
@@ -150,6 +161,12 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
       await server.close();
     })()`;
     await output(project, [process.execPath, "-e", useOldCtl, node]);
+  },
+  "Node 22 runs node:test with members in memory, and refuses one on disk": async ({ project }) => {
+    const node = await installNode(OLDEST_TESTING_NODE);
+    await useRunner("node:test", node, project);
+    const embed = 'require("skeindb").startMember({ dataDir: "old" })';
+    await assert.rejects(output(project, [node, "-e", embed]), /on disk needs Node 24\.12/);
   },
   "the executable works without any other program": async ({ project, release }) => {
     const name = `skein-${version}-${process.platform}-${process.arch}`;
@@ -173,7 +190,22 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
   },
 };
 
-/** The suite has no randomness. Its full size adds the newest Node. */
+/** Installs the packages beside Vitest, Jest and Deno, and uses them with each. */
+async function useOtherTools({ project: first, tarball, release }: Setting): Promise<void> {
+  const project = `${first}-with-tools`;
+  mkdirSync(project);
+  writeFileSync(path.join(project, "package.json"), "{}");
+  const packages = [tarball, ...librariesIn(release), ...RUNNER_PACKAGES, DENO_PACKAGE];
+  await output(project, [...NPM_INSTALL, "--ignore-scripts", ...packages]);
+  await useRunner("node:test", process.execPath, project);
+  for (const node of [await installNode(OLDEST_TESTING_NODE), process.execPath]) {
+    await useRunner("Vitest", node, project);
+    await useRunner("Jest", node, project);
+  }
+  await useTlsInDeno(project);
+}
+
+/** The suite has no randomness. Its full size adds the newest Node, Vitest, Jest and Deno. */
 export function run({ size }: LongOptions): Promise<LongResult> {
   return withTempDir(async (dir) => {
     const setting = await releaseAndInstall(dir);
@@ -181,6 +213,7 @@ export function run({ size }: LongOptions): Promise<LongResult> {
     for (const each of await serverVersions(size)) {
       checks.push([`the package works on Node ${each}`, () => useOnNode(each, setting)]);
     }
+    if (size === "full") checks.push(["Vitest, Jest and Deno work", useOtherTools]);
     const outcomes = await Promise.all(
       checks.map(([name, check]) =>
         check(setting).then(

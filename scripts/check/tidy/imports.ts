@@ -126,7 +126,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
 
 /** Folders and files where Node's own modules and the names of the outside world may be used. */
 const NODE_HOMES = [
-  /^src\/platform\/node\//,
+  /^src\/(base|platform)\/node\//,
   /^src\/(cli|doctor|embed|kubernetes|offline|programs|undo|x509)\//,
   /^src\/client\/tls\.ts$/,
 ];
@@ -172,6 +172,9 @@ function problem(source: SourceFile, each: Import, project: Project): string | u
   }
   if (!project.texts.has(each.target)) return `${each.specifier} does not exist`;
   if (isTest(each.target)) return `${each.specifier} is for tests only`;
+  if (each.target.startsWith("src/base/node/") && !isNodeHome(source.path)) {
+    return `${each.specifier} is for platform/node, cli and socket adapters only`;
+  }
   return rankProblem(source.path, each.target, each.typeOnly);
 }
 

@@ -18,6 +18,11 @@ const FORBIDDEN = new Set([
   "globalThis",
 ]);
 
+/** Folders whose code runs inside a user's tests, where the global timers may be fakes. */
+const REAL_TIME_HOMES = /^src\/(client|embed|platform\/node|x509)\//;
+const FAKEABLE = /^((set|clear)(Timeout|Interval|Immediate)|queueMicrotask|performance)$/;
+const FAKEABLE_CALL = /^(Date\.now\b|new Date\(\)|process\.(nextTick|hrtime)|AbortSignal\.timeout)/;
+
 /** Folders whose code never waits. */
 const PROMISE_FREE = /^src\/(raft|state)\//;
 const DIGITS_ARE_FINE = /^[a-z0-9]+(-[a-z0-9]+)*(\.[a-z0-9]+)*$/;
@@ -38,6 +43,8 @@ export function checkNames(project: Project): readonly Finding[] {
       if (leftover !== null) report(comment.start, "leftover", `${leftover[1]} in a comment`);
     }
     if (!isNodeHome(source.path)) checkGlobals(source, report);
+    else if (REAL_TIME_HOMES.test(source.path) && !isTest(source.path))
+      checkRealTime(source, report);
     if (PROMISE_FREE.test(source.path) && !isTest(source.path)) checkPromises(source, report);
   }
   return findings;
@@ -59,6 +66,22 @@ function checkGlobals(source: SourceFile, report: Report): void {
       parent.property.name === "random"
     ) {
       report(node.start, "globals", "Math.random is for the platform only");
+    }
+  });
+}
+
+function checkRealTime(source: SourceFile, report: Report): void {
+  const declared = declaredNames(source);
+  walk(source.program, (node, parent) => {
+    const text = source.text.slice(node.start, node.end);
+    const isReference =
+      node.type === "Identifier" && !isLabel(node, parent) && parent?.type !== "ImportSpecifier";
+    const isCall = node.type === "CallExpression" || node.type === "NewExpression";
+    if (
+      (isReference && FAKEABLE.test(text) && !declared.has(text)) ||
+      (isCall && FAKEABLE_CALL.test(text))
+    ) {
+      report(node.start, "globals", `${text} may be a fake; use base/node/real-time.ts`);
     }
   });
 }

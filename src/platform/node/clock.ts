@@ -1,4 +1,11 @@
 import type { Clock, TimerHandle } from "../clock.ts";
+import {
+  clearTimeout,
+  monotonicMs,
+  setImmediate,
+  setTimeout,
+  wallMs,
+} from "../../base/node/real-time.ts";
 
 /** Largest delay of a Node timer; longer ones would run after 1 ms. */
 const DELAY_MS_MAX = 2 ** 31 - 1;
@@ -29,16 +36,16 @@ export class NodeClock implements Clock {
   #nextHandle = 1;
 
   monotonicMs(): number {
-    return performance.now();
+    return monotonicMs();
   }
 
   wallMs(): number {
-    return Date.now();
+    return wallMs();
   }
 
   startTimer(delayMs: number, callback: () => void): TimerHandle {
     const handle = this.#nextHandle++;
-    const dueMs = performance.now() + delayMs;
+    const dueMs = monotonicMs() + delayMs;
     this.#timers.set(handle, { dueMs, callback, timeout: this.#arm(handle, delayMs) });
     return handle;
   }
@@ -81,7 +88,7 @@ export class NodeClock implements Clock {
   #fire(handle: TimerHandle): void {
     const pending = this.#timers.get(handle);
     if (pending === undefined) return;
-    const leftMs = pending.dueMs - performance.now();
+    const leftMs = pending.dueMs - monotonicMs();
     if (leftMs > 0) {
       pending.timeout = this.#arm(handle, leftMs);
       return;

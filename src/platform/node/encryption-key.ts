@@ -1,5 +1,6 @@
 import { createHmac } from "node:crypto";
 import { readFile } from "node:fs/promises";
+import { clearTimeout, setTimeout } from "../../base/node/real-time.ts";
 
 /** Bytes of an AES-256 key. */
 const KEY_BYTES = 32;

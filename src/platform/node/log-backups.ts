@@ -1,6 +1,7 @@
 import fs from "node:fs";
 import path from "node:path";
 import type { LogRotation } from "../log-file.ts";
+import { wallMs } from "../../base/node/real-time.ts";
 
 const GZIP_SUFFIX = ".gz";
 const STAMP = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3})$/;
@@ -26,8 +27,8 @@ export class LogBackups {
   async add(): Promise<void> {
     const { dir, base, name, ext } = this.#file;
     // Two rotations in one millisecond must not get the same name.
-    this.#lastMs = Math.max(Date.now(), this.#lastMs + 1);
-    const offsetMs = this.#rotation.localTime ? new Date().getTimezoneOffset() * 60_000 : 0;
+    this.#lastMs = Math.max(wallMs(), this.#lastMs + 1);
+    const offsetMs = this.#rotation.localTime ? new Date(wallMs()).getTimezoneOffset() * 60_000 : 0;
     const stamp = new Date(this.#lastMs - offsetMs).toISOString().slice(0, -1).replaceAll(":", "-");
     try {
       await fs.promises.rename(path.join(dir, base), path.join(dir, `${name}-${stamp}${ext}`));
@@ -53,7 +54,7 @@ export class LogBackups {
     for (const [index, name] of backups.entries()) {
       const file = path.join(dir, name);
       const isSurplus = maxBackups > 0 && index < backups.length - maxBackups;
-      if (isSurplus || (maxAgeMs > 0 && Date.now() - this.#timeOf(name) > maxAgeMs)) {
+      if (isSurplus || (maxAgeMs > 0 && wallMs() - this.#timeOf(name) > maxAgeMs)) {
         await fs.promises.rm(file, { force: true });
         await fs.promises.rm(file + GZIP_SUFFIX, { force: true });
       } else if (compress && names.has(name)) await gzipFile(file);

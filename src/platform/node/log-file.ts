@@ -7,6 +7,7 @@ import { promisify } from "node:util";
 import type { LogFile, LogRotation } from "../log-file.ts";
 import { RETRY_MS } from "../sched/retry.ts";
 import { LogBackups } from "./log-backups.ts";
+import { monotonicMs, setTimeout } from "../../base/node/real-time.ts";
 
 const OWNER_ONLY = 0o600;
 const NEWLINE = 0x0a;
@@ -87,8 +88,8 @@ export class NodeLogFile implements LogFile {
   writeSync(bytes: Uint8Array, timeoutMs: number): void {
     let rest = Buffer.concat([this.#unwritten.subarray(this.#inFlightBytes), bytes]);
     this.#unwritten = NO_BYTES;
-    const untilMs = performance.now() + timeoutMs;
-    while (rest.length > 0 && performance.now() < untilMs) {
+    const untilMs = monotonicMs() + timeoutMs;
+    while (rest.length > 0 && monotonicMs() < untilMs) {
       try {
         rest = rest.subarray(fs.writeSync(this.#fd, rest));
       } catch (error) {
@@ -115,7 +116,7 @@ export class NodeLogFile implements LogFile {
       const length = this.#fittingBytes();
       if (length === 0) await this.#rotate(this.#rotating!);
       else if (!(await this.#tryWrite(length))) {
-        await new Promise((resolve) => setTimeout(resolve, RETRY_MS.unavailable));
+        await new Promise<void>((resolve) => setTimeout(resolve, RETRY_MS.unavailable));
       }
     }
   }

@@ -1,6 +1,7 @@
 import fs from "node:fs";
 import type { LogRotation } from "../log-file.ts";
 import { NodeLogFile, openLogFile } from "./log-file.ts";
+import { clearTimeout, queueMicrotask, setTimeout } from "../../base/node/real-time.ts";
 
 /** Maximum characters queued per output. Further lines are dropped. */
 const QUEUE_CHARS_MAX = 4 * 1024 * 1024;

@@ -5,6 +5,7 @@ import type { LogFields, Logger, LogLevel } from "../logger.ts";
 import { LineSampler } from "./logger-sampler.ts";
 import { LineSinks } from "./logger-sinks.ts";
 import { redactUrls } from "../../base/secrets.ts";
+import { wallMs } from "../../base/node/real-time.ts";
 
 export interface NodeLoggerOptions {
   /** `default`, `stderr` or `stdout`, or paths of files. */
@@ -41,7 +42,7 @@ export function createNodeLogger(options: NodeLoggerOptions): NodeLogger {
     {
       base: null,
       level: PINO_LEVELS[options.level] ?? options.level,
-      timestamp: () => `,"ts":"${timestamp(new Date())}"`,
+      timestamp: () => `,"ts":"${timestamp(new Date(wallMs()))}"`,
       formatters: { level: (label) => ({ level: label }) },
     },
     { write: (line) => sinks.write(redactUrls(line)) },
@@ -65,7 +66,7 @@ class PinoLogger implements NodeLogger {
   }
 
   log(level: LogLevel, message: string, fields: LogFields = {}): void {
-    if (!this.enabled(level) || !this.#sampler.admits(level, message, Date.now())) return;
+    if (!this.enabled(level) || !this.#sampler.admits(level, message, wallMs())) return;
     this.#pino[level]({ caller: caller(), ...writable(fields) }, message);
   }
 

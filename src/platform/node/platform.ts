@@ -39,13 +39,28 @@ export interface NodePlatform extends Platform {
   close(): void;
 }
 
-/** The package also installs on older Nodes, for its client. @throws Error on those. */
-export function requireServerNode(): void {
-  const version = process.versions.node;
+/** The oldest Node for a member, by where it keeps its data. CI runs both versions. */
+const OLDEST_NODE = {
+  "in memory": { major: 22, minor: 12 },
+  "on disk": { major: 24, minor: 12 },
+};
+
+/**
+ * Checks that this Node can run a member. The package also installs on older ones, for its client.
+ * @throws Error if it cannot.
+ */
+export function requireMemberNode(
+  storage: keyof typeof OLDEST_NODE,
+  version = process.versions.node,
+): void {
+  const oldest = OLDEST_NODE[storage];
   // Not `localeCompare`, which loads megabytes of ICU's tables.
   const [major = 0, minor = 0] = version.split(".").map(Number);
-  if (major > 24 || (major === 24 && minor >= 12)) return;
-  throw new Error(`a Skein member needs Node 24.12 or newer, and this is ${version}`);
+  if (major > oldest.major || (major === oldest.major && minor >= oldest.minor)) return;
+  const needed = `Node ${oldest.major}.${oldest.minor} or newer`;
+  throw new Error(
+    `a Skein member with its data ${storage} needs ${needed}, and this is ${version}`,
+  );
 }
 
 /** The memory limit of the cgroup or the machine, in bytes. */
@@ -64,7 +79,7 @@ export function nodePlatform(
   io?: IoThreads,
   startCopier?: NodeDiskOptions["startCopier"],
 ): NodePlatform {
-  requireServerNode();
+  if (givenDisk === undefined) requireMemberNode("on disk");
   // One wake-up by an I/O thread can bring many requests, so a busy loop would seem quiet.
   const disk = givenDisk ?? new NodeDisk({ mayBlock: io === undefined, startCopier });
   const metrics = new MetricsRegistry();

@@ -34,6 +34,8 @@ export function registerProcessMetrics(metrics: Metrics, clock: NodeClock): void
   registerAddressSpace(gauge);
   registerTraffic(metrics);
   registerLoopDelay(gauge, clock);
+  // A member in memory also runs on Nodes before 22.19, which cannot measure a thread.
+  if (process.threadCpuUsage === undefined) return;
   metrics.sampled(
     {
       name: "skein_main_thread_cpu_seconds_total",

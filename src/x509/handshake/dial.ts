@@ -6,6 +6,7 @@ import { nodeTls } from "../openssl.ts";
 import { canMeter } from "./handle.ts";
 import { meterHandshake, pauseAfterMs } from "./metered-input.ts";
 import { type RecordFlood, RecordMeter } from "./record-meter.ts";
+import { monotonicMs, setImmediate, setTimeout } from "../../base/node/real-time.ts";
 
 /** Runs one piece of work per event-loop iteration, so that many handshakes are no long pause. */
 class DialTurns {
@@ -19,17 +20,17 @@ class DialTurns {
   };
 
   #schedule(): void {
-    const leftMs = this.#resumeMs - performance.now();
+    const leftMs = this.#resumeMs - monotonicMs();
     if (leftMs > 0) setTimeout(this.#run, leftMs);
     else setImmediate(this.#run);
   }
 
   readonly #run = (): void => {
-    const startMs = performance.now();
+    const startMs = monotonicMs();
     try {
       this.#waiting.peek()!();
     } finally {
-      const endMs = performance.now();
+      const endMs = monotonicMs();
       this.#resumeMs = endMs + pauseAfterMs(endMs - startMs);
       this.#waiting.shift();
       if (this.#waiting.size > 0) this.#schedule();

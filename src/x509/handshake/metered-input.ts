@@ -7,6 +7,7 @@ import { readSync } from "node:fs";
 import type { TLSSocket } from "node:tls";
 import { CertificateFilter, type Side } from "./certificate-filter.ts";
 import { type Handle, handleOf } from "./handle.ts";
+import { clearTimeout, monotonicMs, setTimeout } from "../../base/node/real-time.ts";
 
 /** The most bytes that each side may send before the handshake has ended. */
 export const HANDSHAKE_BYTES_MAX: Readonly<Record<Side, number>> = {
@@ -58,7 +59,7 @@ class MeteredInput {
   /** Null if the remote side is anonymous. */
   readonly #filter: CertificateFilter | null;
   readonly #buffer = Buffer.allocUnsafeSlow(TURN_BYTES);
-  readonly #startMs = performance.now();
+  readonly #startMs = monotonicMs();
   #leftBytes: number;
   #timer: NodeJS.Timeout | undefined;
   #isStopped = false;
@@ -102,7 +103,7 @@ class MeteredInput {
   };
 
   #pollLater(): void {
-    const pauseMs = Math.ceil((performance.now() - this.#startMs) * PAUSE_SHARE);
+    const pauseMs = Math.ceil((monotonicMs() - this.#startMs) * PAUSE_SHARE);
     if (!this.#isStopped) this.#timer = setTimeout(() => this.#poll(), pauseMs);
   }
 

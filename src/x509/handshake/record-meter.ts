@@ -13,6 +13,13 @@ import { ChunkQueue } from "../../base/chunk-queue.ts";
 import { Queue } from "../../base/queue.ts";
 import type { Side } from "./certificate-filter.ts";
 import { type Handle, handleOf } from "./handle.ts";
+import {
+  clearInterval,
+  monotonicMs,
+  setImmediate,
+  setInterval,
+  setTimeout,
+} from "../../base/node/real-time.ts";
 
 /** What a connection may cost in one event-loop iteration. Clients batch, and need far less. */
 export const ITERATION_COST_MAX = 128;
@@ -303,7 +310,7 @@ class MeteredConnection {
 
   /** Counts a message of TLS itself. */
   #onMessage(): void {
-    const nowMs = performance.now();
+    const nowMs = monotonicMs();
     const forgiven = (nowMs - this.#lastMessageMs) / IDLE_MESSAGE_MS;
     this.#lastMessageMs = nowMs;
     this.#idleMessages = Math.max(0, this.#idleMessages - forgiven) + 1;

@@ -6,10 +6,11 @@
 
 import type { HeapProfiler, Runtime } from "node:inspector";
 import { Session } from "node:inspector/promises";
-import { setTimeout } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 import * as pprof from "pprof-format";
 import type { HttpHandler, HttpReply } from "../../http.ts";
+import { wallMs } from "../../../base/node/real-time.ts";
 
 /** Go's defaults. */
 const CPU_SECONDS_DEFAULT = 30;
@@ -75,7 +76,7 @@ export class Profiler {
     await session.post("Profiler.setSamplingInterval", { interval: CPU_INTERVAL_US });
     await session.post("Profiler.start");
     // If the client leaves, the profile ends early.
-    await setTimeout(seconds * 1000, null, { signal }).catch(() => {});
+    await sleep(seconds * 1000, null, { signal }).catch(() => {});
     const { profile } = await session.post("Profiler.stop");
     await session.post("Profiler.disable");
     const builder = new ProfileBuilder();
@@ -137,7 +138,7 @@ class ProfileBuilder {
       location: this.#locations,
       function: this.#functions,
       stringTable: this.#strings,
-      timeNanos: BigInt(Date.now()) * 1_000_000n,
+      timeNanos: BigInt(wallMs()) * 1_000_000n,
       durationNanos,
     });
     const body = gzipSync(profile.encode());

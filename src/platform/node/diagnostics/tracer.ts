@@ -12,6 +12,7 @@ import { resourceFromAttributes } from "@opentelemetry/resources";
 import * as sdk from "@opentelemetry/sdk-trace";
 import type { Logger } from "../../logger.ts";
 import type { Tracer, TraceSpan, TracingConfig } from "../../tracer.ts";
+import { clearTimeout, setTimeout } from "../../../base/node/real-time.ts";
 
 /** Also the longest time that a silent collector delays a shutdown. */
 const EXPORT_TIMEOUT_MS = 5000;

@@ -15,6 +15,13 @@ import {
   timeWord,
 } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
+import {
+  clearInterval,
+  queueMicrotask,
+  setImmediate,
+  setInterval,
+} from "../../../base/node/real-time.ts";
+import { performance } from "node:perf_hooks";
 
 const MASK = RING_WORDS - 1;
 const HOUR_MS = 3_600_000;

@@ -1,5 +1,6 @@
 import type { Worker } from "node:worker_threads";
 import type { Copier } from "../../disk.ts";
+import { clearInterval, setImmediate, setInterval } from "../../../base/node/real-time.ts";
 
 /** The thread takes some 10 MiB, and Kubernetes lists every five to eight minutes. */
 const IDLE_MS = 600_000;

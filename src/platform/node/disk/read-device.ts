@@ -5,6 +5,13 @@ import type { Worker } from "node:worker_threads";
 import { BATCH_BLOCKS, type Block, type ReadDevice } from "../../disk-reads.ts";
 import { startWorker } from "../assets.ts";
 import { openSystemCache, type SystemCache } from "./system-cache.ts";
+import {
+  clearInterval,
+  monotonicMs,
+  queueMicrotask,
+  setImmediate,
+  setInterval,
+} from "../../../base/node/real-time.ts";
 
 /** A device reads this much about as fast as one page. */
 const BLOCK_BYTES = 16 * 1024;
@@ -67,13 +74,13 @@ export class NodeReadDevice implements ReadDevice {
   }
 
   monotonicMs(): number {
-    return performance.now();
+    return monotonicMs();
   }
 
   isCached(file: number, offset: number, bytes: number): boolean {
     const fd = this.#descriptorOf(file);
     if (fd < 0) return false;
-    return this.#systemCache()?.has(fd, offset, offset + bytes, performance.now()) === true;
+    return this.#systemCache()?.has(fd, offset, offset + bytes, monotonicMs()) === true;
   }
 
   /** Without this, each cached block would cost its reader a whole event-loop iteration. */
@@ -82,9 +89,9 @@ export class NodeReadDevice implements ReadDevice {
     if (!this.#unqueried.has(file) || thread?.isIdle !== true) return false;
     if (this.#spentMs >= ITERATION_MS_MAX) return false;
     if (this.#spentMs === 0) setImmediate(() => (this.#spentMs = 0));
-    const startMs = performance.now();
+    const startMs = monotonicMs();
     const isDone = thread.readAtOnce([this.#descriptorOf(file), offset]);
-    this.#spentMs += performance.now() - startMs;
+    this.#spentMs += monotonicMs() - startMs;
     return isDone;
   }
 

@@ -9,6 +9,7 @@ import { parentPort, receiveMessageOnPort, workerData } from "node:worker_thread
 import { allocate, posixCode, syncDirectory, writeAll } from "./posix.ts";
 import { Code, Control, RING_WORDS, timesPosition, timeWord } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
+import { monotonicMs } from "../../../base/node/real-time.ts";
 
 const MASK = RING_WORDS - 1;
 /** Size of the forgotten buffers that is worth a collection of this thread's small heap. */
@@ -96,7 +97,7 @@ class DiskThread {
     const run = this.#decode(code);
     if (this.#failed) return;
     Atomics.store(this.#control, Control.started, timeWord());
-    const beganMs = performance.now();
+    const beganMs = monotonicMs();
     try {
       run();
       this.#step++;
@@ -106,7 +107,7 @@ class DiskThread {
       const failure: FailureMessage = { list, step: this.#step, code: posixCode(error) };
       this.#errors.postMessage(failure);
     }
-    const tookMs = performance.now() - beganMs;
+    const tookMs = monotonicMs() - beganMs;
     this.#totalMs += tookMs;
     if (code === Code.sync || code === Code.syncDir) this.#syncMs += tookMs;
     Atomics.store(this.#control, Control.started, 0);

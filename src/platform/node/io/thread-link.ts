@@ -12,6 +12,7 @@ import {
 import { ringMemory, RingReader, type RingRecord, RingWriter } from "./ring.ts";
 import { ThreadSocket } from "./thread-socket.ts";
 import { WakeSignal } from "./wake-signal.ts";
+import { setImmediate } from "../../../base/node/real-time.ts";
 
 /** Each ring holds two full windows of a connection. */
 const TO_THREAD_BYTES = 2 * 1024 * 1024;

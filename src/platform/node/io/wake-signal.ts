@@ -1,3 +1,5 @@
+import { setImmediate } from "../../../base/node/real-time.ts";
+
 const CLEAR = 0;
 const RAISED = 1;
 

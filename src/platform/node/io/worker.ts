@@ -26,6 +26,7 @@ import {
 import { afterQueuedWrites, Relay, type RelayContext } from "./relay.ts";
 import { RingReader, type RingRecord, RingWriter } from "./ring.ts";
 import { WakeSignal } from "./wake-signal.ts";
+import { setImmediate } from "../../../base/node/real-time.ts";
 
 /** Connection ids wrap around here, so that they stay small integers. */
 const IDS = 2 ** 30;

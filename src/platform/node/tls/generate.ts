@@ -7,6 +7,7 @@ import { KeyObject, type webcrypto } from "node:crypto";
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { isIP } from "node:net";
 import path from "node:path";
+import { wallMs } from "../../../base/node/real-time.ts";
 
 /** The algorithm of all generated keys and signatures. Every client supports it, and it is fast. */
 export const ALGORITHM = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
@@ -51,11 +52,11 @@ export async function issueCertificate(
   ]);
   const { commonName, days } = request;
   const subject = new x509.Name([{ O: ["Skein"] }, ...(commonName ? [{ CN: [commonName] }] : [])]);
-  const endMs = Math.min(Date.now() + days * DAY_MS, LAST_DATE_MS);
+  const endMs = Math.min(wallMs() + days * DAY_MS, LAST_DATE_MS);
   const certificate = await x509.X509CertificateGenerator.create({
     subject,
     issuer: issuer?.certificate.subjectName ?? subject,
-    notBefore: new Date(Math.min(Date.now(), endMs) - CLOCK_SKEW_MS),
+    notBefore: new Date(Math.min(wallMs(), endMs) - CLOCK_SKEW_MS),
     notAfter: new Date(endMs),
     publicKey,
     signingKey: issuer?.privateKey ?? privateKey,
