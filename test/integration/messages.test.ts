@@ -1,7 +1,7 @@
 /** What the programs say after an operator's usual mistakes. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync } from "node:fs";
+import { mkdirSync, symlinkSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { cleanEnv, Program, ROOT, withTempDir } from "./program.ts";
 import { ANY_PORT_URL, freePorts } from "./server-process.ts";
@@ -102,4 +102,66 @@ test("on a terminal, npm start shows nothing but warnings before its banner", { 
     terminal.child.stdin!.write("\x03");
     assert.doesNotMatch(await outputOf(terminal), /\tinfo\t/);
   }),
+);
+
+/** Runs `line` on a terminal or into a pipe. Its first word names a link to one of the programs. */
+function runAs(
+  line: string,
+  output: "terminal" | "pipe",
+): Promise<{ text: string; status: number | null }> {
+  return withTempDir(async (cwd) => {
+    const name = line.split(" ")[0]!;
+    symlinkSync(
+      `${ROOT}/${PROGRAMS[name.replace("etcd", "skein") as keyof typeof PROGRAMS]}`,
+      `${cwd}/${name}`,
+    );
+    const command = `exec ${process.execPath} ./${line} 2>&1`;
+    const env = cleanEnv(line.includes("--name") ? { ETCD_NAME: "a" } : {});
+    const options = { cwd, env, encoding: "utf8" } as const;
+    const { stdout, status } =
+      output === "terminal"
+        ? spawnSync("script", ["-qec", command, "/dev/null"], options)
+        : spawnSync("sh", ["-c", command], options);
+    return { text: stdout.replaceAll("\r", "").replaceAll(/"ts":"[^"]*"/g, ""), status };
+  });
+}
+
+const MISTAKES: Record<string, [status: number, ending: RegExp]> = {
+  "skein --datadir x": [2, /^Error: .* -datadir\nDid you mean --data-dir\?\n.*\n$/],
+  "skein start": [1, /^Error: "start".*\n.*run 'skein' without "start"\.\n.*\n$/],
+  "skein --name b": [1, /^Error: ETCD_NAME.*\n.*'unset ETCD_NAME'\.\n$/],
+  "skein --log-outputs no/log": [1, /\nskein: cannot open the log.*\n.*--log-outputs\.\n$/],
+  "skein gateway start --endpoint x": [1, /^Error: .*\nDid you mean --endpoints\?\n.*\n$/],
+  "skeinctl get a --endpoints=127.0.0.1:1": [
+    1,
+    /^[^{]*refused\)\nStart a server with 'skein'.*\n$/,
+  ],
+  "skeinctl member lst": [0, /Did you mean this\?\n\tlist\n\n.*\n$/],
+  "skeinutl defrag --datadir x": [1, /^Error: .*\nDid you mean --data-dir\?\n.*\n$/],
+  "skeinutl snapshot status x": [1, /^Error: .*no such file.*\nCheck the path.*\n$/],
+};
+
+for (const [line, [status, ending]] of Object.entries(MISTAKES)) {
+  test(`on a terminal, "${line}" ends with the cause and what to type`, { skip }, async () => {
+    const shown = await runAs(line, "terminal");
+    assert.match(shown.text, ending);
+    assert.equal(shown.status, status);
+  });
+}
+
+test(
+  "a pipe, and a terminal under etcd's names, get etcd's form of an error",
+  { skip },
+  async () => {
+    const forms = {
+      "skein start": /"msg":"failed to verify flags"/,
+      "skeinctl get --prefx": /^Flags:/m,
+      "skeinutl defrag --datadir x": /^Flags:/m,
+    };
+    for (const [line, form] of Object.entries(forms)) {
+      const piped = await runAs(line, "pipe");
+      assert.match(piped.text, form);
+      assert.deepEqual(await runAs(line.replace("skein", "etcd"), "terminal"), piped);
+    }
+  },
 );

@@ -36,6 +36,7 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
   const ctlFlags = [`--endpoints=${url}`, "--dial-timeout=60s", "--command-timeout=60s"];
   const ctl = (...args: string[]) => tool("skeinctl", ...ctlFlags, ...args);
   const config = [
+    "name: 北京一",
     `listen-client-urls: ${url}`,
     `advertise-client-urls: ${url}`,
     `listen-peer-urls: https://127.0.0.1:${peer}`,
@@ -56,6 +57,7 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
     assert.match(readFileSync(`/proc/${server.pid}/comm`, "utf8"), /^skein$/m);
     assert.equal(await ctl("put", "a", "1"), "OK\n");
     assert.equal(await ctl("get", "a"), "a\n1\n");
+    assert.match(await ctl("member", "list", "-w", "table"), /│ {2}NAME {2}│.*│ 北京一 │/s);
     await useHttp(url);
     await loadConsole(url);
     await useConsoleCommand(

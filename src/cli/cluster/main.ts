@@ -16,6 +16,7 @@ try {
   }
   const isWrongUse = error instanceof UsageError;
   if (!isWrongUse && !(error instanceof ToolError)) throw error;
-  process.stderr.write(`Error: ${error.message}\n${isWrongUse ? `\n${HELP}` : ""}`);
+  const help = process.stderr.isTTY ? "Run 'npm run cluster -- --help' for usage.\n" : `\n${HELP}`;
+  process.stderr.write(`Error: ${error.message}\n${isWrongUse ? help : ""}`);
   exitProcess(Exit.error);
 }

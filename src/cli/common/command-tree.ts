@@ -3,10 +3,14 @@
 import { flagTable } from "./flag-help.ts";
 import { FlagSet, HelpRequest, UsageError } from "./flags.ts";
 import type { FlagSpec } from "./flags.ts";
+import { helpLine } from "./terminal-errors.ts";
+import { nearest } from "./nearest.ts";
 
 /** Connects `execute` to one tool. All texts are byte strings (see go-text.ts). */
 export interface Tool<Invocation> {
   out(text: string): void;
+  /** True if a person reads the errors. The help after an error then has only a few lines. */
+  readonly isReadByPerson?: boolean | undefined;
   /** Prints an error line and the help that follows it. */
   usageError(line: string, help: string): void;
   /** Builds the argument of `CommandNode.run`. */
@@ -187,20 +191,51 @@ export async function execute<I>(
       return 0;
     }
     if (!(error instanceof UsageError)) throw error;
-    tool.usageError(`Error: ${error.message}\n`, `${await usageText(found.path)}\n`);
+    const help =
+      tool.isReadByPerson === true
+        ? shortHelp(found.path, error)
+        : `${await usageText(found.path)}\n`;
+    tool.usageError(`Error: ${error.message}\n`, help);
     return 1;
   }
-  if (command === root && args.length > 0) {
-    const near = suggestions(root, args[0] as string);
+  const [word] = args;
+  // As in cobra, an unknown word after a group shows the group's help, and is no failure.
+  const isFailure = command === root && word !== undefined;
+  if (!isFailure) tool.out(await helpText(found.path));
+  if (word !== undefined && (isFailure || tool.isReadByPerson === true)) {
+    const words = wordsOf(found.path);
+    const near = suggestions(command, word);
     const hint = near.length === 0 ? "" : `\n\nDid you mean this?\n\t${near.join("\n\t")}\n`;
     tool.usageError(
-      `Error: unknown command "${args[0]}" for "${root.name}"${hint}\n`,
-      `Run '${root.name} --help' for usage.\n`,
+      `Error: unknown command "${word}" for "${words}"${hint}\n`,
+      tool.isReadByPerson === true ? helpLine(words) : `Run '${words} --help' for usage.\n`,
     );
-    return 1;
   }
-  tool.out(await helpText(found.path));
-  return 0;
+  return isFailure ? 1 : 0;
+}
+
+function wordsOf(path: readonly Command[]): string {
+  return path.map((step) => step.name).join(" ");
+}
+
+/** The full name of the command in `argv`, such as `skeinctl member add`. */
+export async function commandNameOf(root: Command, argv: readonly string[]): Promise<string> {
+  return wordsOf((await find(root, argv)).path);
+}
+
+/** The flag that was probably meant or the form of the command, and how to get the full help. */
+function shortHelp(path: readonly Command[], error: UsageError): string {
+  const words = wordsOf(path);
+  const unknown = /^unknown flag: --(.+)/.exec(error.message)?.[1];
+  const meant =
+    unknown &&
+    nearest(
+      unknown,
+      specsOf(path).map(({ name }) => name),
+    );
+  if (meant) return `Did you mean --${meant}?\n${helpLine(words)}`;
+  const { args } = path.at(-1)!;
+  return (args === undefined ? "" : `Usage: ${words} ${args}\n`) + helpLine(words);
 }
 
 function checkUsage(command: Command, args: readonly string[], flags: FlagSet): void {
@@ -235,7 +270,7 @@ function grouped(commands: readonly Command[]): string {
 /** The usage part of a help text, which is also shown after a wrong command line. */
 export async function usageText(path: readonly Command[]): Promise<string> {
   const command = path.at(-1)!;
-  const words = path.map((step) => step.name).join(" ");
+  const words = wordsOf(path);
   const own = command.flags ?? [];
   const shared = path.filter((step) => step.hideSharedFlags !== true);
   const specs = [...own, ...shared.flatMap((step) => step.sharedFlags ?? [])];

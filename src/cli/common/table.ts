@@ -1,4 +1,5 @@
 import { fromByteString } from "../../base/go/go-text.ts";
+import { alignRight, widthOf } from "./text-width.ts";
 
 /** The header and the rows of a table; the simple output format uses them, too. */
 export interface Rows {
@@ -8,15 +9,15 @@ export interface Rows {
 
 /** Centres a text; an odd space is on the right. */
 function centre(text: string, width: number): string {
-  const left = Math.floor((width - text.length) / 2);
-  return " ".repeat(left) + text + " ".repeat(width - text.length - left);
+  const left = Math.floor((width - widthOf(text)) / 2);
+  return " ".repeat(left) + text + " ".repeat(width - widthOf(text) - left);
 }
 
 /** A table with lines around it: header centred, cells aligned to the right. */
 export function renderTable({ header, rows }: Rows): string {
   const cells = rows.map((row) => row.map(fromByteString));
   const widths = header.map((title, column) =>
-    Math.max(title.length, ...cells.map((row) => (row[column] as string).length)),
+    Math.max(widthOf(title), ...cells.map((row) => widthOf(row[column] as string))),
   );
   const rule = (left: string, middle: string, right: string): string =>
     `${left}${widths.map((width) => "─".repeat(width + 2)).join(middle)}${right}\n`;
@@ -25,7 +26,7 @@ export function renderTable({ header, rows }: Rows): string {
   out += line(header.map((title, column) => centre(title, widths[column] as number)));
   if (cells.length > 0) out += rule("├", "┼", "┤");
   for (const row of cells) {
-    out += line(row.map((cell, column) => cell.padStart(widths[column] as number)));
+    out += line(row.map((cell, column) => alignRight(cell, widths[column] as number)));
   }
   return out + rule("└", "┴", "┘");
 }

@@ -7,6 +7,10 @@ export interface Io {
   err(text: string): void;
   /** True when standard error is a terminal, so that long work can show its progress. */
   readonly isTerminal: boolean;
+  /** True if errors and the log are plain text; see `isReadByPerson` in terminal-errors.ts. */
+  readonly isReadByPerson?: boolean;
+  /** Present if a person reads the errors. It keeps a cause of the failure for the last lines. */
+  readonly onCause?: (cause: string) => void;
   /** Reads the rest of standard input. */
   readAll(): Promise<string>;
   /** Reads the next line, with its newline; null at the end of the input. */

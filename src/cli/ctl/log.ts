@@ -1,9 +1,10 @@
 import { toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";
+import { plainLogLine } from "../common/terminal-errors.ts";
 
 /**
- * Writes a log line to standard error, in the format of etcdctl. `fields` are normal texts, not
- * byte strings.
+ * Writes a log line to standard error, in the format of etcdctl, or as plain text for a person.
+ * `fields` are normal texts, not byte strings.
  */
 export function log(
   io: Io,
@@ -11,6 +12,7 @@ export function log(
   message: string,
   fields: Readonly<Record<string, string | number>> = {},
 ): void {
+  if (io.isReadByPerson === true) return io.err(toByteString(plainLogLine(level, message, fields)));
   const ts = new Date(io.wallMs()).toISOString();
   const line = { level, ts, logger: "skeinctl", msg: message, ...fields };
   io.err(toByteString(`${JSON.stringify(line)}\n`));

@@ -8,6 +8,7 @@ import type { Io } from "./io.ts";
 import { newFile } from "./new-file.ts";
 import { interruption, runProgram } from "./processes.ts";
 import { runCtl } from "./run.ts";
+import { isReadByPerson } from "../common/terminal-errors.ts";
 
 /**
  * After a longer run, V8's optimising compiler may be at work, and `process.exit` can deadlock with
@@ -104,6 +105,7 @@ export async function main(): Promise<never> {
     get isTerminal() {
       return stderrIsTerminal();
     },
+    isReadByPerson: isReadByPerson("skeinctl"),
     readAll: () => input.readAll(),
     readLine: () => input.readLine(),
     env: process.env,

@@ -1,9 +1,12 @@
-import { execute } from "../common/command-tree.ts";
+import { commandNameOf, execute } from "../common/command-tree.ts";
 import { rootCommand } from "./command/root.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import type { Io } from "./io.ts";
 import { ALLOW_DAMAGED_FLAG, checkSnapshotFlag } from "./snapshot/flags.ts";
+import { toByteString } from "../../base/go/go-text.ts";
+import { maskControls } from "../../base/terminal/escape.ts";
+import { remedyLine } from "../common/terminal-errors.ts";
 
 /** The error line of a command that exists only in v2 mode. */
 const V2_ONLY =
@@ -21,32 +24,57 @@ const EXIT_DAMAGED_FILE = 7;
  * bugs are thrown.
  */
 export async function runCtl(argv: readonly string[], io: Io, version: string): Promise<number> {
+  const causes = new Set<string>();
+  const onCause = (cause: string): void =>
+    void causes.add(`${toByteString(maskControls(cause))}\n`);
+  let errorLine = "";
+  let exitCode: number;
+  try {
+    exitCode = await runCommand(
+      argv,
+      io.isReadByPerson === true ? { ...io, onCause } : io,
+      version,
+    );
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    if (error.message !== "") errorLine = `Error: ${error.message}\n`;
+    exitCode = error.exitCode;
+  }
+  const text = errorLine + [...causes].join("");
+  if (text === "") return exitCode;
+  io.err(text);
+  if (io.isReadByPerson === true) {
+    const { REMEDIES } = await import("./remedies.ts");
+    // If a member has refused the request, the endpoints that are down are not the reason.
+    const reason = errorLine.includes("etcdserver: ") ? errorLine : text;
+    io.err(remedyLine(reason, await commandNameOf(rootCommand(version), argv), REMEDIES));
+  }
+  return exitCode;
+}
+
+/** Like `runCtl`, but leaves a failure to its caller. @throws ToolError */
+async function runCommand(argv: readonly string[], io: Io, version: string): Promise<number> {
   let damageWarning = "";
   const onDamagedFile = (warning: string): void => {
     damageWarning = `Warning: ${warning}\n`;
     io.err(damageWarning);
   };
-  try {
-    if (io.env["ETCDCTL_API"] === "2") {
-      return await (await import("./v2/run.ts")).runV2(argv, io, version);
-    }
-    const exitCode = await execute(rootCommand(version), argv, {
-      out: (text) => io.out(text),
-      usageError: (line, help) => io.err(line + (V2_ONLY.test(line) ? V2_HINT : help)),
-      invocation: (args, flags) => {
-        refuseFlagsTakenByNpm("skeinctl", flags, io.env);
-        checkSnapshotFlag(flags);
-        const allowsDamage = flags.changed(ALLOW_DAMAGED_FLAG.name);
-        return { args, flags, io: allowsDamage ? { ...io, onDamagedFile } : io };
-      },
-    });
-    if (damageWarning === "") return exitCode;
-    // A long output has pushed the first warning off the screen.
-    io.err(damageWarning);
-    return exitCode === Exit.ok ? EXIT_DAMAGED_FILE : exitCode;
-  } catch (error) {
-    if (!(error instanceof ToolError)) throw error;
-    if (error.message !== "") io.err(`Error: ${error.message}\n`);
-    return error.exitCode;
+  if (io.env["ETCDCTL_API"] === "2") {
+    return (await import("./v2/run.ts")).runV2(argv, io, version);
   }
+  const exitCode = await execute(rootCommand(version), argv, {
+    out: (text) => io.out(text),
+    isReadByPerson: io.isReadByPerson,
+    usageError: (line, help) => io.err(line + (V2_ONLY.test(line) ? V2_HINT : help)),
+    invocation: (args, flags) => {
+      refuseFlagsTakenByNpm("skeinctl", flags, io.env);
+      checkSnapshotFlag(flags);
+      const allowsDamage = flags.changed(ALLOW_DAMAGED_FLAG.name);
+      return { args, flags, io: allowsDamage ? { ...io, onDamagedFile } : io };
+    },
+  });
+  if (damageWarning === "") return exitCode;
+  // A long output has pushed the first warning off the screen.
+  io.err(damageWarning);
+  return exitCode === Exit.ok ? EXIT_DAMAGED_FILE : exitCode;
 }

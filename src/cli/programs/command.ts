@@ -1,11 +1,12 @@
 // The command line of `skein SUBCOMMAND`. Arguments are ordinary strings, not byte strings.
 
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
-import { type CommandNode, execute } from "../common/command-tree.ts";
+import { commandNameOf, type CommandNode, execute } from "../common/command-tree.ts";
 import { ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import { redactUrls } from "../../base/secrets.ts";
+import { helpLine, isReadByPerson } from "../common/terminal-errors.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
@@ -40,6 +41,7 @@ export async function runSubcommand(command: ProgramCommand): Promise<never> {
   try {
     const code = await execute(root, command.rewriteArgs?.(given) ?? given, {
       out: (text) => writeOut(STDOUT, Buffer.from(text)),
+      isReadByPerson: isReadByPerson("skein"),
       usageError: (line, help) => writeOut(STDERR, Buffer.from(redactUrls(line) + help)),
       invocation: (args, flags) => ({ args, flags }),
     });
@@ -47,6 +49,8 @@ export async function runSubcommand(command: ProgramCommand): Promise<never> {
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
     writeOut(STDERR, Buffer.from(`Error: ${redactUrls(error.message)}\n`));
+    if (isReadByPerson("skein"))
+      writeOut(STDERR, Buffer.from(helpLine(await commandNameOf(root, given))));
     exitProcess(error.exitCode);
   }
 }

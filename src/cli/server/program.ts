@@ -9,6 +9,8 @@ import { flagsText, usageText } from "./help.ts";
 import { openLog, runServer } from "./run-server.ts";
 import { versionText } from "./versions.ts";
 import { redactUrls } from "../../base/secrets.ts";
+import { isReadByPerson } from "../common/terminal-errors.ts";
+import { type Refusal, refusalText } from "./refusal-text.ts";
 
 const EXIT_FAILURE = 1;
 const EXIT_USAGE = 2;
@@ -35,6 +37,36 @@ async function logAndExit(
   exitProcess(EXIT_FAILURE);
 }
 
+/** Says why the flags are not accepted, and sets the exit code. */
+async function refuse(outcome: Refusal): Promise<void> {
+  process.exitCode = outcome.kind === "usage" ? EXIT_USAGE : EXIT_FAILURE;
+  if (isReadByPerson("skein")) {
+    process.stderr.write(refusalText(outcome, process.argv.slice(2)));
+    return;
+  }
+  switch (outcome.kind) {
+    case "usage": {
+      const hint = outcome.hint === null ? "" : `${outcome.hint}\n`;
+      process.stderr.write(`${redactUrls(outcome.message)}\n${hint}${usageText()}`);
+      return;
+    }
+    case "plain":
+      process.stderr.write(`${redactUrls(outcome.message)}\n`);
+      return;
+    case "conflict":
+      return logAndExit("fatal", {
+        level: "error",
+        message: SHADOWED,
+        fields: { "environment-variable": outcome.variable },
+      });
+    case "invalid": {
+      const fields = { error: outcome.message };
+      const message = "failed to verify flags";
+      return logAndExit("warn", { level: "warn", message, fields }, outcome.notes);
+    }
+  }
+}
+
 /**
  * Entry point of `skein`: acts on the command line and environment. For `newPlatform`, see
  * `runServer`.
@@ -51,27 +83,11 @@ export async function runProgram(newPlatform = nodePlatform): Promise<void> {
     case "version":
       writeOut(1, Buffer.from(versionText()));
       return;
-    case "usage": {
-      const hint = outcome.hint === null ? "" : `${outcome.hint}\n`;
-      process.stderr.write(`${redactUrls(outcome.message)}\n${hint}${usageText()}`);
-      process.exitCode = EXIT_USAGE;
-      return;
-    }
+    case "usage":
     case "plain":
-      process.stderr.write(`${redactUrls(outcome.message)}\n`);
-      process.exitCode = EXIT_FAILURE;
-      return;
     case "conflict":
-      return logAndExit("fatal", {
-        level: "error",
-        message: SHADOWED,
-        fields: { "environment-variable": outcome.variable },
-      });
-    case "invalid": {
-      const fields = { error: outcome.message };
-      const message = "failed to verify flags";
-      return logAndExit("warn", { level: "warn", message, fields }, outcome.notes);
-    }
+    case "invalid":
+      return refuse(outcome);
     case "run":
       // Node flushes the cache only at exit, so a restart after a crash would compile everything
       // again.

@@ -28,11 +28,13 @@ import {
   restoreDefaultSignals,
   nextStopSignal,
 } from "./signals.ts";
-import { explainFault, explainStartFailure } from "./start-failure.ts";
+import { explainFault, explainStartFailure, type StartFailure } from "./start-failure.ts";
 import { ownVersion } from "./versions.ts";
 import { startFields } from "./start-line.ts";
 import { isStartedByHand } from "./started-by-hand.ts";
 import { openEncryption } from "./encryption.ts";
+import { helpLine, isReadByPerson } from "../common/terminal-errors.ts";
+import { redactUrls } from "../../base/secrets.ts";
 
 /** A complete configuration of the program. */
 export interface ServerSettings {
@@ -62,6 +64,14 @@ function isForPeople(): boolean {
   });
 }
 
+/** Repeats for a person why the process ends, because the log may be JSON or go to a file. */
+function printLastLines({ message, remedy }: StartFailure): void {
+  if (!isReadByPerson("skein")) return;
+  process.stderr.write(
+    redactUrls(`\nskein: ${message}\n${remedy ? `${remedy}\n` : helpLine("skein")}`),
+  );
+}
+
 /**
  * Makes the program's logger. If its outputs cannot be opened, that is logged to standard error,
  * and the process ends.
@@ -76,6 +86,8 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
     const logger = createNodeLogger({ outputs: ["stderr"], level: "info", format });
     logger.fatal("cannot open the log", { error: String(error) });
     await logger.close();
+    const message = `cannot open the log: ${explainStartFailure(error).message}`;
+    printLastLines({ message, remedy: "Name another file, or stderr, with --log-outputs." });
     exitProcess(EXIT_FAILURE);
   }
 }
@@ -99,6 +111,12 @@ export async function runServer(
       logger.fatal("a bug of Skein stops the process", { error: error.stack ?? error.message });
     } else logger.fatal("the member stopped", { error: fault.message, remedy: fault.remedy });
     logger.flush();
+    printLastLines(
+      fault ?? {
+        message: error.message,
+        remedy: "Restart the member, and report this bug with its log.",
+      },
+    );
     exitProcess(fault === null ? EXIT_CRASH : EXIT_FAILURE);
   });
   for (const note of notes) logger.log(note.level, note.message, note.fields);
@@ -139,6 +157,7 @@ export async function runServer(
     else logger.fatal("the member stopped", fields);
     await io?.flush();
     await logger.close();
+    printLastLines({ message, remedy });
     exitProcess(exitCodeAfter(end));
   }
   logger.log("info", "received signal; shutting down", { signal: signalText(end) });
@@ -170,6 +189,7 @@ async function startIoThreads(
     const remedy = "Restart the member. If this happens again, set --io-threads=0 and report it.";
     logger.fatal("the member stopped", { error: error.message, remedy });
     logger.flush();
+    printLastLines({ message: error.message, remedy });
     exitProcess(EXIT_CRASH);
   };
   const { IoThreads } = await import("../../platform/node/io/io-threads.ts");
@@ -218,7 +238,8 @@ async function failToStart(error: unknown, logger: NodeLogger, io?: IoThreads): 
   logger.fatal("cannot start", { error: message, remedy: remedy === "" ? undefined : remedy });
   await io?.flush();
   await logger.close();
-  if (process.stderr.isTTY) process.stderr.write(`\nskein: ${message}\n${remedy}\n`);
+  if (isReadByPerson("skein")) printLastLines({ message, remedy });
+  else if (process.stderr.isTTY) process.stderr.write(`\nskein: ${message}\n${remedy}\n`);
   exitProcess(exitCodeAfter(error));
 }
 

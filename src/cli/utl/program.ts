@@ -9,6 +9,7 @@ import type { Digest } from "../../platform/crypto.ts";
 import { stderrIsTerminal, writeOut } from "../common/output.ts";
 import { runAsChild } from "../common/process-one.ts";
 import { runUtl } from "./run.ts";
+import { isReadByPerson } from "../common/terminal-errors.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
@@ -38,5 +39,8 @@ export function realWorld(): World {
 export async function main(): Promise<never> {
   if (process.pid === 1) return runAsChild();
   if (programName("skeinutl") === "etcdutl") setProcessName("etcdutl");
-  exitProcess(await runUtl(process.argv.slice(2), realWorld(), ownManifest().version));
+  const { version } = ownManifest();
+  exitProcess(
+    await runUtl(process.argv.slice(2), realWorld(), version, isReadByPerson("skeinutl")),
+  );
 }

@@ -1,21 +1,30 @@
 import type { World } from "../../offline/world.ts";
-import { execute } from "../common/command-tree.ts";
+import { commandNameOf, execute } from "../common/command-tree.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import { toolErrorOf } from "../../offline/failure.ts";
 import { rootCommand } from "./command/root.ts";
+import { type Remedies, remedyLine } from "../common/terminal-errors.ts";
+
+const REMEDIES: Remedies = [
+  [/no such file or directory/, "Check the path. 'skeinctl snapshot save FILE' makes a snapshot."],
+  [/data-dir .* not empty/, "Name a new directory with --data-dir DIR."],
+];
 
 /** Runs skeinutl once. @returns the exit code; only bugs are thrown. */
 export async function runUtl(
   argv: readonly string[],
   world: World,
   version: string,
+  isReadByPerson = false,
 ): Promise<number> {
   try {
     return await execute(rootCommand(version), argv.map(toByteString), {
       out: (text) => world.out(fromByteString(text)),
+      isReadByPerson,
       // etcdutl repeats the error after the help.
-      usageError: (line, help) => world.err(fromByteString(line + help + line)),
+      usageError: (line, help) =>
+        world.err(fromByteString(line + help + (isReadByPerson ? "" : line))),
       invocation: (args, flags) => {
         refuseFlagsTakenByNpm("skeinutl", flags, world.env);
         return { args: args.map(fromByteString), flags, world };
@@ -24,6 +33,9 @@ export async function runUtl(
   } catch (error) {
     const { exitCode, message } = toolErrorOf(error);
     world.err(`Error: ${message}\n`);
+    if (isReadByPerson) {
+      world.err(remedyLine(message, await commandNameOf(rootCommand(version), argv), REMEDIES));
+    }
     return exitCode;
   }
 }

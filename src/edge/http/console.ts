@@ -62,6 +62,18 @@ const HEADERS: HttpHeaders = [
   ["Vary", "Accept-Encoding"],
 ];
 
+/** The link is relative, so that it also works behind a proxy that adds a prefix. */
+const FRONT_PAGE = `<!doctype html>
+<html lang="en">
+<meta name="viewport" content="width=device-width">
+<meta name="color-scheme" content="light dark">
+<title>Skein</title>
+<h1>Skein</h1>
+<p>This port serves etcd's API to programs.</p>
+<p><a href=".${CONSOLE_PATH}">Open the web console</a></p>
+</html>
+`;
+
 /** Where the files of the console's build come from. */
 export interface ConsoleFiles {
   /** See `platform/node/assets.ts`. */
@@ -112,6 +124,29 @@ export class ConsoleMount implements HttpMount {
     return null;
   }
 
+  /** A link for a browser that may open the console. All other clients get etcd's 404 at `/`. */
+  frontPage(request: HttpRequest): HttpReply | null {
+    const isBrowser =
+      request.method === "GET" && request.headers.get("accept")?.includes("text/html") === true;
+    if (!isBrowser || this.#refusal(request) !== null) return null;
+    return {
+      status: 200,
+      headers: [...HEADERS, ["Content-Type", CONTENT_TYPES["html"]!]],
+      body: FRONT_PAGE,
+    };
+  }
+
+  /** Why the sender of `request` does not get the console, or null if it does. */
+  #refusal(request: HttpRequest): string | null {
+    const { enableConsole, enableGrpcGateway } = this.#options.config;
+    if (enableConsole === false) return "is turned off by --enable-console=false";
+    if (!enableGrpcGateway) return "needs --enable-grpc-gateway";
+    if (enableConsole === "loopback" && !isLocalClient(request)) {
+      return "is served to loopback only. See --enable-console";
+    }
+    return null;
+  }
+
   #record(): ActivityRecorder {
     const { clock, metrics } = this.#options.platform;
     this.#recorder ??= new ActivityRecorder();
@@ -121,15 +156,12 @@ export class ConsoleMount implements HttpMount {
 
   #reply(request: HttpRequest): HttpReply {
     const { config, platform } = this.#options;
-    if (config.enableConsole === false) return notServed("is turned off by --enable-console=false");
     // This is as public as `/metrics`, and `skeinctl console` reads it from other machines.
-    if (request.target === ACTIVITY_PATH) {
+    if (request.target === ACTIVITY_PATH && config.enableConsole !== false) {
       return jsonReply(200, JSON.stringify(this.#record().report(platform.clock.monotonicMs())));
     }
-    if (!config.enableGrpcGateway) return notServed("needs --enable-grpc-gateway");
-    if (config.enableConsole === "loopback" && !isLocalClient(request)) {
-      return notServed("is served to loopback only. See --enable-console");
-    }
+    const refusal = this.#refusal(request);
+    if (refusal !== null) return notServed(refusal);
     if (request.target === SERVER_PATH) return jsonReply(200, "{}");
     return consoleFile(this.#options, request);
   }

@@ -50,6 +50,8 @@ export interface HttpMount {
   readonly path: string;
   /** Called after the host check. `cors` are the headers that `--cors` gives this request. */
   handle(request: HttpRequest, response: HttpResponse, cors: HttpHeaders): HttpListener | null;
+  /** The reply to a request for `/`, if this mount has a page for it. Otherwise null. */
+  frontPage?(request: HttpRequest): HttpReply | null;
 }
 
 export interface HttpRoutesOptions {
@@ -195,7 +197,10 @@ export class HttpRoutes {
       const location = encoded + (cut < 0 ? "" : target.slice(cut));
       return respond(redirect(location, request.method));
     }
-    const { debugVars } = this.#options;
+    const { debugVars, mounts = [] } = this.#options;
+    if (path === "/") {
+      return respond(mounts.map((mount) => mount.frontPage?.(request)).find(Boolean) ?? notFound());
+    }
     if (path === "/debug/vars" && debugVars !== undefined) {
       if (request.method !== "GET") return respond(methodNotAllowed());
       return respond(jsonReply(200, `${JSON.stringify(debugVars())}\n`));

@@ -37,6 +37,7 @@ export function applyEnvironment(flags: FlagSet, io: Io): void {
       const text =
         "conflicting environment variable is shadowed by corresponding command-line flag " +
         "(either unset environment variable or disable flag)";
+      if (io.isReadByPerson === true) throw new ToolError(Exit.error, `${variable}: ${text}`);
       logOf(io, "fatal", text, variable);
       throw new ToolError(Exit.error, "");
     }

@@ -70,12 +70,16 @@ export async function withErrorTexts<T>(body: () => Promise<T>): Promise<T> {
 /** Call it when a command has failed: etcdctl's error text is only "context deadline exceeded". */
 export function logConnectionErrors(client: Client, io: Io): void {
   const error = client.connectionErrors();
-  if (error !== "") log(io, "warn", "cannot connect", { error });
+  if (error === "") return;
+  if (io.onCause === undefined) log(io, "warn", "cannot connect", { error });
+  else io.onCause(`Cannot connect to ${error}`);
 }
 
 /** Explains a time-out at a member that accepted the connection. */
 function logNoAnswer(error: unknown, io: Io): void {
   if (!String(error).includes("context deadline exceeded")) return;
+  if (io.onCause !== undefined)
+    return io.onCause("No answer came in time. A write may still take effect.");
   log(io, "warn", "no answer came in time", { remedy: NO_ANSWER_REMEDY });
 }
 

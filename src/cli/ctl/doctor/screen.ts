@@ -11,6 +11,7 @@ import type { Row, Space } from "../../../doctor/space/tally.ts";
 import { totalBytes } from "../../../doctor/space/usage.ts";
 import { fit } from "../top/layout.ts";
 import type { Report } from "./report.ts";
+import { wrapWords } from "../../common/text-width.ts";
 
 /** ANSI styles, and the cells that tell the parts apart without colour. */
 const STYLES = {
@@ -50,7 +51,7 @@ function paint({ hasColour }: Layout, style: keyof typeof STYLES, text: string):
 }
 
 function wrapped(text: string, columns: number): string[] {
-  return printable(text).match(new RegExp(`\\S.{0,${columns - 1}}(?= |$)|\\S+`, "gu")) ?? [];
+  return wrapWords(printable(text), columns);
 }
 
 type Shown = Report["findings"][number];

@@ -7,6 +7,7 @@ export async function ctl(
   stdin = "",
   env: Io["env"] = {},
   nodeRoot?: string,
+  isReadByPerson = false,
 ): Promise<{ code: number; out: string; err: string }> {
   let out = "";
   let err = "";
@@ -29,6 +30,7 @@ export async function ctl(
     env,
     nodeRoot,
     isTerminal: false,
+    isReadByPerson,
     sleep: () => Promise.resolve(),
     nowMs: () => 0,
     wallMs: () => 0,

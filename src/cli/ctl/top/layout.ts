@@ -1,6 +1,7 @@
 // Arranges tables on a terminal screen. All text from the cluster passes through `printable`.
 
 import { printable } from "../../../base/terminal/escape.ts";
+import { alignRight, widthOf } from "../../common/text-width.ts";
 
 /** A table with a heading. The first column gets the width that the others leave. */
 export interface Panel {
@@ -15,14 +16,6 @@ const TWO_COLUMNS_MIN = 150;
 const GUTTER = "    ";
 /** No column but the first is wider, so that a long user name cannot push the others out. */
 const CELL_COLUMNS_MAX = 28;
-/** Characters that take two cells: East Asian scripts, full-width forms and emoji. */
-const WIDE = /[\u2e80-\ua4cf\uac00-\ud7a3\uf900-\ufaff\uff01-\uff60\u{1f300}-\u{3fffd}]/u;
-
-function widthOf(text: string): number {
-  let width = 0;
-  for (const char of text) width += WIDE.test(char) ? 2 : 1;
-  return width;
-}
 
 /** Pads `text` to `width`, or cuts out its middle: both ends of a key tell something. */
 export function fit(text: string, width: number): string {
@@ -47,7 +40,7 @@ export function tableLines(panel: Panel, width: number, rowsMax: number): string
   const lines = table.map((row) =>
     widths
       .map((each, at) =>
-        fit(isNumeric[at] ? (row[at] ?? "").padStart(each) : (row[at] ?? ""), each),
+        fit(isNumeric[at] ? alignRight(row[at] ?? "", each) : (row[at] ?? ""), each),
       )
       .join("  "),
   );

@@ -170,6 +170,7 @@ export async function runV2(argv: readonly string[], io: Io, version: string): P
   const words = argv.map((word, at) => (at < end && isLong(word) ? `-${word}` : word));
   return execute(ROOT, words, {
     out: (text) => io.out(text),
+    isReadByPerson: io.isReadByPerson,
     usageError: (line, help) => io.err(line + help),
     invocation: (args, flags) => ({ args, flags, io }),
   });

@@ -1,0 +1,55 @@
+// On a terminal, an error ends with its cause and with what to type. Scripts and etcd's own tests
+// rely on etcd's output, so pipes, exit codes and programs under etcd's names are not affected.
+
+import { fstatSync } from "node:fs";
+import { programName } from "../../platform/node/host.ts";
+import { maskControls } from "../../base/terminal/escape.ts";
+
+const STDERR = 2;
+
+/** True if standard error is a terminal, and the program was started under its own name. */
+export function isReadByPerson(own: "skein" | "skeinctl" | "skeinutl"): boolean {
+  // `node:tty` loads Node's streams, which a probe without a terminal need not pay for.
+  if (programName(own) !== own || !fstatSync(STDERR).isCharacterDevice()) return false;
+  return process.getBuiltinModule("node:tty").isatty(STDERR);
+}
+
+/** What a user of a clone types instead of each program, which is not on the PATH there. */
+const NPM_COMMANDS: Readonly<Record<string, string>> = {
+  skein: "npm start",
+  skeinctl: "npm run skeinctl",
+  skeinutl: "npm run skeinutl",
+};
+
+/** A command line in quotes, in the form for npm if one of our npm scripts runs this process. */
+export function typed(command: string, env = process.env): string {
+  const isScript = /^(start|skeinctl|skeinutl)$/.test(env["npm_lifecycle_event"] ?? "");
+  if (!isScript || env["npm_package_name"] !== "skeindb") return `'${command}'`;
+  const [program, ...args] = command.split(" ");
+  return `'${[NPM_COMMANDS[program!], ...(args.length > 0 ? ["--", ...args] : [])].join(" ")}'`;
+}
+
+/** The line that refers to the help of `command`, such as `skeinctl member add`. */
+export function helpLine(command: string): string {
+  return `Run ${typed(`${command} --help`)} for usage.\n`;
+}
+
+/** What to type, by the text of an error. The first match applies. */
+export type Remedies = readonly (readonly [cause: RegExp, remedy: string])[];
+
+/** The last line after `command` has failed with `error`. Without a match, it refers to the help. */
+export function remedyLine(error: string, command: string, remedies: Remedies): string {
+  const remedy = remedies.find(([cause]) => cause.test(error))?.[1];
+  if (remedy === undefined) return helpLine(command);
+  return `${remedy.replaceAll(/'(skein[^']*)'/g, (_, quoted: string) => typed(quoted))}\n`;
+}
+
+/** A log entry as a line of plain text. */
+export function plainLogLine(level: string, message: string, fields: object = {}): string {
+  const label = { info: "", warn: "Warning: " }[level] ?? "Error: ";
+  const details = Object.entries(fields).map(([name, value]) =>
+    name === "error" ? String(value) : `${name}=${String(value)}`,
+  );
+  // A field may quote a server, which must not control the terminal.
+  return `${label}${message}${details.length > 0 ? ": " : ""}${maskControls(details.join(", "))}\n`;
+}

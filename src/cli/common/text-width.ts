@@ -1,0 +1,40 @@
+// Measures text in the columns of a terminal. A Chinese character or an emoji takes two columns,
+// and a combining accent takes none.
+
+import type stringWidth from "string-width";
+import { loadModule } from "../../platform/node/assets.ts";
+
+const PRINTABLE_ASCII = /^[ -~]*$/;
+
+/** Loaded for the first text that is not ASCII, because its Unicode tables delay the start. */
+let measure: typeof stringWidth | undefined;
+
+/** The number of columns that `text` takes. */
+export function widthOf(text: string): number {
+  if (PRINTABLE_ASCII.test(text)) return text.length;
+  if (measure === undefined) {
+    // The bundle turns a lone default export into the module itself.
+    const library = loadModule("string-width") as
+      | typeof stringWidth
+      | { default: typeof stringWidth };
+    measure = "default" in library ? library.default : library;
+  }
+  return measure(text);
+}
+
+/** Adds spaces before `text`, until it takes `columns`. */
+export function alignRight(text: string, columns: number): string {
+  return " ".repeat(Math.max(0, columns - widthOf(text))) + text;
+}
+
+/** Breaks `text` at spaces into lines of at most `columns`. A longer word gets its own line. */
+export function wrapWords(text: string, columns: number): string[] {
+  const lines: string[] = [];
+  for (const [spaceAndWord] of text.matchAll(/ *[^ ]+/g)) {
+    const last = lines.at(-1);
+    if (last !== undefined && widthOf(last + spaceAndWord) <= columns)
+      lines[lines.length - 1] += spaceAndWord;
+    else lines.push(spaceAndWord.trimStart());
+  }
+  return lines;
+}

@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { testMember } from "../../embed/testing.ts";
+import { type CommandNode, loadAll } from "../common/command-tree.ts";
+import { typed } from "../common/terminal-errors.ts";
+import { rootCommand } from "./command/root.ts";
+import { REMEDIES } from "./remedies.ts";
+import { ctl } from "./testing/ctl.ts";
+
+const onTerminal = (line: string) => ctl(line.split(" "), "", {}, undefined, true);
+
+function commandsBelow({ children = [] }: CommandNode<never>): string[] {
+  return children.flatMap((child) => [
+    child.name,
+    ...commandsBelow(child).map((name) => `${child.name} ${name}`),
+  ]);
+}
+
+test("on a terminal, each command answers a wrong flag in at most three lines", async () => {
+  for (const command of commandsBelow(await loadAll(rootCommand("")))) {
+    const { code, err } = await onTerminal(`${command} --zzz`);
+    assert.equal(code, 1, command);
+    assert.match(
+      err,
+      new RegExp(
+        `^Error: unknown flag: --zzz\n(.*\n)?Run 'skeinctl ${command} --help' for usage.\n$`,
+      ),
+    );
+  }
+});
+
+test("each command that a remedy names exists, with its flags", async () => {
+  for (const [, remedy] of REMEDIES) {
+    for (const [, line] of remedy.matchAll(/'skeinctl ([^']*)'/g)) {
+      const { code, out } = await onTerminal(`${line} --help`);
+      assert.equal(code, 0, line);
+      assert.doesNotMatch(out, /\[command\]/, line);
+    }
+  }
+});
+
+test("a refusal by the server ends with its remedy, also while an endpoint is down", async (t) => {
+  const { endpoints } = await testMember(t);
+  const flags = `--endpoints=${endpoints[0]},127.0.0.1:1 --command-timeout=5m --dial-timeout=5m`;
+  const remedies = {
+    "put a 1 --lease=1": /lease grant 60/,
+    "get a --rev=99": /endpoint status/,
+    "user get ann": /user list/,
+    "role get reader": /role list/,
+    "auth enable": /user add root/,
+    "put a --ignore-value": /skeinctl put --help/,
+  };
+  for (const [line, remedy] of Object.entries(remedies)) {
+    const { err } = await onTerminal(`${line} ${flags}`);
+    assert.match(err.trimEnd().split("\n").at(-1)!, remedy);
+  }
+});
+
+test("under an npm script of a clone, remedies name the scripts", () => {
+  const env = { npm_lifecycle_event: "start", npm_package_name: "skeindb" };
+  assert.equal(typed("skein", env), "'npm start'");
+  assert.equal(typed("skeinctl get --help", env), "'npm run skeinctl -- get --help'");
+  assert.equal(typed("skein", { ...env, npm_package_name: "app" }), "'skein'");
+});
