@@ -42,7 +42,7 @@ test("a member in memory needs Node 22.12, and one on disk 24.12", () => {
 
 test("only a browser that may open the console gets a link to it at /", async (t) => {
   const browser = { headers: { accept: "text/html,*/*;q=0.8" } };
-  const on = (await testMember(t, { flags: { "enable-console": "loopback" } })).endpoints[0]!;
+  const on = (await testMember(t, { flags: { "enable-console": true } })).endpoints[0]!;
   const off = (await testMember(t, { flags: { "enable-console": false } })).endpoints[0]!;
   assert.match(await (await fetch(on, browser)).text(), /<a href="\.\/console\/">/);
   assert.equal((await fetch(on)).status, 404, "a program");

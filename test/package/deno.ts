@@ -7,7 +7,8 @@ import { startMember } from "../../src/index.ts";
 import { TestAuthority } from "../../src/platform/node/testing/authority.ts";
 import { output } from "./programs.ts";
 
-const NAME = `@deno/${process.platform}-${process.arch}${process.platform === "linux" ? "-glibc" : ""}`;
+const LIBC = process.platform === "linux" ? "-glibc" : "";
+const NAME = `@deno/${process.platform}-${process.arch}${LIBC}`;
 /** The package that has Deno's executable for this machine. */
 export const DENO_PACKAGE = `${NAME}@2.9.10`;
 

@@ -54,12 +54,13 @@ function findWallClock(): () => number {
   return process.getBuiltinModule("node:vm").runInNewContext("Date.now") as () => number;
 }
 
-let found = findTimers();
+/** All members and clients of a thread share its timers. */
+const FOUND = { timers: findTimers() };
 
 /** The real timers. While they are hidden, each call looks again, and returns the fakes. */
 function timers(): Timers {
-  found ??= findTimers();
-  return found ?? nodeTimers;
+  FOUND.timers ??= findTimers();
+  return FOUND.timers ?? nodeTimers;
 }
 
 /** Checks that a member or a client would not hang. @throws Error with the remedy, if it would. */

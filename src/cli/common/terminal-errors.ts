@@ -37,7 +37,7 @@ export function helpLine(command: string): string {
 /** What to type, by the text of an error. The first match applies. */
 export type Remedies = readonly (readonly [cause: RegExp, remedy: string])[];
 
-/** The last line after `command` has failed with `error`. Without a match, it refers to the help. */
+/** The last line after `command` has failed with `error`. By default it refers to the help. */
 export function remedyLine(error: string, command: string, remedies: Remedies): string {
   const remedy = remedies.find(([cause]) => cause.test(error))?.[1];
   if (remedy === undefined) return helpLine(command);

@@ -7,19 +7,19 @@ import { loadModule } from "../../platform/node/assets.ts";
 const PRINTABLE_ASCII = /^[ -~]*$/;
 
 /** Loaded for the first text that is not ASCII, because its Unicode tables delay the start. */
-let measure: typeof stringWidth | undefined;
+const LOADED: { measure?: typeof stringWidth } = {};
 
 /** The number of columns that `text` takes. */
 export function widthOf(text: string): number {
   if (PRINTABLE_ASCII.test(text)) return text.length;
-  if (measure === undefined) {
+  if (LOADED.measure === undefined) {
     // The bundle turns a lone default export into the module itself.
     const library = loadModule("string-width") as
       | typeof stringWidth
       | { default: typeof stringWidth };
-    measure = "default" in library ? library.default : library;
+    LOADED.measure = "default" in library ? library.default : library;
   }
-  return measure(text);
+  return LOADED.measure(text);
 }
 
 /** Adds spaces before `text`, until it takes `columns`. */

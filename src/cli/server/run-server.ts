@@ -104,21 +104,7 @@ export async function runServer(
   const logger = await openLog(log);
   // A closed stdout pipe must not stop the server.
   process.stdout.on("error", () => {});
-  process.on("uncaughtException", (error) => {
-    restoreDefaultSignals();
-    const fault = explainFault(error);
-    if (fault === null) {
-      logger.fatal("a bug of Skein stops the process", { error: error.stack ?? error.message });
-    } else logger.fatal("the member stopped", { error: fault.message, remedy: fault.remedy });
-    logger.flush();
-    printLastLines(
-      fault ?? {
-        message: error.message,
-        remedy: "Restart the member, and report this bug with its log.",
-      },
-    );
-    exitProcess(fault === null ? EXIT_CRASH : EXIT_FAILURE);
-  });
+  process.on("uncaughtException", (error) => crash(error, logger));
   for (const note of notes) logger.log(note.level, note.message, note.fields);
   logger.log("info", "starting an etcd server", startFields(config));
   const signal = nextStopSignal();
@@ -167,6 +153,23 @@ export async function runServer(
   platform.close();
   await logger.close();
   exitWithSignal(end);
+}
+
+/** Ends the process after an exception that nothing has caught. */
+function crash(error: Error, logger: NodeLogger): never {
+  restoreDefaultSignals();
+  const fault = explainFault(error);
+  if (fault === null) {
+    logger.fatal("a bug of Skein stops the process", { error: error.stack ?? error.message });
+  } else logger.fatal("the member stopped", { error: fault.message, remedy: fault.remedy });
+  logger.flush();
+  printLastLines(
+    fault ?? {
+      message: error.message,
+      remedy: "Restart the member, and report this bug with its log.",
+    },
+  );
+  exitProcess(fault === null ? EXIT_CRASH : EXIT_FAILURE);
 }
 
 function startCopier(): Worker {

@@ -82,7 +82,7 @@ export class LiveCall implements MessageHandler {
   moves = 0;
   /** How long the call itself may keep its member busy. Meanwhile, slowness does not move it. */
   expectedDelayMs = 0;
-  /** The method of a short write, which `Watchdog` fails if its member is silent. Otherwise null. */
+  /** The method of a short write, which `Watchdog` fails if its member is silent. Else null. */
   shortWrite: Method | null = null;
   /** The size of the first request, which may take a while to reach the member. */
   requestBytes = 0;

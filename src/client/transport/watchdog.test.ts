@@ -94,7 +94,7 @@ const FROZEN_WRITES: [
 ];
 
 for (const [name, failsAfterMs, write, options] of FROZEN_WRITES) {
-  test(`at a frozen member, ${name} fails after ${failsAfterMs} ms, and is not repeated`, async () => {
+  test(`at a frozen member, ${name} is sent once and fails in ${failsAfterMs} ms`, async () => {
     const { cluster, client } = await rig(2, options);
     for (const connection of cluster.servers[0]!.connections) connection.receive = silent;
     const errors: EtcdError[] = [];

@@ -117,7 +117,7 @@ export class Watchdog {
     const calls = [...connection.calls()];
     const bytes = calls.reduce((sum, call) => sum + (call.isAwaited ? call.requestBytes : 0), 0);
     const ticks = connection.silentTicks - Math.floor(bytes / UPLOAD_BYTES_PER_TICK);
-    const message = `${connection.endpoint.text}: ${reason}, so the outcome of the write is unknown`;
+    const message = `${connection.endpoint.text}: ${reason}; the outcome of the write is unknown`;
     for (const call of calls) {
       if (call.shortWrite === null) continue;
       const hasOther = connection.isSlow && this.#options.pool.hasResponsive(call.shortWrite);

@@ -27,7 +27,7 @@ export class NodeCopier implements Copier {
 
   run(file: number, memory: ArrayBufferLike, done: () => void): void {
     if (this.#thread === null && !this.#isOver) this.#startThread();
-    if (this.#thread === null) return void setImmediate(done);
+    if (this.#thread === null) return setImmediate(done);
     this.#running.push(done);
     this.#thread.idleTimer.refresh();
     this.#thread.worker.postMessage({ fd: this.#descriptorOf(file), memory } satisfies CopierInput);

@@ -18,7 +18,7 @@ import { setImmediate } from "../../../base/node/real-time.ts";
 const TO_THREAD_BYTES = 2 * 1024 * 1024;
 const TO_MAIN_BYTES = 1024 * 1024;
 
-const IMMEDIATES = { defer: (callback: () => void): void => void setImmediate(callback) };
+const IMMEDIATES = { defer: (callback: () => void): void => setImmediate(callback) };
 
 /** Starts an I/O thread, and is the main thread's end of its rings. */
 export class ThreadLink {
