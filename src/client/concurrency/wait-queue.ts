@@ -10,7 +10,7 @@ import { NotOwnerError } from "../errors.ts";
 import { Ownership, untilDeleted } from "./ownership.ts";
 import type { Session } from "./session.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
-import { retry } from "./retry.ts";
+import { ATTEMPT_MS, retry } from "./retry.ts";
 import { checkLimitOptions } from "../transport/options.ts";
 
 const HEX = 16;
@@ -176,8 +176,11 @@ export class WaitQueue {
    */
   async #sweep(): Promise<void> {
     const { signal, localMutexes } = this.#session;
-    await pause(this.#client.platform, LATE_WRITE_MS, signal);
-    if (!signal.aborted && localMutexes.tryAcquire(this.#mutexKey)) await this.#withdraw();
+    // An attempt at a frozen member fails before its time is over, and that member may wake up.
+    for (const delayMs of [LATE_WRITE_MS, ATTEMPT_MS]) {
+      await pause(this.#client.platform, delayMs, signal);
+      if (!signal.aborted && localMutexes.tryAcquire(this.#mutexKey)) await this.#withdraw();
+    }
   }
 
   /**

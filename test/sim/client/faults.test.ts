@@ -65,6 +65,10 @@ test("a write that was given up and comes late does not keep the lock for ever",
   await world.until(two.kv.put(lock.key, "", { lease: session.id }));
   const other = await world.until(Session.open(two, { ttl: 60 }));
   await world.until(new Mutex(other, "m").lock({ timeoutMs: 20_000 }));
+  // A member that was frozen can apply the attempt later still.
+  await world.until(two.kv.put(lock.key, "", { lease: session.id }));
+  await world.until(world.sleep(11_000));
+  assert.equal(await world.until(two.kv.exists(lock.key)), false);
 });
 
 test("a waiter cancelled while the answer is in flight leaves no key behind", async () => {
