@@ -181,7 +181,15 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
     { "src/wire/a.ts": "const f = (a) => a.process({ crypto: 1 });" },
   ],
   ["a parameter of that name", null, { "src/wire/a.ts": "const f = (process) => process;" }],
-  ["timers in the platform", null, { "src/platform/node/a.ts": "setTimeout(() => {}, 1);" }],
+  [
+    "timers in the platform",
+    null,
+    {
+      "src/platform/node/a.ts":
+        'import { setTimeout } from "../../base/node/b.ts"; setTimeout(run, 1);',
+      "src/base/node/b.ts": "",
+    },
+  ],
   ["an async function", "promises", { "src/state/apply/a.ts": "const f = async () => {};" }],
   ["a promise", "promises", { "src/state/lease/a.ts": "const f = () => Promise.resolve();" }],
   ["a promise elsewhere", null, { "src/service/a.ts": "const f = async () => {};" }],

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import type { LongSize } from "../../scripts/test/long.ts";
 import { ROOT } from "../integration/program.ts";
 import { output } from "./programs.ts";
 
@@ -78,13 +79,12 @@ const RUNNERS = {
 
 /** Each step needs a timer or a clock of the member or of a client. */
 const USE_MEMBER = `
-  const own = new Client({ endpoints: server.endpoints });
-  const { header } = await own.kv.put("a", "1", { ttl: 1 });
-  const deletions = server.client.watch("a", { startRevision: header.revision + 1 });
+  const own = new Client({ endpoints: server.endpoints, timeoutMs: Infinity });
+  const lease = await own.lease.grant(1);
   const lock = await new Mutex(own, "lock").lock();
-  await assert.rejects(new Mutex(server.client, "lock").lock({ timeoutMs: 50 }), /timed out/);
+  const pause = () => assert.rejects(new Mutex(own, "lock").lock({ timeoutMs: 200 }), /timed out/);
+  do await pause(); while ((await server.client.lease.timeToLive(lease)).ttl >= 0);
   await server.expireLease(lock);
-  await deletions.next();
   await own.auth.userAdd("ann", "secret");
   const metrics = await new Promise((resolve) => get(server.endpoints[0] + "/metrics", resolve));
   assert.equal(metrics.resume().statusCode, 200);
@@ -98,9 +98,10 @@ const USE_CLUSTER = `
 
 type Moment = "before loading" | "before the start" | "after the start";
 
-function fakeTimerTests(runner: Runner, moment: Moment): string {
+function fakeTimerTests(runner: Runner, moment: Moment, size: LongSize): string {
   const fakeIf = (now: Moment): string => (now === moment ? `${runner.fakeTimers};` : "");
-  const tests = Object.entries({ testMember: USE_MEMBER, testCluster: USE_CLUSTER }).map(
+  const uses = { testMember: USE_MEMBER, ...(size === "full" && { testCluster: USE_CLUSTER }) };
+  const tests = Object.entries(uses).map(
     ([start, use]) => `test("${start}", async () => {
       ${fakeIf("before the start")}
       const log = [];
@@ -128,11 +129,15 @@ function examplesFor({ command }: Runner): Map<string, string> {
   return new Map(blocks.map(([, file, text]) => [file!, text!]));
 }
 
-/** Runs tests with that runner and that Node, in a project that has installed the packages. */
+/**
+ * Runs tests with that runner and that Node, in a project that has installed the packages. Only the
+ * full size starts clusters, which cannot keep a leader while other suites take their CPU time.
+ */
 export async function useRunner(
   name: keyof typeof RUNNERS,
   node: string,
   project: string,
+  size: LongSize = "full",
 ): Promise<void> {
   const runner: Runner = RUNNERS[name];
   const run = (files: ReadonlyMap<string, string>): Promise<string> => {
@@ -142,12 +147,13 @@ export async function useRunner(
     return output(dir, [node, ...runner.args, ...files.keys()]);
   };
   const files = examplesFor(runner);
+  if (size === "ci") files.delete("cluster.test.mjs");
   const moments: Moment[] = ["before the start", "after the start"];
   if (runner.canFakeBeforeLoading) moments.push("before loading");
   for (const moment of moments) {
     files.set(
       `${moment.replaceAll(" ", "-")}.test.${runner.extension}`,
-      fakeTimerTests(runner, moment),
+      fakeTimerTests(runner, moment, size),
     );
   }
   await run(files);

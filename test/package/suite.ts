@@ -164,7 +164,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
   },
   "Node 22 runs node:test with members in memory, and refuses one on disk": async ({ project }) => {
     const node = await installNode(OLDEST_TESTING_NODE);
-    await useRunner("node:test", node, project);
+    await useRunner("node:test", node, project, "ci");
     const embed = 'require("skeindb").startMember({ dataDir: "old" })';
     await assert.rejects(output(project, [node, "-e", embed]), /on disk needs Node 24\.12/);
   },
@@ -197,8 +197,8 @@ async function useOtherTools({ project: first, tarball, release }: Setting): Pro
   writeFileSync(path.join(project, "package.json"), "{}");
   const packages = [tarball, ...librariesIn(release), ...RUNNER_PACKAGES, DENO_PACKAGE];
   await output(project, [...NPM_INSTALL, "--ignore-scripts", ...packages]);
-  await useRunner("node:test", process.execPath, project);
   for (const node of [await installNode(OLDEST_TESTING_NODE), process.execPath]) {
+    await useRunner("node:test", node, project);
     await useRunner("Vitest", node, project);
     await useRunner("Jest", node, project);
   }
@@ -213,21 +213,20 @@ export function run({ size }: LongOptions): Promise<LongResult> {
     for (const each of await serverVersions(size)) {
       checks.push([`the package works on Node ${each}`, () => useOnNode(each, setting)]);
     }
-    if (size === "full") checks.push(["Vitest, Jest and Deno work", useOtherTools]);
-    const outcomes = await Promise.all(
-      checks.map(([name, check]) =>
-        check(setting).then(
-          () => {
-            console.log(`ok: ${name}`);
-            return true;
-          },
-          (error: unknown) => {
-            console.log(`FAILED: ${name}\n`, error);
-            return false;
-          },
-        ),
-      ),
-    );
+    const passes = ([name, check]: (typeof checks)[number]): Promise<boolean> =>
+      check(setting).then(
+        () => {
+          console.log(`ok: ${name}`);
+          return true;
+        },
+        (error: unknown) => {
+          console.log(`FAILED: ${name}\n`, error);
+          return false;
+        },
+      );
+    const outcomes = await Promise.all(checks.map(passes));
+    // This check runs alone, so that its clusters get enough CPU time.
+    if (size === "full") outcomes.push(await passes(["Vitest, Jest and Deno work", useOtherTools]));
     const passed = outcomes.filter(Boolean).length;
     return { passed, failed: outcomes.length - passed };
   });
