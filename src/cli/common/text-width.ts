@@ -6,20 +6,15 @@ import { loadModule } from "../../platform/node/assets.ts";
 
 const PRINTABLE_ASCII = /^[ -~]*$/;
 
-/** Loaded for the first text that is not ASCII, because its Unicode tables delay the start. */
-const LOADED: { measure?: typeof stringWidth } = {};
+/** The bundle turns a lone default export into the module itself. */
+type Library = typeof stringWidth | { default: typeof stringWidth };
 
 /** The number of columns that `text` takes. */
 export function widthOf(text: string): number {
   if (PRINTABLE_ASCII.test(text)) return text.length;
-  if (LOADED.measure === undefined) {
-    // The bundle turns a lone default export into the module itself.
-    const library = loadModule("string-width") as
-      | typeof stringWidth
-      | { default: typeof stringWidth };
-    LOADED.measure = "default" in library ? library.default : library;
-  }
-  return LOADED.measure(text);
+  // The library is loaded only here, because its Unicode tables would delay each start.
+  const library = loadModule("string-width") as Library;
+  return "default" in library ? library.default(text) : library(text);
 }
 
 /** Adds spaces before `text`, until it takes `columns`. */
