@@ -12,6 +12,8 @@ export interface InProcessCall {
   refused(error: WireError): void;
   /** Receives the result of a write that is applied after the call has timed out. */
   readonly late?: InProcessCall;
+  /** The client's call for which this call is made, if there is one. */
+  readonly parentId?: CallId | undefined;
 }
 
 /**
@@ -36,6 +38,11 @@ export class InProcessFrontEnd implements FrontEnd {
     const callId = this.#begin(methodIdOf(path), caller, result);
     if (callId === NO_CALL) result.refused(WIRE_ERRORS.tooManyRequests);
     else this.#dispatcher.request(callId, request, 0, request.length);
+  }
+
+  /** The client's call for which `callId` is made. Returns `callId` itself if there is no other. */
+  originOf(callId: CallId): CallId {
+    return this.#pending.get(callId)?.parentId ?? callId;
   }
 
   /** Begins the call that receives the late result of a call that is timing out; or NO_CALL. */

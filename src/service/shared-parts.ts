@@ -193,7 +193,7 @@ export class SharedParts {
       access: this.access,
       proposeChange: (change) => control.proposeChange(change),
       timeoutReason: (startedMs, ledMs) => timeoutReason(cluster, startedMs, ledMs),
-      isLive: (callId) => dispatcher.calls.find(callId) !== null,
+      isLive: (callId) => dispatcher.calls.find(this.inProcess.originOf(callId)) !== null,
       onGivenUp: (callId) => this.compactions.cancel(callId),
       lateHandlerOf: (callId) => this.inProcess.beginLate(callId),
     });

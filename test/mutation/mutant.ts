@@ -12,7 +12,14 @@ import path from "node:path";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 /** Everything that the simulator and a server process need. */
-const COPIED = ["src", "scripts", "test/sim", "test/value-sizes.ts", "package.json"];
+const COPIED = [
+  "src",
+  "scripts",
+  "test/sim",
+  "test/value-sizes.ts",
+  "test/compat/errors/proto-writer.ts",
+  "package.json",
+];
 
 interface Change {
   readonly file: string;

@@ -157,9 +157,9 @@ export class ElectionService {
       else this.#reply(callId, this.#begin());
     };
     client.session(
-      caller,
+      { caller, callId },
       leader.lease,
-      (lease) => client.txn(caller, change.txn(owned, lease), done, failed),
+      (lease) => client.txn({ caller, callId }, change.txn(owned, lease), done, failed),
       failed,
     );
   }

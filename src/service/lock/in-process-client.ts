@@ -7,13 +7,19 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import type { InProcessCall, InProcessFrontEnd } from "../../rpc/in-process.ts";
-import type { Caller } from "../../rpc/rpc.ts";
+import type { Caller, CallId } from "../../rpc/rpc.ts";
 
 /** The TTL of the lease that etcd grants when a caller names none. */
 const LEASE_TTL_S = 60;
 
 /** Receives whether the comparison of a transaction succeeded, and the revision after it. */
 export type TxnDone = (succeeded: boolean, revision: number) => void;
+
+/** For whom an in-process call is made. The clean-up after a cancelled call has no `callId`. */
+interface Origin {
+  readonly caller: Caller;
+  readonly callId?: CallId;
+}
 
 /**
  * The KV and Lease calls that locks and elections make, with the identity of their caller. Either
@@ -31,7 +37,7 @@ export class InProcessClient {
    * `failed` has reported a timeout. A sharded cluster never calls `late`.
    */
   txn(
-    caller: Caller,
+    { caller, callId: parentId }: Origin,
     request: Uint8Array,
     done: TxnDone,
     failed: (error: WireError) => void,
@@ -43,20 +49,21 @@ export class InProcessClient {
         to(succeeded, header!.revision);
       };
     };
-    const call: InProcessCall = { answered: tell(done), refused: failed };
+    const call: InProcessCall = { answered: tell(done), refused: failed, parentId };
     const lateHandler = late && { answered: tell(late), refused: (): void => {} };
     const result = lateHandler === undefined ? call : { ...call, late: lateHandler };
     this.#frontEnd.call("etcdserverpb.KV/Txn", caller, request, result);
   }
 
   delete(
-    caller: Caller,
+    { caller, callId: parentId }: Origin,
     key: Uint8Array,
     done: () => void,
     failed: (error: WireError) => void,
   ): void {
     const request = encodeDeleteRangeRequestToBytes({ ...createDeleteRangeRequest(), key });
     this.#frontEnd.call("etcdserverpb.KV/DeleteRange", caller, request, {
+      parentId,
       answered: done,
       refused: failed,
     });
@@ -64,7 +71,7 @@ export class InProcessClient {
 
   /** Passes `lease` to `done`. If `lease` is 0, grants a new lease first. */
   session(
-    caller: Caller,
+    { caller, callId: parentId }: Origin,
     lease: bigint,
     done: (lease: bigint) => void,
     failed: (error: WireError) => void,
@@ -78,6 +85,7 @@ export class InProcessClient {
       done(decodeLeaseGrantResponse(bytes, start, end).id);
     };
     this.#frontEnd.call("etcdserverpb.Lease/LeaseGrant", caller, request, {
+      parentId,
       answered,
       refused: failed,
     });

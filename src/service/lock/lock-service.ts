@@ -42,6 +42,6 @@ export class LockService {
       const { code, message } = withoutCode(error);
       sink.finish(callId, code, message);
     };
-    client.delete(sink.caller(callId), key, done, failed);
+    client.delete({ caller: sink.caller(callId), callId }, key, done, failed);
   }
 }

@@ -227,7 +227,7 @@ export class WaiterKeys implements Task {
       else this.#ifExists(one, (modRevision) => this.#putByAnother(one, modRevision));
     };
     this.#options.client.txn(
-      one.caller,
+      { caller: one.caller },
       deleteUntouchedTxn(one.key, one.modRevision),
       done,
       (error) => this.#failed(one, error),

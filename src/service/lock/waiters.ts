@@ -139,7 +139,7 @@ export class Waiters {
     };
     this.#waiters.set(callId, waiter);
     const failed = (error: WireError): void => this.#fail(waiter, error);
-    this.#options.client.session(waiter.caller, lease, (id) => this.#createKey(waiter, id), failed);
+    this.#options.client.session(waiter, lease, (id) => this.#createKey(waiter, id), failed);
   }
 
   /** Frees the state of a cancelled call. */
@@ -189,7 +189,7 @@ export class Waiters {
     const failed = (error: WireError): void => this.#fail(waiter, error);
     // If the put is applied after the call has timed out, the key is deleted again.
     const txn = putTxn({ key: put.key, createRevision: 0 }, put.value, lease);
-    client.txn(waiter.caller, txn, onKeyPut, failed, onKeyPut);
+    client.txn(waiter, txn, onKeyPut, failed, onKeyPut);
   }
 
   /** etcd checks permissions when it applies the put, and checks the alarms before them. */
@@ -286,7 +286,7 @@ export class Waiters {
     const late: TxnDone = (succeeded, revision) => {
       if (waiter.state === "over") done(succeeded, revision);
     };
-    this.#options.client.txn(waiter.caller, txn, done, failed, late);
+    this.#options.client.txn(waiter, txn, done, failed, late);
   }
 
   #enter(waiter: Waiter): void {

@@ -157,3 +157,30 @@ test("a malformed federation entry from a peer stops no member", (t) => {
   assert.equal(calls.put(w, "a", "1"), 3);
   assert.equal(calls.get(e, "k"), undefined);
 });
+
+test("a frozen leader fails no write at the other members of its cluster, and doubles none", () => {
+  const { world, calls, east, west, witness, e } = started({ size: 3 });
+  calls.useWitness(east, witness);
+  calls.useSynchronous(east, west);
+  for (const { name, hosts } of [east, west]) {
+    const before = calls.put(e, "before", name);
+    const leader = hosts.find(({ member }) => member!.replica.group.isLeader)!;
+    const healthy = hosts.filter((host) => host !== leader);
+    const outcomes: Outcome[][] = [];
+    for (let ms = 0; ms < 20; ms += 1) {
+      // By then, some writes are committed and wait for the standby.
+      if (ms === 10) world.stall([leader]);
+      for (const host of healthy) outcomes.push(begin(calls, host, [["Put", putRequest("k", "")]]));
+      world.clock.runFor(1);
+    }
+    world.until("the answers", () => outcomes.flat().length === outcomes.length);
+    assert.deepEqual(
+      outcomes.flat().filter(({ ok }) => !ok),
+      [],
+      name,
+    );
+    world.resume([leader]);
+    world.clock.runFor(2000);
+    assert.equal(calls.put(e, "after", name), before + outcomes.length + 1, name);
+  }
+});
