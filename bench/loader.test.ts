@@ -3,12 +3,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { test } from "node:test";
+import { FULL_TIER } from "../src/base/testing/tier.ts";
 import { DEBIAN_VERSION, needOracle } from "../test/compat/oracles/oracles.ts";
 import { chooseDir } from "./compare.ts";
 import { load } from "./loader.ts";
 import { startServer } from "./servers.ts";
 
-test("skein-load counts, checks and re-reads what etcd answers", async (t) => {
+// The load generator needs a C compiler, which the quick tier must not need.
+test("skein-load counts, checks and re-reads what etcd answers", FULL_TIER, async (t) => {
   if (needOracle(t, "etcd", DEBIAN_VERSION) === undefined) return;
   const baseDir = mkdtempSync(path.join(chooseDir(), "skein-loader-test-"));
   const server = await startServer({ name: "etcd-3.4", baseDir });
@@ -59,7 +61,7 @@ test("skein-load counts, checks and re-reads what etcd answers", async (t) => {
   assert.ok(both.some((result) => !result.verified));
 });
 
-test("skein-load fails when no server listens", async () => {
+test("skein-load fails when no server listens", FULL_TIER, async () => {
   const probe = net.createServer();
   await new Promise<void>((resolve) => probe.listen(0, "127.0.0.1", resolve));
   const { port } = probe.address() as net.AddressInfo;

@@ -22,6 +22,17 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/run
 
+  # What a new contributor runs first: the quick tier, from an old Node and without oracles.
+  quick:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - run: npm test
+
   workflows:
     runs-on: ubuntu-24.04
     steps:

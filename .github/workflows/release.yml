@@ -29,6 +29,7 @@ jobs:
           grep -E "^appVersion: \"?$version\"?$" deploy/helm/skein/Chart.yaml
           grep "^## $version " CHANGELOG.md
       - run: node scripts/check/translations.ts --release
+      - run: npm run check
       - run: npm test -- --all
       - run: npm run long -- package
       - name: Build and start the image

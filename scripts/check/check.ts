@@ -1,6 +1,6 @@
 /**
- * `npm run check`: format, lint, types, generated files, tidy. One line per step, and the output of
- * those that failed. `runChecks` is also a part of `npm test`.
+ * `npm run check [-- STEP…]`: format, lint, types, generated files, tidy. Prints a line for each
+ * step, the output of those that failed, and then `N passed, N failed`.
  */
 import { spawn } from "node:child_process";
 import path from "node:path";
@@ -8,7 +8,7 @@ import path from "node:path";
 const ROOT = path.join(import.meta.dirname, "..", "..");
 
 /** The outcome of one step. */
-export interface CheckResult {
+interface CheckResult {
   readonly name: string;
   readonly passed: boolean;
   readonly output: string;
@@ -89,24 +89,35 @@ function run(step: Step): Promise<CheckResult> {
   return promise;
 }
 
-/** Runs every step, two at a time, and prints one line for each. */
-export async function runChecks(print = console.log): Promise<readonly CheckResult[]> {
-  const waiting = [...steps()];
+/** Runs the steps, two at a time, and prints one line for each. */
+async function runChecks(chosen: readonly Step[]): Promise<readonly CheckResult[]> {
+  const waiting = [...chosen];
   const results: CheckResult[] = [];
   const work = async (): Promise<void> => {
     for (let step = waiting.shift(); step !== undefined; step = waiting.shift()) {
       const result = await run(step);
       results.push(result);
       const word = result.passed ? "ok    " : "FAILED";
-      print(`check ${step.name.padEnd(10)} ${word} ${result.seconds.toFixed(1)} s`);
-      if (!result.passed || result.output.startsWith("warning:")) print(result.output.trimEnd());
+      console.log(`check ${step.name.padEnd(10)} ${word} ${result.seconds.toFixed(1)} s`);
+      if (!result.passed || result.output.startsWith("warning:"))
+        console.log(result.output.trimEnd());
     }
   };
   await Promise.all([work(), work()]);
   return results;
 }
 
-if (import.meta.main) {
-  const results = await runChecks();
-  process.exitCode = results.every((result) => result.passed) ? 0 : 1;
+async function main(names: readonly string[]): Promise<number> {
+  const known = steps().map(({ name }) => name);
+  const unknown = names.find((name) => !known.includes(name));
+  if (unknown !== undefined) {
+    console.error(`there is no step ${unknown}; there are: ${known.join(", ")}`);
+    return 2;
+  }
+  const chosen = steps().filter(({ name }) => names.length === 0 || names.includes(name));
+  const failed = (await runChecks(chosen)).filter(({ passed }) => !passed).length;
+  console.log(`${chosen.length - failed} passed, ${failed} failed`);
+  return failed === 0 ? 0 : 1;
 }
+
+process.exitCode = await main(process.argv.slice(2));

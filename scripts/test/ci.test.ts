@@ -38,6 +38,24 @@ test("only simulations run beside the tests, and nothing runs beside abuse", asy
   assert.deepEqual(results.map(({ name }) => name).sort(), names.toSorted());
 });
 
+test("every run has the checks once, and their failure counts", async () => {
+  for (const names of [stepsOf(0), stepsOf(1), ["check"]]) {
+    const results = await runSteps(names, 2, async (name) => {
+      const failed = Number(name === "check");
+      return {
+        name,
+        passed: 1,
+        failed,
+        wallSeconds: 0,
+        cpuSeconds: 0,
+        hasTimedOut: false,
+        repeats: 0,
+      };
+    });
+    assert.equal(results.filter(({ failed }) => failed > 0).length, 1);
+  }
+});
+
 test("of two consecutive seeds, exactly one runs a suite that alternates", () => {
   const steps = [...stepsOf(7), ...stepsOf(8)];
   for (const { name, ci } of RUNS) {

@@ -1,7 +1,7 @@
 /**
- * `.ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]`: runs a sample of `npm test -- --all`
- * (the step `test`) and the long suites at CI size, or only the named steps. Prints a table of
- * times, then `N passed, N failed`.
+ * `.ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]`: runs `npm run check` (the step `check`),
+ * a sample of `npm test -- --all` (the step `test`) and the long suites at CI size, or only the
+ * named steps. Prints a table of times, then `N passed, N failed`.
  */
 import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
@@ -55,21 +55,19 @@ function seedOfSource(): number {
 export function stepsOf(seed: number): string[] {
   const turn = seed % 2 === 0 ? "even seeds" : "odd seeds";
   const runs = RUNS.filter(({ ci }) => ci === "always" || ci === turn);
-  return ["test", ...runs.map(({ name }) => name)];
+  return ["check", "test", ...runs.map(({ name }) => name)];
+}
+
+function commandOf(step: string, seed: string): string[] {
+  if (step === "check") return ["npm", "run", "check"];
+  if (step === "test") return ["npm", "test", "--", "--all", "--sample", seed, "--times"];
+  const args = [...step.split(" "), "--seed", seed, "--size", "ci"];
+  return [process.execPath, "scripts/test/long.ts", ...args];
 }
 
 async function runStep(name: string, seed: string, isLowPriority: boolean): Promise<StepResult> {
-  const suite = [
-    process.execPath,
-    "scripts/test/long.ts",
-    ...name.split(" "),
-    "--seed",
-    seed,
-    "--size",
-    "ci",
-  ];
   const result = await runJob({
-    command: name === "test" ? ["npm", "test", "--", "--all", "--sample", seed] : suite,
+    command: commandOf(name, seed),
     cwd: ROOT,
     timeoutMs: name === "test" || isLowPriority ? TEST_TIMEOUT_MS : SUITE_TIMEOUT_MS,
     isLowPriority,
@@ -86,15 +84,16 @@ async function runStep(name: string, seed: string, isLowPriority: boolean): Prom
 
 type RunStep = (name: string, isLowPriority?: boolean) => Promise<StepResult>;
 
-/** Runs `test`. Until it ends, one simulation after another runs beside it at low priority. */
+/** Runs `test`, and `check` beside it. Until `test` ends, simulations run at low priority. */
 async function runTest(names: readonly string[], run: RunStep): Promise<StepResult[]> {
   let hasEnded = false;
   const test = run("test").finally(() => (hasEnded = true));
+  const checks = names.includes("check") ? [run("check")] : [];
   const results: StepResult[] = [];
   for (const name of names) {
     if (!hasEnded && SIMULATIONS.includes(name)) results.push(await run(name, true));
   }
-  return [await test, ...results];
+  return [...(await Promise.all(checks)), await test, ...results];
 }
 
 /** Runs the steps that need the whole machine, then the others, `jobs` at a time, then repeats. */

@@ -4,20 +4,55 @@ import path from "node:path";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 
-/** Tests with real servers. They take half of the time, so plain `npm test` runs only a few. */
-const REAL_SERVERS = /^test\/(compat|integration)\//;
-const SMOKE_TESTS = /^test\/integration\/(member|server|skeinctl)\.test\.ts$/;
+/**
+ * The quick tier has every test file beside the code, and only these of the folder `test`: a few
+ * simulations of each feature, and a few real members.
+ */
+export const QUICK_FILES: readonly string[] = [
+  "integration/kill",
+  "integration/member",
+  "sim/audit",
+  "sim/auth/auth",
+  "sim/cluster/cluster",
+  "sim/cluster/forced",
+  "sim/cluster/leases",
+  "sim/cluster/members",
+  "sim/encryption",
+  "sim/federation/federation",
+  "sim/health",
+  "sim/lease/leases",
+  "sim/lock/lock",
+  "sim/multiraft/multi-raft",
+  "sim/repair/repair",
+  "sim/restart",
+  "sim/shards/auth",
+  "sim/shards/cluster",
+  "sim/shards/run",
+  "sim/shards/watch/feeds",
+  "sim/watch/watch",
+].map((name) => `test/${name}.test.ts`);
 
-/** A file that uses Node's modules or its process, measures them, or has hooks, runs alone. */
-const NEEDS_OWN_PROCESS =
-  /"node:(?!assert|test)|\/node[/-]|\bprocess\.(?!env)|collect-garbage|pauses-of|^(before|after)/m;
+/** The tests with real servers, of which CI runs a sample. Two basic ones always run. */
+const SAMPLED = /^test\/(compat|integration)\/(?!(server|skeinctl)\.test)/;
+
+/** A file runs alone if its text matches one of these. */
+const NEEDS_OWN_PROCESS = [
+  // It waits for real sockets, threads or processes, and the loading of other files would delay it.
+  /"node:(child_process|dgram|dns|http|net|tls|worker_threads)/,
+  // It changes or measures its process.
+  /"node:(v8|vm)|[^.\w]process\.(?!env|cwd|pid|platform)|collect-garbage|pauses-of/,
+  // Its hooks would apply to the tests of the other files.
+  /^(before|after)/m,
+];
 /** More files would save little, and one long job would leave the other cores idle. */
-const FILES_PER_PROCESS_MAX = 12;
+const FILES_PER_PROCESS_MAX = 60;
+/** The same limit for simulations, whose files take several times as long. */
+const SIMULATIONS_PER_PROCESS_MAX = 20;
 
-/** The files whose path contains one of `patterns`. Without patterns, the fast ones or all. */
+/** The files whose path contains one of `patterns`. Without patterns, the quick tier or all. */
 export function findTests(patterns: readonly string[], wantsAll = false): string[] {
   const isWanted = (file: string): boolean =>
-    patterns.length > 0 ? patterns.some((each) => file.includes(each)) : wantsAll || isFast(file);
+    patterns.length > 0 ? patterns.some((each) => file.includes(each)) : wantsAll || isQuick(file);
   const options = { cwd: ROOT, exclude: ["**/node_modules/**"] };
   // The many short tests of `src` come last, so that all cores finish together.
   return ["test", "scripts", "bench", "src"]
@@ -25,31 +60,41 @@ export function findTests(patterns: readonly string[], wantsAll = false): string
     .filter(isWanted);
 }
 
-/** Leaves out a third of the slow files. Two of any three consecutive seeds keep such a file. */
+/** Leaves out a third of the files with real servers. The next two seeds keep those files. */
 export function sampleTests(files: readonly string[], seed: number): string[] {
   let turn = seed;
-  return files.filter((file) => isFast(file) || turn++ % 3 !== 0);
+  return files.filter((file) => isQuick(file) || !SAMPLED.test(file) || turn++ % 3 !== 0);
 }
 
-function isFast(file: string): boolean {
-  return !REAL_SERVERS.test(file) || SMOKE_TESTS.test(file);
+function isQuick(file: string): boolean {
+  return !file.startsWith("test/") || QUICK_FILES.includes(file);
+}
+
+/** The folder under which `npm test` reports a file, such as `src/raft` or `bench`. */
+export function areaOf(file: string): string {
+  const depth = /^(src|test)\//.test(file) ? 2 : 1;
+  return path.dirname(file).split("/").slice(0, depth).join("/");
 }
 
 /**
- * Divides `files` among processes. Neighbouring files run the same code, which one process loads
+ * Divides `files` among processes. The files of an area run the same code, which one process loads
  * and optimises only once. They cannot disturb each other, because modules hold no state.
  */
 export function groupByProcess(files: readonly string[]): string[][] {
   const groups: string[][] = [];
-  let shared: string[] = [];
-  for (const file of files) {
-    const text = readFileSync(path.join(ROOT, file), "utf8");
-    if (!/^(src|test\/sim)\//.test(file) || NEEDS_OWN_PROCESS.test(text)) {
-      groups.push([file]);
-      continue;
+  for (const [area, filesOfArea] of Map.groupBy(files, areaOf)) {
+    const mayShare = area.startsWith("src/") || area === "test/sim";
+    const filesMax = area === "test/sim" ? SIMULATIONS_PER_PROCESS_MAX : FILES_PER_PROCESS_MAX;
+    let shared: string[] = [];
+    for (const file of filesOfArea) {
+      const text = readFileSync(path.join(ROOT, file), "utf8");
+      if (!mayShare || NEEDS_OWN_PROCESS.some((pattern) => pattern.test(text))) {
+        groups.push([file]);
+        continue;
+      }
+      if (shared.length === 0) groups.push(shared);
+      if (shared.push(file) === filesMax) shared = [];
     }
-    if (shared.length === 0) groups.push(shared);
-    if (shared.push(file) === FILES_PER_PROCESS_MAX) shared = [];
   }
   return groups;
 }

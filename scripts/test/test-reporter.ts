@@ -4,6 +4,7 @@
  * failed and skipped tests, and ends with `N passed, N failed`. Suites are not counted as passed.
  */
 import type { TestEvent } from "node:test/reporters";
+import { LEFT_TO_FULL_TIER } from "../../src/base/testing/tier.ts";
 
 /**
  * A failed test often skips its cleanup, and the leftover child or socket keeps the process alive.
@@ -33,7 +34,8 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
     } else if (type === "test:pass" && data.details.type !== "suite") {
       const reason = data.skip ?? data.todo;
       if (reason === undefined) passed += 1;
-      else yield `SKIPPED ${data.name}: ${String(reason)} (${data.file})\n`;
+      else if (reason !== LEFT_TO_FULL_TIER)
+        yield `SKIPPED ${data.name}: ${String(reason)} (${data.file})\n`;
     }
     clearTimeout(idleTimer);
     if (failed > 0 && running <= 0) idleTimer = setTimeout(exit, IDLE_AFTER_FAILURE_MS).unref();

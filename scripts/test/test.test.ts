@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
+import { execFileSync as exec } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { withTempDir } from "../../test/integration/program.ts";
 import { countResults, type JobResult } from "./job.ts";
-import { findTests, groupByProcess, sampleTests } from "./test-files.ts";
+import { findTests, groupByProcess, QUICK_FILES, sampleTests } from "./test-files.ts";
 import { runTestFiles } from "./test.ts";
 
 const HANG_GUARD_MS = 60_000;
@@ -83,6 +84,21 @@ test("every test file is in exactly one process", () => {
   assert.deepEqual(groupByProcess(findTests([], true)).flat().sort(), findTests([".ts"]).sort());
 });
 
+test("the quick tier has all files beside the code, and each listed file", () => {
+  const beside = findTests([], true).filter((file) => !file.startsWith("test/"));
+  assert.deepEqual(findTests([]).sort(), [...beside, ...QUICK_FILES].sort());
+});
+
+test("only the quick tier leaves a test out, and a pipe gets a line for each area", () => {
+  const env = { ...process.env, SKEIN_TEST_TIER: "quick" };
+  const outputOf = (...flags: string[]): string => {
+    const args = [`${import.meta.dirname}/test.ts`, "testing/tier.test.ts", ...flags];
+    return exec(process.execPath, args, { env, encoding: "utf8" });
+  };
+  assert.match(outputOf("--quick"), /^ok +src\/base .*npm test -- --all\n1 passed, 0 failed\n$/ms);
+  assert.match(outputOf("--all"), /\n2 passed, 0 failed\n$/);
+});
+
 test("the colour setting of a terminal does not reach a test's children", async () => {
   process.env["FORCE_COLOR"] = "1";
   const result = await run(`
@@ -94,9 +110,9 @@ test("the colour setting of a terminal does not reach a test's children", async 
 
 test("of three consecutive samples, all have each fast test file, and two each slow one", () => {
   const all = findTests([], true);
-  const fast = findTests([]);
+  const slow = /^test\/(compat|integration)\/(?!(kill|member|server|skeinctl)\.test)/;
   const runs = [7, 8, 9].flatMap((seed) => sampleTests(all, seed));
   for (const file of all) {
-    assert.equal(runs.filter((each) => each === file).length, fast.includes(file) ? 3 : 2, file);
+    assert.equal(runs.filter((each) => each === file).length, slow.test(file) ? 2 : 3, file);
   }
 });

@@ -1,21 +1,23 @@
 /**
- * `npm test [-- --all | PATTERN…]`: runs the checks and the fast `*.test.ts` files, or all of them.
- * With patterns, runs only the test files whose path contains one of them. `--sample SEED` leaves
- * out a third of the slow files. The last line is `N passed, N failed`.
+ * `npm test` runs the quick tier, and `npm test -- --all` runs every test file at full size. The
+ * last line is `N passed, N failed`.
+ *
+ * - `PATTERN…` runs the files whose path contains a pattern, at full size or with `--quick`.
+ * - `--sample SEED` leaves out a third of the files with real servers.
+ * - `--times` lists the processes that used the most CPU time.
  */
 import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
-import { runChecks } from "../check/check.ts";
 import { countResults, type JobResult, mapConcurrently, runJob } from "./job.ts";
-import { findTests, groupByProcess, sampleTests } from "./test-files.ts";
+import { areaOf, findTests, groupByProcess, sampleTests } from "./test-files.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // The cache saves compiling the same modules in each process.
 process.env["NODE_COMPILE_CACHE"] ??= path.join(ROOT, "node_modules", ".cache", "skein");
 
-/** Guard against hangs. The slowest process needs less than a minute on an idle machine. */
-const PROCESS_TIMEOUT_MS = 600_000;
+/** Guard against hangs. The slowest process needs three minutes on an idle machine. */
+const PROCESS_TIMEOUT_MS = 900_000;
 /** Processes at a time: one more than there are cores, because some tests mostly wait. */
 const CONCURRENCY = Math.min(8, availableParallelism() + 1);
 /** Number of processes in the list of those that used the most CPU time. */
@@ -48,44 +50,99 @@ function print(text: string): void {
   console.log(text);
 }
 
+/** What one process, or the sum of several, has run. */
+interface Tally {
+  files: number;
+  passed: number;
+  failed: number;
+  skipped: number;
+  cpuSeconds: number;
+}
+
+function sumOf(tallies: readonly Tally[]): Tally {
+  const sum: Tally = { files: 0, passed: 0, failed: 0, skipped: 0, cpuSeconds: 0 };
+  for (const field of Object.keys(sum) as (keyof Tally)[]) {
+    for (const tally of tallies) sum[field] += tally[field];
+  }
+  return sum;
+}
+
+/** The tally of one process, which is named by its first file. */
+type Finished = Tally & { readonly file: string };
+
+/** Runs the files of one process, and prints its failed and skipped tests. */
+async function runGroup(group: readonly string[], isQuick: boolean): Promise<Finished> {
+  const result = await runTestFiles(group);
+  const { passed, failed, output } = countResults(result);
+  const skips = output.match(/^SKIPPED .*/gm) ?? [];
+  const replay = `npm test -- ${isQuick ? "--quick " : ""}${group.join(" ")}`;
+  if (failed > 0) print(`\nFAILED ${replay}\n${output}\n`);
+  else for (const line of skips) print(line);
+  const { cpuSeconds } = result;
+  return {
+    file: group[0]!,
+    files: group.length,
+    passed,
+    failed,
+    skipped: skips.length,
+    cpuSeconds,
+  };
+}
+
+/** Runs `files`, and prints a line as soon as all files of an area have ended. */
+async function runAreas(files: readonly string[], isQuick: boolean): Promise<Finished[]> {
+  const areas = Map.groupBy(files, areaOf);
+  const finished: Finished[] = [];
+  const progress = (): string =>
+    `${sumOf(finished).files}/${files.length} test files, ${process.uptime().toFixed(0)} s`;
+  const timer = setInterval(() => showProgress(progress()), PROGRESS_INTERVAL_MS);
+  await mapConcurrently(groupByProcess(files), CONCURRENCY, async (group) => {
+    finished.push(await runGroup(group, isQuick));
+    const area = areaOf(group[0]!);
+    const sum = sumOf(finished.filter(({ file }) => areaOf(file) === area));
+    if (sum.files < areas.get(area)!.length) return;
+    const word = sum.failed === 0 ? "ok    " : "FAILED";
+    const tests = String(sum.passed + sum.failed).padStart(4);
+    print(`${word} ${area.padEnd(16)} ${tests} tests   (${progress()})`);
+  });
+  clearInterval(timer);
+  showProgress("");
+  return finished;
+}
+
+function printHeaviest(finished: readonly Finished[]): void {
+  const heaviest = finished.toSorted((a, b) => b.cpuSeconds - a.cpuSeconds);
+  for (const { file, files, cpuSeconds } of heaviest.slice(0, HEAVIEST_SHOWN)) {
+    const name = files === 1 ? file : `${file} and ${files - 1} more`;
+    console.log(`CPU ${cpuSeconds.toFixed(1).padStart(5)} s  ${name}`);
+  }
+}
+
 async function main(args: readonly string[]): Promise<number> {
-  const options = { all: { type: "boolean" }, sample: { type: "string" } } as const;
+  const options = {
+    all: { type: "boolean" },
+    quick: { type: "boolean" },
+    sample: { type: "string" },
+    times: { type: "boolean" },
+  } as const;
   const { values, positionals: patterns } = parseArgs({ args, options, allowPositionals: true });
+  const isQuick = values.quick ?? (patterns.length === 0 && values.all !== true);
+  process.env["SKEIN_TEST_TIER"] = isQuick ? "quick" : "full";
   const found = findTests(patterns, values.all);
   const files = values.sample === undefined ? found : sampleTests(found, Number(values.sample));
-  const tally = { files: 0, passed: 0, failed: 0, skipped: 0, cpuSeconds: 0 };
-  const progress = setInterval(() => {
-    const counts = `${tally.files}/${files.length} test files, ${tally.failed} failures`;
-    showProgress(`${counts}, ${process.uptime().toFixed(0)} s`);
-  }, PROGRESS_INTERVAL_MS);
-  const checks = patterns.length === 0 ? runChecks(print) : [];
-  const jobs = await mapConcurrently(groupByProcess(files), CONCURRENCY, async (group) => {
-    const result = await runTestFiles(group);
-    const { passed, failed, output } = countResults(result);
-    const skipped = output.match(/^SKIPPED .*/gm) ?? [];
-    if (failed > 0) print(`\nFAILED npm test -- ${group.join(" ")}\n${output}\n`);
-    else for (const line of skipped) print(line);
-    tally.files += group.length;
-    tally.passed += passed;
-    tally.failed += failed;
-    tally.skipped += skipped.length;
-    tally.cpuSeconds += result.cpuSeconds;
-    const name = group.length === 1 ? group[0] : `${group[0]} and ${group.length - 1} more`;
-    return { name, wall: result.wallSeconds, cpu: result.cpuSeconds };
-  });
-  for (const check of await checks) tally[check.passed ? "passed" : "failed"] += 1;
-  clearInterval(progress);
-  showProgress("");
+  console.log(
+    `Running ${files.length} test files ${isQuick ? "in the quick tier" : "at full size"}.`,
+  );
+  const finished = await runAreas(files, isQuick);
+  const tally = sumOf(finished);
   if (tally.passed + tally.failed === 0) {
     console.log(`no test matches ${patterns.join(" ")}`);
     tally.failed += 1;
   }
-  for (const { name, wall, cpu } of jobs.sort((a, b) => b.cpu - a.cpu).slice(0, HEAVIEST_SHOWN)) {
-    console.log(`${wall.toFixed(1).padStart(6)} s, CPU ${cpu.toFixed(1).padStart(5)} s  ${name}`);
-  }
-  if (args.length === 0) console.log("`npm test -- --all` adds the slow tests with real servers");
+  if (values.times) printHeaviest(finished);
   const times = `${process.uptime().toFixed(0)} s, CPU ${tally.cpuSeconds.toFixed(0)} s`;
   console.log(`${files.length} test files, ${tally.skipped} tests skipped, ${times}`);
+  if (isQuick) console.log("To run every test at full size: npm test -- --all");
   console.log(`${tally.passed} passed, ${tally.failed} failed`);
   return tally.failed === 0 ? 0 : 1;
 }

@@ -1,6 +1,7 @@
 /** etcd finishes a hash, or the reading of history, even if the call is cancelled (ADR 0074). */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../base/testing/tier.ts";
 import * as pb from "../proto/gen/etcdserverpb.ts";
 import { createKeyValue } from "../proto/gen/mvccpb.ts";
 import { resumingWatch } from "./concurrency/resuming-watch.ts";
@@ -62,15 +63,19 @@ for (const [what, start, workMs, attempts] of [
   ["a watch from the past", history, 100_000, 3],
   ["a resuming watch", resuming, 25_000, 3],
 ] as const) {
-  test(`${what} that blocks a member for ${workMs} ms ends in attempt ${attempts}`, async () => {
-    const { cluster, client } = await rig(3);
-    const begun = blockFor(cluster, workMs);
-    const result = outcome(start(client));
-    await cluster.advance(3 * workMs);
-    assert.equal(result.state, "done");
-    assert.equal(begun.length, attempts);
-    client.close();
-  });
+  test(
+    `${what} that blocks a member for ${workMs} ms ends in attempt ${attempts}`,
+    FULL_TIER,
+    async () => {
+      const { cluster, client } = await rig(3);
+      const begun = blockFor(cluster, workMs);
+      const result = outcome(start(client));
+      await cluster.advance(3 * workMs);
+      assert.equal(result.state, "done");
+      assert.equal(begun.length, attempts);
+      client.close();
+    },
+  );
 }
 
 test("a watch from the past leaves a frozen member without that delay", async () => {

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
+import { FULL_TIER } from "../base/testing/tier.ts";
 import * as api from "./index.ts";
 import { KeyValue } from "./key-value.ts";
 import type { Behaviour } from "./testing/fake-cluster.ts";
@@ -228,22 +229,26 @@ test("an option that would have no effect is refused", async () => {
   await Promise.all(calls.map((call, at) => assert.rejects(call, /^(Type|Range)Error/, `${at}`)));
 });
 
-test("an error names call, key and caller, and says if it may have applied", async () => {
-  const timeOut: Behaviour = ({ connection, streamId }) =>
-    connection.fail(streamId, 14, "etcdserver: request timed out");
-  for (const method of METHODS) {
-    for (const behaviour of [null, refuse, silent, timeOut]) {
-      const { error, sent } = await run(method, behaviour);
-      const title = `${method.title}, ${behaviour?.name}: ${inspect(error)}`;
-      assert.ok(error instanceof api.EtcdError && error.call !== undefined, title);
-      assert.match(error.stack!, /theCaller/, title);
-      if (method.args.includes(KEY)) assert.ok(error.key?.includes(KEY), title);
-      const isInDoubt = behaviour === silent || behaviour === timeOut;
-      assert.equal(error.mayHaveApplied, isInDoubt && method.table !== READS, title);
-      if (method.table === WRITES) assert.ok(sent.length <= 1, title);
+test(
+  "an error names call, key and caller, and says if it may have applied",
+  FULL_TIER,
+  async () => {
+    const timeOut: Behaviour = ({ connection, streamId }) =>
+      connection.fail(streamId, 14, "etcdserver: request timed out");
+    for (const method of METHODS) {
+      for (const behaviour of [null, refuse, silent, timeOut]) {
+        const { error, sent } = await run(method, behaviour);
+        const title = `${method.title}, ${behaviour?.name}: ${inspect(error)}`;
+        assert.ok(error instanceof api.EtcdError && error.call !== undefined, title);
+        assert.match(error.stack!, /theCaller/, title);
+        if (method.args.includes(KEY)) assert.ok(error.key?.includes(KEY), title);
+        const isInDoubt = behaviour === silent || behaviour === timeOut;
+        assert.equal(error.mayHaveApplied, isInDoubt && method.table !== READS, title);
+        if (method.table === WRITES) assert.ok(sent.length <= 1, title);
+      }
     }
-  }
-});
+  },
+);
 
 test("an id from JSON makes the same request as the bigint", async () => {
   for (const method of METHODS.filter(({ args }) => inspect(args).includes(String(ID)))) {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { FULL_TIER, sized } from "../base/testing/tier.ts";
 import { messageOf } from "./testing/arbitrary.ts";
 import { viaBufbuild, viaProtobufjs } from "./testing/libraries.ts";
 import {
@@ -17,7 +18,7 @@ import { ProtoError } from "./wire.ts";
 const schema = parseSchema();
 const codecs = loadCodecs(schema);
 const libraries = [viaProtobufjs(parseForProtobufjs()), viaBufbuild(schema)];
-const numRuns = Number(process.env["PROTO_RUNS"] ?? 8);
+const numRuns = Number(process.env["PROTO_RUNS"] ?? sized({ quick: 1, full: 8 }));
 
 function decode(codec: Codec, bytes: Uint8Array): Plain | undefined {
   try {
@@ -64,7 +65,7 @@ test("mutated bytes: accepted exactly when the twin accepts them, with its value
   }
 });
 
-test("cut at every byte: as the twin", () => {
+test("cut at every byte: as the twin", FULL_TIER, () => {
   for (const codec of codecs) {
     for (const message of fc.sample(messageOf(codec.model), { numRuns: 2, seed: 7 })) {
       const bytes = codec.encodeToBytes(message).subarray(0, 400);

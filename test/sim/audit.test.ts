@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../src/base/testing/bytes.ts";
+import { FULL_TIER } from "../../src/base/testing/tier.ts";
 import * as pb from "../../src/proto/gen/etcdserverpb.ts";
 import { encodeLockRequestToBytes } from "../../src/proto/gen/v3lockpb.ts";
 import { AuditLog } from "../../src/rpc/audit/audit-log.ts";
@@ -118,7 +119,7 @@ test("a stream is recorded when it starts, and a malformed request as a failure"
   );
 });
 
-test("calls in flight cannot take the memory that records need", () => {
+test("calls in flight cannot take the memory that records need", FULL_TIER, () => {
   const { world, member, memory, file } = newRig();
   const request = pb.encodePutRequestToBytes({ ...PUT, key: new Uint8Array(1000) });
   for (let i = 0; i < 2000; i++) member.call("Put", request, () => {});

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../src/base/prng.ts";
+import { FULL_TIER } from "../../src/base/testing/tier.ts";
 import { runAll } from "../../src/platform/disk.contract.ts";
 import type { Disk, DiskOp } from "../../src/platform/disk.ts";
 import { nodeCiphers } from "../../src/platform/node/ciphers.ts";
@@ -63,7 +64,7 @@ function applied(old: Uint8Array, op: DiskOp): Uint8Array {
   return bytes;
 }
 
-test("after a crash, each byte has a value that it had since the last sync", () => {
+test("after a crash, each byte has a value that it had since the last sync", FULL_TIER, () => {
   for (let seed = 0; seed < 50; seed++) {
     const prng = new Prng(seed);
     const clock = new VirtualClock();
@@ -96,38 +97,42 @@ test("after a crash, each byte has a value that it had since the last sync", () 
   }
 });
 
-test("a WAL that grows by large appends keeps what it has acknowledged through power cuts", () => {
-  const seed = 89;
-  const prng = new Prng(seed);
-  const clock = new VirtualClock();
-  let raw = new VirtualDisk({ clock, seed, latencyMs: { min: 0.1, max: 1 } });
-  const options = (): WalOptions => ({
-    disk: memberDisk(raw, true, seed),
-    clock,
-    dir: "/wal",
-    segmentBytes: 250_000,
-    onDurable: () => {},
-    onFailure: assert.ifError,
-  });
-  let wal = createWal(options(), RIG_METADATA);
-  let last = 0;
-  let repairs = 0;
-  for (let life = 0; life < 30; life++) {
-    const ticket = wal.save(null, [entryOf(last + 1, 1, 40_000 + life)]);
-    wal.flush();
-    clock.runUntil(() => wal.durableTicket() >= ticket);
-    wal.save(null, [entryOf(last + 2, 1, 40_000)]);
-    wal.flush();
-    for (let step = prng.below(4); step > 0; step--) clock.step();
-    raw = raw.crash("power");
-    const opened = openWal(options(), { index: 0, term: 0 });
-    assert.deepEqual(opened.entries[last], entryOf(last + 1, 1, 40_000 + life), `life ${life}`);
-    wal = opened.wal;
-    last = opened.lastEntryIndex;
-    if (opened.repaired) repairs += 1;
-  }
-  assert.ok(repairs > 0, `seed ${seed} tears an append`);
-});
+test(
+  "a WAL that grows by large appends keeps what it has acknowledged through power cuts",
+  FULL_TIER,
+  () => {
+    const seed = 89;
+    const prng = new Prng(seed);
+    const clock = new VirtualClock();
+    let raw = new VirtualDisk({ clock, seed, latencyMs: { min: 0.1, max: 1 } });
+    const options = (): WalOptions => ({
+      disk: memberDisk(raw, true, seed),
+      clock,
+      dir: "/wal",
+      segmentBytes: 250_000,
+      onDurable: () => {},
+      onFailure: assert.ifError,
+    });
+    let wal = createWal(options(), RIG_METADATA);
+    let last = 0;
+    let repairs = 0;
+    for (let life = 0; life < 30; life++) {
+      const ticket = wal.save(null, [entryOf(last + 1, 1, 40_000 + life)]);
+      wal.flush();
+      clock.runUntil(() => wal.durableTicket() >= ticket);
+      wal.save(null, [entryOf(last + 2, 1, 40_000)]);
+      wal.flush();
+      for (let step = prng.below(4); step > 0; step--) clock.step();
+      raw = raw.crash("power");
+      const opened = openWal(options(), { index: 0, term: 0 });
+      assert.deepEqual(opened.entries[last], entryOf(last + 1, 1, 40_000 + life), `life ${life}`);
+      wal = opened.wal;
+      last = opened.lastEntryIndex;
+      if (opened.repaired) repairs += 1;
+    }
+    assert.ok(repairs > 0, `seed ${seed} tears an append`);
+  },
+);
 
 test("equal contents differ on the disk, and one copy of the header is enough", () => {
   const raw = new VirtualDisk({ clock: new VirtualClock(), seed: 1 });
@@ -159,65 +164,73 @@ function keyed(...fills: number[]): (disk: Disk) => EncryptedDisk {
   return (disk) => new EncryptedDisk(disk, testKeys(9, ...fills));
 }
 
-test("a rotation under load survives a crash at each step, and retires the old key", () => {
-  const crashes: { world: World; ledger: Ledger }[] = [];
-  let isRotating = false;
-  const ledger = new Ledger();
-  const crash = () => {
-    const plan = { mode: "power", seed: crashes.length } as const;
-    return { world: crashNow(world.disk, plan), ledger: ledger.clone() };
-  };
-  const world: World = newWorld(3, () => void (isRotating && crashes.push(crash())));
-  const disk = keyed(1)(world.disk);
-  const life = new Life(world, ledger, 1, { shape: SHAPE, wrapDisk: () => disk });
-  life.verify();
-  life.load(new Prng(1), 80);
-  disk.keys = testKeys(2, 2, 1);
-  isRotating = true;
-  rotateKeys(disk, DIRS, (error) => {
-    isRotating = false;
-    assert.equal(error, null);
-  });
-  life.load(new Prng(2), 1000, { isOver: () => !isRotating });
-  assert.ok(!isRotating && crashes.length > 10);
-  for (const each of crashes) verify(each.world, each.ledger, keyed(2, 1));
-  const last = crash();
-  for (const path of listMember(last.world.disk, DIRS).files) {
-    assert.notEqual(headerAt(last.world.disk, path, testKeys(0, 2)).kind, "locked", path);
-  }
-  verify(last.world, last.ledger, keyed(2));
-});
-
-test("an interrupted conversion is refused, and can be finished in either direction", () => {
-  const keys = testKeys(1, 1);
-  const convert = ({ disk }: World, direction: "encrypt" | "decrypt") =>
-    convertMember({ ...DIRS, disk, keys, direction, onProgress: () => {} });
-  const crashes: World[] = [];
-  let isConverting = false;
-  const world: World = newWorld(3, () => {
-    const mode = crashes.length % 3 === 0 ? "kill" : "power";
-    if (isConverting) crashes.push(crashNow(world.disk, { mode, seed: crashes.length }));
-  });
-  const life = new Life(world, new Ledger(), 1, { shape: { ...SHAPE, filesMax: 1 } });
-  life.verify();
-  life.load(new Prng(1), 30);
-  life.close();
-  isConverting = true;
-  convert(world, "encrypt");
-  convert(world, "decrypt");
-  let refusals = 0;
-  for (const [at, crashed] of crashes.entries()) {
-    const { disk } = crashed;
-    const kinds = listMember(disk, DIRS).files.map((path) => headerAt(disk, path, keys).kind);
-    if (kinds.includes("plain") && kinds.includes("open")) {
-      for (const each of [keys, null]) assert.throws(() => checkMember(disk, DIRS, each));
-      refusals += 1;
+test(
+  "a rotation under load survives a crash at each step, and retires the old key",
+  FULL_TIER,
+  () => {
+    const crashes: { world: World; ledger: Ledger }[] = [];
+    let isRotating = false;
+    const ledger = new Ledger();
+    const crash = () => {
+      const plan = { mode: "power", seed: crashes.length } as const;
+      return { world: crashNow(world.disk, plan), ledger: ledger.clone() };
+    };
+    const world: World = newWorld(3, () => void (isRotating && crashes.push(crash())));
+    const disk = keyed(1)(world.disk);
+    const life = new Life(world, ledger, 1, { shape: SHAPE, wrapDisk: () => disk });
+    life.verify();
+    life.load(new Prng(1), 80);
+    disk.keys = testKeys(2, 2, 1);
+    isRotating = true;
+    rotateKeys(disk, DIRS, (error) => {
+      isRotating = false;
+      assert.equal(error, null);
+    });
+    life.load(new Prng(2), 1000, { isOver: () => !isRotating });
+    assert.ok(!isRotating && crashes.length > 10);
+    for (const each of crashes) verify(each.world, each.ledger, keyed(2, 1));
+    const last = crash();
+    for (const path of listMember(last.world.disk, DIRS).files) {
+      assert.notEqual(headerAt(last.world.disk, path, testKeys(0, 2)).kind, "locked", path);
     }
-    const isEncrypted = at % 2 === 0;
-    convert(crashed, isEncrypted ? "encrypt" : "decrypt");
-    const after = crashNow(disk, { mode: "power", seed: at });
-    checkMember(after.disk, DIRS, isEncrypted ? keys : null);
-    verify(after, life.ledger, (raw) => memberDisk(raw, isEncrypted));
-  }
-  assert.ok(refusals > 10);
-});
+    verify(last.world, last.ledger, keyed(2));
+  },
+);
+
+test(
+  "an interrupted conversion is refused, and can be finished in either direction",
+  FULL_TIER,
+  () => {
+    const keys = testKeys(1, 1);
+    const convert = ({ disk }: World, direction: "encrypt" | "decrypt") =>
+      convertMember({ ...DIRS, disk, keys, direction, onProgress: () => {} });
+    const crashes: World[] = [];
+    let isConverting = false;
+    const world: World = newWorld(3, () => {
+      const mode = crashes.length % 3 === 0 ? "kill" : "power";
+      if (isConverting) crashes.push(crashNow(world.disk, { mode, seed: crashes.length }));
+    });
+    const life = new Life(world, new Ledger(), 1, { shape: { ...SHAPE, filesMax: 1 } });
+    life.verify();
+    life.load(new Prng(1), 30);
+    life.close();
+    isConverting = true;
+    convert(world, "encrypt");
+    convert(world, "decrypt");
+    let refusals = 0;
+    for (const [at, crashed] of crashes.entries()) {
+      const { disk } = crashed;
+      const kinds = listMember(disk, DIRS).files.map((path) => headerAt(disk, path, keys).kind);
+      if (kinds.includes("plain") && kinds.includes("open")) {
+        for (const each of [keys, null]) assert.throws(() => checkMember(disk, DIRS, each));
+        refusals += 1;
+      }
+      const isEncrypted = at % 2 === 0;
+      convert(crashed, isEncrypted ? "encrypt" : "decrypt");
+      const after = crashNow(disk, { mode: "power", seed: at });
+      checkMember(after.disk, DIRS, isEncrypted ? keys : null);
+      verify(after, life.ledger, (raw) => memberDisk(raw, isEncrypted));
+    }
+    assert.ok(refusals > 10);
+  },
+);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import type { World } from "../../offline/world.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
@@ -307,7 +308,7 @@ test("defrag vouches for no database that it could not check", async () => {
   assert.ok(!machine.disk.existsSync("/data/member/db.sums"));
 });
 
-test("restore and defrag show the progress of each of their passes", async () => {
+test("restore and defrag show the progress of each of their passes", FULL_TIER, async () => {
   const machine = new Machine(someChanges(30_000));
   machine.isTerminal = true;
   let nowMs = 0;

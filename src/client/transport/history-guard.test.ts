@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { sized } from "../../base/testing/tier.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import * as skein from "../../proto/gen/skeinpb.ts";
 import { Client } from "../index.ts";
@@ -101,7 +102,10 @@ const LOSSES: Record<string, State> = {
 
 for (const [loss, state] of Object.entries(LOSSES)) {
   test(`a cluster that is ${loss} gets no call of any kind`, async (t) => {
-    for (const [name, call] of Object.entries(CALLS)) {
+    for (const [name, call] of sized({
+      quick: Object.entries(CALLS).slice(0, 2),
+      full: Object.entries(CALLS),
+    })) {
       const { restart, run, counts } = world(t, {}, CUT_OFF);
       assert.equal(await run(call), "done", name);
       restart(0, state);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import { AWAITED_BYTES_MAX, PartReader } from "./frames.ts";
 
 test("parts are the same however their bytes arrive, and never change afterwards", () => {
@@ -27,12 +28,16 @@ test("a huge size that a peer claims gets no memory", () => {
   assert.equal(new PartReader().take(2 ** 52), null);
 });
 
-test("a large part that arrives byte by byte takes little more memory than its bytes", () => {
-  const reader = new PartReader();
-  const part = Buffer.alloc(AWAITED_BYTES_MAX + 1, "0123456");
-  const heapBytes = process.memoryUsage().heapUsed;
-  for (let at = 0; at < part.length; at++) reader.push(part, at, at + 1);
-  // An array for each byte would take 400 MiB. The rest of this allowance is for garbage.
-  assert.ok(process.memoryUsage().heapUsed - heapBytes < 200 * 2 ** 20);
-  assert.ok(part.equals(reader.take(part.length)!));
-});
+test(
+  "a large part that arrives byte by byte takes little more memory than its bytes",
+  FULL_TIER,
+  () => {
+    const reader = new PartReader();
+    const part = Buffer.alloc(AWAITED_BYTES_MAX + 1, "0123456");
+    const heapBytes = process.memoryUsage().heapUsed;
+    for (let at = 0; at < part.length; at++) reader.push(part, at, at + 1);
+    // An array for each byte would take 400 MiB. The rest of this allowance is for garbage.
+    assert.ok(process.memoryUsage().heapUsed - heapBytes < 200 * 2 ** 20);
+    assert.ok(part.equals(reader.take(part.length)!));
+  },
+);

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
 import { data, headers } from "../../wire/h2/testing/raw-frames.ts";
@@ -154,12 +155,16 @@ for (const [connections, count, bytes] of [
   [1, 1200, 20_000],
   [20, 70, 20_000],
 ] as const) {
-  test(`${connections} × ${count} concurrent requests of ${bytes} bytes are not refused`, () => {
-    const { rig, answerAll } = newRig();
-    const clients = Array.from({ length: connections }, () => connect(rig));
-    for (const client of clients) client.send(grpcMessage(new Uint8Array(bytes)), count);
-    answerAll();
-    for (const client of clients) assert.equal(client.succeeded(), count);
-    assert.equal(rig.server.memoryUsedBytes, 0);
-  });
+  test(
+    `${connections} × ${count} concurrent requests of ${bytes} bytes are not refused`,
+    FULL_TIER,
+    () => {
+      const { rig, answerAll } = newRig();
+      const clients = Array.from({ length: connections }, () => connect(rig));
+      for (const client of clients) client.send(grpcMessage(new Uint8Array(bytes)), count);
+      answerAll();
+      for (const client of clients) assert.equal(client.succeeded(), count);
+      assert.equal(rig.server.memoryUsedBytes, 0);
+    },
+  );
 }

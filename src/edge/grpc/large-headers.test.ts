@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import v8 from "node:v8";
 import { collectGarbage } from "../../base/testing/collect-garbage.ts";
+import { sized } from "../../base/testing/tier.ts";
 import { Flag, FrameType } from "../../wire/h2/frames.ts";
 import { encodeConstantBlock, type FieldInput } from "../../wire/h2/hpack/encoder.ts";
 import { rawFrame } from "../../wire/h2/testing/raw-frames.ts";
@@ -52,7 +53,7 @@ const cases: readonly [string, (i: number) => Readonly<Record<string, string>>][
   ["metadata", (i) => ({ x: text(i) })],
 ];
 
-for (const [name, fieldsOf] of cases) {
+for (const [name, fieldsOf] of sized({ quick: cases.slice(0, 1), full: cases })) {
   test(`${name} in half a megabyte: nothing of it is left when it is answered`, () => {
     const rig = new ServerRig();
     const clients = Array.from({ length: CLIENTS }, () => rig.client());

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { sized } from "../../base/testing/tier.ts";
 import { GrpcCall } from "./call.ts";
 import { StreamIndex } from "./stream-index.ts";
 
@@ -34,6 +35,6 @@ test("stream index: like a map, whatever lives how long", () => {
         assert.deepEqual(new Set(index.all()), new Set(twin.values()));
       },
     ),
-    { numRuns: 200 },
+    { numRuns: sized({ quick: 40, full: 200 }) },
   );
 });

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { data, headers, windowUpdate } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage, type RawClient } from "../testing/raw-client.ts";
@@ -106,23 +107,27 @@ for (const [age, waitMs] of [
   ["an old", 0],
   ["a new", 500],
 ] as const) {
-  test(`a light client is served at any amount of unread output, with ${age} ranking`, () => {
-    for (let eventBytes = 0; eventBytes <= 1200; eventBytes += 50) {
-      const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
-      for (const callId of fillWithStreams(rig)) rig.service.send(callId, "x".repeat(eventBytes));
-      rig.run(waitMs);
-      rig.service.onRequest = (_method, callId) => rig.service.reply(callId, "done");
-      const light = rig.connect("light:1");
-      light.hello();
-      const request = grpcMessage("q".repeat(100_000));
-      light.send(headers(1, grpcBlock(PATHS.range), false));
-      for (let at = 0; at < request.length; at += 16_000) {
-        light.send(data(1, request.subarray(at, at + 16_000), at + 16_000 >= request.length));
+  test(
+    `a light client is served at any amount of unread output, with ${age} ranking`,
+    FULL_TIER,
+    () => {
+      for (let eventBytes = 0; eventBytes <= 1200; eventBytes += 50) {
+        const rig = new ServerRig({ memoryBytes: MEMORY_BYTES });
+        for (const callId of fillWithStreams(rig)) rig.service.send(callId, "x".repeat(eventBytes));
+        rig.run(waitMs);
+        rig.service.onRequest = (_method, callId) => rig.service.reply(callId, "done");
+        const light = rig.connect("light:1");
+        light.hello();
+        const request = grpcMessage("q".repeat(100_000));
+        light.send(headers(1, grpcBlock(PATHS.range), false));
+        for (let at = 0; at < request.length; at += 16_000) {
+          light.send(data(1, request.subarray(at, at + 16_000), at + 16_000 >= request.length));
+        }
+        rig.settle();
+        assert.equal(light.outcome(1), "[done] 0", `events of ${eventBytes} bytes`);
       }
-      rig.settle();
-      assert.equal(light.outcome(1), "[done] 0", `events of ${eventBytes} bytes`);
-    }
-  });
+    },
+  );
 }
 
 /** A client that was sent 400 KB, too few to fill its socket, and has then read them. */

@@ -5,6 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import { runAll } from "../disk.contract.ts";
 import type { DiskUnderTest } from "../disk.contract.ts";
 import type { DiskError } from "../disk.ts";
@@ -109,7 +110,7 @@ test("large shared buffers are freed after they were written", async () => {
   assert.ok(grownMib < 128, `${grownMib} of 256 MiB are still held`);
 });
 
-test("a list succeeds although the thread's end is noticed before it", async () => {
+test("a list succeeds although the thread's end is noticed before it", FULL_TIER, async () => {
   const closing = child(`
     const disk = new NodeDisk();
     const run = () => new Promise((done) => disk.submit([{ op: "syncDir", path: "/" }], done));

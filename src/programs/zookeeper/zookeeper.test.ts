@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { SimZkClient } from "../../../test/sim/zookeeper/client.ts";
 import { PREFIX, ZkWorld } from "../../../test/sim/zookeeper/world.ts";
 import { collectGarbage } from "../../base/testing/collect-garbage.ts";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import { BACKGROUND_CALL_MS } from "../common/follow/link.ts";
 import { Code, Op } from "./protocol/codes.ts";
 import { ZkMachine } from "./state/machine.ts";
@@ -87,7 +88,7 @@ test("under NOSPACE a new instance reads no node, names the remedy, and serves a
   });
 });
 
-test("the old tree is garbage before the next one is loaded", () => {
+test("the old tree is garbage before the next one is loaded", FULL_TIER, () => {
   const world = new ZkWorld(1, 1);
   const causes = [
     async () => {
@@ -177,57 +178,65 @@ for (const [fault, durationMs] of [
   ["pause", 40_000],
   ["restart", 3000],
 ] as const) {
-  test(`a ${fault} of ${durationMs} ms costs no tree, no session, and no patient client`, () => {
-    const world = new ZkWorld(1, 1);
-    return world.run(async () => {
-      const patient = await serve(world, 0, 30_000);
-      const hasty = await serve(world, 1, 3000);
-      const { session } = hasty.client;
-      const [member] = world.members;
-      await patient.code(create("/patient", 1));
-      await hasty.code(create("/hasty", 1));
-      if (fault === "pause") member.stall();
-      else member.crash("kill");
-      const write = patient.code(create("/during"));
-      await world.sleep(durationMs);
-      assert.equal(hasty.client.isConnected, false);
-      assert.match(patient.server.problem()!, /^cannot follow the cluster: (?!context canceled)/);
-      if (fault === "pause") member.resume();
-      else member.start();
-      const staysConnected = durationMs < 10_000;
-      assert.equal(await write, staysConnected ? Code.ok : undefined);
-      await world.sleep(35_000);
-      assert.equal(patient.client.tally.counts.get("resumed") ?? 0, staysConnected ? 0 : 1);
-      assert.equal(await hasty.has("/patient"), true);
-      assert.equal(await patient.has("/hasty"), true);
-      assert.equal(hasty.client.session, session);
-      assert.equal(patient.server.reloads, 0);
-      assert.equal(hasty.server.reloads, 0);
-    });
-  });
+  test(
+    `a ${fault} of ${durationMs} ms costs no tree, no session, and no patient client`,
+    FULL_TIER,
+    () => {
+      const world = new ZkWorld(1, 1);
+      return world.run(async () => {
+        const patient = await serve(world, 0, 30_000);
+        const hasty = await serve(world, 1, 3000);
+        const { session } = hasty.client;
+        const [member] = world.members;
+        await patient.code(create("/patient", 1));
+        await hasty.code(create("/hasty", 1));
+        if (fault === "pause") member.stall();
+        else member.crash("kill");
+        const write = patient.code(create("/during"));
+        await world.sleep(durationMs);
+        assert.equal(hasty.client.isConnected, false);
+        assert.match(patient.server.problem()!, /^cannot follow the cluster: (?!context canceled)/);
+        if (fault === "pause") member.resume();
+        else member.start();
+        const staysConnected = durationMs < 10_000;
+        assert.equal(await write, staysConnected ? Code.ok : undefined);
+        await world.sleep(35_000);
+        assert.equal(patient.client.tally.counts.get("resumed") ?? 0, staysConnected ? 0 : 1);
+        assert.equal(await hasty.has("/patient"), true);
+        assert.equal(await patient.has("/hasty"), true);
+        assert.equal(hasty.client.session, session);
+        assert.equal(patient.server.reloads, 0);
+        assert.equal(hasty.server.reloads, 0);
+      });
+    },
+  );
 }
 
-test("a restored history is not resumed, even if it has grown past the lost one", async () => {
-  for (const newWrites of [0, 1, 20]) {
-    const world = new ZkWorld(1, 1);
-    await world.run(async () => {
-      const { server, client, code, has } = await serve(world);
-      const { session } = client;
-      const snapshot = await world.snapshot();
-      await code(create("/lost", 1));
-      await code(create("/lost-too"));
-      world.net.block("z0", "m0");
-      world.members[0].crash("kill");
-      world.restore(snapshot, null);
-      const other = await serve(world, 1);
-      for (let at = 0; at < newWrites; at++) await other.code(create(`/new-${at}`));
-      world.net.unblock("z0", "m0");
-      await world.until(() => server.reloads === 1 && client.isConnected);
-      assert.notEqual(client.session, session);
-      assert.equal(await has("/lost"), false);
-    });
-  }
-});
+test(
+  "a restored history is not resumed, even if it has grown past the lost one",
+  FULL_TIER,
+  async () => {
+    for (const newWrites of [0, 1, 20]) {
+      const world = new ZkWorld(1, 1);
+      await world.run(async () => {
+        const { server, client, code, has } = await serve(world);
+        const { session } = client;
+        const snapshot = await world.snapshot();
+        await code(create("/lost", 1));
+        await code(create("/lost-too"));
+        world.net.block("z0", "m0");
+        world.members[0].crash("kill");
+        world.restore(snapshot, null);
+        const other = await serve(world, 1);
+        for (let at = 0; at < newWrites; at++) await other.code(create(`/new-${at}`));
+        world.net.unblock("z0", "m0");
+        await world.until(() => server.reloads === 1 && client.isConnected);
+        assert.notEqual(client.session, session);
+        assert.equal(await has("/lost"), false);
+      });
+    }
+  },
+);
 
 test("a missing key of an unfinished checkpoint is reported with the repair", () => {
   const world = new ZkWorld(1, 1);

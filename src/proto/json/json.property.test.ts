@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { sized } from "../../base/testing/tier.ts";
 import { messageDescriptors } from "../gen/descriptors.ts";
 import { messageOf } from "../testing/arbitrary.ts";
 import { viaBufbuild } from "../testing/libraries.ts";
@@ -13,7 +14,7 @@ import { JsonEncoder } from "./to-json.ts";
 
 const schema = parseSchema();
 const library = viaBufbuild(schema);
-const numRuns = Number(process.env["PROTO_RUNS"] ?? 8);
+const numRuns = Number(process.env["PROTO_RUNS"] ?? sized({ quick: 1, full: 8 }));
 const apiMessages = [...schema.packages.values()]
   .flatMap((p) => p.messages)
   .filter((m) => messageDescriptors[m.fullName] !== undefined);

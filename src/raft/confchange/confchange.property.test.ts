@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { sized } from "../../base/testing/tier.ts";
 import { type ConfChangeSingle, ConfChangeType } from "../conf-change.ts";
 import { EMPTY_CONFIG, type TrackerConfig, toConfState } from "../tracker/config.ts";
 import { ProgressTracker } from "../tracker/tracker.ts";
@@ -8,7 +9,7 @@ import { type Changed, Changer } from "./changer.ts";
 import { restore } from "./restore.ts";
 
 const seed = Number(process.env["CONFCHANGE_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-const rounds = Number(process.env["CONFCHANGE_ROUNDS"] ?? 2_000);
+const rounds = Number(process.env["CONFCHANGE_ROUNDS"] ?? sized({ quick: 300, full: 2_000 }));
 const LIMITS = { inflightMax: 10, inflightBytesMax: 0 };
 const LAST_INDEX = 10;
 

@@ -1,13 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { sized } from "../../base/testing/tier.ts";
 import { alternatives, countedIndex } from "../testing/quorum-twins.ts";
 import { JointConfig } from "./joint.ts";
 import { MajorityConfig } from "./majority.ts";
 import { VoteResult } from "./vote-result.ts";
 
 const seed = Number(process.env["QUORUM_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
-const cases = Number(process.env["QUORUM_CASES"] ?? 20_000);
+const cases = Number(process.env["QUORUM_CASES"] ?? sized({ quick: 2000, full: 20_000 }));
 const VOTERS_MAX = 9;
 
 function randomConfig(prng: Prng): MajorityConfig {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { utf8Text } from "../../base/testing/bytes.ts";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import type { Client } from "../../client/index.ts";
 import * as insight from "../../client/admin/insight.ts";
 import { testMember } from "../../embed/testing.ts";
@@ -18,42 +19,46 @@ import { TrafficSampler } from "./traffic-sampler.ts";
 const sizes = (client: Client, prefix: string) => insight.sizes(client, Buffer.from(prefix));
 const { activity } = insight;
 
-test("one hot key among 100,000 is named with its client, at 50,000 requests a second", () => {
-  let nowMs = 0;
-  const prng = new Prng(1);
-  const sampler = new TrafficSampler(
-    { monotonicMs: () => nowMs } as Clock,
-    { uint32: () => prng.below(2 ** 31) } as Random,
-  );
-  const call = new Call(1, METHODS[methodIdOf("etcdserverpb.KV/Range")]!, anonymousCaller(""));
-  call.frontEnd = {} as FrontEnd;
-  for (let request = 0; request < 750_000; request++, nowMs += 0.02) {
-    const isHot = request % 50 === 0;
-    const key = Buffer.from(isHot ? "/hot/key" : `/cold/${prng.below(100_000)}`);
-    const bytes = Buffer.concat([Uint8Array.of(0x0a, key.length), key]);
-    call.caller = anonymousCaller(isHot ? "10.0.1.1:7" : `10.0.0.${prng.below(10)}:1`);
-    sampler.admit(call, bytes, 0, bytes.length);
-  }
-  const { keys, prefixes, clients, requests, windowMs } = sampler.report();
-  const [hot] = keys;
-  assert.equal(utf8Text(hot!.key), "/hot/key");
-  assert.equal(hot!.client, "10.0.1.1");
-  assert.equal(hot!.address, "10.0.1.1:7");
-  assert.ok(Math.abs(hot!.reads / 15_000 - 1) < 0.2, `${hot!.reads} reads`);
-  assert.ok(Math.abs(requests / 750_000 - 1) < 0.05, `${requests} requests`);
-  assert.equal(windowMs, 15_000);
-  assert.ok(keys.slice(1).every(({ reads }) => reads < hot!.reads / 20));
-  assert.deepEqual(
-    prefixes.map(({ key }) => utf8Text(key)),
-    ["/cold/", "/hot/"],
-  );
-  assert.equal(utf8Text(clients.find(({ client }) => client === "10.0.1.1")!.key), "/hot/key");
-  // The other ten clients read all keys evenly.
-  assert.equal(prefixes[0]!.client, "");
-  assert.equal(utf8Text(clients[0]!.key), "");
-  nowMs += 20_000;
-  assert.deepEqual(sampler.report().keys, []);
-});
+test(
+  "one hot key among 100,000 is named with its client, at 50,000 requests a second",
+  FULL_TIER,
+  () => {
+    let nowMs = 0;
+    const prng = new Prng(1);
+    const sampler = new TrafficSampler(
+      { monotonicMs: () => nowMs } as Clock,
+      { uint32: () => prng.below(2 ** 31) } as Random,
+    );
+    const call = new Call(1, METHODS[methodIdOf("etcdserverpb.KV/Range")]!, anonymousCaller(""));
+    call.frontEnd = {} as FrontEnd;
+    for (let request = 0; request < 750_000; request++, nowMs += 0.02) {
+      const isHot = request % 50 === 0;
+      const key = Buffer.from(isHot ? "/hot/key" : `/cold/${prng.below(100_000)}`);
+      const bytes = Buffer.concat([Uint8Array.of(0x0a, key.length), key]);
+      call.caller = anonymousCaller(isHot ? "10.0.1.1:7" : `10.0.0.${prng.below(10)}:1`);
+      sampler.admit(call, bytes, 0, bytes.length);
+    }
+    const { keys, prefixes, clients, requests, windowMs } = sampler.report();
+    const [hot] = keys;
+    assert.equal(utf8Text(hot!.key), "/hot/key");
+    assert.equal(hot!.client, "10.0.1.1");
+    assert.equal(hot!.address, "10.0.1.1:7");
+    assert.ok(Math.abs(hot!.reads / 15_000 - 1) < 0.2, `${hot!.reads} reads`);
+    assert.ok(Math.abs(requests / 750_000 - 1) < 0.05, `${requests} requests`);
+    assert.equal(windowMs, 15_000);
+    assert.ok(keys.slice(1).every(({ reads }) => reads < hot!.reads / 20));
+    assert.deepEqual(
+      prefixes.map(({ key }) => utf8Text(key)),
+      ["/cold/", "/hot/"],
+    );
+    assert.equal(utf8Text(clients.find(({ client }) => client === "10.0.1.1")!.key), "/hot/key");
+    // The other ten clients read all keys evenly.
+    assert.equal(prefixes[0]!.client, "");
+    assert.equal(utf8Text(clients[0]!.key), "");
+    nowMs += 20_000;
+    assert.deepEqual(sampler.report().keys, []);
+  },
+);
 
 test("a client has a main key only if one stands out", async (t) => {
   const { client } = await testMember(t);

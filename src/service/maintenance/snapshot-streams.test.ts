@@ -1,3 +1,4 @@
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import { DiskReads } from "../../platform/disk-reads.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -155,10 +156,14 @@ function rateBeside(indexAt: (ms: number) => number): number {
   return Math.round(sentBytes / 1e6);
 }
 
-test("a snapshot uses under a third of the time during writes, and all of it otherwise", () => {
-  const rates = [1, 2000].map((gapMs) => rateBeside((ms) => Math.floor(ms / gapMs)));
-  assert.deepEqual(rates, [99, 328]);
-});
+test(
+  "a snapshot uses under a third of the time during writes, and all of it otherwise",
+  FULL_TIER,
+  () => {
+    const rates = [1, 2000].map((gapMs) => rateBeside((ms) => Math.floor(ms / gapMs)));
+    assert.deepEqual(rates, [99, 328]);
+  },
+);
 
 function defragmentABit({ backend, clock }: ReturnType<typeof newWorld>): void {
   const work = backend.newDefragmentation();
@@ -312,7 +317,7 @@ test("concurrent snapshots are limited, and further calls wait in order", () => 
   assert.equal(open, 0);
 });
 
-test("cancellation and shutdown release the snapshot's pages", () => {
+test("cancellation and shutdown release the snapshot's pages", FULL_TIER, () => {
   const world = newWorld();
   const { reader, clock, streams } = world;
   const closed: string[] = [];

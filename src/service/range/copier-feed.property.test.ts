@@ -4,6 +4,7 @@ import fc from "fast-check";
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { newSpan } from "../../base/span.ts";
 import { utf8 } from "../../base/testing/bytes.ts";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import { DiskWait } from "../../platform/disk-reads.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { RangeReader, TAG_KVS } from "../../state/kv/range/range-reader.ts";
@@ -57,43 +58,52 @@ function storeOf(...runs: [number, number][]) {
   return { store, clock, reader, put, list, copier: new ManualCopier(disk) };
 }
 
-test("a list has the same bytes however the copier, the reader and writes take turns", () => {
-  const { store, clock, copier, put, list } = storeOf(
-    [100, 4000],
-    [2, 70_000],
-    [300, 5],
-    [2500, 0],
-    [6, 60_000],
-    [1, 200_000],
-    [92, 5000],
-  );
-  const event = fc.constantFrom("none", "job", "job", "overdue", "put", "blocking");
-  const steps = fc.array(fc.tuple(event, fc.integer({ min: 1000, max: 40_000 })), { minLength: 1 });
-  const limit = fc.constantFrom(99, 101, 102, 402, 409, 500);
-  const property = fc.property(limit, steps, (kvs, plan) => {
-    const { source, cursor, wanted } = list(kvs);
-    const got = Buffer.alloc(wanted.length);
-    for (let at = 0, turn = 0; at < got.length; turn += 1) {
-      const [what, bytes] = plan[turn % plan.length]!;
-      if (what === "job") copier.runNext();
-      if (what === "overdue") clock.runFor(OVERDUE_MS);
-      if (what === "put") put(bytes % 4000, 1);
-      const read = (): number => source.read(got, at, Math.min(bytes, got.length - at));
-      const count = what === "blocking" ? read() : store.reads.attempt(read);
-      assert.ok(count !== -1 && turn < 10_000);
-      if (count instanceof DiskWait) copier.runNext();
-      else at += count;
-    }
-    assert.ok(got.equals(wanted));
-    cursor.skipsLeft = Infinity;
-    assert.ok(cursor.next() && cursor.modRevision === kvs + 2, "a stream's next chunk starts here");
-    source.release();
-    while (copier.jobs.length > 0) copier.runNext();
-    for (const copy of Array.from({ length: JOBS_MAX }, () => store.newCopy())) copy!.release();
-  });
-  fc.assert(property, { numRuns: 60 });
-  assert.ok(copier.reads.own > 0);
-});
+test(
+  "a list has the same bytes however the copier, the reader and writes take turns",
+  FULL_TIER,
+  () => {
+    const { store, clock, copier, put, list } = storeOf(
+      [100, 4000],
+      [2, 70_000],
+      [300, 5],
+      [2500, 0],
+      [6, 60_000],
+      [1, 200_000],
+      [92, 5000],
+    );
+    const event = fc.constantFrom("none", "job", "job", "overdue", "put", "blocking");
+    const steps = fc.array(fc.tuple(event, fc.integer({ min: 1000, max: 40_000 })), {
+      minLength: 1,
+    });
+    const limit = fc.constantFrom(99, 101, 102, 402, 409, 500);
+    const property = fc.property(limit, steps, (kvs, plan) => {
+      const { source, cursor, wanted } = list(kvs);
+      const got = Buffer.alloc(wanted.length);
+      for (let at = 0, turn = 0; at < got.length; turn += 1) {
+        const [what, bytes] = plan[turn % plan.length]!;
+        if (what === "job") copier.runNext();
+        if (what === "overdue") clock.runFor(OVERDUE_MS);
+        if (what === "put") put(bytes % 4000, 1);
+        const read = (): number => source.read(got, at, Math.min(bytes, got.length - at));
+        const count = what === "blocking" ? read() : store.reads.attempt(read);
+        assert.ok(count !== -1 && turn < 10_000);
+        if (count instanceof DiskWait) copier.runNext();
+        else at += count;
+      }
+      assert.ok(got.equals(wanted));
+      cursor.skipsLeft = Infinity;
+      assert.ok(
+        cursor.next() && cursor.modRevision === kvs + 2,
+        "a stream's next chunk starts here",
+      );
+      source.release();
+      while (copier.jobs.length > 0) copier.runNext();
+      for (const copy of Array.from({ length: JOBS_MAX }, () => store.newCopy())) copy!.release();
+    });
+    fc.assert(property, { numRuns: 60 });
+    assert.ok(copier.reads.own > 0);
+  },
+);
 
 test("a reply keeps a few batches ahead, and fails if their values are compacted", () => {
   const { store, clock, copier, put, list } = storeOf([300, 4000]);

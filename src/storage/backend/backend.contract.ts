@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { toHex, utf8 } from "../../base/testing/bytes.ts";
+import { sized } from "../../base/testing/tier.ts";
 import type { Backend, BackendReader, PlainBucket } from "./backend.ts";
 import { newChangeBatch, PLAIN_BUCKETS } from "./backend.ts";
 
@@ -17,7 +18,7 @@ export function runAll(name: string, open: () => Backend): void {
   checkBatches(check);
   checkRoots(check);
   test(`${name}: agrees with a dumb twin through random work`, () => {
-    for (const seed of [1, 2, 3, 4, 5]) randomWork(open(), seed);
+    for (const seed of sized({ quick: [1], full: [1, 2, 3, 4, 5] })) randomWork(open(), seed);
   });
 }
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
+import { sized } from "../../base/testing/tier.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
 import { LogRig } from "../../sim/world/log-rig.ts";
 import { WalError } from "./wal.ts";
@@ -10,7 +11,7 @@ import { WalError } from "./wal.ts";
  * there afterwards, and what follows must be the beginning of what was saved later. Set SEED to
  * replay one seed, ROUNDS for more of them.
  */
-const ROUNDS = Number(process.env["ROUNDS"] ?? 60);
+const ROUNDS = Number(process.env["ROUNDS"] ?? sized({ quick: 20, full: 60 }));
 const CRASHES = 6;
 
 /** What the log must contain: everything saved, in order. */

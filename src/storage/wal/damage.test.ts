@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sized } from "../../base/testing/tier.ts";
 import { LogRig, entryOf } from "../../sim/world/log-rig.ts";
 import type { Entry } from "../../raft/types.ts";
 import { WalError } from "./wal.ts";
@@ -94,7 +95,7 @@ test("every flipped bit is refused or harmless", () => {
   let harmless = 0;
   for (let at = 0; at < bytes.length; at++) {
     const bit = at % 8;
-    for (const mask of [1 << bit, 0xff, bytes[at]]) {
+    for (const mask of sized({ quick: [1 << bit], full: [1 << bit, 0xff, bytes[at]] })) {
       const damaged = new Uint8Array(sizeBytes);
       damaged.set(bytes);
       if (mask === 0) continue;

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { FULL_TIER } from "../../base/testing/tier.ts";
 import { clusterHistory, deletedObjects } from "../past.ts";
 import { folderRange } from "../../remote-store/store.ts";
 import {
@@ -305,58 +306,62 @@ test("each transaction repeats the checks, and compares its Namespace", async ()
   }
 });
 
-test("interrupted undos end with exactly the namespace, and never write an orphan", async () => {
-  const others = [
-    "services/specs/b/specs",
-    "a.io/specs/x",
-    "roles/specs-2/x",
-    "health",
-    "configmaps/specs/kube-root-ca.crt",
-  ];
-  const staying = { [`${DEFINITIONS}/ws.a.io`]: PLAIN, "namespaces/default": json("default") };
-  const types = {
-    roles: "rbac.authorization.k8s.io/v1 Role",
-    "a.io/ws": "a.io/v1 W",
-    jobs: "batch/v1 Job",
-    "services/specs": "Service",
-  };
-  const resources = fc.constantFrom(...(Object.keys(types) as (keyof typeof types)[]));
-  const graphs = fc.array(fc.tuple(resources, fc.array(fc.nat(9), { maxLength: 3 })), {
-    maxLength: 12,
-  });
-  const property = fc.asyncProperty(graphs, fc.nat(6), fc.nat(3), async (graph, ops, failsAt) => {
-    const paths = graph.map(([resource], at) => `${resource}/specs/${99 - at}`);
-    const owners = graph.map(([, all], at) => all.filter((each) => each < at));
-    const referenceTo = (at: number) =>
-      (ownedBy(types[graph[at]![0]], `${99 - at}`) as { ownerReferences: object[] })
-        .ownerReferences;
-    const objects = Object.fromEntries(
-      paths.map((path, at) => [
-        path,
-        json(`${99 - at}`, { ownerReferences: owners[at]!.flatMap(referenceTo) }),
-      ]),
-    );
-    const store = deleted(
-      { ...GONE, ...objects, ...Object.fromEntries(others.map((path) => [path, PLAIN])) },
-      staying,
-    );
-    store.opsMax = ops + 2;
-    store.beforeTxn = () => {
-      if (store.commits.length === failsAt) throw refusal("unavailable", 14);
+test(
+  "interrupted undos end with exactly the namespace, and never write an orphan",
+  FULL_TIER,
+  async () => {
+    const others = [
+      "services/specs/b/specs",
+      "a.io/specs/x",
+      "roles/specs-2/x",
+      "health",
+      "configmaps/specs/kube-root-ca.crt",
+    ];
+    const staying = { [`${DEFINITIONS}/ws.a.io`]: PLAIN, "namespaces/default": json("default") };
+    const types = {
+      roles: "rbac.authorization.k8s.io/v1 Role",
+      "a.io/ws": "a.io/v1 W",
+      jobs: "batch/v1 Job",
+      "services/specs": "Service",
     };
-    await apply(await planOf(store, await byNamespace(store)));
-    store.beforeTxn = () => {};
-    assert.equal((await apply(await planOf(store, await byNamespace(store)))).error, null);
-    assert.deepEqual(store.values, below({ ...GONE, ...staying, ...objects }));
-    const writtenAt = (path: string): number =>
-      store.states.at(-1)!.get(PREFIX + path)!.modRevision;
-    for (const [at, path] of paths.entries()) {
-      for (const owner of [NAMESPACE, ...owners[at]!.map((each) => paths[each]!)])
-        assert.ok(writtenAt(owner) <= writtenAt(path));
-    }
-  });
-  await fc.assert(property);
-});
+    const resources = fc.constantFrom(...(Object.keys(types) as (keyof typeof types)[]));
+    const graphs = fc.array(fc.tuple(resources, fc.array(fc.nat(9), { maxLength: 3 })), {
+      maxLength: 12,
+    });
+    const property = fc.asyncProperty(graphs, fc.nat(6), fc.nat(3), async (graph, ops, failsAt) => {
+      const paths = graph.map(([resource], at) => `${resource}/specs/${99 - at}`);
+      const owners = graph.map(([, all], at) => all.filter((each) => each < at));
+      const referenceTo = (at: number) =>
+        (ownedBy(types[graph[at]![0]], `${99 - at}`) as { ownerReferences: object[] })
+          .ownerReferences;
+      const objects = Object.fromEntries(
+        paths.map((path, at) => [
+          path,
+          json(`${99 - at}`, { ownerReferences: owners[at]!.flatMap(referenceTo) }),
+        ]),
+      );
+      const store = deleted(
+        { ...GONE, ...objects, ...Object.fromEntries(others.map((path) => [path, PLAIN])) },
+        staying,
+      );
+      store.opsMax = ops + 2;
+      store.beforeTxn = () => {
+        if (store.commits.length === failsAt) throw refusal("unavailable", 14);
+      };
+      await apply(await planOf(store, await byNamespace(store)));
+      store.beforeTxn = () => {};
+      assert.equal((await apply(await planOf(store, await byNamespace(store)))).error, null);
+      assert.deepEqual(store.values, below({ ...GONE, ...staying, ...objects }));
+      const writtenAt = (path: string): number =>
+        store.states.at(-1)!.get(PREFIX + path)!.modRevision;
+      for (const [at, path] of paths.entries()) {
+        for (const owner of [NAMESPACE, ...owners[at]!.map((each) => paths[each]!)])
+          assert.ok(writtenAt(owner) <= writtenAt(path));
+      }
+    });
+    await fc.assert(property);
+  },
+);
 
 test("a compaction after the preview does not stop an undo of objects", async () => {
   const definition = { [`${DEFINITIONS}/ws.a.io`]: versions("v1") };

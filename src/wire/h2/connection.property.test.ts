@@ -6,6 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { sized } from "../../base/testing/tier.ts";
 import { H2Connection } from "./connection.ts";
 import { encodeConstantBlock } from "./hpack/encoder.ts";
 import { join } from "./testing/raw-frames.ts";
@@ -233,7 +234,7 @@ test("what one side sends arrives at the other, whatever the windows", () => {
         for (const source of answering.sources) assert.equal(source.released, 1);
       },
     ),
-    { numRuns: 60 },
+    { numRuns: sized({ quick: 15, full: 60 }) },
   );
 });
 
@@ -288,7 +289,7 @@ test("how the byte stream is cut makes no difference", () => {
       }),
       (cuts) => assert.ok(heard(cuts) === whole, "heard something else"),
     ),
-    { numRuns: 60 },
+    { numRuns: sized({ quick: 15, full: 60 }) },
   );
 });
 

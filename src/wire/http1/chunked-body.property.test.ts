@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { sized } from "../../base/testing/tier.ts";
 import {
   ChunkedBody,
   COPIED_BYTES_MAX,
@@ -79,7 +80,7 @@ test("a body arrives as it was appended, however long the connection keeps the b
       body.end();
       assert.ok(wire.received().equals(Buffer.concat(parts)));
     }),
-    { numRuns: 500 },
+    { numRuns: sized({ quick: 50, full: 500 }) },
   );
 });
 

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
 import {
   createRangeRequest,
   decodeLeaseKeepAliveResponse,
@@ -60,7 +61,7 @@ test("a follower that needs compacted entries receives a Raft snapshot and conti
   assert.deepEqual(world.fatal, []);
 });
 
-test("under load, too, one Raft snapshot is enough for a lagging member", () => {
+test("under load, too, one Raft snapshot is enough for a lagging member", FULL_TIER, () => {
   const world = new ClusterWorld(6, 3, { config: { snapshotCatchupEntries: 2 } });
   world.start();
   const leader = world.newLeader();

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
 import {
   encodeMemberAddRequestToBytes,
   encodeMemberRemoveRequestToBytes,
@@ -66,7 +67,7 @@ test("the last member of three goes on alone, with all that was acknowledged", (
   assert.deepEqual(world.fatal, []);
 });
 
-test("it has nothing to do with the members it left, and takes new ones", () => {
+test("it has nothing to do with the members it left, and takes new ones", FULL_TIER, () => {
   const { world, left } = survivor(42);
   const others = world.machines.filter((machine) => machine !== left);
   world.start(others);
@@ -107,7 +108,7 @@ test("those it left serve on also when it starts again without the flag", () => 
   assert.ok(world.put(others[0]!, "theirs", "1").ok);
 });
 
-test("the power fails at any moment of the forced start: the next one goes on", () => {
+test("the power fails at any moment of the forced start: the next one goes on", FULL_TIER, () => {
   for (let ms = 0; ms <= 40; ms += 3) {
     const { world, left } = survivor(43);
     force(world, left);
@@ -162,21 +163,25 @@ test("its own removal does not count unless known to be committed; writes behind
   assert.deepEqual(world.fatal, []);
 });
 
-test("writes behind its own removal outlast a power loss while they are written anew", () => {
-  const value = "x".repeat(20_000);
-  for (let seed = 100; seed < 140; seed += 1) {
-    const { world, left } = halfRemoved(seed, value);
-    force(world, left);
-    world.clock.runFor((seed % 20) / 2);
-    world.kill(left, "power");
-    force(world, left);
-    assert.ok(isAlone(world, left), `seed ${seed}`);
-    assert.ok(world.get(left, "behind") === value, `seed ${seed}: lost`);
-    assert.equal(left.member!.replica.store.currentRevision, 2, `seed ${seed}: written once`);
-  }
-});
+test(
+  "writes behind its own removal outlast a power loss while they are written anew",
+  FULL_TIER,
+  () => {
+    const value = "x".repeat(20_000);
+    for (let seed = 100; seed < 140; seed += 1) {
+      const { world, left } = halfRemoved(seed, value);
+      force(world, left);
+      world.clock.runFor((seed % 20) / 2);
+      world.kill(left, "power");
+      force(world, left);
+      assert.ok(isAlone(world, left), `seed ${seed}`);
+      assert.ok(world.get(left, "behind") === value, `seed ${seed}: lost`);
+      assert.equal(left.member!.replica.store.currentRevision, 2, `seed ${seed}: written once`);
+    }
+  },
+);
 
-test("on a slow disk the database does not pass the forced changes", () => {
+test("on a slow disk the database does not pass the forced changes", FULL_TIER, () => {
   for (let ms = 0; ms <= 3000; ms += 150) {
     const world = new ClusterWorld(47, 3);
     world.start();

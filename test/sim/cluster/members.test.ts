@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
 import {
   decodeMemberAddResponse,
   decodeMemberListResponse,
@@ -194,7 +195,7 @@ test("a member that joins after log compaction receives a Raft snapshot", () => 
   assert.deepEqual(world.fatal, []);
 });
 
-test("a newcomer that dies at any moment goes on where it was", () => {
+test("a newcomer that dies at any moment goes on where it was", FULL_TIER, () => {
   for (let ms = 20; ms <= 1500; ms += 74) {
     const { world, first } = alone(15);
     assert.ok(world.put(first, "a", "1").ok);

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
 import { Replay } from "../../../src/offline/backup/replay.ts";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
@@ -294,31 +295,35 @@ test("in synchronous mode a write is invisible until the standby has it, or is d
   assertEqual(world, calls, [east, west]);
 });
 
-test("with a witness the standby takes over by itself, and the old primary answers nothing", () => {
-  for (const isSynchronous of [false, true]) {
-    const { world, calls, east, west, witness, e, w } = started({ size: isSynchronous ? 3 : 1 });
-    calls.useWitness(east, witness);
-    if (isSynchronous) calls.useSynchronous(east, west);
-    assert.match(errorOf(calls.promote(w)), /east is the primary and has its lease/u);
-    const { id } = calls.grant(e, 5);
-    const revision = calls.put(w, "held", "1", id);
-    world.cut(east.hosts);
-    world.clock.runFor(4000);
-    assert.equal(calls.renew(e, id), 5);
-    world.until("the takeover", () => serves(west, "PRIMARY", 2), 11_000);
-    assert.equal(calls.put(w, "a", "1"), revision + 1 + (isSynchronous ? 0 : REVISION_BUMP));
-    assert.equal(calls.renew(w, id), 5);
-    assert.match(String(calls.renew(e, id)), /timed out/u);
-    assert.match(errorOf(calls.call(e, "Range", getRequest("a"))), /timed out/u);
-    assert.match(errorOf(calls.call(e, "Put", putRequest("a", "2"))), /no lease at the witness/u);
-    world.network.heal();
-    world.until("the old primary follows", () => serves(east, "STANDBY", 2));
-    assertEqual(world, calls, [east, west]);
-    assert.equal(statusOf(w)!.synchronous, isSynchronous ? "east" : "");
-  }
-});
+test(
+  "with a witness the standby takes over by itself, and the old primary answers nothing",
+  FULL_TIER,
+  () => {
+    for (const isSynchronous of [false, true]) {
+      const { world, calls, east, west, witness, e, w } = started({ size: isSynchronous ? 3 : 1 });
+      calls.useWitness(east, witness);
+      if (isSynchronous) calls.useSynchronous(east, west);
+      assert.match(errorOf(calls.promote(w)), /east is the primary and has its lease/u);
+      const { id } = calls.grant(e, 5);
+      const revision = calls.put(w, "held", "1", id);
+      world.cut(east.hosts);
+      world.clock.runFor(4000);
+      assert.equal(calls.renew(e, id), 5);
+      world.until("the takeover", () => serves(west, "PRIMARY", 2), 11_000);
+      assert.equal(calls.put(w, "a", "1"), revision + 1 + (isSynchronous ? 0 : REVISION_BUMP));
+      assert.equal(calls.renew(w, id), 5);
+      assert.match(String(calls.renew(e, id)), /timed out/u);
+      assert.match(errorOf(calls.call(e, "Range", getRequest("a"))), /timed out/u);
+      assert.match(errorOf(calls.call(e, "Put", putRequest("a", "2"))), /no lease at the witness/u);
+      world.network.heal();
+      world.until("the old primary follows", () => serves(east, "STANDBY", 2));
+      assertEqual(world, calls, [east, west]);
+      assert.equal(statusOf(w)!.synchronous, isSynchronous ? "east" : "");
+    }
+  },
+);
 
-test("a dropped standby, or one that is far behind, waits for the operator", () => {
+test("a dropped standby, or one that is far behind, waits for the operator", FULL_TIER, () => {
   for (const isSynchronous of [false, true]) {
     const { world, calls, east, west, witness, e, w } = started();
     calls.useWitness(east, witness);

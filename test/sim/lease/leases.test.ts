@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/testing/bytes.ts";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
 import {
   createPutRequest,
   decodeLeaseKeepAliveResponse,
@@ -110,7 +111,7 @@ test("keep-alives of one call are answered in order, and end with it", () => {
   assert.equal(end, "code 0");
 });
 
-test("10,000 leases that end at once delay no put, and are gone within a second", () => {
+test("10,000 leases that end at once delay no put, and are gone within a second", FULL_TIER, () => {
   const world = new LeaseWorld(5, { msPerRead: 0.02 });
   const { member, clock } = world;
   const leases = 10_000;

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
 import type { Done, MultiRaftError } from "../../../src/consensus/multi/index.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { commandOf } from "./journal.ts";
@@ -267,38 +268,42 @@ for (const wiped of [[1n], [3n], [2n, 3n]]) {
 }
 
 for (const trouble of ["none", "a damaged backlog", "a follower that stands still"] as const) {
-  test(`the writes during a Raft snapshot wait in a bounded file; trouble: ${trouble}`, () => {
-    const options = { logBytes: 20_000 };
-    const world = worldOf(1, { nodes: 4, isPadded: () => true, hasStorage: () => true, options });
-    const leader = world.node(1n);
-    const disk = diskOf(world, 1n);
-    const machine = leader.stateMachine(0)!;
-    const readSync = disk.readSync.bind(disk);
-    const snapshot = machine.snapshot.bind(machine);
-    const snapshots = (): number => world.tally.counts.get("sent a Raft snapshot") ?? 0;
-    // Twelve round trips, in which the group takes 48 KB or more.
-    machine.snapshot = () => {
-      const [padding, ...ids] = snapshot();
-      return [...Array.from({ length: 12 }, () => padding!), ...ids];
-    };
-    world.hub.latencyMs = { min: 40, max: 40 };
-    if (trouble === "a damaged backlog")
-      disk.readSync = (...call) => (snapshots() < 2 ? 0 : readSync(...call));
-    const isStill = trouble === "a follower that stands still";
-    leader.setReplicas(0, [1n, 2n, 4n], () => {});
-    let largest = 0;
-    for (let id = 1; id <= 600; id += 1) {
-      const added = world.node(4n).stateMachine(0);
-      if (isStill && added) added.canApply = () => false;
-      proposal(world, 1n, 0, id, isStill && added ? 15_000 : 1000)(() => {});
-      world.clock.runFor(isStill && added ? 100 : 20);
-      largest = Math.max(largest, ...world.files(1n, ".snap"));
-    }
-    if (isStill) return assert.ok(largest > 6e6 && largest < 7e6, `${largest} bytes`);
-    assert.deepEqual(leader.status(0)!.voters, [1n, 2n, 4n]);
-    assert.equal(snapshots(), trouble === "none" ? 1 : 2);
-    assert.deepEqual(world.files(1n, ".snap"), []);
-  });
+  test(
+    `the writes during a Raft snapshot wait in a bounded file; trouble: ${trouble}`,
+    FULL_TIER,
+    () => {
+      const options = { logBytes: 20_000 };
+      const world = worldOf(1, { nodes: 4, isPadded: () => true, hasStorage: () => true, options });
+      const leader = world.node(1n);
+      const disk = diskOf(world, 1n);
+      const machine = leader.stateMachine(0)!;
+      const readSync = disk.readSync.bind(disk);
+      const snapshot = machine.snapshot.bind(machine);
+      const snapshots = (): number => world.tally.counts.get("sent a Raft snapshot") ?? 0;
+      // Twelve round trips, in which the group takes 48 KB or more.
+      machine.snapshot = () => {
+        const [padding, ...ids] = snapshot();
+        return [...Array.from({ length: 12 }, () => padding!), ...ids];
+      };
+      world.hub.latencyMs = { min: 40, max: 40 };
+      if (trouble === "a damaged backlog")
+        disk.readSync = (...call) => (snapshots() < 2 ? 0 : readSync(...call));
+      const isStill = trouble === "a follower that stands still";
+      leader.setReplicas(0, [1n, 2n, 4n], () => {});
+      let largest = 0;
+      for (let id = 1; id <= 600; id += 1) {
+        const added = world.node(4n).stateMachine(0);
+        if (isStill && added) added.canApply = () => false;
+        proposal(world, 1n, 0, id, isStill && added ? 15_000 : 1000)(() => {});
+        world.clock.runFor(isStill && added ? 100 : 20);
+        largest = Math.max(largest, ...world.files(1n, ".snap"));
+      }
+      if (isStill) return assert.ok(largest > 6e6 && largest < 7e6, `${largest} bytes`);
+      assert.deepEqual(leader.status(0)!.voters, [1n, 2n, 4n]);
+      assert.equal(snapshots(), trouble === "none" ? 1 : 2);
+      assert.deepEqual(world.files(1n, ".snap"), []);
+    },
+  );
 }
 
 test("a snapshot makes no blocking call on an idle disk that has just begun to hang", () => {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
 import { sendRequest } from "../../../src/consensus/transport/http-client.ts";
 import { MEMBER_DEMOTION } from "../../../src/proto/features.ts";
 import {
@@ -204,7 +205,7 @@ test("an idle cluster stops comparing hashes", () => {
   assert.notDeepEqual(comparisons(), before);
 });
 
-test(`a sample of repair-sim, with and without encryption (SEED=${SEED})`, () => {
+test(`a sample of repair-sim, with and without encryption (SEED=${SEED})`, FULL_TIER, () => {
   const tally = new Tally();
   for (let seed = SEED; seed < SEED + SAMPLE_SEEDS; seed += 1) {
     const { wrong, message, counts } = runPlan({ seed, without: [], troubleMsMax: TROUBLE_MS });

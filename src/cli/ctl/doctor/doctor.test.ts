@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { diagnose } from "../../../doctor/diagnosis.ts";
 import { databasesOf, type Facts } from "../../../doctor/facts.ts";
 import type { Space } from "../../../doctor/space/tally.ts";
@@ -129,7 +130,7 @@ test("each finding is printed once, as soon as it is known", () => {
   assert.match(last, /live ~900 MB[^]*\nsecrets +1 +~900 MB[^]*Not checked: the values of 1 keys/);
 });
 
-test("a file is measured exactly, with its deleted keys", async (t) => {
+test("a file is measured exactly, with its deleted keys", FULL_TIER, async (t) => {
   const file = snapshotFile(t, ["a", "1"], ["b", "123456789"], ["a", "123"], ["b", null]);
   const { code, out } = await ctl(["--snapshot", file, "doctor", "-w", "json"]);
   const { keys, writes } = (JSON.parse(out) as Report).space!;

@@ -3,6 +3,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
 import { stringify } from "yaml";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { startMember } from "../../../embed/embedded-member.ts";
 import { TestAuthority } from "../../../platform/node/testing/authority.ts";
 import { loadAll } from "../../common/command-tree.ts";
@@ -127,7 +128,7 @@ test("a manifest that does not lead to etcd is an error with a remedy", async (t
   await assert.rejects(found(), /gone.crt, which does not exist.*mount its directory/);
 });
 
-test("only five commands search, and only without a connection or a file", async (t) => {
+test("only five commands search, and only without a connection or a file", FULL_TIER, async (t) => {
   const { root, write } = node(t);
   write("etcd", "not a Pod");
   const searches = async (line: string, env: Io["env"] = {}): Promise<boolean> => {
@@ -152,58 +153,62 @@ test("only five commands search, and only without a connection or a file", async
   assert.ok(!(await searches(`changes --from=${root}`)));
 });
 
-test("the commands reach the cluster, and so do the commands that they print", async (t) => {
-  const { root, pod } = node(t);
-  const authority = await TestAuthority.create(root);
-  const { certFile, keyFile } = await authority.issue("both");
-  copyFileSync(authority.own.certFile, `${root}${PKI}/etcd/ca.crt`);
-  copyFileSync(certFile, `${root}${PKI}/apiserver-etcd-client.crt`);
-  copyFileSync(keyFile, `${root}${PKI}/apiserver-etcd-client.key`);
-  const member = await startMember({
-    inMemory: true,
-    listenClientUrls: ["https://127.0.0.1:0"],
-    flags: {
-      "cert-file": certFile,
-      "key-file": keyFile,
-      "trusted-ca-file": authority.own.certFile,
-      "client-cert-auth": true,
-      "quota-backend-bytes": 200_000,
-    },
-  });
-  t.after(() => member.close());
-  const { kv } = member.client();
-  pod("kube-apiserver", [
-    ...CLIENT_FLAGS,
-    `--etcd-servers=${member.clientUrls[0]}`,
-    "--etcd-prefix=/own",
-  ]);
-  const run = (line: string) => ctl([...line.split(" "), "--command-timeout=60s"], "", {}, root);
-  await kv.put("/own/configmaps/shop/a", "1");
-  await kv.put("/registry/configmaps/shop/b", "1");
+test(
+  "the commands reach the cluster, and so do the commands that they print",
+  FULL_TIER,
+  async (t) => {
+    const { root, pod } = node(t);
+    const authority = await TestAuthority.create(root);
+    const { certFile, keyFile } = await authority.issue("both");
+    copyFileSync(authority.own.certFile, `${root}${PKI}/etcd/ca.crt`);
+    copyFileSync(certFile, `${root}${PKI}/apiserver-etcd-client.crt`);
+    copyFileSync(keyFile, `${root}${PKI}/apiserver-etcd-client.key`);
+    const member = await startMember({
+      inMemory: true,
+      listenClientUrls: ["https://127.0.0.1:0"],
+      flags: {
+        "cert-file": certFile,
+        "key-file": keyFile,
+        "trusted-ca-file": authority.own.certFile,
+        "client-cert-auth": true,
+        "quota-backend-bytes": 200_000,
+      },
+    });
+    t.after(() => member.close());
+    const { kv } = member.client();
+    pod("kube-apiserver", [
+      ...CLIENT_FLAGS,
+      `--etcd-servers=${member.clientUrls[0]}`,
+      "--etcd-prefix=/own",
+    ]);
+    const run = (line: string) => ctl([...line.split(" "), "--command-timeout=60s"], "", {}, root);
+    await kv.put("/own/configmaps/shop/a", "1");
+    await kv.put("/registry/configmaps/shop/b", "1");
 
-  const changes = await run("changes --namespace=shop --keys-only");
-  assert.match(
-    changes.err,
-    /^Using the etcd in .*kube-apiserver.yaml.* below \/own\b.*\n +--endpoints=https:.* --key=/,
-  );
-  assert.match(changes.out, /^2 PUT \/own\/configmaps\/shop\/a.*\n$/);
-  const other = await run("changes --namespace=shop --keys-only --registry-prefix=/registry");
-  assert.match(other.out, /^3 PUT \/registry\//);
-  await kv.put("plain", "1");
-  assert.equal((await run("undo plain --to-revision=3 --yes")).code, 0);
+    const changes = await run("changes --namespace=shop --keys-only");
+    assert.match(
+      changes.err,
+      /^Using the etcd in .*kube-apiserver.yaml.* below \/own\b.*\n +--endpoints=https:.* --key=/,
+    );
+    assert.match(changes.out, /^2 PUT \/own\/configmaps\/shop\/a.*\n$/);
+    const other = await run("changes --namespace=shop --keys-only --registry-prefix=/registry");
+    assert.match(other.out, /^3 PUT \/registry\//);
+    await kv.put("plain", "1");
+    assert.equal((await run("undo plain --to-revision=3 --yes")).code, 0);
 
-  await assert.rejects(async () => {
-    for (;;) await kv.put("large", "x".repeat(50_000));
-  }, /space exceeded/);
-  const { findings } = JSON.parse((await run("doctor -w=json")).out) as {
-    findings: { commands: string[] }[];
-  };
-  const commands = findings.flatMap((finding) => finding.commands);
-  const disarm = commands
-    .map((line) => /skeinctl (alarm disarm[^&]*)/.exec(line)?.[1])
-    .find(Boolean);
-  assert.match((await run(disarm!.trim())).out, /NOSPACE/);
-});
+    await assert.rejects(async () => {
+      for (;;) await kv.put("large", "x".repeat(50_000));
+    }, /space exceeded/);
+    const { findings } = JSON.parse((await run("doctor -w=json")).out) as {
+      findings: { commands: string[] }[];
+    };
+    const commands = findings.flatMap((finding) => finding.commands);
+    const disarm = commands
+      .map((line) => /skeinctl (alarm disarm[^&]*)/.exec(line)?.[1])
+      .find(Boolean);
+    assert.match((await run(disarm!.trim())).out, /NOSPACE/);
+  },
+);
 
 test("a command in a warning or an error gets the flags", async (t) => {
   const { root, pod } = node(t);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { appendFileSync, chmodSync, readFileSync, writeFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
 import { Prng } from "../../../base/prng.ts";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { testMember } from "../../../embed/testing.ts";
 import { json, secret } from "../../../kubernetes/testing/objects.ts";
 import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
@@ -43,18 +44,22 @@ for (const [count, hasObjects] of [
   [150, true],
 ] as const) {
   const what = `${count} ${hasObjects ? "objects" : "values"}`;
-  test(`random damage to ${what} loses nothing intact, and invents nothing`, async () => {
-    const prng = new Prng(count);
-    const changes = Array.from({ length: count }, () => ({
-      key: `key ${prng.below(40)}`,
-      value: prng.chance(0.15) ? null : randomValue(prng, hasObjects),
-    }));
-    const written = new Set(changes.map(({ key, value }, at) => changeText(at + 2, key, value)));
-    await checkDamage({ bytes: snapshotBytes(changes), written, hasObjects }, 1, 60);
-  });
+  test(
+    `random damage to ${what} loses nothing intact, and invents nothing`,
+    FULL_TIER,
+    async () => {
+      const prng = new Prng(count);
+      const changes = Array.from({ length: count }, () => ({
+        key: `key ${prng.below(40)}`,
+        value: prng.chance(0.15) ? null : randomValue(prng, hasObjects),
+      }));
+      const written = new Set(changes.map(({ key, value }, at) => changeText(at + 2, key, value)));
+      await checkDamage({ bytes: snapshotBytes(changes), written, hasObjects }, 1, 60);
+    },
+  );
 }
 
-test("no flipped bit in a branch page loses or repeats a change", async () => {
+test("no flipped bit in a branch page loses or repeats a change", FULL_TIER, async () => {
   const original = snapshotBytes(VALUES.map(([key, value]) => ({ key, value })));
   const pages = Array.from({ length: original.length / PAGE_BYTES }, (_, id) => id * PAGE_BYTES);
   const branch = pages.find((at) => original[at + 8] === 1 && original[at + 10] === 3)!;
@@ -85,27 +90,31 @@ test("a leaf that the device cannot read is skipped", async () => {
   assert.equal(file.changeCount, 2);
 });
 
-test("each reader names the flag, and with it warns and does not claim success", async (t) => {
-  const path = damagedFile(t);
-  const cases: [string, number, RegExp][] = [
-    ["get a z --keys-only", 7, /^a\n\nc\n\n$/],
-    ["tree", 7, / 2 .*\(all keys\)/],
-    ["history c", 7, /^4 PUT c/],
-    ["changes --keys-only", 7, /^2 PUT a\n4 PUT c\n$/],
-    ["diff --rev=2 --keys-only", 6, /^\+ c\n$/],
-    ["doctor", 2, /CRITICAL +The file is damaged/],
-  ];
-  for (const [line, exitCode, expected] of cases) {
-    const words = ["--snapshot", path, ...line.split(" ")];
-    const refused = await ctl(words);
-    assert.match(refused.err, /is damaged.*add --allow-damaged/, line);
-    assert.equal(refused.out, "", line);
-    const { code, out, err } = await ctl(["--allow-damaged", ...words]);
-    assert.match(out, expected, line);
-    assert.match(err, WARNING, line);
-    assert.equal(code, exitCode, line);
-  }
-});
+test(
+  "each reader names the flag, and with it warns and does not claim success",
+  FULL_TIER,
+  async (t) => {
+    const path = damagedFile(t);
+    const cases: [string, number, RegExp][] = [
+      ["get a z --keys-only", 7, /^a\n\nc\n\n$/],
+      ["tree", 7, / 2 .*\(all keys\)/],
+      ["history c", 7, /^4 PUT c/],
+      ["changes --keys-only", 7, /^2 PUT a\n4 PUT c\n$/],
+      ["diff --rev=2 --keys-only", 6, /^\+ c\n$/],
+      ["doctor", 2, /CRITICAL +The file is damaged/],
+    ];
+    for (const [line, exitCode, expected] of cases) {
+      const words = ["--snapshot", path, ...line.split(" ")];
+      const refused = await ctl(words);
+      assert.match(refused.err, /is damaged.*add --allow-damaged/, line);
+      assert.equal(refused.out, "", line);
+      const { code, out, err } = await ctl(["--allow-damaged", ...words]);
+      assert.match(out, expected, line);
+      assert.match(err, WARNING, line);
+      assert.equal(code, exitCode, line);
+    }
+  },
+);
 
 test("the flag changes nothing for an intact file, and needs a file", async (t) => {
   const intact = await ctl([

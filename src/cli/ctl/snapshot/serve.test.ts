@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { test } from "node:test";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { Client } from "../../../client/index.ts";
 import { serveStore } from "../../../embed/store-server.ts";
 import { realWorld } from "../../utl/program.ts";
@@ -9,7 +10,7 @@ import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import { ctl } from "../testing/ctl.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
 
-test("commands that read take a file, and all others refuse it", async (t) => {
+test("commands that read take a file, and all others refuse it", FULL_TIER, async (t) => {
   const path = snapshotFile(t, ["a", "1"], ["b", "2"], ["a", "3"], ["b", null]);
   const before = readFileSync(path);
   const cases: [string, number, RegExp][] = [

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { appendFileSync } from "node:fs";
 import { test, type TestContext } from "node:test";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { startMember } from "../../../embed/embedded-member.ts";
 import { json, secret, TERMINATING } from "../../../kubernetes/testing/objects.ts";
 import { ctl } from "../testing/ctl.ts";
@@ -52,70 +53,78 @@ test("a file is a source at any of its revisions, and a foreign one needs consen
   await undo(`${foreign} --other-cluster`, 0, /Put back 1 key.*Warning/s);
 });
 
-test("a namespace comes back from the history, and after a compaction from a file", async (t) => {
-  const { kv, undo, save } = await cluster(t);
-  const key = "/k/namespaces/shop";
-  const shop = "--namespace shop --registry-prefix /k";
-  const remove = async (): Promise<void> => {
-    await kv.put(key, json("n", TERMINATING));
-    await kv.delete("/k/secrets/", { prefix: true });
-    await kv.delete("/k/events/", { prefix: true });
-    await undo(shop, 6, /shop is left out: it is terminating.*Nothing can be written/s);
-    await kv.delete(key);
-  };
-  await kv.put(key, json("n"));
-  await kv.put("/k/events/shop/e", json("e"));
-  await kv.put("/k/secrets/shop/old", json("o", TERMINATING));
-  await kv.put("/k/secrets/shop/db", secret("hunter"));
-  await undo(shop, 1, /shop exists, and .* shows no beginning of a deletion/);
-  const before = await save();
-  await undo(`${shop} --from ${before}`, 6, /old is left out: it is terminating/);
-  await remove();
-  await kv.compact(5);
-  await undo("--namespace shop", 1, /Check the name and --registry-prefix/);
-  await undo(`${shop} --to-revision 6`, 1, /already terminating/);
-  await undo(`${shop} --dry-run --show-objects`, 6, /password: \(hidden\).*uid: o/s);
-  await undo(
-    shop,
-    6,
-    /revision 5\.\n\+.*\n\+.*\n!.*\nLeft .*: events \(1\).\n[^]*Put back 2 keys.\n1 object is/,
-  );
-  await undo(shop, 6, /Already there: namespaces \(1\), secrets \(1\).*Nothing can be/s);
-  await remove();
-  const after = await save();
-  await kv.compact(11);
-  await undo(shop, 1, /If the deletion is compacted/);
-  await undo(`${shop} --from ${before} --dry-run`, 6, /2 to create.*ends while the namespace/s);
-  await undo(`${shop} --from ${after}`, 0, /revision 10 of.*2 keys.\nWarning.*--to-revision 5/s);
-  assert.deepEqual(await kv.keys("/"), [key, "/k/secrets/shop/db"]);
-  await remove();
-  await kv.put(key, json("new"));
-  await undo(`${shop} --from ${await save()}`, 1, /another UID/);
-  for (const line of [`${shop} a`, `${shop} --prefix`, "--namespace a/b"]) {
-    await undo(line, 128, /--namespace/);
-  }
-});
-
-test("objects deleted before their namespace, and a stale file, are pointed out", async (t) => {
-  const { kv, undo, save } = await cluster(t);
-  await kv.put("/registry/namespaces/a", json("n"));
-  const stale = await save();
-  for (const path of ["secrets/a/db", "secrets/b/db", "events/a/e", "roles/a/again"]) {
-    await kv.put(`/registry/${path}`, json("o"));
-    await kv.delete(`/registry/${path}`);
-  }
-  await kv.put("/registry/roles/a/again", json("o"));
-  await kv.delete("/registry/", { prefix: true });
-  await kv.compact(3);
-  for (const from of ["", ` --from ${await save()}`]) {
+test(
+  "a namespace comes back from the history, and after a compaction from a file",
+  FULL_TIER,
+  async (t) => {
+    const { kv, undo, save } = await cluster(t);
+    const key = "/k/namespaces/shop";
+    const shop = "--namespace shop --registry-prefix /k";
+    const remove = async (): Promise<void> => {
+      await kv.put(key, json("n", TERMINATING));
+      await kv.delete("/k/secrets/", { prefix: true });
+      await kv.delete("/k/events/", { prefix: true });
+      await undo(shop, 6, /shop is left out: it is terminating.*Nothing can be written/s);
+      await kv.delete(key);
+    };
+    await kv.put(key, json("n"));
+    await kv.put("/k/events/shop/e", json("e"));
+    await kv.put("/k/secrets/shop/old", json("o", TERMINATING));
+    await kv.put("/k/secrets/shop/db", secret("hunter"));
+    await undo(shop, 1, /shop exists, and .* shows no beginning of a deletion/);
+    const before = await save();
+    await undo(`${shop} --from ${before}`, 6, /old is left out: it is terminating/);
+    await remove();
+    await kv.compact(5);
+    await undo("--namespace shop", 1, /Check the name and --registry-prefix/);
+    await undo(`${shop} --to-revision 6`, 1, /already terminating/);
+    await undo(`${shop} --dry-run --show-objects`, 6, /password: \(hidden\).*uid: o/s);
     await undo(
-      `--namespace a --dry-run${from}`,
-      0,
-      /changed.\nWarning: .*a\/db .*revision 3 .*\n$/,
+      shop,
+      6,
+      /revision 5\.\n\+.*\n\+.*\n!.*\nLeft .*: events \(1\).\n[^]*Put back 2 keys.\n1 object is/,
     );
-  }
-  await undo(`--namespace a --from ${stale}`, 0, /later revision 11.*leave out --from/);
-});
+    await undo(shop, 6, /Already there: namespaces \(1\), secrets \(1\).*Nothing can be/s);
+    await remove();
+    const after = await save();
+    await kv.compact(11);
+    await undo(shop, 1, /If the deletion is compacted/);
+    await undo(`${shop} --from ${before} --dry-run`, 6, /2 to create.*ends while the namespace/s);
+    await undo(`${shop} --from ${after}`, 0, /revision 10 of.*2 keys.\nWarning.*--to-revision 5/s);
+    assert.deepEqual(await kv.keys("/"), [key, "/k/secrets/shop/db"]);
+    await remove();
+    await kv.put(key, json("new"));
+    await undo(`${shop} --from ${await save()}`, 1, /another UID/);
+    for (const line of [`${shop} a`, `${shop} --prefix`, "--namespace a/b"]) {
+      await undo(line, 128, /--namespace/);
+    }
+  },
+);
+
+test(
+  "objects deleted before their namespace, and a stale file, are pointed out",
+  FULL_TIER,
+  async (t) => {
+    const { kv, undo, save } = await cluster(t);
+    await kv.put("/registry/namespaces/a", json("n"));
+    const stale = await save();
+    for (const path of ["secrets/a/db", "secrets/b/db", "events/a/e", "roles/a/again"]) {
+      await kv.put(`/registry/${path}`, json("o"));
+      await kv.delete(`/registry/${path}`);
+    }
+    await kv.put("/registry/roles/a/again", json("o"));
+    await kv.delete("/registry/", { prefix: true });
+    await kv.compact(3);
+    for (const from of ["", ` --from ${await save()}`]) {
+      await undo(
+        `--namespace a --dry-run${from}`,
+        0,
+        /changed.\nWarning: .*a\/db .*revision 3 .*\n$/,
+      );
+    }
+    await undo(`--namespace a --from ${stale}`, 0, /later revision 11.*leave out --from/);
+  },
+);
 
 test("in a full cluster, the remedy keeps the history before it frees space", async (t) => {
   const { kv, maintenance, undo, save } = await cluster(t, 500_000);
@@ -129,34 +138,38 @@ test("in a full cluster, the remedy keeps the history before it frees space", as
   await undo(`--namespace a --from ${file}`, 0, /Put back 1 key/);
 });
 
-test("without a revision, an object comes back from before its mark, in any source", async (t) => {
-  const { kv, undo, takeBack, save } = await cluster(t);
-  const folder = "/registry/persistentvolumeclaims/shop/";
-  const key = `${folder}data`;
-  await kv.put("/registry/namespaces/shop", json("n"));
-  await kv.put(key, json("c"));
-  await kv.put(key, json("c", { ...TERMINATING, finalizers: ["a", "b"] }));
-  await kv.put(key, json("c", { ...TERMINATING, finalizers: ["b"] }));
-  await undo(key, 6, /waits for the finalizers b. To cancel the deletion, add --force/);
-  const held = await save();
-  await kv.delete(key);
-  const gone = await save();
-  await undo(`${key} --to-revision 5`, 6, /already being deleted.*without a revision/);
-  await undo(`--prefix ${folder} --from ${gone}`, 0, /deleted before the snapshot.*shop\/data/);
-  for (const line of [
-    `${key} --from ${gone}`,
-    `--prefix ${folder} --from ${held}`,
-    key,
-    `--prefix ${folder}`,
-  ]) {
-    const text = await undo(line, 0, /Put back 1 key/);
-    assert.deepEqual(await kv.getAllText(folder), { [key]: json("c") }, line);
-    await takeBack(text, /1 to delete/);
-    assert.deepEqual(await kv.keys(folder), [], line);
-  }
-  await undo("/registry/none", 1, /does not exist, and .* shows no beginning of a deletion/);
-  await undo("--prefix plain", 128, /give either --to-revision/);
-});
+test(
+  "without a revision, an object comes back from before its mark, in any source",
+  FULL_TIER,
+  async (t) => {
+    const { kv, undo, takeBack, save } = await cluster(t);
+    const folder = "/registry/persistentvolumeclaims/shop/";
+    const key = `${folder}data`;
+    await kv.put("/registry/namespaces/shop", json("n"));
+    await kv.put(key, json("c"));
+    await kv.put(key, json("c", { ...TERMINATING, finalizers: ["a", "b"] }));
+    await kv.put(key, json("c", { ...TERMINATING, finalizers: ["b"] }));
+    await undo(key, 6, /waits for the finalizers b. To cancel the deletion, add --force/);
+    const held = await save();
+    await kv.delete(key);
+    const gone = await save();
+    await undo(`${key} --to-revision 5`, 6, /already being deleted.*without a revision/);
+    await undo(`--prefix ${folder} --from ${gone}`, 0, /deleted before the snapshot.*shop\/data/);
+    for (const line of [
+      `${key} --from ${gone}`,
+      `--prefix ${folder} --from ${held}`,
+      key,
+      `--prefix ${folder}`,
+    ]) {
+      const text = await undo(line, 0, /Put back 1 key/);
+      assert.deepEqual(await kv.getAllText(folder), { [key]: json("c") }, line);
+      await takeBack(text, /1 to delete/);
+      assert.deepEqual(await kv.keys(folder), [], line);
+    }
+    await undo("/registry/none", 1, /does not exist, and .* shows no beginning of a deletion/);
+    await undo("--prefix plain", 128, /give either --to-revision/);
+  },
+);
 
 test("the printed command takes a namespace back, also after a compaction", async (t) => {
   const { kv, undo, takeBack } = await cluster(t);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { sized } from "../../../base/testing/tier.ts";
 import { WRITE_HIGH_WATER_BYTES } from "../sockets/shared-input.ts";
 import { RelayRig } from "../testing/relay-rig.ts";
 import { PAYLOAD_BYTES_MAX, READ_ACK_BYTES } from "./protocol.ts";
@@ -57,7 +58,7 @@ test("in any schedule, bytes are counted and bounded, and each connection finish
     assert.equal(rig.context.readAheadBytes, 0);
     assert.equal(rig.outbox.writeAheadBytes, 0);
   });
-  fc.assert(property, { numRuns: 120 });
+  fc.assert(property, { numRuns: sized({ quick: 30, full: 120 }) });
 });
 
 test("output counts above its allowance, and blocks the writer above the high-water mark", () => {

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import type { Side } from "../../../x509/handshake/certificate-filter.ts";
 import { IDLE_MESSAGES_MAX } from "../../../x509/handshake/record-meter.ts";
 import {
@@ -83,7 +84,7 @@ function openRig(t: NetworkTest, side: Side): Promise<TlsRig> {
 }
 
 for (const side of ["client", "server"] as const) {
-  for (const pattern of patternsOf(side)) {
+  for (const pattern of sized({ quick: patternsOf(side).slice(0, 2), full: patternsOf(side) })) {
     const { name, version, outcome } = pattern;
     both(`a ${side} that sends ${name} in ${version} is ${outcome}`, async (t) => {
       const rig = await openRig(t, side);
@@ -139,7 +140,7 @@ both("tiny records that wait for a paused handler are merged, and stay in order"
   assert.ok(receiver.chunks.length < text.length / 3, `${receiver.chunks.length} chunks`);
 });
 
-test("many floods at once are spread over event-loop iterations", async (t) => {
+test("many floods at once are spread over event-loop iterations", FULL_TIER, async (t) => {
   const rig = await openRig(t, "client");
   const floods = [];
   for (let i = 0; i < 40; i++) floods.push(await connect(t, rig, "client", "TLSv1.3"));

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { virtualPlatform } from "../../../../test/sim/client/world.ts";
 import { ZkWorld } from "../../../../test/sim/zookeeper/world.ts";
 import { stub } from "../../../base/testing/stub.ts";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { Client } from "../../../client/index.ts";
 import type { Logger } from "../../../platform/logger.ts";
 import { ConsulMirror } from "./mirror.ts";
@@ -30,7 +31,7 @@ async function mirrorOf(world: ZkWorld) {
   return { mirror, bugs, reloads, has };
 }
 
-test("an outage is reported as one, and a restore removes the lost keys", () => {
+test("an outage is reported as one, and a restore removes the lost keys", FULL_TIER, () => {
   const world = new ZkWorld(1, 1);
   return world.run(async () => {
     const { mirror, bugs, has } = await mirrorOf(world);

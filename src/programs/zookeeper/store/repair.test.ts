@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { SimZkClient } from "../../../../test/sim/zookeeper/client.ts";
 import { PREFIX, ZkWorld } from "../../../../test/sim/zookeeper/world.ts";
 import { utf8Text } from "../../../base/testing/bytes.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import { EtcdError, GrpcCode, type KeyValue } from "../../../client/index.ts";
 import { Code, CreateMode, Op } from "../protocol/codes.ts";
 import { create } from "../testing/peer.ts";
@@ -10,7 +11,7 @@ import { StoreLink } from "./link.ts";
 import { repair } from "./repair.ts";
 
 const FIRST_SEED = Number(process.env["SEED"] ?? 1);
-const SEEDS = Number(process.env["SEEDS"] ?? 12);
+const SEEDS = Number(process.env["SEEDS"] ?? sized({ quick: 2, full: 12 }));
 const NODES = ["/a", "/a/b", "/a/b/c", "/queue", "/queue/n-0000000000", "/queue/n-0000000001"];
 
 type Damage = (store: StoreLink["store"], kvs: readonly KeyValue[]) => Promise<unknown>;

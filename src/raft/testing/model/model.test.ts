@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { sized } from "../../../base/testing/tier.ts";
 import { type Bounds, type Exploration, explore } from "./explore.ts";
 import { CUT_WORLDS, WHOLE_WORLDS } from "./worlds.ts";
 
 /** `npm run long -- model` explores every world up to its full bounds. */
-const STATES_MAX = 10_000;
+const STATES_MAX = sized({ quick: 1000, full: 10_000 });
 
 test("the first states of every world break no safety property", () => {
   for (const [name, bounds] of Object.entries({ ...WHOLE_WORLDS, ...CUT_WORLDS })) {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { inOneGo } from "../../../base/sliced.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import {
   type Compare,
   createRangeRequest,
@@ -116,7 +117,7 @@ test("read in steps, a transaction is what it is when decoded at once", () => {
       assert.deepEqual(long.success, []);
       assert.deepEqual(long.failure, []);
     }),
-    { numRuns: 3000 },
+    { numRuns: sized({ quick: 500, full: 3000 }) },
   );
 });
 

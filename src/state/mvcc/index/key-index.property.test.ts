@@ -4,6 +4,7 @@ import { MemoryDump } from "../../../base/memory-dump.ts";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import { latin1, latin1Text } from "../../../base/testing/bytes.ts";
+import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import { newKeyState } from "../types.ts";
 import { bareKeyValueBytes, framedBytes } from "./framed-size.ts";
 import { KeyIndex } from "./key-index.ts";
@@ -34,7 +35,8 @@ interface Twin {
 
 for (const [name, shape] of Object.entries(SHAPES)) {
   test(`the index agrees with a sorted map: ${name}`, () => {
-    for (const seed of [1, 2]) work(seed, shape, seed === 1 ? 0xffff_ffff : 3, 6000);
+    for (const seed of [1, 2])
+      work(seed, shape, seed === 1 ? 0xffff_ffff : 3, sized({ quick: 1500, full: 6000 }));
   });
 }
 
@@ -167,7 +169,7 @@ function checkSeeks(
   }
 }
 
-test("an emptied index gives its memory back, or to the next keys", () => {
+test("an emptied index gives its memory back, or to the next keys", FULL_TIER, () => {
   const index = new KeyIndex(1);
   const generation = { create: 0, version: 0 };
   let main = 1;

@@ -5,13 +5,14 @@ import { Slab } from "../../../base/slab.ts";
 import { inOneGo } from "../../../base/sliced.ts";
 import { pausesOf } from "../../../base/testing/pauses-of.ts";
 import { newSpan } from "../../../base/span.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import { KeyIndex } from "./key-index.ts";
 import { recordsInOrder } from "./key-sort.ts";
 import { FLAG_TOMBSTONE, Records } from "./records.ts";
 
 const SEED = 5;
 /** Enough keys that the largest ranges are partitioned before they are sorted. */
-const KEYS = 20_000;
+const KEYS = sized({ quick: 4000, full: 20_000 });
 
 /** What makes sorting by bytes hard. */
 const SHAPES: Record<string, (prng: Prng, n: number) => number[]> = {

@@ -7,6 +7,7 @@ import { Prng } from "../../../base/prng.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import { utf8 } from "../../../base/testing/bytes.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import { DiskWait, retrying } from "../../../platform/disk-reads.ts";
 import { createRangeRequest } from "../../../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
@@ -98,7 +99,7 @@ function* removing(store: KvStore, model: KvStore, revision: number): Sliced<voi
   assert.equal(store.removedChanges, model.removedChanges);
 }
 
-for (let seed = 1; seed <= 3; seed += 1) {
+for (let seed = 1; seed <= sized({ quick: 1, full: 3 }); seed += 1) {
   test(`reads that give up have the answers of reads that do not (seed ${seed})`, () => {
     const prng = new Prng(seed);
     const clock = new VirtualClock();

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
 import { latin1 } from "../../../base/testing/bytes.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import type { Backend } from "../../../storage/backend/backend.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import type { CompactedHash } from "./compaction-hash.ts";
@@ -102,7 +103,7 @@ const KEPT: readonly [string, readonly string[]][] = [
 
 for (const [operations, kept] of KEPT) {
   test(`CMP3, CMP5: ${operations} at the compacted revision, cut short anywhere`, () => {
-    for (const later of ["", "p", "pt"]) {
+    for (const later of sized({ quick: ["p"], full: ["", "p", "pt"] })) {
       for (let steps = 0; steps < STEPS_MAX; steps++) {
         const backend = openMemoryBackend();
         const store = open(backend);

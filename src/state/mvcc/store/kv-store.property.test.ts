@@ -5,6 +5,7 @@ import { Prng } from "../../../base/prng.ts";
 import { inOneGo } from "../../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
 import { latin1, latin1Text } from "../../../base/testing/bytes.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
@@ -450,7 +451,9 @@ function run(seed: number, steps: number): void {
   for (const key of KEYS) r.checkKey(key, r.revision());
 }
 
-const seeds = (process.env["SEEDS"] ?? "1,2,3,4,5,6").split(",").map(Number);
+const seeds = (process.env["SEEDS"] ?? sized({ quick: "1,2", full: "1,2,3,4,5,6" }))
+  .split(",")
+  .map(Number);
 const steps = Number(process.env["STEPS"] ?? 700);
 
 test(`the store agrees with a model, ${steps} steps each of seeds ${seeds.join()}`, () => {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { compareSpans, newSpan } from "../../../base/span.ts";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { hashKey } from "../index/key-hash.ts";
 import { Subscriptions } from "./subscriptions.ts";
 import { StartHeap } from "./start-heap.ts";
@@ -106,32 +107,36 @@ test("watchers with the same spec share one subscription", () => {
   assert.deepEqual(sizes, [2, 2]);
 });
 
-test("100,000 watchers of single keys and prefixes: a change looks at few of them", () => {
-  const subscriptions = new Subscriptions(SEED);
-  let looks = 0;
-  /** Bytes that count reads of their length, which every comparison makes. */
-  const counted = (text: string): Uint8Array => {
-    const bytes = Buffer.from(text);
-    const { length } = bytes;
-    const get = (): number => {
-      looks += 1;
-      return length;
+test(
+  "100,000 watchers of single keys and prefixes: a change looks at few of them",
+  FULL_TIER,
+  () => {
+    const subscriptions = new Subscriptions(SEED);
+    let looks = 0;
+    /** Bytes that count reads of their length, which every comparison makes. */
+    const counted = (text: string): Uint8Array => {
+      const bytes = Buffer.from(text);
+      const { length } = bytes;
+      const get = (): number => {
+        looks += 1;
+        return length;
+      };
+      return Object.defineProperty(bytes, "length", { get });
     };
-    return Object.defineProperty(bytes, "length", { get });
-  };
-  for (let i = 0; i < 50_000; i += 1) {
-    const key = counted(`/registry/pods/${i}/`);
-    const end = counted(`/registry/pods/${i}0`);
-    subscriptions.join(new Watcher(NOBODY, { key, end: null, flags: 0 }));
-    subscriptions.join(new Watcher(NOBODY, { key, end, flags: 0 }));
-  }
-  const found: Subscription[] = [];
-  looks = 0;
-  subscriptions.match(newSpan(Buffer.from("/registry/pods/777/x")), found);
-  assert.equal(found.length, 1);
-  // A balanced tree of 50,000 ranges is at most 23 high; each node costs three looks.
-  assert.ok(looks > 0 && looks < 100, `${looks} looks`);
-});
+    for (let i = 0; i < 50_000; i += 1) {
+      const key = counted(`/registry/pods/${i}/`);
+      const end = counted(`/registry/pods/${i}0`);
+      subscriptions.join(new Watcher(NOBODY, { key, end: null, flags: 0 }));
+      subscriptions.join(new Watcher(NOBODY, { key, end, flags: 0 }));
+    }
+    const found: Subscription[] = [];
+    looks = 0;
+    subscriptions.match(newSpan(Buffer.from("/registry/pods/777/x")), found);
+    assert.equal(found.length, 1);
+    // A balanced tree of 50,000 ranges is at most 23 high; each node costs three looks.
+    assert.ok(looks > 0 && looks < 100, `${looks} looks`);
+  },
+);
 
 test("the heap yields the lowest first, after any removal", () => {
   const prng = new Prng(SEED);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { type DiskError, SCAN_BYTES_MAX } from "../../../platform/disk.ts";
 import { Scheduler } from "../../../platform/sched/scheduler.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
@@ -103,7 +104,7 @@ function plainly(snapshot: FileSnapshot): Uint8Array {
   return all;
 }
 
-test("a scanned snapshot is consistent, including pages not yet written", () => {
+test("a scanned snapshot is consistent, including pages not yet written", FULL_TIER, () => {
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const rig = new Rig(seed);
     // Each commit leaves old pages behind; they are kept, so that the last two get their places.

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import type { Disk, DiskError } from "../../../platform/disk.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
@@ -61,7 +62,7 @@ interface Change {
   readonly bytes: number;
 }
 
-test(`values are right whatever is written and removed meanwhile (seed ${SEED})`, () => {
+test(`values are right whatever is written and removed meanwhile (seed ${SEED})`, FULL_TIER, () => {
   const { clock, reads, open } = newWorld();
   const prng = new Prng(SEED);
   let backend = open();

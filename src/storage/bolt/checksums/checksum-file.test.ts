@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import { checkDatabase } from "../pages/check.ts";
 import { type Meta, readMark } from "../pages/meta.ts";
 import { PageFile } from "../pages/page-file.ts";
@@ -54,7 +55,7 @@ test(`checksums survive restarts, however often the file is rewritten (seed ${SE
   for (const tuning of [{}, OFTEN, { ...OFTEN, partPages: 15 }] as Partial<typeof OFTEN>[]) {
     const world = new ChecksummedDatabase(SEED, tuning);
     const writer = new RandomWriter(SEED);
-    for (let round = 0; round < 6; round += 1) {
+    for (let round = 0; round < sized({ quick: 2, full: 6 }); round += 1) {
       const state = writeOn(world, writer, 20);
       assert.deepEqual(reopen(world, state, `round ${round}`), [], `round ${round}`);
     }
@@ -130,7 +131,7 @@ test("an older copy of the database uses the checksums of its commit", () => {
   assert.deepEqual(reopen(world, state, "went on"), []);
 });
 
-test("a corrupt or truncated checksum file never fails a start or a page", () => {
+test("a corrupt or truncated checksum file never fails a start or a page", FULL_TIER, () => {
   const world = new ChecksummedDatabase(SEED, { outgrownBytes: 600, outgrownPageBytes: 1 });
   const state = writeOn(world, new RandomWriter(SEED), 5);
   const sound = world.read(CHECKSUMS);
@@ -155,34 +156,38 @@ test("a corrupt or truncated checksum file never fails a start or a page", () =>
 });
 
 for (const mode of ["kill", "power"] as const) {
-  test(`a crash by ${mode} after any step: the checksums are those of the commit found`, () => {
-    let steps = 0;
-    for (let isOver = false; !isOver; steps += 1) {
-      const world = new ChecksummedDatabase(SEED + steps, CEASELESS);
-      const writer = new RandomWriter(SEED);
-      const backend = world.open();
-      writer.states.set(0, contentOf(backend));
-      for (let i = 0; i < 3; i += 1) writer.batch(backend, 60);
-      for (let i = 0; i < steps; i += 1) {
-        if (i % 3 === 0 && writer.states.size < BATCHES) writer.batch(backend, 30);
-        world.clock.step();
+  test(
+    `a crash by ${mode} after any step: the checksums are those of the commit found`,
+    FULL_TIER,
+    () => {
+      let steps = 0;
+      for (let isOver = false; !isOver; steps += 1) {
+        const world = new ChecksummedDatabase(SEED + steps, CEASELESS);
+        const writer = new RandomWriter(SEED);
+        const backend = world.open();
+        writer.states.set(0, contentOf(backend));
+        for (let i = 0; i < 3; i += 1) writer.batch(backend, 60);
+        for (let i = 0; i < steps; i += 1) {
+          if (i % 3 === 0 && writer.states.size < BATCHES) writer.batch(backend, 30);
+          world.clock.step();
+        }
+        isOver = writer.states.size === BATCHES && backend.isIdle;
+        const durable = backend.durableBatch;
+        world.crash(mode);
+        world.said = [];
+        const found = contentIn(world);
+        const which = [...writer.states].filter(([, state]) => state === found).map(([n]) => n);
+        assert.ok(
+          which.some((n) => n >= durable),
+          `step ${steps}: batch ${durable}, found ${which}`,
+        );
+        // Before the first commit of ours there are no checksums to load.
+        if (durable > 0) assert.deepEqual(world.said, [], `step ${steps}`);
+        assertCovered(world, steps);
       }
-      isOver = writer.states.size === BATCHES && backend.isIdle;
-      const durable = backend.durableBatch;
-      world.crash(mode);
-      world.said = [];
-      const found = contentIn(world);
-      const which = [...writer.states].filter(([, state]) => state === found).map(([n]) => n);
-      assert.ok(
-        which.some((n) => n >= durable),
-        `step ${steps}: batch ${durable}, found ${which}`,
-      );
-      // Before the first commit of ours there are no checksums to load.
-      if (durable > 0) assert.deepEqual(world.said, [], `step ${steps}`);
-      assertCovered(world, steps);
-    }
-    assert.ok(steps > 50, `${steps} steps`);
-  });
+      assert.ok(steps > 50, `${steps} steps`);
+    },
+  );
 }
 
 /** Asserts that the next start notices a flipped bit in any page of the trees. */

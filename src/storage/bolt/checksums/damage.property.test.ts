@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
+import { FULL_TIER } from "../../../base/testing/tier.ts";
 import { checkDatabase } from "../pages/check.ts";
 import { BoltError } from "../pages/error.ts";
 import { PageFile } from "../pages/page-file.ts";
@@ -52,35 +53,39 @@ function contentIn({ world }: Small): string | BoltError {
   }
 }
 
-test(`any byte of the database flipped: refused, or nothing changed (seed ${SEED})`, () => {
-  const small = smallDatabase(SEED);
-  const { world, state, before, pages, isTreePage } = small;
-  let refused = 0;
-  let harmless = 0;
-  for (let at = 0; at < pages * PAGE_BYTES; at += 1) {
-    const page = Math.floor(at / PAGE_BYTES);
-    // Free pages are never read, so some bytes of each are enough.
-    if (page > 1 && !isTreePage(page) && at % 7 !== 0) continue;
-    const mask = 1 << ((at * 7) % 8);
-    world.disk.flip(DB, at, mask);
-    const found = contentIn(small);
-    world.disk.flip(DB, at, mask);
-    const where = `byte ${at}, page ${page}`;
-    if (page > 1 && isTreePage(page)) {
-      assert.ok(found instanceof BoltError && found.code === "damaged", where);
-      assert.ok(found.page <= page && found.offset === found.page * PAGE_BYTES, where);
-      refused += 1;
-    } else if (page > 1) {
-      assert.equal(found, state, where);
-      harmless += 1;
-    } else {
-      // After damage to the newest meta page the commit before it is opened.
-      assert.ok(found === state || found === before, where);
+test(
+  `any byte of the database flipped: refused, or nothing changed (seed ${SEED})`,
+  FULL_TIER,
+  () => {
+    const small = smallDatabase(SEED);
+    const { world, state, before, pages, isTreePage } = small;
+    let refused = 0;
+    let harmless = 0;
+    for (let at = 0; at < pages * PAGE_BYTES; at += 1) {
+      const page = Math.floor(at / PAGE_BYTES);
+      // Free pages are never read, so some bytes of each are enough.
+      if (page > 1 && !isTreePage(page) && at % 7 !== 0) continue;
+      const mask = 1 << ((at * 7) % 8);
+      world.disk.flip(DB, at, mask);
+      const found = contentIn(small);
+      world.disk.flip(DB, at, mask);
+      const where = `byte ${at}, page ${page}`;
+      if (page > 1 && isTreePage(page)) {
+        assert.ok(found instanceof BoltError && found.code === "damaged", where);
+        assert.ok(found.page <= page && found.offset === found.page * PAGE_BYTES, where);
+        refused += 1;
+      } else if (page > 1) {
+        assert.equal(found, state, where);
+        harmless += 1;
+      } else {
+        // After damage to the newest meta page the commit before it is opened.
+        assert.ok(found === state || found === before, where);
+      }
     }
-  }
-  assert.ok(refused > 3000 && harmless > 500, `${refused} refused, ${harmless} harmless`);
-  assert.equal(contentIn(small), state);
-});
+    assert.ok(refused > 3000 && harmless > 500, `${refused} refused, ${harmless} harmless`);
+    assert.equal(contentIn(small), state);
+  },
+);
 
 test(`pages that change after the start are refused when they are read (seed ${SEED})`, () => {
   const prng = new Prng(SEED);

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import type { DiskError } from "../../../platform/disk.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
@@ -67,7 +68,7 @@ test(`what was committed is there when it is opened again (seed ${SEED})`, () =>
 
 for (const mode of ["kill", "power"] as const) {
   test(`after a crash by ${mode} the file holds one commit, at least the durable one`, () => {
-    for (let seed = SEED; seed < SEED + 60; seed += 1) {
+    for (let seed = SEED; seed < SEED + sized({ quick: 6, full: 60 }); seed += 1) {
       const world = newWorld(seed);
       const prng = new Prng(seed);
       const writer = new RandomWriter(seed);
@@ -97,7 +98,7 @@ for (const mode of ["kill", "power"] as const) {
  */
 test("what a failed sync left in the page cache is durable once it was read", () => {
   let failed = 0;
-  for (let seed = SEED; seed < SEED + 120; seed += 1) {
+  for (let seed = SEED; seed < SEED + sized({ quick: 20, full: 120 }); seed += 1) {
     const world = newWorld(seed);
     const prng = new Prng(seed);
     const writer = new RandomWriter(seed);
@@ -123,7 +124,7 @@ test("what a failed sync left in the page cache is durable once it was read", ()
     assertSound(world.disk, `seed ${seed}`);
     assert.ok(states.includes(contentOf(openIn(world))), `seed ${seed}`);
   }
-  assert.ok(failed > 60, `${failed} syncs failed`);
+  assert.ok(failed > sized({ quick: 10, full: 60 }), `${failed} syncs failed`);
 });
 
 test("a new database survives a power loss at once", () => {
@@ -207,7 +208,7 @@ test("an open root keeps its pages while commits go on", () => {
 });
 
 test(`roots opened and closed at any time each keep what they saw (seed ${SEED})`, () => {
-  for (let seed = SEED; seed < SEED + 10; seed += 1) {
+  for (let seed = SEED; seed < SEED + sized({ quick: 1, full: 10 }); seed += 1) {
     const world = newWorld(seed);
     const prng = new Prng(seed);
     const writer = new RandomWriter(seed);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../base/span.ts";
+import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import type { DiskError } from "../../../platform/disk.ts";
 import { Scheduler, SLICE_MS } from "../../../platform/sched/scheduler.ts";
 import { BusyClock } from "../../../sim/world/busy-clock.ts";
@@ -68,7 +69,7 @@ test("a batch without changes is durable with the commit that is being finished"
 
 test("a snapshot keeps a large page intact during concurrent writes", () => {
   // Each time the writer goes on at another place within a large page.
-  for (const stop of [10, 11, 12]) {
+  for (const stop of sized({ quick: [11], full: [10, 11, 12] })) {
     const { clock, backend } = newWorld();
     const out = newSpan();
     const value = Uint8Array.from({ length: 12_000 }, (_, i) => i % 251);
@@ -98,7 +99,7 @@ test("a snapshot keeps a large page intact during concurrent writes", () => {
   }
 });
 
-test("a cursor over unwritten pages is not affected by later writes", () => {
+test("a cursor over unwritten pages is not affected by later writes", FULL_TIER, () => {
   const { clock, backend } = newWorld();
   const end = append(backend, 2, MIB);
   const root = backend.openRoot();

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
+import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import type { Disk, DiskDone, DiskOp } from "../../../platform/disk.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
@@ -140,7 +141,7 @@ test("large values at the end find free space among small ones", () => {
   assertSound(world.disk, "after");
 });
 
-test("values of a megabyte go one by one: neither a slice nor a commit has many", () => {
+test("values of a megabyte go one by one: neither a slice nor a commit has many", FULL_TIER, () => {
   const MIB = 1024 * 1024;
   const clock = new VirtualClock();
   const real = new VirtualDisk({ clock, seed: SEED });
@@ -192,14 +193,19 @@ test("values of a megabyte go one by one: neither a slice nor a commit has many"
 
 for (const mode of ["kill", "power"] as const) {
   test(`a crash by ${mode} under other writers leaves a whole commit (seed ${SEED})`, () => {
-    for (let seed = SEED; seed < SEED + 12; seed += 1) crashUnderWriters(seed, mode);
+    for (let seed = SEED; seed < SEED + sized({ quick: 1, full: 12 }); seed += 1)
+      crashUnderWriters(seed, mode);
   });
 
-  test(`so does a crash by ${mode} before and after each operation of the disk in turn`, () => {
-    let crashes = 0;
-    while (crashAfter(crashes, mode)) crashes += 1;
-    assert.ok(crashes > 25, `${crashes} crashes`);
-  });
+  test(
+    `so does a crash by ${mode} before and after each operation of the disk in turn`,
+    FULL_TIER,
+    () => {
+      let crashes = 0;
+      while (crashAfter(crashes, mode)) crashes += 1;
+      assert.ok(crashes > 25, `${crashes} crashes`);
+    },
+  );
 }
 
 /**
@@ -319,7 +325,7 @@ test("an open root keeps its pages, and the end of the file, until it is closed"
   assert.ok(fileBytes(world) < 1.15 * used + 64 * PAGE_BYTES);
 });
 
-test("writers go on beside it, and what they write is kept", () => {
+test("writers go on beside it, and what they write is kept", FULL_TIER, () => {
   const world = newWorld(SEED);
   const backend = openIn(world);
   const churn = new Churn(SEED);
@@ -387,7 +393,7 @@ test("a file that has nothing free stays as it is", () => {
   assert.ok(Math.abs(fileBytes(world) - bytes) < 32 * PAGE_BYTES, `${bytes}`);
 });
 
-test("the file shrinks although concurrent writes use its free space", () => {
+test("the file shrinks although concurrent writes use its free space", FULL_TIER, () => {
   const world = newWorld(SEED);
   const backend = openIn(world);
   const out = newSpan();
@@ -407,7 +413,7 @@ test("the file shrinks although concurrent writes use its free space", () => {
   assertSound(world.disk, "after");
 });
 
-for (const valueBytes of [1000, 4096, 20_000, 300_000]) {
+for (const valueBytes of sized({ quick: [20_000], full: [1000, 4096, 20_000, 300_000] })) {
   test(`in a hurry, 12 MB in values of ${valueBytes} bytes take few slices and commits`, (t) => {
     const world = newWorld(SEED);
     const backend = openIn(world);

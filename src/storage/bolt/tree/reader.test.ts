@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { checkDatabase } from "../pages/check.ts";
@@ -130,7 +131,7 @@ function randomBytes(prng: Prng, length: number): Uint8Array {
 
 test(`random databases read as they were built (seed ${SEED})`, () => {
   const prng = new Prng(SEED);
-  for (let round = 0; round < 20; round += 1) {
+  for (let round = 0; round < sized({ quick: 3, full: 20 }); round += 1) {
     const options = randomDatabase(prng);
     const reader = open(buildDatabase(options));
     for (const [name, items] of options.buckets) assertSame(reader, name, items, prng);
@@ -208,7 +209,7 @@ function contentOf(file: Uint8Array): { content: string[]; report: CheckReport }
   }
 }
 
-test(`damaged pages are an error or change only what they hold (seed ${SEED})`, () => {
+test(`damaged pages are an error or change only what they hold (seed ${SEED})`, FULL_TIER, () => {
   const prng = new Prng(SEED);
   const items = randomItems(prng, 1024, false);
   const many = Array.from({ length: 400 }, (_, i) => ({

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { crc32 } from "node:zlib";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan, newSpan } from "../../../base/span.ts";
+import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import {
   assertSound,
   commitAll,
@@ -52,21 +53,25 @@ function checksumOf(backend: BoltBackend): number {
   return sum;
 }
 
-test("gaps that are shorter than every value are closed, with little working space", () => {
-  const { world, backend } = thinned(200, alternating);
-  const content = checksumOf(backend);
-  const sizeBefore = backend.sizeBytes;
-  runToEnd(world, backend, () => {
-    assert.ok(backend.sizeBytes <= sizeBefore, "the working space counts for the quota");
-    assert.ok(endPageOf(world) * PAGE_BYTES <= sizeBefore + WINDOW_BYTES);
-  });
-  assert.ok(fileBytes(world) < 1.07 * backend.sizeInUseBytes, `${fileBytes(world)} bytes`);
-  assert.equal(checksumOf(backend), content);
-  assertSound(world.disk, "after");
-});
+test(
+  "gaps that are shorter than every value are closed, with little working space",
+  FULL_TIER,
+  () => {
+    const { world, backend } = thinned(200, alternating);
+    const content = checksumOf(backend);
+    const sizeBefore = backend.sizeBytes;
+    runToEnd(world, backend, () => {
+      assert.ok(backend.sizeBytes <= sizeBefore, "the working space counts for the quota");
+      assert.ok(endPageOf(world) * PAGE_BYTES <= sizeBefore + WINDOW_BYTES);
+    });
+    assert.ok(fileBytes(world) < 1.07 * backend.sizeInUseBytes, `${fileBytes(world)} bytes`);
+    assert.equal(checksumOf(backend), content);
+    assertSound(world.disk, "after");
+  },
+);
 
 test("a few values of any size leave no large gaps", () => {
-  for (let seed = 1; seed <= 12; seed += 1) {
+  for (let seed = 1; seed <= sized({ quick: 2, full: 12 }); seed += 1) {
     const prng = new Prng(seed);
     const { world, backend } = thinned(40, () => Math.floor(2 ** (8 + 12 * prng.float())));
     runToEnd(world, backend);

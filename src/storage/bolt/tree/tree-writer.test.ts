@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { copyOfSpan } from "../../../base/span.ts";
+import { sized } from "../../../base/testing/tier.ts";
 import {
   branchChild,
   ElementFlag,
@@ -70,7 +71,7 @@ function write(pages: TreePages, root: number, keys: string[], live: Set<string>
   return writeTree(pages, { page: root }, { count: keys.length, read }, false);
 }
 
-for (const keyBytesMax of [4, 40, 300]) {
+for (const keyBytesMax of sized({ quick: [40], full: [4, 40, 300] })) {
   test(`no branch has one child, keys of up to ${keyBytesMax} bytes (seed ${SEED})`, () => {
     const prng = new Prng(SEED);
     const all = Array.from({ length: KEYS }, (_, n) => {

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { Prng } from "../../../../src/base/prng.ts";
 import { utf8 } from "../../../../src/base/testing/bytes.ts";
+import { FULL_TIER } from "../../../../src/base/testing/tier.ts";
 import * as pb from "../../../../src/proto/gen/etcdserverpb.ts";
 import type { Request } from "../../../../src/proto/gen/shardpb.ts";
 import type { MemberConfig } from "../../../../src/replica/config.ts";
@@ -94,34 +95,38 @@ for (const [inFlight, puts] of [
   [3 * 512, 8000],
   [1, 30],
 ] as const) {
-  test(`a watch that matches nothing causes no message, with ${inFlight} puts in flight`, (t) => {
-    // Quiet feeds are checked twice per election timeout, with or without puts.
-    const [world, machine] = started({ electionTimeoutMs: 4000 });
-    const stream = openStream(machine);
-    // One range that covered these would match every put.
-    for (const [key, end] of [
-      ["a", "b"],
-      ["x", "y"],
-      ["k1x", ""],
-    ])
-      stream.watch(key!, end);
-    world.clock.runFor(PROMPT_MS);
-    const requests = feedRequests(t, machine);
-    load(world, inFlight, puts);
-    world.clock.runFor(200);
-    assert.equal(requests.length, 0);
+  test(
+    `a watch that matches nothing causes no message, with ${inFlight} puts in flight`,
+    FULL_TIER,
+    (t) => {
+      // Quiet feeds are checked twice per election timeout, with or without puts.
+      const [world, machine] = started({ electionTimeoutMs: 4000 });
+      const stream = openStream(machine);
+      // One range that covered these would match every put.
+      for (const [key, end] of [
+        ["a", "b"],
+        ["x", "y"],
+        ["k1x", ""],
+      ])
+        stream.watch(key!, end);
+      world.clock.runFor(PROMPT_MS);
+      const requests = feedRequests(t, machine);
+      load(world, inFlight, puts);
+      world.clock.runFor(200);
+      assert.equal(requests.length, 0);
 
-    stream.askProgress();
-    world.clock.runFor(PROMPT_MS);
-    assert.deepEqual(stream.reports, [revisionOf(machine)]);
-    load(world, 1, 10);
-    assert.ok(world.put(machine, "a1", "v").ok);
-    world.clock.runFor(PROMPT_MS);
-    assert.deepEqual(stream.events, [revisionOf(machine)]);
-  });
+      stream.askProgress();
+      world.clock.runFor(PROMPT_MS);
+      assert.deepEqual(stream.reports, [revisionOf(machine)]);
+      load(world, 1, 10);
+      assert.ok(world.put(machine, "a1", "v").ok);
+      world.clock.runFor(PROMPT_MS);
+      assert.deepEqual(stream.events, [revisionOf(machine)]);
+    },
+  );
 }
 
-test("under load, a group sends its events once per cut", (t) => {
+test("under load, a group sends its events once per cut", FULL_TIER, (t) => {
   const [world, machine] = started();
   const stream = openStream(machine);
   stream.watch("k", "l");
@@ -138,75 +143,89 @@ test("under load, a group sends its events once per cut", (t) => {
   assert.ok(polls.length <= 3 * cuts.mock.callCount() && requests.length < 100);
 });
 
-test("under load, a stream with watchers in all lanes gets every progress notification", () => {
-  const [world, machine] = started();
-  const stream = openStream(machine);
-  for (const key of KEYS) stream.watch(key);
-  stream.watch("k", "l");
-  world.clock.runFor(PROMPT_MS);
-  load(world, 10, 600, (done) => {
-    if (done % 100 !== 0) return;
-    assert.equal(stream.reports.length, done / 100 - 1);
-    stream.askProgress();
-  });
-});
+test(
+  "under load, a stream with watchers in all lanes gets every progress notification",
+  FULL_TIER,
+  () => {
+    const [world, machine] = started();
+    const stream = openStream(machine);
+    for (const key of KEYS) stream.watch(key);
+    stream.watch("k", "l");
+    world.clock.runFor(PROMPT_MS);
+    load(world, 10, 600, (done) => {
+      if (done % 100 !== 0) return;
+      assert.equal(stream.reports.length, done / 100 - 1);
+      stream.askProgress();
+    });
+  },
+);
 
-test("a dead group delays neither the events nor the progress of watchers of other groups", () => {
-  const [world, up] = started();
-  const down = world.machines.find((each) => each !== up)!;
-  const { routing } = shardingOf(up.member!.host).ledger;
-  const isLost = (key: string): boolean => groupsOf(down.member!).has(routing.groupOf(utf8(key)));
-  const lost = KEYS.find(isLost)!;
-  const kept = KEYS.find((key) => !isLost(key))!;
-  const ofOne = openStream(up);
-  const ofBoth = openStream(up);
-  ofOne.watch(kept);
-  ofBoth.watch(kept);
-  ofBoth.watch(kept, `${kept}!`);
-  world.clock.runFor(PROMPT_MS);
-  assert.ok(world.put(up, lost, "v").ok);
-  world.kill(down, "power");
-  ofBoth.askProgress();
-  assert.ok(world.put(up, kept, "v").ok);
-  ofOne.askProgress();
-  world.clock.runFor(PROMPT_MS);
-  assert.deepEqual(ofOne.events, [23]);
-  assert.deepEqual(ofOne.reports, [23]);
-  world.clock.runFor(5000);
-  assert.deepEqual(ofBoth.events, [23]);
-  assert.deepEqual(ofBoth.reports, []);
-  assert.equal(up.member!.replica.service.watch.hub.slowWatchers, 1);
-  world.start([down]);
-  assert.ok(world.clock.runUntil(() => ofBoth.events.length === 2, LIMIT_MS));
-});
+test(
+  "a dead group delays neither the events nor the progress of watchers of other groups",
+  FULL_TIER,
+  () => {
+    const [world, up] = started();
+    const down = world.machines.find((each) => each !== up)!;
+    const { routing } = shardingOf(up.member!.host).ledger;
+    const isLost = (key: string): boolean => groupsOf(down.member!).has(routing.groupOf(utf8(key)));
+    const lost = KEYS.find(isLost)!;
+    const kept = KEYS.find((key) => !isLost(key))!;
+    const ofOne = openStream(up);
+    const ofBoth = openStream(up);
+    ofOne.watch(kept);
+    ofBoth.watch(kept);
+    ofBoth.watch(kept, `${kept}!`);
+    world.clock.runFor(PROMPT_MS);
+    assert.ok(world.put(up, lost, "v").ok);
+    world.kill(down, "power");
+    ofBoth.askProgress();
+    assert.ok(world.put(up, kept, "v").ok);
+    ofOne.askProgress();
+    world.clock.runFor(PROMPT_MS);
+    assert.deepEqual(ofOne.events, [23]);
+    assert.deepEqual(ofOne.reports, [23]);
+    world.clock.runFor(5000);
+    assert.deepEqual(ofBoth.events, [23]);
+    assert.deepEqual(ofBoth.reports, []);
+    assert.equal(up.member!.replica.service.watch.hub.slowWatchers, 1);
+    world.start([down]);
+    assert.ok(world.clock.runUntil(() => ofBoth.events.length === 2, LIMIT_MS));
+  },
+);
 
 for (const [name, config] of [
   ["enough", {}],
   ["too little", SMALL_MEMORY],
 ] as const) {
-  test(`each range is registered once, and freed, where replicas have ${name} memory`, (t) => {
-    const [world, machine] = started(config);
-    const requests = feedRequests(t, machine);
-    const stream = openStream(machine);
-    const count = 4500;
-    for (let at = 0; at < count; at += 1) stream.watch(`r${at}/`, `r${at}0`);
-    assert.ok(world.put(machine, `r${count - 1}/a`, "v").ok);
-    world.clock.runFor(1000);
-    stream.watch("k1");
-    stream.watch("k2", "k3");
-    world.clock.runFor(PROMPT_MS);
-    load(world, 1, 20);
-    world.clock.runFor(PROMPT_MS);
-    assert.deepEqual(stream.events, [22, 23, 24]);
-    const added = requests.flatMap(({ kind }) => (kind!.case === "poll" ? kind!.value.added : []));
-    assert.equal(added.length, 3 * (count + 1) + 1);
-    const other = world.machines.find((each) => each !== machine)!;
-    assert.equal(usedBytes(other, "watchers") > count * 100, name === "enough");
-    stream.close();
-    const isFree = (each: Machine) =>
-      usedBytes(each, "watchers") + usedBytes(each, "replicaAnswers") === 0;
-    assert.ok(world.clock.runUntil(() => world.machines.every(isFree), 2 * LIMIT_MS));
-  });
+  test(
+    `each range is registered once, and freed, where replicas have ${name} memory`,
+    FULL_TIER,
+    (t) => {
+      const [world, machine] = started(config);
+      const requests = feedRequests(t, machine);
+      const stream = openStream(machine);
+      const count = 4500;
+      for (let at = 0; at < count; at += 1) stream.watch(`r${at}/`, `r${at}0`);
+      assert.ok(world.put(machine, `r${count - 1}/a`, "v").ok);
+      world.clock.runFor(1000);
+      stream.watch("k1");
+      stream.watch("k2", "k3");
+      world.clock.runFor(PROMPT_MS);
+      load(world, 1, 20);
+      world.clock.runFor(PROMPT_MS);
+      assert.deepEqual(stream.events, [22, 23, 24]);
+      const added = requests.flatMap(({ kind }) =>
+        kind!.case === "poll" ? kind!.value.added : [],
+      );
+      assert.equal(added.length, 3 * (count + 1) + 1);
+      const other = world.machines.find((each) => each !== machine)!;
+      assert.equal(usedBytes(other, "watchers") > count * 100, name === "enough");
+      stream.close();
+      const isFree = (each: Machine) =>
+        usedBytes(each, "watchers") + usedBytes(each, "replicaAnswers") === 0;
+      assert.ok(world.clock.runUntil(() => world.machines.every(isFree), 2 * LIMIT_MS));
+    },
+  );
 }
 
 test("a quiet watcher outlives a compaction and the splits right after it", () => {
@@ -274,26 +293,31 @@ test("a new watcher gets the events that a replica passed before it knew the ran
   assert.deepEqual(stream.events, [22, 23, 24]);
 });
 
-test("a revision that does not fit in memory cancels only the watch that needs all of it", () => {
-  const [world, machine] = started(SMALL_MEMORY);
-  const member = machine.member!;
-  const keys = 40;
-  for (let at = 0; at < keys; at += 1) assert.ok(world.put(machine, `x${at}`, "v".repeat(1e6)).ok);
-  const range = { key: utf8("x"), rangeEnd: utf8("y") };
-  const light = openStream(machine);
-  light.watch("x", "y");
-  let reason = "";
-  const heavy = member.open("Watch/Watch", (bytes) => {
-    reason = pb.decodeWatchResponse(bytes, 0, bytes.length).cancelReason;
-  });
-  const value = { ...pb.createWatchCreateRequest(), ...range, prevKv: true };
-  member.send(heavy, encoded({ case: "createRequest", value }));
-  world.clock.runFor(PROMPT_MS);
-  const deletion = pb.encodeDeleteRangeRequestToBytes({ ...range, prevKv: false });
-  member.call("DeleteRange", deletion, ({ ok }) => assert.ok(ok));
-  assert.ok(world.clock.runUntil(() => light.events.length > 0, LIMIT_MS));
-  world.clock.runFor(PROMPT_MS);
-  assert.match(reason, /do not fit in this member's memory/u);
-  assert.equal(light.events.length, keys);
-  assert.equal(usedBytes(machine, "replicaAnswers"), 0);
-});
+test(
+  "a revision that does not fit in memory cancels only the watch that needs all of it",
+  FULL_TIER,
+  () => {
+    const [world, machine] = started(SMALL_MEMORY);
+    const member = machine.member!;
+    const keys = 40;
+    for (let at = 0; at < keys; at += 1)
+      assert.ok(world.put(machine, `x${at}`, "v".repeat(1e6)).ok);
+    const range = { key: utf8("x"), rangeEnd: utf8("y") };
+    const light = openStream(machine);
+    light.watch("x", "y");
+    let reason = "";
+    const heavy = member.open("Watch/Watch", (bytes) => {
+      reason = pb.decodeWatchResponse(bytes, 0, bytes.length).cancelReason;
+    });
+    const value = { ...pb.createWatchCreateRequest(), ...range, prevKv: true };
+    member.send(heavy, encoded({ case: "createRequest", value }));
+    world.clock.runFor(PROMPT_MS);
+    const deletion = pb.encodeDeleteRangeRequestToBytes({ ...range, prevKv: false });
+    member.call("DeleteRange", deletion, ({ ok }) => assert.ok(ok));
+    assert.ok(world.clock.runUntil(() => light.events.length > 0, LIMIT_MS));
+    world.clock.runFor(PROMPT_MS);
+    assert.match(reason, /do not fit in this member's memory/u);
+    assert.equal(light.events.length, keys);
+    assert.equal(usedBytes(machine, "replicaAnswers"), 0);
+  },
+);
