@@ -2,8 +2,8 @@ import { parseArgs } from "node:util";
 import { SERVER_NAMES } from "../servers.ts";
 import { FAULTS, LEADER_LOSSES } from "./faults.ts";
 
-/** With this many busy loops on its core, a thread gets about 5 % of the core. */
-const BUSY_LOOPS = 20;
+/** With this many busy loops on its core, a thread gets about a tenth of the core. */
+const BUSY_LOOPS = 8;
 
 export const OUTAGE_USAGE = `npm run bench -- outage [options]: one member of three fails; needs Go
   --faults A,B       only these (all): ${FAULTS.map(({ name }) => name).join(", ")}
