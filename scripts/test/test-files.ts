@@ -45,7 +45,7 @@ const NEEDS_OWN_PROCESS = [
   /^(before|after)/m,
 ];
 /** More files would save little, and one long job would leave the other cores idle. */
-const FILES_PER_PROCESS_MAX = 60;
+const FILES_PER_PROCESS_MAX = 40;
 /** The same limit for simulations, whose files take several times as long. */
 const SIMULATIONS_PER_PROCESS_MAX = 20;
 
