@@ -27,14 +27,18 @@ function refused(peer: PeerState, joining = JOINING): string {
   const rig = new RepairRig();
   const { platform, config } = rig;
   rig.peers = { 2: JOINING, 3: { clusterId: JOINING.clusterId, ...peer } };
+  const outcomes: (StartError | null)[] = [];
+  checkFirstStart(platform, config, (error) => outcomes.push(error));
+  rig.clock.runFor(60_000);
   const errors = [
-    rig.wait<StartError | null>((done) => checkFirstStart(platform, config, done)),
+    outcomes[0] ?? null,
     rig.wait<StartError | null>((done) => checkFirstJoin(platform, joining, done)),
     rig.wait<StartError | null>((done) => checkRestoredStart(platform, joining, done)),
   ];
   for (const error of errors)
     if (error !== null) assert.match(error.message, /bootstrapped|restored.*still run/u);
-  return ["new", "join", "restore"].filter((_, at) => errors[at] !== null).join(" ");
+  const kinds = ["new", "join", "restore"].filter((_, at) => errors[at] !== null);
+  return (outcomes.length === 0 ? ["new waits", ...kinds] : kinds).join(" ");
 }
 
 test("a first start is refused if any peer remembers that the member has run", () => {
@@ -46,9 +50,14 @@ test("a first start is refused if any peer remembers that the member has run", (
     ["it was removed", { members: [fresh(2), ran(3)] }, "new restore"],
     ["the peer is still bootstrapping", { members: [fresh(2)] }, ""],
     ["it was added later", { members: [ran(1, 7n), ran(2)], clusterId: 5n }, "new"],
-    ["it was added, and has not run", { members: [fresh(1, 7n), ran(2)], clusterId: 5n }, ""],
+    [
+      "it was added, and has not run",
+      { members: [fresh(1, 7n), ran(2)], clusterId: 5n },
+      "new waits",
+    ],
     ["it has replaced its id", { members: [fresh(1, replaced), ran(2)], clusterId: 5n }, "new"],
-    ["another token", { members: [ran(1, 7n), ran(2, 8n)], clusterId: 5n }, ""],
+    ["another token", { members: [ran(1, 7n), ran(2, 8n)], clusterId: 5n }, "new waits"],
+    ["only the peer was restored", { members: [fresh(3, 9n)], clusterId: 5n }, "new waits"],
   ] as const)
     assert.equal(refused(peer), expected, why);
   assert.equal(refused({ isDown: true }, { ...JOINING, members: [ran(1)] }), "join");
@@ -70,3 +79,28 @@ test("a restored cluster of one is refused only while a majority of its old clus
     );
   }
 });
+
+const RESTORED = { members: [ran(1, 7n), ran(2, 8n), ran(3, 9n)], clusterId: 5n };
+const DOWN = { isDown: true };
+
+for (const [until, peers, withinMs] of [
+  ["that peer is gone", { 2: DOWN, 3: DOWN }, 20_000],
+  ["that peer is a new member too", { 2: DOWN, 3: JOINING }, 2000],
+  ["its own cluster runs", { 2: { ...JOINING, members: [fresh(1), ran(2)] }, 3: RESTORED }, 2000],
+] as const) {
+  test(`a blank member waits beside a peer of another cluster, until ${until}`, () => {
+    const rig = new RepairRig();
+    const outcomes: (StartError | null)[] = [];
+    checkFirstStart(rig.platform, rig.config, (error) => outcomes.push(error));
+    for (const third of [RESTORED, RESTORED, DOWN, RESTORED]) {
+      rig.peers = { 2: DOWN, 3: third };
+      rig.clock.runFor(10_000);
+      assert.equal(outcomes.length, 0, "it also waits through a restart of that peer");
+    }
+    assert.equal(rig.logged.length, 1);
+    assert.match(rig.logged[0]!, /another cluster.*"m3".*--force-new-cluster.*stop that peer/u);
+    rig.peers = peers;
+    rig.clock.runFor(withinMs);
+    assert.deepEqual(outcomes, [null]);
+  });
+}

@@ -6,9 +6,14 @@ import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
-import type { MemberConfig } from "../../replica/config.ts";
+import type { InitialMember, MemberConfig } from "../../replica/config.ts";
 import { replacesVoter } from "../../replica/repair/replacement-id.ts";
-import { MissingDataError, OLDER_DATA_REMEDY, StartError } from "../../replica/start-error.ts";
+import {
+  MissingDataError,
+  majorityRecovery,
+  OLDER_DATA_REMEDY,
+  StartError,
+} from "../../replica/start-error.ts";
 import type { Joining } from "../../replica/bootstrap/joining.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import { readMemberList } from "../../replica/bootstrap/member-list.ts";
@@ -16,6 +21,10 @@ import type { CallingMember } from "./callers.ts";
 
 /** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
 const RESPONSE_TIMEOUT_MS = 1000;
+/** The pause before the peers are asked again, while one of them belongs to another cluster. */
+const ASK_AGAIN_MS = 1000;
+/** A peer of another cluster counts as gone after this much silence. A restart is shorter. */
+const GONE_AFTER_MS = 15_000;
 
 type PeerPlatform = Pick<Platform, "clock" | "network">;
 type Done = (error: StartError | null) => void;
@@ -34,12 +43,16 @@ export function readCluster({ fields, body }: PeerResponse): ReportedCluster | n
   return { clusterId: BigInt(`0x${id}`), members, layout: fields.get(LAYOUT_FIELD) ?? "" };
 }
 
-/** For `--initial-cluster-state new`. `done` gets null if the member may bootstrap. */
+/**
+ * For `--initial-cluster-state new`. `done` gets null if the member may bootstrap. It waits while a
+ * peer of `--initial-cluster` belongs to another cluster, which may have the only copy of the data.
+ */
 export function checkFirstStart(
-  platform: PeerPlatform & Pick<Platform, "crypto">,
-  { name, initialCluster, initialClusterToken }: MemberConfig,
+  platform: PeerPlatform & Pick<Platform, "crypto" | "logger">,
+  config: MemberConfig,
   done: Done,
 ): void {
+  const { name, initialCluster, initialClusterToken } = config;
   const own = initialCluster.find((each) => each.name === name);
   if (own === undefined) return done(null);
   const idOf = ({ peerUrls }: typeof own): bigint =>
@@ -56,7 +69,47 @@ export function checkFirstStart(
     remembersFirstMember(cluster, ids) ||
     (hasSameToken(cluster) && cluster.members.filter(isOwn).some(hasRun));
   const others = initialCluster.filter((each) => each !== own);
-  askAll(platform, others, remembers, (isKnown) => done(isKnown ? alreadyBootstrapped(id) : null));
+  const hasFormed = (cluster: ReportedCluster): boolean =>
+    cluster.clusterId === ids.clusterId && cluster.members.some(hasRun);
+  /** The peers of other clusters, each with the time of its last answer. */
+  const foreign = new Map<InitialMember, number>();
+  const onAnswers = (answers: ReadonlyMap<InitialMember, ReportedCluster>): void => {
+    if ([...answers.values()].some(remembers)) return done(alreadyBootstrapped(id));
+    if ([...answers.values()].some(hasFormed)) return done(null);
+    const nowMs = platform.clock.monotonicMs();
+    for (const [peer, cluster] of answers) {
+      if (cluster.clusterId === ids.clusterId) {
+        foreign.delete(peer);
+        continue;
+      }
+      if (!foreign.has(peer)) logOtherCluster(platform, config, peer, cluster);
+      foreign.set(peer, nowMs);
+    }
+    if ([...foreign.values()].every((heardMs) => nowMs - heardMs >= GONE_AFTER_MS))
+      return done(null);
+    platform.clock.startTimer(ASK_AGAIN_MS, () => fetchClusters(platform, others, onAnswers));
+  };
+  fetchClusters(platform, others, onAnswers);
+}
+
+function logOtherCluster(
+  { logger }: Pick<Platform, "logger">,
+  config: MemberConfig,
+  peer: InitialMember,
+  cluster: ReportedCluster,
+): void {
+  logger.log("warn", "waiting to form a new cluster, because a peer belongs to another cluster", {
+    peer: peer.name,
+    "peer-urls": peer.peerUrls,
+    "peer-cluster-id": cluster.clusterId.toString(16),
+    // Bitnami's scripts wait for this field.
+    error: "cluster ID mismatch",
+    remedy:
+      "This member has no data, and that peer may have the only copy. To join its cluster, start " +
+      "this member with --rejoin. If that cluster has lost its majority, first " +
+      `${majorityRecovery(config)}. To form an empty cluster instead, stop that peer, or give ` +
+      "all new members the same --initial-cluster without it.",
+  });
 }
 
 /** For `--initial-cluster-state existing`. `done` gets null if the member may take its id. */
@@ -116,13 +169,24 @@ function askAll(
   remembers: (cluster: ReportedCluster) => boolean,
   done: (isKnown: boolean) => void,
 ): void {
-  const answers: boolean[] = [];
+  fetchClusters(platform, peers, (answers) => done([...answers.values()].some(remembers)));
+}
+
+/** Asks all peers for their clusters. `done` gets the answers, without the silent peers. */
+function fetchClusters<Peer extends { readonly peerUrls: readonly string[] }>(
+  platform: PeerPlatform,
+  peers: readonly Peer[],
+  done: (answers: ReadonlyMap<Peer, ReportedCluster>) => void,
+): void {
+  const answers = new Map<Peer, ReportedCluster>();
   const request = { method: "GET", path: "/members", timeoutMs: RESPONSE_TIMEOUT_MS } as const;
-  if (peers.length === 0) done(false);
-  for (const { peerUrls: urls } of peers) {
-    tryUrls(platform, { ...request, urls }, readCluster, (cluster) => {
-      answers.push(cluster !== null && remembers(cluster));
-      if (answers.length === peers.length) done(answers.includes(true));
+  let pending = peers.length;
+  if (pending === 0) done(answers);
+  for (const peer of peers) {
+    tryUrls(platform, { ...request, urls: peer.peerUrls }, readCluster, (cluster) => {
+      if (cluster !== null) answers.set(peer, cluster);
+      pending -= 1;
+      if (pending === 0) done(answers);
     });
   }
 }
