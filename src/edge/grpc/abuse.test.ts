@@ -488,3 +488,35 @@ test("frames that are truncated, oversized or wrong", () => {
   assert.deepEqual(rig.service.events, []);
   assertAlive(rig);
 });
+
+for (const [name, block, waitMs, isSpared] of [
+  [
+    "gives up before its deadline passes here",
+    grpcBlock(PATHS.range, ["grpc-timeout", "1S"]),
+    990,
+    true,
+  ],
+  [
+    "gives up after its deadline has passed",
+    grpcBlock(PATHS.range, ["grpc-timeout", "1S"]),
+    1020,
+    true,
+  ],
+  ["cancels calls that have no deadline", range, 50, true],
+  ["does not wait for answers", range, 1, false],
+] as const) {
+  test(`without a quorum, a client that ${name} ${isSpared ? "stays" : "is dropped"}`, () => {
+    const rig = new ServerRig();
+    const client = rig.client();
+    for (let round = 0; round < 6; round++) {
+      const ids = Array.from({ length: 1000 }, (_, at) => id(round * 1000 + at));
+      const calls = ids.flatMap((n) => [headers(n, block, false), data(n, grpcMessage("a"), true)]);
+      client.send(Buffer.concat(calls));
+      rig.run(waitMs);
+      client.send(Buffer.concat(ids.map((n) => rstStream(n, 8))));
+      rig.settle();
+    }
+    assert.equal(client.goaway === null, isSpared);
+    assert.equal(rig.server.calls, 0);
+  });
+}

@@ -61,7 +61,8 @@ export class H2Connection {
 
   /** Reads a piece of the peer's byte stream, of any length; the bytes are not kept. */
   receive(chunk: Uint8Array): void {
-    this.#keepalive?.heard(this.#core.config.nowMs());
+    this.#core.receivedMs = this.#core.config.nowMs();
+    this.#keepalive?.heard(this.#core.receivedMs);
     this.#inbound.receive(chunk);
   }
 

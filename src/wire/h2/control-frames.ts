@@ -13,7 +13,12 @@ import {
 import type { HpackDecoder } from "./hpack/decoder.ts";
 import { latin1Text } from "./hpack/latin1.ts";
 import { PingEnforcer } from "./keepalive.ts";
-import { DEBUG_TEXT_MAX, SETTINGS_FRAME_COST, SETTINGS_STREAMS_PER_COST } from "./limits.ts";
+import {
+  FREE_RESET_AGE_MS,
+  DEBUG_TEXT_MAX,
+  SETTINGS_FRAME_COST,
+  SETTINGS_STREAMS_PER_COST,
+} from "./limits.ts";
 import { ClosedHow } from "./stream-table.ts";
 import { ErrorCode, type PingRule } from "./types.ts";
 
@@ -93,11 +98,12 @@ export class ControlFrames {
     if (stream === undefined) return this.spend(1);
     const code = readUint32(frame.bytes, frame.start);
     const answered = stream.sendEnded || stream.dataSent;
+    const hasWaited = core.receivedMs - stream.openedMs >= FREE_RESET_AGE_MS;
     core.closeStream(stream, ClosedHow.resetByPeer);
     core.handler.onReset(streamId, code);
     // A stream that has been answered cost no more than one that ends normally. A reset is the only
     // way to end a Watch call, and a proxy ends thousands on one connection.
-    if (!answered) core.chargeReset();
+    if (!answered && !hasWaited) core.chargeReset();
   }
 
   /** SETTINGS, §6.5. */

@@ -72,6 +72,8 @@ export class H2Core implements SenderOwner {
   readonly guard: FloodGuard;
   readonly sender: Sender;
   failed = false;
+  /** When the parsing of the latest input began, in monotonic ms. */
+  receivedMs = 0;
   /** Highest stream id the peer has opened. */
   lastPeerStreamId = 0;
   /** Client: id of the next stream. */

@@ -97,6 +97,11 @@ export const SETTINGS_STREAMS_PER_COST = 256;
 export const RESETS_BURST = 2000;
 /** Tokens that time adds to that budget. */
 export const RESETS_PER_SECOND = 200;
+/**
+ * A client may reset a stream of this age without a token, in ms. It has waited for an answer and
+ * given up, as all clients do in an outage. Ordinary calls end sooner, so a flood gains nothing.
+ */
+export const FREE_RESET_AGE_MS = 25;
 
 /** How many pings too many grpc-go accepts before it ends the connection. */
 export const PING_STRIKES_MAX = 2;

@@ -30,6 +30,8 @@ export class SendItem {
  */
 export class H2Stream {
   id = 0;
+  /** When the peer opened the stream, in monotonic ms; Infinity on a client. */
+  openedMs = Infinity;
   /** The peer sent END_STREAM. */
   receiveEnded = false;
   /** We sent END_STREAM. */

@@ -103,6 +103,7 @@ export class HeaderBlocks {
     if (refusal !== ErrorCode.noError) return core.unknownStreamError(streamId, refusal, true);
     const stream = core.streams.open(streamId, core.peerStreamWindow, core.ownStreamWindow);
     stream.autoCredit = core.config.autoCredit;
+    stream.openedMs = core.receivedMs;
     stream.reported = true;
     stream.headersSeen = true;
     stream.receiveEnded = endStream;
