@@ -8,6 +8,7 @@ import type { Scheduler, StepOutcome, Task } from "../../platform/sched/schedule
 import type { Handler } from "../../rpc/call.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { CompactionNotices } from "./compaction-notices.ts";
 import { ResponseBatch } from "./response-batch.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { WatchResponses } from "./responses.ts";
@@ -78,6 +79,7 @@ export class WatchService implements Handler {
       scheduler,
       responses,
       batch,
+      notices: new CompactionNotices(clock, scheduler),
       access: options.access,
       buffers: options.buffers,
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
@@ -145,9 +147,10 @@ export class WatchService implements Handler {
     this.#timers.delete(callId);
   }
 
-  /** Stops the progress timers. Delivery stops with the scheduler. */
+  /** Stops the timers. Delivery stops with the scheduler. */
   stop(): void {
     for (const timer of this.#timers.values()) timer.stop();
+    this.#context.notices.stop();
   }
 
   /**

@@ -11,6 +11,7 @@ import type { CallTable } from "../../rpc/call-table.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { sendError } from "../../rpc/parts.ts";
 import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
+import type { CompactionNotices } from "./compaction-notices.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { ResponseBatch, BatchOwner } from "./response-batch.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
@@ -60,6 +61,7 @@ export interface WatchStreamContext {
   readonly calls: Pick<CallTable, "admitWatch" | "watchAnswered">;
   readonly responses: WatchResponses;
   readonly batch: ResponseBatch;
+  readonly notices: CompactionNotices;
   readonly scheduler: Scheduler;
   /** A response of this size is split, if the client asked for fragments. */
   readonly fragmentBytes: number;
@@ -175,8 +177,11 @@ export class WatchStream implements WatchOwner, BatchOwner {
   compacted(watcher: Watcher, compactRevision: number): void {
     const own = watcher as StreamWatcher;
     if (this.#isClosed || own.isCompacted) return;
-    own.isCompacted = true;
-    this.#control(0, own, { canceled: true, compactRevision });
+    this.#context.notices.add(own, () => {
+      if (this.#isClosed || this.#watchers.get(own.id) !== own) return;
+      own.isCompacted = true;
+      this.#control(0, own, { canceled: true, compactRevision });
+    });
   }
 
   abort(watcher: Watcher, reason: string): void {
@@ -252,6 +257,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   *#forgetting(): Iterator<Watcher> {
     for (const watcher of this.#watchers.values()) {
       this.#context.memory.releaseFor(this.callId, watcherBytes(watcher.spec));
+      this.#context.notices.forget(watcher);
       yield watcher;
     }
     this.#watchers.clear();
@@ -327,6 +333,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#parked.delete(watcher);
     this.#future.delete(watcher);
     memory.releaseFor(this.callId, watcherBytes(watcher.spec));
+    this.#context.notices.forget(watcher);
     hub.remove(watcher);
     if (this.#large?.watcher === watcher) this.#large.cut();
     this.#control(store.currentRevision, watcher, { canceled: true, cancelReason });

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
 import { utf8Text } from "../../../src/base/testing/bytes.ts";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
+import { PROMPT_NOTICES_MAX } from "../../../src/service/watch/compaction-notices.ts";
 import { WatchWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_122);
@@ -231,4 +232,33 @@ test("a client that does not read its answers is not answered without end", () =
   world.put("k", "v");
   world.drain(callId);
   assert.equal(eventsOf(world.responses(callId)).length, length);
+});
+
+test("a client that watches a compacted revision in a loop makes ten rounds a second", () => {
+  const world = new WatchWorld({ seed: SEED });
+  for (const value of ["1", "2", "3"]) world.put("k", value);
+  world.compact(world.revision);
+  const watchAgain = () => {
+    const callId = world.open();
+    world.watch(callId, "k", { startRevision: 1 });
+    return callId;
+  };
+  const isToldWithin = (callId: number, ms: number): boolean => {
+    world.clock.runFor(ms);
+    world.sink.take(callId, 1e9);
+    return world.responses(callId).some(({ compactRevision }) => compactRevision > 0);
+  };
+  for (let round = 0; round < PROMPT_NOTICES_MAX; round += 1) {
+    assert.ok(isToldWithin(watchAgain(), 1), "the first rounds are not delayed");
+  }
+  for (let round = 0; round < 20; round += 1) {
+    const callId = watchAgain();
+    assert.ok(!isToldWithin(callId, 90), "the loop is slowed");
+    assert.ok(isToldWithin(callId, 20), "each round is answered");
+  }
+  const cancelled = watchAgain();
+  world.clock.runFor(10);
+  world.say(cancelled, { case: "cancelRequest", value: { watchId: 0n } });
+  assert.ok(!isToldWithin(cancelled, 2000), "a cancelled watcher gets nothing more");
+  assert.ok(isToldWithin(watchAgain(), 1), "the delay ends with the loop");
 });
