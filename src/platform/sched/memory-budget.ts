@@ -164,10 +164,15 @@ export class MemoryAccount {
    * alone in the account always succeeds, whatever its size.
    */
   tryTake(bytes: number, ownBytes = 0): boolean {
-    const { usedBytes } = this.#account;
-    if (usedBytes > ownBytes && usedBytes + bytes > this.limitBytes) return false;
+    if (!this.hasSpace(bytes, ownBytes)) return false;
     this.take(bytes);
     return true;
+  }
+
+  /** Whether `tryTake` would succeed. */
+  hasSpace(bytes: number, ownBytes = 0): boolean {
+    const { usedBytes } = this.#account;
+    return usedBytes <= ownBytes || usedBytes + bytes <= this.limitBytes;
   }
 
   /** Counts memory that cannot be refused, even beyond the limit. */

@@ -1,13 +1,14 @@
 import { ownerOf } from "../../rpc/rpc.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import { varintSize } from "../../base/byte-writer.ts";
+import type { Sliced } from "../../base/sliced.ts";
 import { hasFilter, planRange, type RangePlan } from "../../state/kv/range/range-plan.ts";
 import {
   EXPECTED_ROW_BYTES,
   keyRangeOf,
   type RangeReader,
 } from "../../state/kv/range/range-reader.ts";
-import { StateTable } from "../../state/kv/range/state-table.ts";
+import { StateTable, tablePageBytes, tableRowsMax } from "../../state/kv/range/state-table.ts";
 import type { KvStore, RangeCursor, RangeMeasure, ReadView } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -31,11 +32,13 @@ import { endsBytes, rangeTail } from "./range-messages.ts";
 
 /** Keys looked at in one step: a fraction of a millisecond. */
 const STEP_KEYS = 2000;
+/** A table of up to this many rows is sorted in a small part of a step. */
+const SMALL_TABLE_ROWS = 128;
 
 /** Memory of a large range besides its request and its table: cursors, views, buffers. */
 const RANGE_BYTES = 4096;
-/** Memory of a table besides its rows: it grows by pages of 10 KiB, and its sort has some more. */
-const TABLE_BYTES = 12 * 1024;
+/** Memory of a table and its sort, besides the rows and the unused part of the last page. */
+const TABLE_BYTES = 2 * 1024;
 
 /** Memory of a large range for `request`, without its table. */
 export function largeRangeBytes(request: RangeRequest): number {
@@ -55,12 +58,16 @@ export interface LargeRangeOptions {
   /** The encoded response header. */
   readonly head: Uint8Array;
   readonly sink: ReplySink;
-  /** Already charged with `largeRangeBytes`, which the range releases. */
+  /** Already charged with `reservedBytes`, which the range releases. */
   readonly memory: MemoryAccount;
+  /** At least `largeRangeBytes`. */
+  readonly reservedBytes: number;
   readonly unread: UnreadReplies;
   readonly keptEntries: MemoryAccount;
   /** The reply is made or on its way; not called after `cancel`. */
   readonly onEnd: () => void;
+  /** Follows `onEnd` if the range has given up without an answer, and needs up to `bytes`. */
+  readonly onMemoryShort: (bytes: number) => void;
 }
 
 /**
@@ -75,7 +82,8 @@ export class LargeRange implements Task {
   #table: StateTable | null = null;
   #cursor: RangeCursor | null = null;
   #read = 0;
-  #phase: "measure" | "collect" | "sort" | "size" = "measure";
+  #phase: "measure" | "collect" | "sort" | "prune" | "size" = "measure";
+  #pruning: Sliced<void> | null = null;
   #isOver = false;
   #takenBytes: number;
   #sizedRows = 0;
@@ -85,7 +93,7 @@ export class LargeRange implements Task {
   constructor(options: LargeRangeOptions) {
     const { request, store, view } = options;
     this.#options = options;
-    this.#takenBytes = largeRangeBytes(request);
+    this.#takenBytes = options.reservedBytes;
     this.#plan = planRange(request);
     this.#keysOnly = request.keysOnly;
     this.#measure = store.newMeasure();
@@ -111,16 +119,32 @@ export class LargeRange implements Task {
     // The view can expire during a long wait for the disk.
     if (view.isCancelled) return this.#fail(WIRE_ERRORS.timeout);
     view.touch(clock.monotonicMs());
+    if (this.#cursor !== null) this.#cursor.skipsLeft = STEP_KEYS;
+    // A table with a small limit is full after a few keys, so one step prunes it many times.
+    const readEnd = this.#read + STEP_KEYS;
+    let outcome = this.#stepPhase();
+    while (outcome === "again" && this.#read < readEnd && this.#hasShortPhases()) {
+      outcome = this.#stepPhase();
+    }
+    return outcome;
+  }
+
+  #hasShortPhases(): boolean {
+    if (this.#table === null || this.#table.comparesValues || this.#cursor!.isPaused) return false;
+    return this.#phase !== "size" && tableRowsMax(this.#plan) <= SMALL_TABLE_ROWS;
+  }
+
+  #stepPhase(): StepOutcome {
     switch (this.#phase) {
       case "measure":
         return this.#stepMeasure();
       case "collect":
         return this.#stepCollect();
       case "sort":
-        return this.#attempt(() => {
-          if (this.#table!.stepSort(this.#options.store, STEP_KEYS)) this.#phase = "size";
-          return "again";
-        });
+        return this.#attempt(() => this.#stepSort());
+      case "prune":
+        if (this.#pruning!.next().done === true) this.#phase = "collect";
+        return "again";
       case "size":
         return this.#stepSize();
     }
@@ -150,6 +174,7 @@ export class LargeRange implements Task {
       return this.#send(feed, measure.kvs, bytes, measure.count > measure.kvs);
     }
     this.#table = new StateTable(request, this.#plan);
+    this.#cursor.skipsLeft = STEP_KEYS;
     this.#phase = "collect";
     return "again";
   }
@@ -159,15 +184,26 @@ export class LargeRange implements Task {
    * collector. For a filtered range, only the first step can be estimated.
    */
   #expectedTableBytes(): number {
-    const rows = Math.min(this.#measure.count, this.#plan.readMax);
+    const rows = this.#rowsMax();
     const isFiltered = hasFilter(this.#options.request);
     return (isFiltered ? Math.min(rows, STEP_KEYS) : rows) * EXPECTED_ROW_BYTES;
+  }
+
+  #rowsMax(): number {
+    return Math.min(this.#measure.count, tableRowsMax(this.#plan));
+  }
+
+  #stepSort(): StepOutcome {
+    const table = this.#table!;
+    if (!table.stepSort(this.#options.store, STEP_KEYS)) return "again";
+    if (table.isFull) this.#pruning = table.prune();
+    this.#phase = table.isFull ? "prune" : "size";
+    return "again";
   }
 
   #stepCollect(): StepOutcome {
     const cursor = this.#cursor!;
     const table = this.#table!;
-    cursor.skipsLeft = STEP_KEYS;
     for (let i = 0; i < STEP_KEYS; i += 1) {
       if (this.#read >= this.#plan.readMax || !cursor.next()) {
         if (cursor.isCompacted) return this.#failCompacted();
@@ -177,19 +213,28 @@ export class LargeRange implements Task {
       }
       table.add(cursor);
       this.#read += 1;
+      if (table.isFull) {
+        this.#phase = "sort";
+        break;
+      }
     }
     return this.#growTable(table.memoryBytes);
   }
 
   /**
-   * Grows the reservation to fit `rowsBytes`. If memory is short, fails the call, and returns
+   * Grows the reservation to fit `rowsBytes`. If memory is short, gives up, and returns
    * "done".
    */
   #growTable(rowsBytes: number): "done" | "again" {
     const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
     if (more <= 0) return "again";
-    if (!this.#options.memory.tryTakeFor(this.#options.callId, more, this.#takenBytes))
-      return this.#fail(WIRE_ERRORS.tooManyRequests);
+    if (!this.#options.memory.tryTakeFor(this.#options.callId, more, this.#takenBytes)) {
+      // Ranges that kept their memory while they waited would wait for each other.
+      this.cancel();
+      this.#end();
+      this.#options.onMemoryShort(this.#bytesWith(this.#rowsMax() * EXPECTED_ROW_BYTES));
+      return "done";
+    }
     this.#takenBytes += more;
     return "again";
   }
@@ -204,7 +249,8 @@ export class LargeRange implements Task {
   }
 
   #bytesWith(rowsBytes: number): number {
-    return largeRangeBytes(this.#options.request) + TABLE_BYTES + rowsBytes;
+    const tableBytes = TABLE_BYTES + tablePageBytes(this.#plan) + rowsBytes;
+    return largeRangeBytes(this.#options.request) + tableBytes;
   }
 
   #giveMemory(): void {

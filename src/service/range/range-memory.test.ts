@@ -2,17 +2,25 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../base/span.ts";
 import { collectGarbage } from "../../base/testing/collect-garbage.ts";
+import { ByteWriter } from "../../base/byte-writer.ts";
+import { RangeReader } from "../../state/kv/range/range-reader.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { openStore } from "../../state/mvcc/store/kv-store.ts";
 import { VIEW_IDLE_MAX_MS } from "../../state/mvcc/store/store.ts";
-import { createRangeRequest, type RangeRequest } from "../../proto/gen/etcdserverpb.ts";
+import {
+  createRangeRequest,
+  decodeRangeResponse,
+  type RangeRequest,
+} from "../../proto/gen/etcdserverpb.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
+import { VirtualClock } from "../../sim/world/clock.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
+import { MEMORY_WAIT_MS } from "./memory-waits.ts";
 import { RangeService } from "./range-service.ts";
 import { OPEN_ACCESS } from "../testing/open-access.ts";
 
@@ -20,16 +28,14 @@ const MIB = 1024 * 1024;
 const KEYS = 2000;
 const CALLS = 20;
 
-/** A service whose clients read nothing. */
-function newRig(memoryBytes?: number) {
+/** A service whose clients read nothing. By default, each clock read uses up a time slice. */
+function newRig(memoryBytes?: number, clock: VirtualClock | BusyClock = new BusyClock(5)) {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
   store.begin();
   for (let i = 0; i < KEYS; i += 1) {
     store.put(newSpan(Buffer.from(`k${1000 + i}`)), newSpan(new Uint8Array(100)), 0n);
   }
   store.end();
-  // Each clock read uses up a time slice, so calls have to wait.
-  const clock = new BusyClock(5);
   const unread: ByteSource[] = [];
   const errors: string[] = [];
   const keep = (_callId: CallId, _bytes: number, source: ByteSource) => void unread.push(source);
@@ -49,7 +55,8 @@ function newRig(memoryBytes?: number) {
     memory,
   );
   const settle = (): void => {
-    while (clock.runIteration());
+    if (clock instanceof BusyClock) while (clock.runIteration());
+    else clock.runFor(0);
   };
   return { ranges, memory, store, unread, errors, settle };
 }
@@ -115,7 +122,7 @@ for (const [name, sendRequest] of Object.entries(KINDS)) {
 
 const BY_VALUE = { sortTarget: 4, sortOrder: 2 };
 
-test("a sorted range whose table exceeds the memory limit is refused before it reads a key", () => {
+test("a sorted range whose table exceeds the memory limit waits before it reads a key", () => {
   const { ranges, store, unread, errors, settle } = newRig(MIB / 2);
   const newCursor = store.newCursor.bind(store);
   let cursors = 0;
@@ -125,7 +132,8 @@ test("a sorted range whose table exceeds the memory limit is refused before it r
   };
   for (let callId = 1; callId <= CALLS; callId += 1) ranges.range(callId, list(1, BY_VALUE));
   settle();
-  assert.ok(errors.length > 0 && unread.length > 0);
+  assert.deepEqual(errors, []);
+  assert.ok(ranges.inFlight > 0 && unread.length > 0);
   assert.equal(cursors, unread.length);
 });
 
@@ -138,4 +146,94 @@ test("sorted ranges of few keys are charged for the buffers that they hold", () 
   const heldBytes = bufferBytes() - before;
   assert.ok(heldBytes <= memory.usedBytes, `${heldBytes} held, ${memory.usedBytes} charged`);
   assert.ok(unread.length > 490);
+});
+
+test("1,200 waiters of a lock look for their predecessors at once in a small container", () => {
+  const capBytes = new MemoryBudget(256 * MIB).capBytes("ranges");
+  const { ranges, unread, errors, settle } = newRig(capBytes, new VirtualClock());
+  const lastCreated = list(1, { sortTarget: 2, sortOrder: 2, limit: 1, maxCreateRevision: 9 });
+  for (let callId = 1; callId <= 1200; callId += 1) ranges.range(callId, lastCreated);
+  settle();
+  assert.deepEqual(errors, []);
+  assert.equal(unread.length, 1200);
+});
+
+test("in every order, a limit gives the beginning of the whole list", () => {
+  const { ranges, store, unread, settle } = newRig(Infinity, new VirtualClock());
+  for (let i = 0; i < 900; i += 1) {
+    store.begin();
+    const key = Buffer.from(`k${1000 + ((i * i) % 2311)}`);
+    store.put(newSpan(key), newSpan(Buffer.from(`value ${i % 13}`)), 0n);
+    store.end();
+  }
+  const asInTxn = (request: RangeRequest) => {
+    const out = new ByteWriter();
+    new RangeReader(store).write(request, store.currentRevision, out);
+    return decodeRangeResponse(out.bytes, 0, out.length);
+  };
+  const asCall = (request: RangeRequest) => {
+    ranges.range(1, request);
+    settle();
+    const bytes = new Uint8Array(MIB);
+    return decodeRangeResponse(bytes, 0, unread.pop()!.read(bytes, 0, MIB));
+  };
+  const orders = [0, 1, 2, 3, 4].flatMap((sortTarget) => [
+    { sortTarget, sortOrder: 1, minModRevision: 3 },
+    { sortTarget, sortOrder: 2 },
+  ]);
+  for (const order of orders) {
+    const all = asInTxn(list(1, order)).kvs.map(({ key }) => key.join());
+    for (const limit of [1, 33, 300, all.length >> 1, all.length]) {
+      const request = list(1, { ...order, limit });
+      for (const { kvs, more } of [asInTxn(request), asCall(request)]) {
+        assert.deepEqual(
+          kvs.map(({ key }) => key.join()),
+          all.slice(0, limit),
+        );
+        assert.equal(more, limit < all.length);
+      }
+    }
+  }
+});
+
+for (const [name, sendRequest, fields] of [
+  ["ranges", KINDS["ranges"]!, {}],
+  ["sorted ranges", KINDS["ranges"]!, BY_VALUE],
+  ["filtered ranges", KINDS["ranges"]!, { minModRevision: 1 }],
+  ["streams", KINDS["streams"]!, {}],
+] as const) {
+  test(`${name} wait for memory, until it is free or they are cancelled`, () => {
+    const { ranges, memory, unread, errors, settle } = newRig(MIB, new VirtualClock());
+    const other = memory.account("ranges");
+    other.take(MIB);
+    for (let callId = 1; callId <= CALLS; callId += 1) sendRequest(ranges, callId, list(1, fields));
+    ranges.cancel(1);
+    settle();
+    assert.equal(unread.length, 0);
+    other.release(MIB);
+    let answered = 0;
+    for (let tick = 0; tick < CALLS; tick += 1) {
+      ranges.tick(0);
+      settle();
+      assert.ok(memory.usedBytes <= MIB);
+      answered += unread.length;
+      for (const source of unread.splice(0)) source.release();
+    }
+    assert.deepEqual(errors, []);
+    assert.equal(answered, CALLS - 1);
+    for (let callId = 1; callId <= CALLS; callId += 1) ranges.cancel(callId);
+    assert.equal(memory.usedBytes, 0);
+  });
+}
+
+test("the number of waiting ranges and the time of a wait are bounded", () => {
+  const clock = new VirtualClock();
+  const { ranges, memory, errors, settle } = newRig(MIB, clock);
+  memory.account("ranges").take(MIB);
+  for (let callId = 1; callId <= 300; callId += 1) ranges.range(callId, list(1));
+  assert.equal(ranges.inFlight, 256);
+  clock.runFor(MEMORY_WAIT_MS);
+  ranges.tick(0);
+  settle();
+  assert.deepEqual(errors, Array(300).fill(WIRE_ERRORS.tooManyRequests.message));
 });

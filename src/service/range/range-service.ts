@@ -28,6 +28,7 @@ import type { ReadTimes } from "../kv/read-times.ts";
 import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { UnreadReplies } from "../unread-replies.ts";
 import { LargeRange, largeRangeBytes } from "./large-range.ts";
+import { type MemoryWait, MemoryWaits } from "./memory-waits.ts";
 import { OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
 import { FIRST_CHUNK_KEYS, RangeStream, rangeStreamBytes } from "./range-stream.ts";
 import { copyRequest, rangeTail, revisionError } from "./range-messages.ts";
@@ -44,6 +45,8 @@ const SMALL_ENTRY_BYTES = 16 * 1024;
 const PULLED_ENTRY_BYTES = 2048;
 /** Replies with more entries are made while the reader takes them. */
 const SMALL_REPLY_KEYS = 2000;
+/** A request with a longer key and range end cannot wait for memory, as no account counts them. */
+const WAITING_KEY_BYTES_MAX = 1024;
 
 /** Maximum bytes of a sorted stream, which is built in one step. */
 const SORTED_STREAM_BYTES = 1024 * 1024;
@@ -57,6 +60,8 @@ const TAG_RANGE_RESPONSE = 0x0a;
 function isSorting({ sortTarget, countOnly, rangeEnd }: RangeRequest): boolean {
   return sortTarget !== SortTarget.key && !countOnly && rangeEnd.length > 0;
 }
+
+type Retry = MemoryWait["retry"];
 
 /** What is needed to answer ranges. */
 export interface RangeContext {
@@ -97,6 +102,7 @@ export class RangeService {
   readonly #keptEntries: MemoryAccount;
   readonly #buffers: ReplyBuffers;
   readonly #unread: UnreadReplies;
+  readonly #waits: MemoryWaits;
 
   constructor(context: RangeContext, budget: MemoryBudget) {
     this.#context = context;
@@ -104,14 +110,18 @@ export class RangeService {
     this.#keptEntries = budget.account("rangeValues");
     this.#buffers = new ReplyBuffers(context.scheduler, budget, context.store.reads);
     this.#unread = new UnreadReplies(this.#memory);
+    this.#waits = new MemoryWaits(context, this.#memory);
     this.#store = context.store;
     this.#reader = new RangeReader(context.store);
     this.#cursor = context.store.newCursor();
     this.#measure = context.store.newMeasure();
   }
 
-  /** Answers a Range, now or, when it is large, in steps. Keeps nothing of `request`'s bytes. */
-  range(callId: CallId, request: RangeRequest): void {
+  /**
+   * Answers a Range, now or, when it is large, in steps. Keeps nothing of `request`'s bytes.
+   * `waited` is given if the call starts again after a wait for memory.
+   */
+  range(callId: CallId, request: RangeRequest, waited?: MemoryWait): void {
     const revision = this.#revisionOf(callId, request);
     if (typeof revision !== "number") {
       this.#fail(callId, revision);
@@ -130,7 +140,7 @@ export class RangeService {
     const write = (): boolean => this.#writeSmall(request, revision);
     if (scheduler.hasTime("request") && this.#attempt(callId, write) === true) {
       sink.reply(callId, this.#out.bytes, 0, this.#out.length);
-    } else this.#startLarge(callId, request, revision);
+    } else this.#startLarge(callId, request, revision, waited);
   }
 
   #attempt<T>(callId: CallId, read: () => T): T | DiskWait {
@@ -176,7 +186,14 @@ export class RangeService {
       }
     }
     const { clock, store, header, scheduler, sink } = this.#context;
-    const view = this.#admit(callId, revision, rangeStreamBytes(request));
+    const view = this.#admit(
+      callId,
+      revision,
+      rangeStreamBytes(request),
+      this.#waiter(callId, request, (wait) =>
+        this.rangeStream(callId, wait.request, maxRequestBytes),
+      ),
+    );
     if (view === null) return;
     const stream = new RangeStream({
       callId,
@@ -204,6 +221,7 @@ export class RangeService {
   }
 
   cancel(callId: CallId): void {
+    this.#waits.cancel(callId);
     const task = this.#streams.get(callId) ?? this.#large.get(callId) ?? this.#late.get(callId);
     if (task === undefined) return;
     this.#context.scheduler.drop(task);
@@ -216,11 +234,12 @@ export class RangeService {
   /** Once a tick. */
   tick(nowMs: number): void {
     this.#unread.expire(nowMs);
+    this.#waits.wake();
   }
 
   /** Number of ranges and streams that are not finished. */
   get inFlight(): number {
-    return this.#streams.size + this.#large.size + this.#late.size;
+    return this.#streams.size + this.#large.size + this.#late.size + this.#waits.size;
   }
 
   /** Authorizes the request and chooses its revision, so that both use the same state. */
@@ -274,7 +293,12 @@ export class RangeService {
   /** Replies with the one entry, which there is at `revision`, as the reader takes it. */
   #pullOne(callId: CallId, request: RangeRequest, revision: number): void {
     const { clock, store, sink } = this.#context;
-    const view = this.#admit(callId, revision, PULLED_ENTRY_BYTES);
+    const view = this.#admit(
+      callId,
+      revision,
+      PULLED_ENTRY_BYTES,
+      this.#waiter(callId, request, (wait) => this.range(callId, wait.request)),
+    );
     if (view === null) return;
     const memory = this.#memory;
     const state = newKeyState();
@@ -370,15 +394,20 @@ export class RangeService {
     return null;
   }
 
-  #startLarge(callId: CallId, request: RangeRequest, revision: number): void {
+  #startLarge(callId: CallId, request: RangeRequest, revision: number, waited?: MemoryWait): void {
     const { clock, store, scheduler, sink } = this.#context;
-    const view = this.#admit(callId, revision, largeRangeBytes(request));
+    const reservedBytes = waited?.bytes ?? largeRangeBytes(request);
+    const retry: Retry = (wait) => this.range(callId, wait.request, wait);
+    const view = this.#admit(callId, revision, reservedBytes, this.#waiter(callId, request, retry));
     if (view === null) return;
     const out = this.#begin();
-    const timed = this.#context.rangeTimes?.handOver();
+    const timed = waited === undefined ? this.#context.rangeTimes?.handOver() : undefined;
+    const copy = copyRequest(request);
     const large = new LargeRange({
       callId,
-      request: copyRequest(request),
+      request: copy,
+      reservedBytes,
+      onMemoryShort: this.#waiter(callId, copy, retry, waited),
       store,
       reader: this.#reader,
       view,
@@ -391,6 +420,7 @@ export class RangeService {
       keptEntries: this.#keptEntries,
       onEnd: () => {
         this.#large.delete(callId);
+        this.#waits.wake();
         timed?.(true);
       },
     });
@@ -399,10 +429,15 @@ export class RangeService {
   }
 
   /**
-   * Opens a view and reserves `bytes` for an asynchronous reply. On failure, ends the call and
-   * returns null.
+   * Opens a view and reserves `bytes` for an asynchronous reply. Returns null if it has ended the
+   * call, or has called `onMemoryShort`.
    */
-  #admit(callId: CallId, revision: number, bytes: number): ReadView | null {
+  #admit(
+    callId: CallId,
+    revision: number,
+    bytes: number,
+    onMemoryShort: (bytes: number) => void,
+  ): ReadView | null {
     const view = this.#store.openView(revision, this.#context.clock.monotonicMs());
     if (typeof view === "string") {
       this.#fail(callId, revisionError(view));
@@ -410,8 +445,19 @@ export class RangeService {
     }
     if (this.#memory.tryTakeFor(callId, bytes)) return view;
     view.close();
-    this.#fail(callId, WIRE_ERRORS.tooManyRequests);
+    onMemoryShort(bytes);
     return null;
+  }
+
+  /** Returns a function that queues the call until so many bytes are free, or refuses the call. */
+  #waiter(callId: CallId, request: RangeRequest, retry: Retry, earlier?: MemoryWait) {
+    return (bytes: number): void => {
+      if (request.key.length + request.rangeEnd.length > WAITING_KEY_BYTES_MAX) {
+        return this.#fail(callId, WIRE_ERRORS.tooManyRequests);
+      }
+      const sinceMs = earlier?.sinceMs ?? this.#context.clock.monotonicMs();
+      this.#waits.add(callId, { request: copyRequest(request), bytes, sinceMs, retry });
+    };
   }
 
   #fail(callId: CallId, error: WireError): void {

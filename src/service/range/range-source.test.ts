@@ -127,7 +127,7 @@ test("stalled clients do not block the ranges of others indefinitely", () => {
   const { sendRequest, refused, service } = newRig(new MemoryBudget(Infinity, { ranges: 100_000 }));
   const stopped = Array.from({ length: 50 }, (_, i) => sendRequest(i + 1, {})).filter(Boolean);
   assert.ok(stopped.length >= 10 && stopped.length <= 25, `${stopped.length} were taken`);
-  assert.equal(refused.length, 50 - stopped.length);
+  assert.equal(refused.length + service.inFlight, 50 - stopped.length);
   assert.match(refused[0]!, /too many requests/);
   const into = new Uint8Array(1);
   for (let nowMs = 0; nowMs < 60_000; nowMs += 1000) {

@@ -9,7 +9,7 @@ import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
 import { STEP_BYTES, STEP_KEYS } from "../steps.ts";
 import { withoutValue } from "./key-value.ts";
 import { planRange } from "./range-plan.ts";
-import { StateTable } from "./state-table.ts";
+import { StateTable, tableRowsMax } from "./state-table.ts";
 
 /** RangeResponse.kvs, field 2, length delimited. */
 export const TAG_KVS = 0x12;
@@ -104,10 +104,10 @@ export class RangeReader {
       this.expectedBytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
       if (!(yield* this.#writePlain(request, out))) return false;
     } else {
-      this.expectedBytes = EXPECTED_ROW_BYTES * Math.min(count, plan.readMax);
+      this.expectedBytes = EXPECTED_ROW_BYTES * Math.min(count, tableRowsMax(plan));
       const table = new StateTable(request, plan);
       if (!(yield* this.#collect(table, plan.readMax))) return false;
-      while (!(yield* retrying(() => table.stepSort(this.#store, STEP_KEYS)))) yield;
+      yield* this.#sort(table);
       if (!(yield* this.#writeTable(request, table, out))) return false;
       more = table.hasMore;
     }
@@ -188,12 +188,21 @@ export class RangeReader {
     return true;
   }
 
+  *#sort(table: StateTable): Sliced<void> {
+    while (!(yield* retrying(() => table.stepSort(this.#store, STEP_KEYS)))) yield;
+  }
+
   *#collect(table: StateTable, readMax: number): Sliced<boolean> {
     const cursor = this.#cursor;
     cursor.skipsLeft = STEP_KEYS;
     for (let read = 0; read < readMax;) {
       if (cursor.next()) {
         table.add(cursor);
+        if (table.isFull) {
+          yield* this.#sort(table);
+          yield* table.prune();
+          if (table.comparesValues) yield;
+        }
         read += 1;
         if (read % STEP_KEYS !== 0) continue;
       } else if (!cursor.isPaused) return !cursor.isCompacted;

@@ -1,8 +1,10 @@
+import type { Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../mvcc/types.ts";
 import { type RangePlan, SortOrder, SortTarget } from "./range-plan.ts";
 import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
+import { STEP_KEYS } from "../steps.ts";
 import { valueOf } from "./key-value.ts";
 import { SlicedSort } from "./sliced-sort.ts";
 
@@ -18,16 +20,32 @@ const MOVES_PER_CHECK = 8;
 const BYTES_PER_MOVE = 1024;
 /** How many bytes of a value fit exactly into a number. */
 const PREFIX_BYTES = 6;
+/** A table takes at least this many new rows between two sorts, because each sort allocates. */
+const BATCH_ROWS_MIN = 32;
+
+/** The most rows that a `StateTable` has at a time; Infinity without a limit. */
+export function tableRowsMax({ limit, readMax }: RangePlan): number {
+  return Math.min(readMax, limit + Math.max(limit, BATCH_ROWS_MIN));
+}
+
+/** The bytes by which a `StateTable` grows at a time. */
+export function tablePageBytes(plan: RangePlan): number {
+  return Math.min(PAGE_ROWS, tableRowsMax(plan)) * COLUMNS * Float64Array.BYTES_PER_ELEMENT;
+}
 
 /**
- * The entries of a sorted or filtered range, packed into 40 bytes each. The whole range must be in
- * memory before the first entry of the response is known.
+ * The entries of a sorted or filtered range, packed into 40 bytes each. Whenever the table
+ * `isFull`, its owner sorts and prunes it, so its memory depends on the limit and not on the range.
+ *
+ * Invariant: the rows are in key order.
  */
 export class StateTable {
   readonly #request: RangeRequest;
   readonly #plan: RangePlan;
   readonly #pages: Float64Array[] = [];
+  readonly #rowsMax: number;
   #count = 0;
+  #isPruned = false;
   #order: Uint32Array | null = null;
   #sort: SlicedSort | null = null;
   /** Cached value prefixes while sorting by value; -1 means not read yet. */
@@ -42,13 +60,16 @@ export class StateTable {
   constructor(request: RangeRequest, plan: RangePlan) {
     this.#request = request;
     this.#plan = plan;
+    this.#rowsMax = tableRowsMax(plan);
   }
 
-  /** Adds an entry, unless a filter drops it. */
+  /** Adds an entry, unless a filter drops it. The table must not be full. */
   add(state: KeyState): void {
     if (!this.#passes(state)) return;
     const at = placeOf(this.#count);
-    if (at === 0) this.#pages.push(new Float64Array(PAGE_ROWS * COLUMNS));
+    if (this.#count >> PAGE_SHIFT === this.#pages.length) {
+      this.#pages.push(new Float64Array(new ArrayBuffer(tablePageBytes(this.#plan))));
+    }
     const columns = this.#pages[this.#count >> PAGE_SHIFT]!;
     columns[at] = state.modRevision;
     columns[at + 1] = state.sub;
@@ -58,6 +79,34 @@ export class StateTable {
     this.#count += 1;
   }
 
+  /** True if the table must be sorted and pruned before the next `add`. */
+  get isFull(): boolean {
+    return this.#count >= this.#rowsMax;
+  }
+
+  /** True if the sort reads values, so that even a few rows can take a whole step. */
+  get comparesValues(): boolean {
+    return this.#request.sortTarget === SortTarget.value;
+  }
+
+  /** Drops the rows beyond the limit from a full table that has just been sorted. */
+  *prune(): Sliced<void> {
+    const isKept = new Uint8Array(this.#count);
+    for (let place = 0; place < this.length; place += 1) {
+      isKept[this.#order![place]!] = 1;
+      if (place % STEP_KEYS === STEP_KEYS - 1) yield;
+    }
+    this.#isPruned = this.hasMore;
+    this.#order = null;
+    this.#count = 0;
+    for (let row = 0; row < isKept.length; row += 1) {
+      if (row % STEP_KEYS === STEP_KEYS - 1) yield;
+      if (isKept[row] === 0) continue;
+      this.#fill(row, this.#a);
+      this.add(this.#a);
+    }
+  }
+
   /** Entries of the reply, once all were added. */
   get length(): number {
     return Math.min(this.#count, this.#plan.limit);
@@ -65,12 +114,12 @@ export class StateTable {
 
   /** There is at least one more match than the limit allows. */
   get hasMore(): boolean {
-    return this.#count > this.#plan.limit;
+    return this.#isPruned || this.#count > this.#plan.limit;
   }
 
   /** Memory used by the rows and for sorting them, excluding the unused part of the last page. */
   get memoryBytes(): number {
-    return this.#count * ROW_BYTES;
+    return (this.#isPruned ? this.#rowsMax : this.#count) * ROW_BYTES;
   }
 
   /** Puts the entries into the order of the reply. Ties keep key order. */
