@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { hash } from "node:crypto";
 import { test } from "node:test";
 import { ACL_CHARACTERS_MAX, AclTable } from "../state/acl.ts";
 import { BUILT_IN_PATHS } from "../state/paths.ts";
@@ -66,4 +67,13 @@ test("Kerberos principals and other SASL users get one warning each, with an exa
   };
   assert.match(warningsOf("a/host", "b@REALM"), /^.*Kerberos principals.*"b@REALM" at "\/1"$/);
   assert.match(warningsOf("kafka", "a/host"), /^.*SASL users.*--users-file.*\n.*principals.*$/);
+});
+
+test("a digest of another algorithm than SHA-1 is refused, because no login would match it", () => {
+  const withDigest = (algorithm: string) =>
+    converted({ "/a": { acl: aclOf("digest", `ann:${hash(algorithm, "ann:pw", "base64")}`) } });
+  assert.deepEqual(withDigest("sha1").warnings, []);
+  for (const algorithm of ["md5", "sha224", "sha256", "sha3-256", "sha384", "sha512"]) {
+    assert.throws(() => withDigest(algorithm), /"\/a".*not SHA-1.*digestAlg/, algorithm);
+  }
 });

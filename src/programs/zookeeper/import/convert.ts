@@ -14,6 +14,8 @@ import type { StoredNode } from "./replay.ts";
 const ZXID_MAX = 2 ** 52;
 /** Enough of a path for the operator to find its node. */
 const SHOWN_PATH_MAX = 200;
+/** The Base64 of 16, 28, 32, 48 or 64 bytes: the hashes of MD5, SHA-2 and SHA-3. SHA-1 has 20. */
+const OTHER_DIGEST = /:(?:[\w+/]{22}==|[\w+/]{38}==|[\w+/]{43}=|[\w+/]{64}|[\w+/]{86}==)$/;
 
 /** What an import writes. */
 export interface ImportedTree {
@@ -52,11 +54,15 @@ export function convert({ nodes, zxid }: Recovered, warn: (text: string) => void
   return { records, checkpoint: firstCheckpoint(machine), ephemerals };
 }
 
-/** One warning for each kind of ACL entry that locks clients out, with an example. */
+/**
+ * One warning for each kind of ACL entry that locks clients out, with an example.
+ * @throws ZkImportError for a digest that no login can match.
+ */
 function aclWarnings(records: readonly NodeRecord[]): string[] {
   const examples = new Map<string, string>();
   for (const [acl, [{ path }]] of Map.groupBy(records, (record) => record.acl)) {
     for (const entry of entriesOf(acl)) {
+      if (entry.scheme === "digest" && OTHER_DIGEST.test(entry.id)) throw otherDigest(path);
       const problem = problemOf(entry);
       if (problem !== null) examples.set(problem, `${shown(entry.id)} at ${shown(path)}`);
     }
@@ -84,6 +90,14 @@ function recordOf(path: string, node: StoredNode): NodeRecord {
     ((data ?? "").length > REQUEST_BYTES_MAX && "its data has 1 MiB or more");
   if (problem === false) return nodeRecord({ ...node, path, acl });
   throw new ZkImportError(`cannot import ${shown(path)}: ${problem}. Change it in ZooKeeper first`);
+}
+
+function otherDigest(path: string): ZkImportError {
+  return new ZkImportError(
+    `cannot import ${shown(path)}: its ACL has a digest that is not SHA-1, so its owner would be ` +
+      "locked out. ZooKeeper's digestAlg is not supported. Replace such entries with SHA-1 " +
+      "digests or SASL users in ZooKeeper first",
+  );
 }
 
 function inconsistent(path: string, part: string): ZkImportError {
