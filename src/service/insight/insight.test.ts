@@ -162,3 +162,31 @@ test("a watcher whose client does not read is listed as lagging", async (t) => {
   assert.equal(utf8Text(rangeEnd), "w0");
   assert.equal(revisionsBehind, 3);
 });
+
+test("a transaction counts for the key that it writes, and not for its guard", () => {
+  const guard = Buffer.from("guard");
+  const key = Buffer.from("written");
+  const field = (number: number, ...parts: Uint8Array[]): Buffer => {
+    const body = Buffer.concat(parts);
+    return Buffer.concat([Uint8Array.of(8 * number + 2, body.length), body]);
+  };
+  const compare = field(1, field(3, guard));
+  const get = field(1, field(1, guard));
+  const put = field(2, field(1, key));
+  for (const [why, branches, expected] of [
+    ["a put after a read", [field(2, get), field(2, put)], "written"],
+    ["a deletion on failure", [field(3, field(3, field(1, key)))], "written"],
+    ["a nested put", [field(2, field(4, compare, field(2, put)))], "written"],
+    ["no write", [field(2, get)], "guard"],
+  ] as const) {
+    const sampler = new TrafficSampler(
+      { monotonicMs: () => 0 } as Clock,
+      { uint32: () => 0 } as Random,
+    );
+    const call = new Call(1, METHODS[methodIdOf("etcdserverpb.KV/Txn")]!, anonymousCaller(""));
+    call.frontEnd = {} as FrontEnd;
+    const bytes = Buffer.concat([compare, ...branches]);
+    sampler.admit(call, bytes, 0, bytes.length);
+    assert.equal(utf8Text(sampler.report().keys[0]!.key), expected, why);
+  }
+});

@@ -6,6 +6,7 @@ import { hostOf } from "../../base/address.ts";
 import { bytesToKeyText } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
+import type { TxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { ActivityResponse, Traffic } from "../../proto/gen/skeinpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { TxnSummary } from "../../rpc/audit/txn-summary.ts";
@@ -156,12 +157,25 @@ interface Request {
   readonly isWrite: boolean;
 }
 
-/** A transaction counts for the key of its first comparison, or else of its first operation. */
+/** The key of the first put or deletion. The branch that runs is not known yet. */
+function firstWrittenKey({ success, failure }: TxnRequest): Uint8Array | undefined {
+  for (const { request } of [...success, ...failure]) {
+    if (request?.case === "requestPut" || request?.case === "requestDeleteRange") {
+      return request.value.key;
+    }
+    const nested = request?.case === "requestTxn" ? firstWrittenKey(request.value) : undefined;
+    if (nested !== undefined) return nested;
+  }
+  return undefined;
+}
+
+/** A transaction counts for the first key that it writes, or else for the first that it reads. */
 function describe(method: RpcMethod, bytes: Uint8Array, start: number, end: number): Request {
   const isWrite = method.effect !== "read";
   try {
     if (method.path === "etcdserverpb.KV/Txn") {
       const { decoded, isWrite } = new TxnSummary(bytes, start, end);
+      if (isWrite) return { key: firstWrittenKey(decoded), isWrite };
       const first = decoded.compare[0] ?? decoded.success[0]?.request?.value;
       return { key: first !== undefined && "key" in first ? first.key : undefined, isWrite };
     }
