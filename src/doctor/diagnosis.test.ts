@@ -66,6 +66,7 @@ table("a member is down only if the cluster misses it too", [
   ["!member-silent", factsOf([MISSES_C, {}, FROZEN])],
   ["!member-silent ?metrics", factsOf([NO_METRICS, NO_METRICS, GONE])],
   ["!member-silent ?members", factsOf([MISSES_C, {}, GONE], { listError: "x" })],
+  ["!member-unjoined", factsOf([MISSES_C, {}, { ...GONE, endpoint: "", name: "third" }])],
   ["!member-unstarted", factsOf([MISSES_C, {}, { ...GONE, endpoint: "" }])],
   ["!no-answer ?space", factsOf([GONE, FROZEN]), "none"],
   ["!no-quorum !member-silent !member-silent", factsOf([LEADERLESS, GONE, GONE])],

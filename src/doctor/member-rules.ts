@@ -76,6 +76,10 @@ function absence(member: ExaminedMember, facts: Facts): Finding[] {
   const others = othersThan(member, facts).slice(0, 1);
   const remove = at(others, "member", "remove", id);
   const health = at([member], "endpoint", "health");
+  // An added member has no name before its start. The first members have theirs from the flags.
+  if (member.endpoint === "" && name !== id) {
+    return [finding("member-unjoined", { name }, at(others, "member", "list"))];
+  }
   if (member.endpoint === "") return [finding("member-unstarted", { name }, remove)];
   // Only the cluster's own word justifies a removal, and a removal needs a quorum.
   const isDown = member.contact === "unreachable" && isHeard(facts, member) === false;

@@ -68,6 +68,11 @@ none before you have compared the copies.`,
     "Member {name} was added, but has never started",
     "Start it with --initial-cluster-state=existing, or remove it.",
   ],
+  "member-unjoined": [
+    "{name} is one of the first members, but has never joined this cluster",
+    `If it runs or has data, it may belong to an earlier cluster, and have the only copy of your \
+keys. Keep its directory, and run the doctor on it before you write here. Otherwise start it.`,
+  ],
   "member-stuck": [
     "{name} runs, but serves no current reads: {error}",
     "Check its disk, and its connections to the peer URLs of the other members.",

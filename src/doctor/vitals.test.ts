@@ -7,6 +7,7 @@ import { memberIdOf, vitalsOf } from "./vitals.ts";
 const scrape = (slow: number, more = "") =>
   parseMetrics(`etcd_server_id{server_id="a"} 1
 etcd_server_has_leader 1
+etcd_server_leader_changes_seen_total 9
 etcd_server_quota_backend_bytes 2e+09
 etcd_debugging_mvcc_db_compaction_last 7
 process_start_time_seconds 5
@@ -30,6 +31,7 @@ test("recent durations are those between the two scrapes", () => {
   assert.deepEqual(vitalsOf(scrape(0), scrape(100)), {
     isSkein: false,
     hasLeader: true,
+    leaderChanges: 8,
     quotaBytes: 2e9,
     compactedAtMs: 7000,
     startedAtMs: 5000,

@@ -19,6 +19,8 @@ export interface Latency {
 export interface Vitals {
   readonly isSkein: boolean;
   readonly hasLeader: boolean;
+  /** The leader changes since the member's start. Its first leader is not a change. */
+  readonly leaderChanges: number;
   readonly quotaBytes: number;
   /** The time of the last compaction since the member's start, or 0. */
   readonly compactedAtMs: number;
@@ -63,6 +65,7 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
   return {
     isSkein: [...after.keys()].some((series) => series.startsWith("skein_")),
     hasLeader: after.get("etcd_server_has_leader") === 1,
+    leaderChanges: Math.max(0, (after.get("etcd_server_leader_changes_seen_total") ?? 0) - 1),
     quotaBytes: after.get("etcd_server_quota_backend_bytes") ?? 0,
     compactedAtMs: 1000 * (after.get("etcd_debugging_mvcc_db_compaction_last") ?? 0),
     startedAtMs: 1000 * (after.get("process_start_time_seconds") ?? 0),

@@ -58,7 +58,7 @@ async function seeRole(page: Page, member: Process, role: string): Promise<void>
 async function overview(world: World, isFull: boolean): Promise<void> {
   const page = await world.open("overview");
   await hideLatency(page);
-  await see(page, "Healthy");
+  await see(page, "All members answer");
   const writes = page.locator(".u-series").filter({ hasText: "Writes" }).first();
   await eventually(async () => {
     await world.put("load", "v");
@@ -68,7 +68,7 @@ async function overview(world: World, isFull: boolean): Promise<void> {
   await press(page, "Dark theme");
   await press(page, "中文");
   await page.reload();
-  await see(page, "健康");
+  await see(page, "所有成员均有响应");
   for (const width of isFull ? [1280, 400] : [400]) {
     await page.setViewportSize({ width, height: 860 });
     for (const view of isFull ? VIEWS : VIEWS.slice(0, 1)) {
@@ -171,7 +171,7 @@ async function leaderLoss(world: World): Promise<void> {
   for (const member of [leader, other, world.home]) world.cluster.launch(member);
   await page.getByText("Disconnected").waitFor({ state: "detached" });
   await hideLatency(page);
-  await see(page, "Healthy");
+  await see(page, "All members answer");
 }
 
 async function freshStart(world: World): Promise<void> {
@@ -249,7 +249,7 @@ async function shardMap(world: World, isFull: boolean): Promise<void> {
   assert.match(title!, /^Group 0, shards 0–\d+: \d+ key/u);
   await page.setViewportSize({ width: 1280, height: 1200 });
   await hideLatency(page);
-  await see(page, "Healthy");
+  await see(page, "All members answer");
   if (isFull) await page.locator("td i.follower").first().waitFor();
   await world.look(page, "shards");
   await new Mutex(cluster.client, "sharded", { ttl: 600 }).lock();

@@ -45,7 +45,7 @@ async function everyView(world: World, isFull: boolean): Promise<Page> {
   }
   await fixExamination(page, 1);
   await go(page, "overview");
-  await see(page, "Healthy");
+  await see(page, "All members answer");
   await see(page, /^Measured at/);
   await see(page, "WAL sync");
   for (const view of VIEWS) {

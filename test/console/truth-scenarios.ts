@@ -99,7 +99,8 @@ async function failingInstance(world: World): Promise<void> {
   assert.deepEqual(await idleCalls(page), []);
 }
 
-const CLAIMS = /No (keys|leases|locks|services|users|roles|requests)|Waiting for events|Healthy/;
+const CLAIMS =
+  /No (keys|leases|locks|services|users|roles|requests)|Waiting for events|All members answer/;
 
 async function assertErrorShown(page: Page, address: string, error: RegExp): Promise<void> {
   await go(page, address);

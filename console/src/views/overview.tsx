@@ -107,7 +107,7 @@ function Health(props: {
     const isSlow = findings.every(({ id }) => id.startsWith("slow-"));
     return <Badge tone={tone}>{isSlow ? t("Slow") : t("Needs attention")}</Badge>;
   }
-  if (members.every(isWell)) return <Badge tone="good">{t("Healthy")}</Badge>;
+  if (members.every(isWell)) return <Badge tone="good">{t("All members answer")}</Badge>;
   return <Badge>{t("Has a leader")}</Badge>;
 }
 

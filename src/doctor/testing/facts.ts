@@ -29,6 +29,7 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
   const goodVitals = {
     isSkein: false,
     hasLeader: true,
+    leaderChanges: 0,
     quotaBytes: 0,
     compactedAtMs: 0,
     startedAtMs: NOW_MS - UPTIME_MS,

@@ -156,3 +156,14 @@ test("a bug does not get the exit code of a warning", async (t) => {
   assert.equal(code, EXIT_CODES.unknown);
   assert.match(err, /the doctor itself has failed.*TypeError: planted\n +at /);
 });
+
+test("the heading explains members that only the doctor misses, and counts leader changes", () => {
+  const heading = (facts: Facts) => new Screen({ ...LAYOUT, columns: 200 }).members(report(facts));
+  const hidden = { contact: "unreachable", state: null, vitals: null } as const;
+  assert.match(heading(factsOf([{}, hidden, hidden])), /^The doctor cannot reach b, c from here/);
+  assert.match(heading(factsOf([{ vitals: { peers: {} } }, {}, hidden])), /^Cluster/);
+  assert.match(
+    heading(factsOf([{ vitals: { leaderChanges: 8 } }, {}, { vitals: null }])),
+    /start: 8 on a, 0 on b\. The doctor does not know when/,
+  );
+});

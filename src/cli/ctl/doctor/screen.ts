@@ -3,7 +3,7 @@
 import { printable } from "../../../base/terminal/escape.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { displayed, isRepeated } from "../../../doctor/commands.ts";
-import { leaderOf, quotaShare, revisionOf } from "../../../doctor/facts.ts";
+import { type Facts, isRunning, leaderOf, quotaShare, revisionOf } from "../../../doctor/facts.ts";
 import { versionsOf } from "../../../doctor/member-rules.ts";
 import { SPACE_FINDINGS } from "../../../doctor/space-rules.ts";
 import { estimatesOf, partsOf } from "../../../doctor/space/parts.ts";
@@ -142,7 +142,7 @@ function heading({ cluster, database, space }: Report): string[] {
   const answering = members.filter(({ contact }) => contact === "answers").length;
   if (spare === null) return [`${answering} of ${members.length} endpoints answer`];
   const leader = leaderOf(cluster);
-  return [
+  const summary = [
     [`Cluster ${cluster.clusterId}`, ...versionsOf(cluster), ...revision],
     [
       `${answering} of ${members.length} members answer`,
@@ -150,6 +150,31 @@ function heading({ cluster, database, space }: Report): string[] {
       `it can take ${spare === 0 ? "no failure" : counted(spare, "failure")}`,
     ],
   ].map((parts) => parts.join(" · "));
+  return [...hiddenMembers(cluster), ...summary, ...leaderChanges(cluster)];
+}
+
+/** Explains why members that do not answer the doctor count as running. */
+function hiddenMembers(facts: Facts): string[] {
+  const hidden = facts.members.filter(
+    (each) => each.contact !== "answers" && isRunning(facts, each),
+  );
+  if (hidden.length === 0) return [];
+  const names = hidden.map(({ name }) => name).join(", ");
+  return [
+    `The doctor cannot reach ${names} from here, but the cluster can; to examine all members, ` +
+      "put their addresses in --endpoints, or run the doctor inside their network.",
+  ];
+}
+
+function leaderChanges({ members }: Facts): string[] {
+  if (!members.some(({ vitals }) => vitals !== null && vitals.leaderChanges > 0)) return [];
+  const counts = members.flatMap(({ name, vitals }) =>
+    vitals === null ? [] : `${count(vitals.leaderChanges)} on ${name}`,
+  );
+  return [
+    `Leader changes since each member's start: ${counts.join(", ")}. ` +
+      "The doctor does not know when they were.",
+  ];
 }
 
 function label(layout: Layout, level: Report["status"]): string {
