@@ -1,5 +1,6 @@
 import type { Clock } from "../platform/clock.ts";
 import { FairShare, type Holding } from "../platform/sched/fair-share.ts";
+import type { LimitLog } from "../platform/sched/limit-log.ts";
 import type { Balance, Reclaimer } from "../platform/sched/memory-budget.ts";
 import type { CallTable } from "./call-table.ts";
 import type { CallId } from "./rpc.ts";
@@ -8,9 +9,11 @@ import type { CallId } from "./rpc.ts";
 export class CallShares implements Reclaimer {
   readonly #clock: Clock;
   readonly #calls: CallTable;
+  readonly #limitLog: LimitLog;
   readonly #shares = new Map<Balance, { share: FairShare; evicted: Set<CallId> }>();
 
-  constructor(clock: Clock, calls: CallTable) {
+  constructor(clock: Clock, calls: CallTable, limitLog: LimitLog) {
+    this.#limitLog = limitLog;
     this.#clock = clock;
     this.#calls = calls;
   }
@@ -26,7 +29,9 @@ export class CallShares implements Reclaimer {
       if (!balance.byCall.has(id)) evicted.delete(id);
     }
     leavingBytes = Math.min(leavingBytes, balance.capBytes / 4);
-    return share.reclaim(call.caller, bytes, excessBytes - leavingBytes);
+    if (share.reclaim(call.caller, bytes, excessBytes - leavingBytes)) return true;
+    this.#limitLog.reached(balance.name, call.caller, call.method.path);
+    return false;
   }
 
   #open(balance: Balance): { share: FairShare; evicted: Set<CallId> } {

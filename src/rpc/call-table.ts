@@ -1,10 +1,11 @@
 /** The calls in flight in one process. Each begins in `begin` and ends in `#end`. */
 import { DiskReads } from "../platform/disk-reads.ts";
 import type { Clock } from "../platform/clock.ts";
+import type { LimitLog } from "../platform/sched/limit-log.ts";
 import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import { Call, type Interceptor } from "./call.ts";
 import { Deadlines } from "./deadlines.ts";
-import { WIRE_ERRORS, type WireError } from "./errors.ts";
+import { limitOf, WIRE_ERRORS, type WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import { PulledMessage, tapHead } from "./pulled-message.ts";
 import {
@@ -47,9 +48,16 @@ export class CallTable implements ReplySink {
   readonly #free: Call[] = [];
   readonly #deadlines: Deadlines;
   readonly #reads: DiskReads;
+  readonly #limitLog: LimitLog | undefined;
   #size = 0;
 
-  constructor(clock: Clock, fault: ReplySink["fault"] = rethrow, reads = new DiskReads()) {
+  constructor(
+    clock: Clock,
+    fault: ReplySink["fault"] = rethrow,
+    reads = new DiskReads(),
+    limitLog?: LimitLog,
+  ) {
+    this.#limitLog = limitLog;
     this.#reads = reads;
     this.fault = fault;
     this.#deadlines = new Deadlines(clock, (call) => this.#drop(call, DEADLINE_EXCEEDED));
@@ -185,6 +193,7 @@ export class CallTable implements ReplySink {
     if (call === null) return null;
     let refusal: WireError | null = null;
     for (const each of this.interceptors) refusal ??= each.admitWatch?.(call) ?? null;
+    if (refusal !== null) this.#logLimit(call, refusal.code, refusal.message);
     return refusal;
   }
 
@@ -255,10 +264,16 @@ export class CallTable implements ReplySink {
     handler?.cancel?.(id);
   }
 
+  #logLimit({ caller, method }: Call, code: Code, message: string): void {
+    const limit = limitOf(code, message);
+    if (limit !== null) this.#limitLog?.reached(limit, caller, method.path);
+  }
+
   /** Frees the record and returns the front end that the call had. */
   #end(call: Call, code: Code, message: string): FrontEnd {
     const { interceptors } = this;
     for (let i = 0; i < interceptors.length; i++) interceptors[i]!.ended?.(call, code, message);
+    if (code !== Code.ok) this.#logLimit(call, code, message);
     const frontEnd = call.frontEnd!;
     this.#deadlines.remove(call);
     call.deadlineMs = 0;

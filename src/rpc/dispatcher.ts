@@ -58,9 +58,14 @@ export class Dispatcher {
 
   constructor({ clock, memory, logger, disk, methods = METHODS }: DispatcherOptions) {
     this.methods = methods;
-    this.calls = new CallTable(clock, (callId, error) => this.fault(callId, error), disk?.reads);
+    this.calls = new CallTable(
+      clock,
+      (callId, error) => this.fault(callId, error),
+      disk?.reads,
+      memory.limitLog,
+    );
     this.#logger = logger;
-    memory.reclaimWith(new CallShares(clock, this.calls));
+    memory.reclaimWith(new CallShares(clock, this.calls, memory.limitLog));
     this.#memory = memory.account("waitingCalls");
     this.#waiting = new WaitingCalls(clock, this.calls, this.#memory);
   }

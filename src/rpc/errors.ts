@@ -269,3 +269,26 @@ export const WIRE_ERRORS = {
   rangeStreamSort: failure(Code.unimplemented, "RangeStream does not support custom sort orders"),
   rangeStreamFilter: failure(Code.unimplemented, "RangeStream does not support revision filters"),
 } as const;
+
+/** The errors of limits that have another code than ResourceExhausted. */
+const OTHER_LIMITS: ReadonlySet<string> = new Set(
+  (
+    [
+      "tooManyRequests",
+      "requestTooLarge",
+      "tooManyOps",
+      "tooManyFields",
+      "tooMuchWork",
+      "evicted",
+    ] as const
+  ).map((name) => WIRE_ERRORS[name].message),
+);
+
+/**
+ * Names the limit that has ended a call with this status, or returns null if none has. The name is
+ * the error's text without its remedy, and without the sizes and names that differ between calls.
+ */
+export function limitOf(code: Code, message: string): string | null {
+  if (code !== Code.resourceExhausted && !OTHER_LIMITS.has(message)) return null;
+  return /--rate-limit-per-\w+$/u.exec(message)?.[0] ?? message.split(/;| \(/u, 1)[0]!;
+}

@@ -121,6 +121,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.#core.counters.receivedBytes += chunk.length;
     if (this.#core.intake.admits(this, chunk)) return this.#core.intake.receive(this, chunk);
     this.#core.counters.drop("memory");
+    this.#core.logLimit("unparsed input", this);
     this.close();
   }
 
@@ -256,7 +257,9 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   /** Memory that only closing the connection frees. */
   asHolding(amount: number): Holding {
     const evict = (): void => {
-      if (!this.#ended) this.#core.counters.drop("unread");
+      if (this.#ended) return;
+      this.#core.counters.drop("unread");
+      this.#core.logLimit("unread output", this);
       this.close();
     };
     return { ...this.#core.clients.partyOf(this.caller.address), amount, evict };
@@ -359,6 +362,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   onConnectionError(code: number, text: string): void {
     const { counters, logger } = this.#core;
     counters.drop(text === "too_many_pings" ? "pings" : `h2_${code}`);
+    if (code === ErrorCode.enhanceYourCalm) this.#core.logLimit(text, this);
     const fields = { remote: this.caller.address, code, reason: text };
     if (logger.enabled("debug")) logger.log("debug", "closing client connection", fields);
     this.#cancelAll();

@@ -5,6 +5,7 @@ import type { HttpHandler } from "../../platform/http.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { ClientTable } from "../../platform/sched/client-table.ts";
 import { FairShare, type Holding, type Party } from "../../platform/sched/fair-share.ts";
+import type { LimitLog } from "../../platform/sched/limit-log.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
@@ -69,6 +70,7 @@ export class ServerCore {
   readonly memory: MemoryAccount;
   readonly admission: Admission;
   readonly clients: ClientTable;
+  readonly #limitLog: LimitLog;
   readonly #share: FairShare;
   /** Added to the memory limits, so that one request of a raised maximum size always fits. */
   readonly #allowanceBytes: number;
@@ -87,6 +89,7 @@ export class ServerCore {
     this.memory = memory;
     this.buffers = options.memory.buffers;
     this.clients = options.memory.clients;
+    this.#limitLog = options.memory.limitLog;
     this.#share = new FairShare(clock, holdings, () => memory.usedBytes);
     const partyOf = (call: GrpcCall): Party => options.dispatcher.partyOfCall(call.callId);
     this.admission = new Admission({ clock, memory, connectionMemoryBytes, onStalled, partyOf });
@@ -140,6 +143,11 @@ export class ServerCore {
     const reserve = connection.memoryUsedBytes > MODEST_CONNECTION_BYTES ? 1 : RESERVE_FACTOR;
     const { usedBytes, capBytes } = this.memory;
     return this.#share.reclaim(party, bytes, excess(usedBytes, capBytes * reserve));
+  }
+
+  /** Logs a limit that acts on a connection. The call table logs those that end a call. */
+  logLimit(limit: string, { caller }: Pick<CallConnection, "caller">): void {
+    this.#limitLog.reached(limit, this.clients.partyOf(caller.address));
   }
 
   /** Reports the state in which even the first call of a new connection is refused. */

@@ -132,6 +132,7 @@ class PlainExchange implements HttpResponse {
     if (bytes.length > this.#chargedBytes && !this.#hasMemoryFor(bytes.length)) {
       // The client does not read its answers, and they fill the memory.
       core.counters.drop("memory");
+      core.logLimit("unread output", this.#connection);
       return this.abort(ErrorCode.enhanceYourCalm);
     }
     const isBare = !this.#hasBody || bytes.length === 0;

@@ -72,6 +72,7 @@ export class Requests implements MessageHandler {
       : core.dispatcher.begin(this.#replies, methodId, connection.caller);
     if (callId === NO_CALL) {
       counters.drop("calls");
+      core.logLimit(TOO_MANY_CALLS.message, connection);
       return connection.refuse(streamId, ended, TOO_MANY_CALLS);
     }
     counters.started[methodId] = (counters.started[methodId] as number) + 1;
@@ -228,6 +229,7 @@ export class Requests implements MessageHandler {
     const party = core.dispatcher.partyOf(connection.caller, token);
     if (core.reclaim(connection, party, CALL_RECORD_BYTES, lane)) return false;
     core.counters.drop("memory");
+    core.memory.logFull(party);
     return true;
   }
 

@@ -100,6 +100,7 @@ export class Http1Server implements Http1Owner {
       }));
       for (const holding of heaviestFirst(holdings)) {
         if (memory.usedBytes <= memory.capBytes * SHED_TO_FRACTION) break;
+        memory.logFull(holding);
         holding.evict();
       }
       return "done";

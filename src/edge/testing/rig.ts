@@ -41,7 +41,7 @@ export class ServerRig {
       scheduler: new Scheduler(clock),
       memory: this.memory,
       clock,
-      dispatcher: dispatcherFor(service, clock),
+      dispatcher: dispatcherFor(service, clock, this.memory),
       gzip: new NodeGzip(),
       logger: SILENT_LOGGER,
       limits: grpcLimits(limits),

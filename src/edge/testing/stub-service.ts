@@ -22,7 +22,11 @@ export interface FakeService extends Required<
 }
 
 /** Returns a dispatcher with `fake` attached. */
-export function dispatcherFor(fake: FakeService, clock: Clock): Dispatcher {
+export function dispatcherFor(
+  fake: FakeService,
+  clock: Clock,
+  memory = new MemoryBudget(),
+): Dispatcher {
   const methods = fake.methods.map((method, id) => ({
     ...METHODS[0]!,
     // Unless a test names their type, its messages are not protobuf.
@@ -32,7 +36,7 @@ export function dispatcherFor(fake: FakeService, clock: Clock): Dispatcher {
     path: `${method.service}/${method.name}`,
     decode: () => null,
   }));
-  const dispatcher = new Dispatcher({ clock, memory: new MemoryBudget(), methods });
+  const dispatcher = new Dispatcher({ clock, memory, methods });
   fake.sink = dispatcher.sink;
   const handlers = methods.map(({ id }): Handler => ({
     request: (callId, bytes, start, end) => fake.request(id, callId, bytes, start, end),

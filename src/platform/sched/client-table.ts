@@ -1,6 +1,7 @@
 import { hostOf } from "../../base/address.ts";
 import type { Clock } from "../clock.ts";
 import { FairShare, type Holding, type Party } from "./fair-share.ts";
+import type { LimitLog } from "./limit-log.ts";
 
 /** A handshake and a first request take fewer reads than this. */
 const IN_USE_INPUTS = 4;
@@ -29,8 +30,10 @@ export class ClientTable {
   readonly #connections = new Set<ClientConnection>();
   readonly #byAddress = new Map<string, ClientConnection>();
   #share: FairShare | undefined;
+  readonly #limitLog: LimitLog | undefined;
 
-  constructor(connectionsMax: number) {
+  constructor(connectionsMax: number, limitLog?: LimitLog) {
+    this.#limitLog = limitLog;
     this.connectionsMax = connectionsMax;
   }
 
@@ -41,7 +44,10 @@ export class ClientTable {
       this.#share ??= new FairShare(clock, () => this.#holdings());
       // All connections to a unix socket have the same address.
       const address = `${hostOf(connection.remoteAddress)}:new ${connection.lastInput}`;
-      if (!this.#share.reclaim({ user: null, address }, 1, excess)) return false;
+      if (!this.#share.reclaim({ user: null, address }, 1, excess)) {
+        this.#logLoser(connection);
+        return false;
+      }
     }
     this.#connections.add(connection);
     this.#byAddress.set(connection.remoteAddress, connection);
@@ -66,6 +72,10 @@ export class ClientTable {
     return { user: this.#byAddress.get(address)?.user ?? null, address };
   }
 
+  #logLoser({ user, remoteAddress }: ClientConnection): void {
+    this.#limitLog?.reached("too many connections", { user, address: remoteAddress });
+  }
+
   #holdings(): Holding[] {
     const byAge = [...this.#connections].sort((a, b) => a.lastInput - b.lastInput);
     const unused = byAge.slice(0, byAge.length / 2).filter(({ inputs }) => inputs < IN_USE_INPUTS);
@@ -75,7 +85,10 @@ export class ClientTable {
       // Connections to different listeners can have the same port, and must not add up.
       address: `${hostOf(connection.remoteAddress)}:${at}`,
       amount: 1,
-      evict: () => connection.evict(),
+      evict: () => {
+        this.#logLoser(connection);
+        connection.evict();
+      },
     }));
   }
 }

@@ -3,6 +3,8 @@
 import { BufferPool } from "../../base/buffer-pool.ts";
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import { ClientTable } from "./client-table.ts";
+import type { Party } from "./fair-share.ts";
+import { LimitLog } from "./limit-log.ts";
 
 const MIB = 1024 * 1024;
 /** What Node, our code and the young generation of the heap take before there is any data. */
@@ -95,6 +97,8 @@ export type AccountName = keyof typeof ACCOUNTS;
 
 /** The counter of an account, or of the whole budget. */
 export interface Balance {
+  /** The name of its limit in the log. */
+  readonly name: string;
   readonly capBytes: number;
   usedBytes: number;
   /** The part of `usedBytes` that belongs to single calls, by call id. No value is 0. */
@@ -109,10 +113,11 @@ export interface Reclaimer {
 /** The balance of the whole budget. */
 interface Total extends Balance {
   reclaimer?: Reclaimer;
+  readonly limitLog: LimitLog;
 }
 
-function newBalance(capBytes: number, usedBytes = 0): Balance {
-  return { capBytes, usedBytes, byCall: new Map() };
+function newBalance(name: string, capBytes: number, usedBytes = 0): Balance {
+  return { name, capBytes, usedBytes, byCall: new Map() };
 }
 
 function addTo(byCall: Map<number, number>, callId: number, bytes: number): void {
@@ -211,6 +216,11 @@ export class MemoryAccount {
     this.takeFor(callId, -bytes);
   }
 
+  /** Logs that a client was refused or evicted because this account is full. */
+  logFull(party: Party): void {
+    this.#total.limitLog.reached(this.#account.name, party);
+  }
+
   /** Sets what this handle holds, for a component that keeps its own count. */
   set(bytes: number): void {
     this.take(bytes - this.#heldBytes);
@@ -222,8 +232,9 @@ export class MemoryAccount {
     this.#account.usedBytes -= usedBytes;
     this.#total.usedBytes -= usedBytes;
     for (const [callId, bytes] of this.#byCall) this.#attribute(callId, -bytes);
-    this.#account = newBalance(this.#account.capBytes, usedBytes);
-    this.#total = newBalance(this.#total.capBytes, usedBytes);
+    this.#account = newBalance(this.#account.name, this.#account.capBytes, usedBytes);
+    const { name, capBytes, limitLog } = this.#total;
+    this.#total = { ...newBalance(name, capBytes, usedBytes), limitLog };
   }
 
   #attribute(callId: number, bytes: number): void {
@@ -254,20 +265,25 @@ export class MemoryBudget {
   ) {
     this.limitBytes = limitBytes;
     const totalBytes = budgetBytesOf(limitBytes - reservedBytes);
-    this.#total = newBalance(totalBytes);
+    this.#total = { ...newBalance("memory budget", totalBytes), limitLog: new LimitLog() };
     this.#buffers = new BufferPool(totalBytes * POOLED_FRACTION);
     const connectionsMax = Math.ceil(limitBytes / LIMIT_BYTES_PER_CONNECTION);
-    this.#clients = new ClientTable(Math.min(CONNECTIONS_MAX, connectionsMax));
+    this.#clients = new ClientTable(Math.min(CONNECTIONS_MAX, connectionsMax), this.limitLog);
     for (const name of Object.keys(ACCOUNTS) as AccountName[]) {
       const { min, max } = ACCOUNTS[name];
       const capBytes = Math.max(min, Math.floor((max * totalBytes) / TOTAL_BYTES_MAX)) * MIB;
-      this.#accounts.set(name, newBalance(caps[name] ?? capBytes));
+      this.#accounts.set(name, newBalance(`memory for ${name}`, caps[name] ?? capBytes));
     }
   }
 
   /** The client connections of the process. The memory limit bounds their number. */
   get clients(): ClientTable {
     return this.#clients;
+  }
+
+  /** The log of all limits of the process, also of those that are not about memory. */
+  get limitLog(): LimitLog {
+    return this.#total.limitLog;
   }
 
   /** The buffer pool of the process. A buffer that is in use counts in its owner's account. */

@@ -56,7 +56,10 @@ export class Reservations {
     if (this.#open.has(reservation) && bytes > 0 && this.#excessBytes + bytes > 0) {
       if (insists || reservation.bytes + bytes <= SMALL_RESERVATION_BYTES)
         this.#evictHeaviest(reservation, bytes);
-      else if (!this.#reclaim(reservation, bytes)) return false;
+      else if (!this.#reclaim(reservation, bytes)) {
+        this.memory.logFull(reservation.party);
+        return false;
+      }
     }
     if (!this.#open.has(reservation)) return false;
     reservation.bytes += bytes;
@@ -130,6 +133,7 @@ export class Reservations {
   #evict(reservation: Reservation): void {
     if (!this.#open.has(reservation)) return;
     this.close(reservation);
+    this.memory.logFull(reservation.party);
     reservation.onEvicted();
   }
 }

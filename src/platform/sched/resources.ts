@@ -25,6 +25,7 @@ export function withResources(platform: Platform, memoryLimitBytes = 0): Process
   const establishedMax = Math.floor(clientConnectionsMax * ESTABLISHED_FRACTION);
   memory.clients.connectionsMax = Math.min(memory.clients.connectionsMax, establishedMax);
   memory.buffers.overwrites = platform.overwritesBuffers === true;
+  memory.limitLog.writeTo(platform);
   memory.registerMetrics(platform.metrics);
   const scheduler = new Scheduler(platform.clock, platform.isNetworkBehind);
   return { ...platform, scheduler, memory };

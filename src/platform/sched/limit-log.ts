@@ -1,0 +1,49 @@
+import type { Platform } from "../platform.ts";
+import { clientOf, type Party } from "./fair-share.ts";
+
+/** A client that stays at a limit is logged again after this time. */
+export const LIMIT_LOG_PERIOD_MS = 60_000;
+/** The clients that one limit names in a period, so that a flood at it hides no other limit. */
+const CLIENTS_MAX = 4;
+/** The limits that are named in a period. It is more than any overload reaches. */
+const LIMITS_MAX = 32;
+
+/** Logs which client has reached which limit, at a bounded rate. A process has one. */
+export class LimitLog {
+  #platform: Pick<Platform, "clock" | "logger"> | null = null;
+  /** The clients that were logged in this period, by limit. */
+  readonly #logged = new Map<string, Set<string>>();
+  #periodEndMs = -Infinity;
+  #omitted = 0;
+
+  /** Nothing is logged before this call. */
+  writeTo(platform: Pick<Platform, "clock" | "logger">): void {
+    this.#platform = platform;
+  }
+
+  /** Call whenever a limit acts. The text of `limit` must not depend on the client's input. */
+  reached(limit: string, party: Party, method?: string): void {
+    if (this.#platform === null) return;
+    const nowMs = this.#platform.clock.monotonicMs();
+    if (nowMs >= this.#periodEndMs) {
+      this.#periodEndMs = nowMs + LIMIT_LOG_PERIOD_MS;
+      this.#logged.clear();
+    }
+    const clients = this.#logged.get(limit) ?? new Set();
+    const isFull =
+      clients.size === 0 ? this.#logged.size >= LIMITS_MAX : clients.size >= CLIENTS_MAX;
+    if (isFull || clients.has(clientOf(party))) {
+      this.#omitted += 1;
+      return;
+    }
+    this.#logged.set(limit, clients.add(clientOf(party)));
+    this.#platform.logger.log("warn", "a client has reached a limit", {
+      limit,
+      remote: party.address,
+      user: party.user ?? undefined,
+      method,
+      "omitted-lines": this.#omitted,
+    });
+    this.#omitted = 0;
+  }
+}
