@@ -62,3 +62,12 @@ test("a trim drops only the buffers that a whole interval has not needed", () =>
   pool.trim(3 * TRIM_INTERVAL_MS);
   assert.equal(freeCount(), 0);
 });
+
+test("a view of its end stands for the whole buffer, and every pool notices a second return", () => {
+  for (const pool of [new BufferPool(), overwritingPool()]) {
+    const bytes = pool.take(100);
+    pool.give(bytes.subarray(90));
+    assert.equal(bytes[0], pool.overwrites ? OVERWRITTEN : 0);
+    assert.throws(() => pool.give(bytes), /given twice/u);
+  }
+});

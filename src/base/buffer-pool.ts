@@ -38,6 +38,8 @@ export class BufferPool {
   readonly #freeBytesMax: number;
   /** By the capacity of their buffers. */
   readonly #classes = new Map<number, SizeClass>();
+  /** The free buffers of all classes. One that was free twice would get two owners. */
+  readonly #allFree = new Set<ArrayBufferLike>();
   #trimmedMs = 0;
   /** The bytes that found the pool full since the last trim. */
   #overflowBytes = 0;
@@ -53,6 +55,7 @@ export class BufferPool {
     const sizeClass = this.#classOf(capacity);
     const reused = sizeClass.free.pop();
     if (reused === undefined) return new Uint8Array(new ArrayBuffer(capacity), 0, length);
+    this.#allFree.delete(reused);
     sizeClass.unneeded = Math.min(sizeClass.unneeded, sizeClass.free.length);
     this.freeBytes -= capacity + BUFFER_OVERHEAD_BYTES;
     return new Uint8Array(reused, 0, length);
@@ -67,16 +70,17 @@ export class BufferPool {
 
   /** Takes back a result of `take`, or a view of its end. Nothing may use the bytes afterwards. */
   give(bytes: Uint8Array): void {
-    if (this.overwrites) bytes.fill(OVERWRITTEN);
     const length = bytes.byteOffset + bytes.length;
+    if (this.overwrites) new Uint8Array(bytes.buffer, 0, length).fill(OVERWRITTEN);
     if (length === 0 || length > this.#freeBytesMax) return;
     const { buffer } = bytes;
     const capacity = capacityFor(length);
     assert(buffer.byteLength === capacity, "buffer pool: this buffer was not taken from a pool");
     const { free } = this.#classOf(capacity);
-    if (this.overwrites) assert(!free.includes(buffer), "buffer pool: a buffer was given twice");
+    assert(!this.#allFree.has(buffer), "buffer pool: a buffer was given twice");
     if (this.freeBytes + capacity > this.#freeBytesMax) return this.#overflow(capacity);
     free.push(buffer);
+    this.#allFree.add(buffer);
     this.freeBytes += capacity + BUFFER_OVERHEAD_BYTES;
   }
 
@@ -96,7 +100,8 @@ export class BufferPool {
   #dropUnneeded(): void {
     this.#overflowBytes = 0;
     for (const [capacity, sizeClass] of this.#classes) {
-      sizeClass.free.splice(0, sizeClass.unneeded);
+      for (const buffer of sizeClass.free.splice(0, sizeClass.unneeded))
+        this.#allFree.delete(buffer);
       this.freeBytes -= sizeClass.unneeded * (capacity + BUFFER_OVERHEAD_BYTES);
       sizeClass.unneeded = sizeClass.free.length;
     }

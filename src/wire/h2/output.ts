@@ -19,8 +19,8 @@ export const BURST_SLAB_BYTES = 288 * 1024;
 const LENT_MAX = 32;
 
 /**
- * Output on its way to the socket, in slabs. Bytes that were taken are never overwritten, so the
- * socket may hold them as long as it likes. To write: call `reserve`, fill the space, move `end`.
+ * Output on its way to the socket, in slabs. Bytes that were taken stay unchanged until the owner
+ * calls `recycle`. To write: call `reserve`, fill the space, move `end`.
  *
  * Invariant: `[start, end)` of `bytes` is written and not taken; what is before `start` was taken.
  */
@@ -53,7 +53,7 @@ export class OutputBuffer {
     if (this.end + more > this.bytes.length) this.#newSlab(more);
   }
 
-  /** The pending output, which the caller may keep; null when there is none. */
+  /** The pending output, which the caller may keep until `recycle`; null when there is none. */
   take(): Uint8Array | null {
     if (this.start === this.end) return null;
     const { bytes, start, end } = this;

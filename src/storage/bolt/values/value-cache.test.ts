@@ -8,9 +8,9 @@ import { ENTRY_BYTES, ValueCache } from "./value-cache.ts";
 const VALUE_BYTES = 100;
 
 /** A cache with room for `count` values. Each value is filled with its revision. */
-function cacheFor(count: number) {
+function cacheFor(count: number, isStrict = false) {
   const pool = overwritingPool();
-  const cache = new ValueCache(pool, count * (ENTRY_BYTES + VALUE_BYTES));
+  const cache = new ValueCache(pool, count * (ENTRY_BYTES + VALUE_BYTES), isStrict);
   let main = 0;
   const add = () => {
     main += 1;
@@ -67,4 +67,17 @@ test("a value stays until its last hold is released", () => {
   assert.equal(value[0], 1);
   second.release();
   assert.equal(value[0], OVERWRITTEN);
+});
+
+test("a strict cache ends a read after VALID_READS others, unless its value is held", () => {
+  const { cache, add, addMany } = cacheFor(100, true);
+  const held = add();
+  cache.hold(held.value);
+  const { main, slot, value } = add();
+  addMany(VALID_READS);
+  assert.equal(value[0], main);
+  add();
+  assert.equal(value[0], OVERWRITTEN);
+  assert.equal(held.value[0], held.main);
+  assert.equal(cache.get(slot, main, 0)![0], main, "the value stays in the cache");
 });

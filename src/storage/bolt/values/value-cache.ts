@@ -8,7 +8,7 @@ export const ENTRY_BYTES = 256;
 interface Entry {
   readonly main: number;
   readonly sub: number;
-  readonly value: Uint8Array;
+  value: Uint8Array;
   readonly slot: number;
   /** The number of the last read that has returned the value. */
   lastRead: number;
@@ -36,9 +36,15 @@ export class ValueCache {
   #reads = 0;
   #isInBatch = false;
   #last: Entry | null = null;
+  /** The entries that the last VALID_READS reads have returned; null unless the cache is strict. */
+  readonly #recent: Set<Entry> | null;
 
-  /** The cache keeps up to `bytesMax`, and always the newest value. */
-  constructor(buffers: BufferPool, bytesMax: number) {
+  /**
+   * The cache keeps up to `bytesMax`, and always the newest value. For tests, a strict cache takes
+   * back the bytes of each read as early as it may, so that a later use shows without an eviction.
+   */
+  constructor(buffers: BufferPool, bytesMax: number, isStrict = buffers.overwrites) {
+    this.#recent = isStrict ? new Set() : null;
     this.#buffers = buffers;
     this.#bytesMax = bytesMax;
   }
@@ -92,6 +98,20 @@ export class ValueCache {
     if (!this.#isInBatch) this.#reads += 1;
     entry.lastRead = this.#reads;
     this.#last = entry;
+    if (this.#recent !== null) this.#moveExpired(this.#recent, entry);
+  }
+
+  /** Moves the cached values that no reader may use any more to other buffers. */
+  #moveExpired(recent: Set<Entry>, newest: Entry): void {
+    recent.delete(newest);
+    for (const entry of recent.add(newest)) {
+      if (this.#reads - entry.lastRead <= VALID_READS) return;
+      recent.delete(entry);
+      if (entry.users > 1 || this.#slots[entry.slot] !== entry) continue;
+      const expired = entry.value;
+      entry.value = this.#buffers.copy(expired);
+      this.#buffers.give(expired);
+    }
   }
 
   #evict(): void {
