@@ -63,7 +63,7 @@ test("a trim drops only the buffers that a whole interval has not needed", () =>
   assert.equal(freeCount(), 0);
 });
 
-test("a view of its end stands for the whole buffer, and every pool notices a second return", () => {
+test("a view stands for its whole buffer, and every pool notices a second return", () => {
   for (const pool of [new BufferPool(), overwritingPool()]) {
     const bytes = pool.take(100);
     pool.give(bytes.subarray(90));
