@@ -14,6 +14,8 @@ process.env["NODE_COMPILE_CACHE"] ??= path.join(ROOT, "node_modules", ".cache", 
 /** The exit code of a suite whose failures were all time-outs: EX_TEMPFAIL of sysexits.h. */
 export const EXIT_TIMED_OUT = 75;
 const SEED_MAX = 2 ** 32;
+/** These suites measure time or memory, so their servers do not overwrite returned buffers. */
+const MEASURING_GROUPS: readonly (keyof typeof GROUPS)[] = ["Hostile callers", "Resources"];
 
 export type { LongSize };
 
@@ -105,6 +107,8 @@ async function runSuite(name: string, options: LongOptions): Promise<LongResult>
   try {
     const { module, args, hasIoThreads } = invocationOf(name, options.args);
     if (hasIoThreads) process.env["ETCD_IO_THREADS"] ??= "2";
+    if (!MEASURING_GROUPS.includes(SUITES[name]!.group))
+      process.env["SKEIN_OVERWRITE_BUFFERS"] ??= "1";
     const url = pathToFileURL(path.join(ROOT, module)).href;
     const suite = (await import(url)) as LongSuite;
     const result = await suite.run({ ...options, args });
