@@ -6,8 +6,8 @@ import { BoltError } from "../storage/bolt/pages/error.ts";
 
 /**
  * Wraps a platform so that the first disk fault thrown in a timer or socket callback goes to
- * `onFault`. Any such callback may read a database page, and throws if the page is damaged. Its
- * work is then half done, so the member must stop writing; later errors are ignored. Any other
+ * `onFault`. Readers that can survive a damaged page catch its error before (ADR 0083). Any other
+ * work is half done, so the member must stop writing; later errors are ignored. Any other
  * error is a bug and is rethrown. Disk callbacks need no guard, because they read no pages.
  */
 export function guardedPlatform(platform: Platform, onFault: (error: Error) => void): Platform {

@@ -25,6 +25,11 @@ export function checkBeforeServing(
   const timeoutMs = proposalTimeoutMs(electionTimeoutMs);
   const requester = { platform, memberId, clusterId, membership, timeoutMs };
   service.hashes.at(0, (own) => {
+    if (own === "damaged") {
+      const remedy = "Start it again when the other members are a healthy majority.";
+      done(new DamageError("database", "a page of the database is damaged", remedy));
+      return;
+    }
     if (typeof own === "string") {
       const name = memberId.toString(16);
       done(new StartError(`${name} failed to fetch hash (${own})`, "Start it again."));

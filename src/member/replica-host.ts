@@ -65,7 +65,7 @@ export class ReplicaHost {
     const { platform, transport } = options;
     this.keySpaces = options.newProvider({ platform, transport, onFatal });
     options.dispatcher.addRefusals(() => this.#replica?.forks.refusals() ?? []);
-    options.dispatcher.addRefusals(() => this.#replica?.selfCheck?.refusals() ?? []);
+    options.dispatcher.addRefusals(() => this.#replica?.storage.damageReport.refusals() ?? []);
     options.dispatcher.intercept(forkReadGate(() => this.#replica?.forks));
     this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
       isBehind: () => this.#isBehind(),

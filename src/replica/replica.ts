@@ -170,7 +170,7 @@ export class Replica implements Stores {
       membership: this.membership,
       onLeaseChange: (change) => lessor.leaseChanged(change),
       onPublish: () => this.service.watch.published(),
-      onCompacted: () => this.service.compactionFinished(),
+      onCompacted: (damage) => this.service.compactionFinished(damage),
     });
     this.store = this.storage.store;
     this.history = openHistory(platform.disk, config.dataDir, this);
@@ -280,6 +280,7 @@ export class Replica implements Stores {
     this.service.tick();
     this.#startAutoCompaction();
     this.storage.tick();
+    this.selfCheck?.tick();
   }
 
   /** To be called after a fatal fault: nothing more is committed, sent or applied. */
@@ -445,6 +446,7 @@ export class Replica implements Stores {
     return new SelfCheck({
       platform: this.#platform,
       config: this.#config,
+      alarms: this.alarms,
       transport: this.#peers.transport,
       start,
       membership,

@@ -24,6 +24,16 @@ export class DamageError extends StartError {
 }
 
 /**
+ * A running member stops for a page that fails its checksum. It has seen that the other members
+ * agree and that nothing speaks against their data, so their copies count for its repair.
+ */
+export class PlannedRepairError extends DamageError {
+  constructor(message: string) {
+    super("database", message, "Check the disk, and start the member again.");
+  }
+}
+
+/**
  * A member that has run before does not find its data. A wrong flag or a volume that is not mounted
  * looks the same as a lost disk, so only `--rejoin` allows a repair.
  */

@@ -44,6 +44,8 @@ export class CallTable implements ReplySink {
   /** Messages that front ends are still pulling. A message can outlive its call. */
   readonly pulled = new Map<CallId, PulledMessage>();
   readonly fault: ReplySink["fault"];
+  /** See `RpcService.failureOf`. */
+  failureOf = (_error: unknown): WireError | null => null;
   readonly #calls: Call[] = [];
   readonly #free: Call[] = [];
   readonly #deadlines: Deadlines;
@@ -246,7 +248,7 @@ export class CallTable implements ReplySink {
         } catch (error) {
           // The front end is in the middle of a write, so it must be the one that ends the call.
           this.fault(NO_CALL, error);
-          message.fail(WIRE_ERRORS.handlerFault);
+          message.fail(this.failureOf(error) ?? WIRE_ERRORS.handlerFault);
           return -1;
         }
       },

@@ -113,6 +113,8 @@ export interface RpcService {
   admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | Wait | null;
   /** The user that a token or a certificate is known to name. For fair shares, not for access. */
   userOf?(token: string | undefined, tlsIdentity: string | null): string | null;
+  /** The answer to a call whose handler has thrown `error`, if that is neither a bug nor fatal. */
+  failureOf?(error: unknown): WireError | null;
   /** True if an exception of a handler must end the process, and not only its call. */
   isFatal?(error: unknown): boolean;
   /** A front end is about to write to its sockets. Replies made now are part of that write. */

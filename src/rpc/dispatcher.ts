@@ -64,6 +64,7 @@ export class Dispatcher {
       disk?.reads,
       memory.limitLog,
     );
+    this.calls.failureOf = (error) => this.#service?.failureOf?.(error) ?? null;
     this.#logger = logger;
     memory.reclaimWith(new CallShares(clock, this.calls, memory.limitLog));
     this.#memory = memory.account("waitingCalls");
@@ -95,10 +96,12 @@ export class Dispatcher {
   }
 
   /**
-   * Logs an unexpected exception of the code that handles a call, and fails that call.
+   * Fails the call whose handler has thrown `error`, and logs the error if it is unexpected.
    * @throws `error` if the service finds it fatal.
    */
   fault(callId: CallId, error: unknown): void {
+    const failure = this.calls.failureOf(error);
+    if (failure !== null) return this.calls.evict(callId, failure);
     if (this.#logger === undefined || this.#service?.isFatal?.(error) === true) throw error;
     this.#logger.log("error", "failed to handle a request", {
       method: this.calls.find(callId)?.method.path,

@@ -99,6 +99,16 @@ export const WIRE_ERRORS = {
     Code.internal,
     "skein: the server failed while it handled this request; its log has the cause",
   ),
+  damaged: failure(
+    Code.dataLoss,
+    "skein: DAMAGED_PAGE: this member cannot read a page of its database; " +
+      "skeinctl endpoint status shows the remedy",
+  ),
+  /** etcd's clients repeat a read with this code, at their next endpoint. */
+  damagedHere: failure(
+    Code.unavailable,
+    "skein: DAMAGED_PAGE: this member cannot read a page of its database; try another member",
+  ),
   noLeader: failure(Code.unavailable, "etcdserver: no leader"),
   notCapable: failure(Code.failedPrecondition, "etcdserver: not capable"),
   stopped: failure(Code.unavailable, "etcdserver: server stopped"),

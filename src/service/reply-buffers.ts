@@ -4,6 +4,7 @@ import type { MemoryAccount, MemoryBudget } from "../platform/sched/memory-budge
 import type { Scheduler, StepOutcome, Task } from "../platform/sched/scheduler.ts";
 import type { ByteSource } from "../rpc/rpc.ts";
 import type { ReadView } from "../state/mvcc/store/store.ts";
+import { isPageDamage } from "../storage/bolt/pages/error.ts";
 
 /** Bytes copied in one step, well within a time slice. */
 const PIECE_BYTES = 64 * 1024;
@@ -43,6 +44,8 @@ class BufferedSource implements ByteSource, Task {
   #pieces: Queue<Uint8Array> | null = null;
   #pieceAt = 0;
   #reservedBytes = 0;
+  /** The damage at which buffering has ended. The client's next read fails with it. */
+  #damage: Error | null = null;
 
   constructor(buffers: ReplyBuffers, source: ByteSource, totalBytes: number, view: ReadView) {
     this.#buffers = buffers;
@@ -56,6 +59,7 @@ class BufferedSource implements ByteSource, Task {
   }
 
   read(into: Uint8Array, at: number, maxBytes: number): number {
+    if (this.#damage !== null) throw this.#damage;
     const piece = this.#pieces?.peek();
     if (piece === undefined) return this.#readSource(into, at, maxBytes);
     const part = piece.subarray(this.#pieceAt, this.#pieceAt + maxBytes);
@@ -96,6 +100,12 @@ class BufferedSource implements ByteSource, Task {
     if (this.#sourceBytes > 0) return "again";
     this.#view.close();
     return "done";
+  }
+
+  onError(error: unknown): void {
+    if (!isPageDamage(error)) throw error;
+    this.#damage = error;
+    this.#view.close();
   }
 
   /** Returns -1 once the source has ended, failed or been released. */

@@ -31,6 +31,7 @@ import type { ServiceOptions, SharedParts } from "./shared-parts.ts";
 import { bindHandlers, type HandlerParts, type ServiceHandlers } from "./handlers.ts";
 import { WatchService } from "./watch/watch-service.ts";
 import { SettingsService } from "./settings/settings-service.ts";
+import { isPageDamage } from "../storage/bolt/pages/error.ts";
 
 const BUILT_IN_ERRORS = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError];
 
@@ -156,8 +157,15 @@ export class Service implements RpcService {
     return this.shared.access.authenticator.userOf(token, tlsIdentity);
   }
 
+  /** A damaged page fails only the call that reads it. The file of a shard stops the member. */
+  failureOf(error: unknown): WireError | null {
+    const { database, stores } = this.#options;
+    if (!isPageDamage(error) || error.file !== database.backend.damage?.file) return null;
+    return stores.membership.list().length > 1 ? WIRE_ERRORS.damagedHere : WIRE_ERRORS.damaged;
+  }
+
   /**
-   * Handlers call into Raft and storage. Those report broken invariants and damage with error
+   * Handlers call into Raft and storage. Those report broken invariants and disk faults with error
    * classes of their own, all of which must reach the code that stops or repairs the member.
    */
   isFatal(error: unknown): boolean {
@@ -201,9 +209,13 @@ export class Service implements RpcService {
     this.locks.tick();
   }
 
-  /** Call when all compaction work is done. */
-  compactionFinished(): void {
-    this.shared.compactions.finished();
+  /** Call when all compaction work is done, or has ended at `damage`. */
+  compactionFinished(damage?: Error): void {
+    const { compactions } = this.shared;
+    if (damage === undefined) return compactions.finished();
+    for (const callId of compactions.giveUp()) {
+      this.#options.dispatcher.calls.abort(callId, WIRE_ERRORS.damaged);
+    }
   }
 
   /** Begins a graceful shutdown: ends long-lived calls and refuses new ones. */

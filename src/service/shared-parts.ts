@@ -29,6 +29,7 @@ import { timeoutReason } from "./propose/timeout-reason.ts";
 import { PendingReads } from "./reads.ts";
 import { ReplyBuffers } from "./reply-buffers.ts";
 import { UnreadReplies } from "./unread-replies.ts";
+import type { BoltBackend } from "../storage/bolt/tree/bolt-backend.ts";
 
 /** The settings that the service reads. `MemberConfig` explains them. */
 export interface ServiceConfig {
@@ -43,14 +44,14 @@ export interface ServiceConfig {
 
 /** The database file of a replica. */
 export interface Database {
-  readonly backend: SizedBackend & BackendReader;
+  readonly backend: SizedBackend & BackendReader & Pick<BoltBackend, "damage">;
   readonly quota: Quota;
   /** True while an accepted compaction is not finished. */
   readonly isCompacting: boolean;
   /** The storage version; empty if the database has none. */
   readonly versionText: string;
   /** Defragments the file, and calls `done` at the end. */
-  defragment(done: () => void): void;
+  defragment(done: (damage?: Error) => void): void;
   /** Opens the present state. Returns null if that is not possible at this moment. */
   openRoot(): BackendRoot | null;
   /** Commits, and opens a database snapshot. Returns null if the caller should try again later. */

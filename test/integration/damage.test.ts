@@ -10,6 +10,7 @@ import type { Disk } from "../../src/platform/disk.ts";
 import type { Logger } from "../../src/platform/logger.ts";
 import { nodePlatform } from "../../src/platform/node/platform.ts";
 import { BoltError } from "../../src/storage/bolt/pages/error.ts";
+import { waitFor } from "../until.ts";
 
 const MIB = 1024 * 1024;
 /** Number of values of 1 MiB; more than the cache for large pages holds (16 MiB). */
@@ -46,7 +47,7 @@ function damagedDisk(disk: Disk, isDamaged: () => boolean): Disk {
   });
 }
 
-test("a page that changed on the disk stops its member, not the process", async (t) => {
+test("a damaged page fails a read; in apply it stops its member, not the process", async (t) => {
   const dataDir = mkdtempSync(path.join(os.tmpdir(), "skein-damage-"));
   t.after(() => rmSync(dataDir, { recursive: true, force: true }));
   const said: unknown[] = [];
@@ -70,11 +71,22 @@ test("a page that changed on the disk stops its member, not the process", async 
     return startMember(config, { ...platform, disk });
   };
   const member = await start();
+  t.after(() => member.close());
   const client = new Client({ endpoints: [member.clientUrls[0]!] });
   t.after(() => client.close());
   for (let i = 0; i < VALUES; i += 1) await client.kv.put(`k${i}`, Buffer.alloc(MIB, i));
   isDamaged = true;
-  const reads = Array.from({ length: VALUES }, (_, i) => client.kv.get(`k${i}`).catch(() => null));
+  const reads = Array.from({ length: VALUES }, (_, i) => client.kv.get(`k${i}`));
+  const outcomes = await Promise.allSettled(reads);
+  for (const [i, outcome] of outcomes.entries()) {
+    if (outcome.status === "rejected") assert.match(String(outcome.reason), /DAMAGED_PAGE/u);
+    else assert.ok(Buffer.alloc(MIB, i).equals(outcome.value!.value));
+  }
+  assert.match((await client.maintenance.status()).errors.join(), /^DAMAGED_PAGE/u);
+  await waitFor("log line", async () => said.length > 0);
+  assert.match(JSON.stringify(said.shift()), /a file of this member is damaged/u);
+  const damaged = outcomes.findIndex(({ status }) => status === "rejected");
+  const write = client.kv.put(`k${damaged}`, "", { ignoreValue: true }).catch(() => null);
   const reason = await member.closed;
   assert.ok(reason instanceof BoltError, String(reason));
   assert.match(reason.message, /page does not match its checksum \(.*snap\/db, page \d+ at byte/);
@@ -87,13 +99,13 @@ test("a page that changed on the disk stops its member, not the process", async 
     },
   ]);
   client.close();
-  await Promise.all(reads);
+  await write;
   // The disk itself has the right bytes. The member stopped without writing damaged ones, so the
   // next start succeeds.
   isDamaged = false;
   const second = await start();
   assert.equal(second.status().keys, VALUES);
-  assert.equal(second.status().revision, VALUES + 1);
+  assert.equal(second.status().revision, VALUES + 2);
   await second.close();
   assert.equal(await second.closed, null);
 });

@@ -1,7 +1,8 @@
 import { diskFault } from "../../replica/disk-fault.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { DiskError } from "../../platform/disk.ts";
-import { BoltError } from "../../storage/bolt/pages/error.ts";
+import { BoltError, isPageDamage } from "../../storage/bolt/pages/error.ts";
+import { reasonOf } from "../../replica/repair/damage.ts";
 
 /** Why a start has failed, and what the operator can do. */
 export interface StartFailure {
@@ -18,8 +19,18 @@ export function explainStartFailure(error: unknown): StartFailure {
   return { message: error instanceof Error ? error.message : String(error), remedy: "" };
 }
 
+/** The ways out for a member that has stopped at a damaged page. The first one loses least. */
+function pageRemedy({ file, remedy }: BoltError): string {
+  return (
+    "With three or more voters, bring the others up, and start this member with self-repair " +
+    `on: nothing is lost. Otherwise: ${remedy} Keep the damaged file, because it may have keys ` +
+    `that a snapshot lacks: skeinctl --snapshot ${file} --allow-damaged get "" --prefix reads them.`
+  );
+}
+
 /** Explains a disk failure or database corruption. Returns null for any other error. */
 export function explainFault(error: unknown): StartFailure | null {
+  if (isPageDamage(error)) return { message: reasonOf(error), remedy: pageRemedy(error) };
   if (error instanceof BoltError) return { message: error.message, remedy: error.remedy };
   if (!(error instanceof DiskError)) return null;
   const { kind, remedy } = diskFault(error);

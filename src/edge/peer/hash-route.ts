@@ -22,10 +22,11 @@ const REQUEST_BYTES_MAX = 4096;
  * after a timeout, and each further scan would slow the others.
  */
 const IN_FLIGHT_MAX = 2 * HASHES_MAX;
-/** etcd's callers look for these texts. */
+/** Why a member has no hash. etcd's callers look for the first two texts. */
 const REFUSALS = {
   compacted: "mvcc: required revision has been compacted",
   future: "mvcc: required revision is a future revision",
+  damaged: "a page of this member's database is damaged",
 } as const;
 const BUSY = "too many hashes are being computed";
 

@@ -13,12 +13,13 @@ import { readMemberList } from "../../replica/bootstrap/member-list.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { readHistory } from "../../replica/storage/history-file.ts";
-import { hasMajorityWithout } from "../../replica/repair/damage.ts";
+import { hasMajorityWithout, isRepairPlanned } from "../../replica/repair/damage.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import {
   collectHashes,
   hashTimeoutMs,
   healthyMajority,
+  isDonor,
   type MemberHash,
   requestHash,
 } from "../../replica/repair/member-hashes.ts";
@@ -155,14 +156,15 @@ function* compare(
   const timeoutMs = hashTimeoutMs(requestMs, reporter.databaseBytes);
   const query = { clusterId: reporter.clusterId, revision, timeoutMs };
   const others = members.filter((member) => member !== own);
+  // A member without data has nothing that copies could outvote. And without this member, the
+  // others may be too few ever to confirm a copy.
+  const countsCopies = isRequested || isRepairPlanned(disk, config.dataDir);
   // etcd refuses a revision that it has not applied yet.
   yield* routine.sleep(config.heartbeatIntervalMs);
   const majority = yield* routine.request<readonly MemberHash[] | string>((platform, done) => {
     collectHashes(platform, others, query, (hashes, isComplete) => {
-      // A member without data has nothing that copies could outvote. And without this member, the
-      // others may be too few ever to confirm a copy.
-      const found = healthyMajority(members, hashes, { countsCopies: isRequested });
-      const hasDonor = found?.some((hash) => hash.reporter !== null) === true;
+      const found = healthyMajority(members, hashes, { countsCopies });
+      const hasDonor = found?.some(isDonor) === true;
       if (hasDonor || isComplete) done(hasDonor ? found : whyNoMajority(members, hashes));
     });
   });

@@ -37,6 +37,7 @@ import { type Contacts, findMajority, type RepairContext, RepairRefused } from "
 import { Marks } from "../../replica/repair/marks.ts";
 import type { Steps } from "../../replica/repair/routine.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
+import { isDonor } from "../../replica/repair/member-hashes.ts";
 
 /**
  * How many transfers may fail before the member gives up. Before each transfer, it compares the
@@ -70,7 +71,7 @@ export function* replaceDatabase(context: RepairContext): Steps<void> {
       const { majority } = yield* findMajority(context, contacts, ({ id }) => id === log.memberId);
       // The leader comes first, because it retains the entries that follow its snapshot.
       const donors = majority
-        .filter(({ reporter }) => reporter !== null)
+        .filter(isDonor)
         .sort((a, b) => Number(b.reporter!.isLeader) - Number(a.reporter!.isLeader));
       const { member: donor } = donors[Math.floor(attempt / 2) % donors.length]!;
       const fields = { "remote-peer-id": donor.id.toString(16) };

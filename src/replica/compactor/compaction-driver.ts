@@ -6,6 +6,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { Committer } from "../../state/apply/committer.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 
 /** Retry interval while a read view still needs the revisions to remove, in ms. */
 const WAIT_FOR_VIEWS_MS = 50;
@@ -42,8 +43,8 @@ export interface CompactionDriverOptions {
   readonly batchRevisions: number;
   /** Pause between batches (etcd: --compaction-sleep-interval). */
   readonly sleepMs: number;
-  /** The work is done and durable. */
-  readonly onFinished: () => void;
+  /** The work is done and durable, or has ended at `damage`. */
+  readonly onFinished: (damage?: Error) => void;
   readonly observer: CompactionObserver;
 }
 
@@ -92,7 +93,8 @@ export class CompactionDriver implements Task {
       clock.startTimer(POLL_MS.disk, this.#schedule);
       return "asleep";
     }
-    const state = this.#slice(deadlineMs);
+    const state = this.#sliceUpToDamage(deadlineMs);
+    if (state === "damaged") return "done";
     if (state instanceof DiskWait) return state;
     if (state === "idle") {
       if (committer.isSealed) return "done";
@@ -130,6 +132,18 @@ export class CompactionDriver implements Task {
       onFinished();
     }
   };
+
+  /** Damage ends the removal until the next compaction. For reads, this one stays in effect. */
+  #sliceUpToDamage(deadlineMs: number): "idle" | "working" | "waiting" | "damaged" | DiskWait {
+    try {
+      return this.#slice(deadlineMs);
+    } catch (error) {
+      if (!isPageDamage(error)) throw error;
+      this.#running = false;
+      this.#options.onFinished(error);
+      return "damaged";
+    }
+  }
 
   #slice(deadlineMs: number): "idle" | "working" | "waiting" | DiskWait {
     const { clock, store, batchRevisions } = this.#options;

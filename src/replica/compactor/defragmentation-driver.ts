@@ -8,6 +8,7 @@ import type { Defragmentation } from "../../storage/bolt/tree/defragmentation.ts
 import type { Committer } from "../../state/apply/committer.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import { DefragmentationPolicy } from "./defragmentation-policy.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 
 /** The pause after a time slice under load: the work then takes a fifth of the event loop. */
 const PAUSE_MS = 2;
@@ -37,6 +38,8 @@ export interface DefragmentationDriverOptions {
   readonly backend: BoltBackend;
   /** Times each run, for metrics. */
   readonly stopwatch?: Stopwatch;
+  /** If true, a damaged page ends only the run. Otherwise its error goes to the event loop. */
+  readonly survivesDamage?: boolean;
 }
 
 /**
@@ -48,8 +51,8 @@ export class DefragmentationDriver implements Task {
   readonly #policy = new DefragmentationPolicy();
   #work: Defragmentation | null = null;
   /** Callbacks for the end of this run, and for the end of the next run. */
-  #waiting: (() => void)[] = [];
-  #next: (() => void)[] = [];
+  #waiting: ((damage?: Error) => void)[] = [];
+  #next: ((damage?: Error) => void)[] = [];
   /** When the commit began that has to be durable before the next slice; -1: there is none. */
   #commitMs = -1;
   /** The batch of that commit. */
@@ -85,7 +88,7 @@ export class DefragmentationDriver implements Task {
    * possible. It gives up when a reader keeps old pages for more than five seconds; the rest is
    * then left to a later run.
    */
-  request(done: () => void): void {
+  request(done: (damage?: Error) => void): void {
     this.#next.push(done);
     this.#hurryEndMs = this.#options.clock.monotonicMs() + HURRY_MS;
     if (this.#work === null) this.#begin();
@@ -160,7 +163,8 @@ export class DefragmentationDriver implements Task {
     }
     if (this.#batchStartIndex < 0) this.#batchStartIndex = committer.consistentIndex;
     const isOver = (): boolean => clock.monotonicMs() >= deadlineMs;
-    let state = this.#owesCommit ? "commit" : backend.reads.attempt(() => this.#work!.step(isOver));
+    let state = this.#owesCommit ? "commit" : this.#move(isOver);
+    if (state === "damaged") return "done";
     if (state instanceof DiskWait) return state;
     this.#wasHeld ||= state === "held";
     if (state === "done" && this.#beginsAgain()) state = "working";
@@ -182,6 +186,17 @@ export class DefragmentationDriver implements Task {
     return "asleep";
   }
 
+  /** Moves some pages. A damaged page stays where it is, and ends the run. */
+  #move(isOver: () => boolean): ReturnType<Defragmentation["step"]> | "damaged" | DiskWait {
+    try {
+      return this.#options.backend.reads.attempt(() => this.#work!.step(isOver));
+    } catch (error) {
+      if (!isPageDamage(error) || this.#options.survivesDamage !== true) throw error;
+      this.#end(error);
+      return "damaged";
+    }
+  }
+
   /** True if the member has handled a read or a write since the previous call. */
   #hasNewRequests(): boolean {
     const { committer, store } = this.#options;
@@ -200,12 +215,12 @@ export class DefragmentationDriver implements Task {
     return true;
   }
 
-  #end(): void {
-    this.#endTiming?.();
+  #end(damage?: Error): void {
+    if (damage === undefined) this.#endTiming?.();
     this.#work?.end();
     this.#work = null;
     this.#policy.ended(this.#options.clock.monotonicMs());
-    for (const done of this.#waiting.splice(0)) done();
+    for (const done of this.#waiting.splice(0)) done(damage);
     if (this.#next.length > 0) this.#begin();
   }
 }

@@ -12,6 +12,7 @@ import {
   type DamagedPart,
   DamageError,
   MissingDataError,
+  PlannedRepairError,
   RecheckError,
   StartError,
 } from "../start-error.ts";
@@ -27,6 +28,9 @@ const DATABASE_CODES: readonly string[] = ["damaged", "invalid", "truncated"];
 const LOG_CODES: readonly string[] = [
   ...["corrupt", "torn", "entry-gap", "file-gap", "unexpected-type", "snapshot-mismatch"],
 ];
+
+/** The last line of the mark `needs-repair` after a PlannedRepairError. */
+const PLANNED_LINE = "planned\n";
 
 /** The part that `error` shows to be damaged. Null if the error does not prove damage. */
 export function damagedPart(error: unknown): DamagedPart | null {
@@ -58,13 +62,20 @@ export function markForRepair(
   const part = damagedPart(error);
   if (part === null || config.selfRepair === "off") return false;
   if (!hasMajorityWithout(replica.membership.list(), replica.start.memberId)) return false;
+  const plan = error instanceof PlannedRepairError ? PLANNED_LINE : "";
   try {
-    new Marks(disk, config.dataDir).set("needs-repair", `${part}\n${reasonOf(error)}\n`);
+    new Marks(disk, config.dataDir).set("needs-repair", `${part}\n${reasonOf(error)}\n${plan}`);
     return true;
   } catch (failure) {
     if (failure instanceof DiskError) return false;
     throw failure;
   }
+}
+
+/** True if the member has stopped with a PlannedRepairError. @throws DiskError. */
+export function isRepairPlanned(disk: Disk, dataDir: string): boolean {
+  const marks = new Marks(disk, dataDir);
+  return marks.has("needs-repair") && marks.read("needs-repair").endsWith(`\n${PLANNED_LINE}`);
 }
 
 /**
@@ -80,7 +91,8 @@ export function pendingDamage(disk: Disk, config: MemberConfig): DamageError | n
   }
   const remedy =
     "Start it again when a majority of the other members is healthy, or remove it from the " +
-    "cluster and add it again. To use its data as it is, start it once with --self-repair=false.";
+    "cluster and add it again. If only its hash differs, one start with --self-repair=false " +
+    "uses its data as it is.";
   if (marks.has("rejoining")) {
     return new DamageError("log", "this member has lost its log, and has not rejoined yet", remedy);
   }

@@ -93,6 +93,11 @@ export function collectHashes(
   }
 }
 
+/** True if the member can send its database to a member that is being repaired. */
+export function isDonor({ reporter }: MemberHash): boolean {
+  return reporter !== null && reporter.isDamaged !== true;
+}
+
 /** The size of a majority of the voters among `members`. */
 export function quorumOf(members: readonly ClusterMember[]): number {
   return Math.floor(members.filter(({ isLearner }) => !isLearner).length / 2) + 1;

@@ -36,7 +36,6 @@ export class Scrubber {
   readonly #scrubbedBytes: Counter;
   /** The segment that was verified last. */
   #segment = "";
-  #hasDamagedPage = false;
 
   constructor(options: ScrubberOptions) {
     this.#options = options;
@@ -45,11 +44,6 @@ export class Scrubber {
       name: "skein_scrubbed_bytes_total",
       help: "Bytes of the database that were read in the background against their checksums.",
     });
-  }
-
-  /** True if the last round ended at a damaged page. The next round verifies that page again. */
-  get hasDamagedPage(): boolean {
-    return this.#hasDamagedPage;
   }
 
   /** Verifies the next part of the database and one WAL segment. Returns the damage, or null. */
@@ -82,10 +76,6 @@ export class Scrubber {
           return pages.isAtStart || bytes >= ROUND_BYTES ? "done" : "again";
         }),
       );
-      this.#hasDamagedPage = false;
-    } catch (error) {
-      if (damagedPart(error) !== null) this.#hasDamagedPage = true;
-      throw error;
     } finally {
       this.#scrubbedBytes.add(bytes);
     }

@@ -7,7 +7,6 @@ import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { Message, MessageType } from "../../raft/message.ts";
-import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { RepairHelper, Reporter } from "../../service/maintenance/hash-messages.ts";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
@@ -15,21 +14,25 @@ import type { Service } from "../../service/service.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
 import { raiseCorrupt } from "../corruption/monitor.ts";
-import { DamageError, RecheckError } from "../start-error.ts";
+import { DamageError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import type { ReplicaStorage } from "../storage/replica-storage.ts";
-import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
+import { reasonOf } from "./damage.ts";
 import { Marks } from "./marks.ts";
 import { Routine, type Steps } from "./routine.ts";
 import { Scrubber } from "./scrubber.ts";
 import {
   collectHashes,
+  type HashQuery,
   hashTimeoutMs,
   judge,
   type MemberHash,
   mayRepair,
   suspectsOf,
 } from "./member-hashes.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
+import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
+import { RepairPlanner } from "./repair-planner.ts";
 
 /** The first comparison is early, because files are mostly changed while a member is down. */
 export const FIRST_CHECK_MS = 15_000;
@@ -46,19 +49,10 @@ export const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
 /** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
 export const ATTEMPTS = 3;
 
-const DAMAGED_PAGE: Refusal = {
-  name: "DAMAGED_PAGE",
-  message:
-    "a page of the database is damaged, so snapshots fail, and a request that reads the page " +
-    "can stop this member. It repairs itself when all other voters are connected and are a " +
-    "majority. With two voters, replace it. If it is the only member, restore a snapshot",
-  refusesReads: false,
-  servesWrites: true,
-};
-
 export interface SelfCheckOptions {
   readonly start: StartState;
   readonly membership: Membership;
+  readonly alarms: Alarms;
   readonly storage: ReplicaStorage;
   readonly group: Group;
   readonly history: TermHistory;
@@ -81,6 +75,9 @@ export class SelfCheck implements RepairHelper {
   readonly #scrubber: Scrubber;
   readonly #comparisons: Labelled<Counter>;
   readonly #damageFound: Counter;
+  readonly #planner: RepairPlanner;
+  /** The damage that the scrubber's last round has found, unless it is a page of the database. */
+  #fileDamage: Error | null = null;
   #isCopy: boolean;
   /** True until a comparison confirms this member's hash. */
   #isInDoubt = true;
@@ -97,6 +94,7 @@ export class SelfCheck implements RepairHelper {
     this.#marks = new Marks(platform.disk, config.dataDir);
     this.#isCopy = this.#marks.has("copied");
     this.#checks = new Routine(platform);
+    this.#planner = this.#newPlanner();
     const oldSegments = start.unread ?? [];
     this.#scrubber = new Scrubber({ platform, config, storage, oldSegments, writes: () => group });
     this.#comparisons = platform.metrics.counters({
@@ -119,11 +117,12 @@ export class SelfCheck implements RepairHelper {
   /** Idempotent. */
   stop(): void {
     this.#checks.stop();
+    this.#planner.stop();
   }
 
-  /** For `Dispatcher.refusals`. */
-  refusals(): readonly Refusal[] {
-    return this.#scrubber.hasDamagedPage ? [DAMAGED_PAGE] : NO_REFUSALS;
+  /** Call once per tick. Plans a repair if any read has found damage. */
+  tick(): void {
+    this.#planner.check();
   }
 
   reporter(): Reporter {
@@ -132,7 +131,8 @@ export class SelfCheck implements RepairHelper {
     const databaseBytes = storage.backend.sizeInUseBytes;
     const { isLeader } = group;
     const history = String(this.#options.history);
-    return { id, clusterId, isCopy: this.#isCopy, isLeader, databaseBytes, history };
+    const isDamaged = storage.backend.damage !== null;
+    return { id, clusterId, isCopy: this.#isCopy, isDamaged, isLeader, databaseBytes, history };
   }
 
   agreed(revision: number): void {
@@ -162,6 +162,22 @@ export class SelfCheck implements RepairHelper {
     group.sendsSnapshot(id);
     transport.send([message]);
     return true;
+  }
+
+  #newPlanner(): RepairPlanner {
+    const { platform, config, start, membership, alarms, storage, service } = this.#options;
+    return new RepairPlanner({
+      platform,
+      config,
+      ownId: start.memberId,
+      members: () => membership.list(),
+      damage: () => storage.backend.damage ?? this.#fileDamage,
+      isDisputed: () => alarms.list(AlarmType.corrupt).length > 0,
+      askPresent: (routine) => this.#askPeers(routine, { revision: -1 }),
+      askHashes: (routine) => this.#allHashes(routine),
+      handOver: (done) => service.cluster.leader.handOver(done),
+      onFatal: this.#options.onFatal,
+    });
   }
 
   *#rounds(): Steps<void> {
@@ -217,21 +233,13 @@ export class SelfCheck implements RepairHelper {
 
   /** Makes one comparison. Returns the members for which the alarm is due. */
   *#compare(): Steps<readonly bigint[]> {
-    const { config, membership, start, storage, history } = this.#options;
+    const { config, membership, start, history } = this.#options;
     this.#isInDoubt = true;
-    const own = yield* this.#ownHash();
+    const own = yield* this.#ownHash(this.#checks);
     const members = membership.list();
     const member = membership.get(start.memberId);
     if (own === null || member === undefined) return [];
-    const requestMs = proposalTimeoutMs(config.electionTimeoutMs);
-    const timeoutMs = hashTimeoutMs(requestMs, storage.backend.sizeInUseBytes);
-    const query = { clusterId: start.clusterId, revision: own.hashRevision, own, timeoutMs };
-    const peers = members.filter((each) => each !== member);
-    const answers = yield* this.#checks.request<readonly MemberHash[]>((platform, done) => {
-      collectHashes(platform, peers, query, (hashes, isComplete) => {
-        if (isComplete) done(hashes);
-      });
-    });
+    const answers = yield* this.#askPeers(this.#checks, { revision: own.hashRevision, own });
     // If the store has no keys, an etcd member's hash depends on the progress of its compaction.
     const others = answers.filter(({ reporter }) => reporter !== null || own.hasKeys);
     const verdict = judge(members, { ...own, member, reporter: this.reporter() }, others);
@@ -248,17 +256,45 @@ export class SelfCheck implements RepairHelper {
     return suspectsOf(verdict, member.id);
   }
 
-  /** The hash at the cluster's newest revision; null if there is no leader. */
-  *#ownHash(): Steps<KvHash | null> {
+  /** Requests the hashes of all other members, and waits for each answer or failure. */
+  *#askPeers(
+    routine: Routine,
+    asked: Pick<HashQuery, "revision" | "own">,
+  ): Steps<readonly MemberHash[]> {
+    const { config, membership, start, storage } = this.#options;
+    const hashedBytes = asked.revision < 0 ? 0 : storage.backend.sizeInUseBytes;
+    const timeoutMs = hashTimeoutMs(proposalTimeoutMs(config.electionTimeoutMs), hashedBytes);
+    const query = { ...asked, clusterId: start.clusterId, timeoutMs };
+    const peers = membership.list().filter(({ id }) => id !== start.memberId);
+    return yield* routine.request<readonly MemberHash[]>((platform, done) => {
+      collectHashes(platform, peers, query, (hashes, isComplete) => {
+        if (isComplete) done(hashes);
+      });
+    });
+  }
+
+  /** The hashes of all members that can compute one, at one revision. */
+  *#allHashes(routine: Routine): Steps<readonly MemberHash[]> {
+    const { membership, start, storage } = this.#options;
+    const applied = storage.store.currentRevision;
+    const own = yield* this.#ownHash(routine);
+    const others = yield* this.#askPeers(routine, { revision: own?.hashRevision ?? applied });
+    const member = membership.get(start.memberId);
+    if (own === null || member === undefined) return others;
+    return [{ ...own, member, reporter: this.reporter() }, ...others];
+  }
+
+  /** The hash at the cluster's newest revision; null without a leader, or if damage prevents it. */
+  *#ownHash(routine: Routine): Steps<KvHash | null> {
     const { service, config } = this.#options;
     const { clusterReads: reads, hashes } = service;
-    const own = yield* this.#checks.request<KvHash | null>((_platform, done) => {
+    const own = yield* routine.request<KvHash | null>((_platform, done) => {
       const hash = (): void =>
         void hashes.fresh(0, (at) => done(typeof at === "string" ? null : at));
       reads.add(hash, () => done(null));
     });
     // etcd refuses a revision that it has not applied yet.
-    yield* this.#checks.sleep(config.heartbeatIntervalMs);
+    yield* routine.sleep(config.heartbeatIntervalMs);
     return own;
   }
 
@@ -272,25 +308,15 @@ export class SelfCheck implements RepairHelper {
   }
 
   *#scrub(): Steps<void> {
-    const { platform, membership, start, transport } = this.#options;
     const damage = yield* this.#scrubber.round(this.#checks);
-    if (damage === null) return;
-    this.#damageFound.add(1);
-    const members = membership.list();
-    const isDown = (id: bigint): boolean => transport.activeSinceMs(id) === null;
-    const areOthersUp = members.every(({ id, isLearner }) => {
-      return id === start.memberId || isLearner || !isDown(id);
+    if (damage !== null) this.#damageFound.add(1);
+    this.#fileDamage = isPageDamage(damage) ? null : damage;
+    if (this.#fileDamage === null) return;
+    this.#options.platform.logger.log("error", "a file of this member is damaged", {
+      error: reasonOf(this.#fileDamage),
+      remedy: "It is repaired when the other voters are a healthy majority.",
     });
-    if (areOthersUp && hasMajorityWithout(members, start.memberId)) {
-      // Only the start sequence can tell whether a damaged WAL segment is still needed.
-      const isLog = damagedPart(damage) === "log";
-      yield* this.#leave(isLog ? new RecheckError(reasonOf(damage)) : damage);
-    }
-    // Damaged bytes are never served, so the member goes on while the cluster needs it.
-    platform.logger.log("error", "a file of this member is damaged", {
-      error: reasonOf(damage),
-      remedy: "It is repaired when all other voters are connected, and are a majority.",
-    });
+    this.#planner.check();
   }
 
   /** Transfers leadership, so that writes need not wait for an election. Then throws `reason`. */

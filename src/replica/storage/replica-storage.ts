@@ -28,6 +28,7 @@ import { logQuota } from "./quota-log.ts";
 import { SNAPSHOT_BYTES, Snapshotter } from "./snapshotter.ts";
 import { StorageVersionMark } from "./version-mark.ts";
 import { loggedCompaction, loggedDefragmentation, sizeFields } from "./maintenance-log.ts";
+import { DamageReport } from "./damage-report.ts";
 
 /**
  * Steps of cleaning (backend, index, old segments) in one tick: 20 MB/s with ten ticks a second.
@@ -52,8 +53,8 @@ export interface ReplicaStorageOptions {
   readonly onLeaseChange: NonNullable<KvStoreOptions["onLeaseChange"]>;
   /** A new revision can be read. */
   readonly onPublish: () => void;
-  /** All compactions so far are carried out, and durable. */
-  readonly onCompacted: () => void;
+  /** All compactions so far are carried out, and durable, or have ended at `damage`. */
+  readonly onCompacted: (damage?: Error) => void;
 }
 
 /**
@@ -70,6 +71,7 @@ export class ReplicaStorage {
   readonly store: KvStore;
   readonly committer: Committer;
   readonly quota: Quota;
+  readonly damageReport: DamageReport;
   /** Directory of the database file and of snapshots. */
   readonly snapDir: string;
   readonly #platform: ProcessPlatform;
@@ -107,6 +109,7 @@ export class ReplicaStorage {
     this.wal = start.wal;
     this.snapDir = `${config.dataDir}/member/snap`;
     this.backend = backend;
+    this.damageReport = new DamageReport(backend, logger);
     this.#index = restored.index;
     this.#indexFile = new IndexFile(platform, config.dataDir);
     this.#oldSegments = checkingOldSegments(platform, config.walDir, start.unread ?? []);
@@ -154,12 +157,17 @@ export class ReplicaStorage {
       sleepMs: config.compactionSleepIntervalMs,
       observer: loggedCompaction(platform, this, this.#times.compaction),
     });
-    this.#defragmentation = new DefragmentationDriver({
+    this.#defragmentation = this.#newDefragmentation(platform);
+  }
+
+  #newDefragmentation(platform: ProcessPlatform): DefragmentationDriver {
+    return new DefragmentationDriver({
       scheduler: platform.scheduler,
-      clock,
-      store,
-      committer,
-      backend,
+      clock: platform.clock,
+      store: this.store,
+      committer: this.committer,
+      backend: this.backend,
+      survivesDamage: true,
       stopwatch: loggedDefragmentation(platform, this, this.#times.defragmentation),
     });
   }
@@ -214,6 +222,7 @@ export class ReplicaStorage {
 
   /** To be called once a tick: does the work that is due, unless an entry is half applied. */
   tick(): void {
+    this.damageReport.tick();
     this.#walMemory.set(this.wal.pendingBytes());
     this.#batchMemory.set(this.backend.pendingBytes);
     if (this.store.pendingChanges > 0) return;
@@ -271,7 +280,7 @@ export class ReplicaStorage {
   }
 
   /** Makes the database file as short as possible; calls `done` at the end. */
-  defragment(done: () => void): void {
+  defragment(done: (damage?: Error) => void): void {
     this.#defragmentation.request(done);
   }
 

@@ -36,6 +36,13 @@ export class CompactionWaits {
     for (const answer of answers) answer();
   }
 
+  /** Forgets the waiting calls and returns them. Call it when the compaction cannot finish. */
+  giveUp(): CallId[] {
+    const callIds = [...this.#waiting.keys()];
+    this.#waiting.clear();
+    return callIds;
+  }
+
   /** Forgets a call that has ended elsewhere. */
   cancel(callId: CallId): void {
     this.#physical.delete(callId);

@@ -18,6 +18,8 @@ import {
 } from "../../storage/backend/backend.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 
 /** Pairs that one step reads: a fraction of a millisecond. */
 const STEP_PAIRS = 500;
@@ -59,7 +61,12 @@ export class BackendHashes {
         timed?.();
         this.#answer(callId, sum);
       });
-      this.#options.scheduler.add(hash);
+      const onError = (error: unknown): void => {
+        if (!isPageDamage(error)) throw error;
+        this.#calls.cancel(callId);
+        this.#options.sink.finish(callId, WIRE_ERRORS.damaged.code, WIRE_ERRORS.damaged.message);
+      };
+      this.#options.scheduler.add({ step: () => hash.step(), onError });
       return () => hash.close();
     });
   }

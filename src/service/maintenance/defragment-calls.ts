@@ -4,10 +4,11 @@ import {
   encodeDefragmentResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { WIRE_ERRORS } from "../../rpc/errors.ts";
 
 export interface DefragmentCallsOptions {
   /** Defragments the database file; calls `done` at the end. */
-  readonly defragment: (done: () => void) => void;
+  readonly defragment: (done: (damage?: Error) => void) => void;
   readonly sink: ReplySink;
 }
 
@@ -25,7 +26,9 @@ export class DefragmentCalls {
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeDefragmentRequest(bytes, start, end);
     const { defragment, sink } = this.#options;
-    defragment(() => {
+    defragment((damage) => {
+      const { code, message } = WIRE_ERRORS.damaged;
+      if (damage !== undefined) return sink.finish(callId, code, message);
       const reply = encodeDefragmentResponseToBytes(createDefragmentResponse());
       // If the caller has gone meanwhile, the sink sends nothing.
       sink.reply(callId, reply, 0, reply.length);

@@ -9,6 +9,8 @@ export const SNAPSHOT_REQUEST_PATH = "/skein/snapshot";
 export const COMPARE_FIELD = "x-skein-compare";
 /** The response field with a `Reporter`. etcd never sends it. */
 export const REPORTER_FIELD = "x-skein-reporter";
+/** Ends the REPORTER_FIELD of a member with a damaged page. */
+const DAMAGED_SUFFIX = " damaged";
 
 /** What a member that takes part in self-repair says about itself, along with its hash. */
 export interface Reporter {
@@ -16,6 +18,8 @@ export interface Reporter {
   readonly clusterId: bigint;
   /** Its database came from another member, and no comparison has confirmed it since. */
   readonly isCopy: boolean;
+  /** It knows of a damaged page in its database, so it cannot send a snapshot. */
+  readonly isDamaged?: boolean;
   readonly isLeader: boolean;
   readonly databaseBytes: number;
   /** The text of its `TermHistory`. */
@@ -42,7 +46,8 @@ export function compareText(of: Pick<HashAnswer, "hash" | "compactRevision">): s
 export function reporterText(reporter: Reporter): string {
   const { id, clusterId, isCopy, isLeader, databaseBytes, history } = reporter;
   const roles = `${isCopy ? "copy" : "original"} ${isLeader ? "leader" : "follower"}`;
-  return `${id.toString(16)} ${clusterId.toString(16)} ${roles} ${databaseBytes} ${history}`;
+  const text = `${id.toString(16)} ${clusterId.toString(16)} ${roles} ${databaseBytes} ${history}`;
+  return reporter.isDamaged === true ? text + DAMAGED_SUFFIX : text;
 }
 
 /** Parses `reporterText`; null if the field is absent or malformed. */
@@ -52,7 +57,13 @@ export function readReporter(text = ""): Reporter | null {
   const [, id, clusterId, origin, role, bytes, history = ""] = match;
   const ids = { id: BigInt(`0x${id}`), clusterId: BigInt(`0x${clusterId}`) };
   const roles = { isCopy: origin !== "original", isLeader: role === "leader" };
-  return { ...ids, ...roles, databaseBytes: Number(bytes), history };
+  return {
+    ...ids,
+    ...roles,
+    databaseBytes: Number(bytes),
+    history,
+    isDamaged: text.endsWith(DAMAGED_SUFFIX),
+  };
 }
 
 /** The hash of a member's keys, as it answers it. */

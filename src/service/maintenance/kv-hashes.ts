@@ -5,6 +5,7 @@ import type { RevisionError } from "../../state/mvcc/types.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 
 /** Changes that one step of a hash reads: a fraction of a millisecond. */
 const STEP_CHANGES = 1000;
@@ -19,6 +20,12 @@ export interface KvHashesOptions {
 
 /** HashKV at a revision. Hashes with different `compactRevision` cannot be compared. */
 export type KvHash = CompactedHash;
+
+/** A hash, or why there is none. */
+export type HashResult = KvHash | RevisionError | "damaged";
+
+/** What a hash does at a damaged value; see `HashTask.skipDamagedValue`. */
+type AtDamage = "fail" | "skip";
 
 /** HashKV for clients, for other members and for corruption checks, computed in slices. */
 export class KvHashes {
@@ -51,20 +58,33 @@ export class KvHashes {
    * Calls `done` with the hash at `revision` (0: the newest). If that happens at once, null is
    * returned; otherwise a function that cancels it. After `stop` nothing is called.
    */
-  at(revision: number, done: (result: KvHash | RevisionError) => void): (() => void) | null {
+  at(revision: number, done: (result: HashResult) => void): (() => void) | null {
     const known = this.#isStopped ? null : this.#options.store.compactedHash(revision);
-    if (known === null) return this.fresh(revision, done);
+    if (known === null) return this.#read(revision, done, "fail");
     done(known);
     return null;
   }
 
-  /** Like `at`, but always reads the store: a member that has restarted remembers no hashes. */
-  fresh(revision: number, done: (result: KvHash | RevisionError) => void): (() => void) | null {
+  /**
+   * Like `at`, for self-repair. It always reads the store, because a member that has restarted
+   * remembers no hashes. It gets past a damaged large value, so that a member with such damage can
+   * still confirm the data of the others.
+   */
+  fresh(revision: number, done: (result: HashResult) => void): (() => void) | null {
+    return this.#read(revision, done, "skip");
+  }
+
+  #read(
+    revision: number,
+    done: (result: HashResult) => void,
+    atDamage: AtDamage,
+  ): (() => void) | null {
     if (this.#isStopped) return null;
     const { store, clock } = this.#options;
     const asked = revision === 0 ? store.currentRevision : revision;
     const result = this.#beforeAll(revision) ?? store.checkRevision(asked);
-    if (result === null) return this.#compute(store.newHash(asked, clock.monotonicMs()), done);
+    if (result === null)
+      return this.#compute(store.newHash(asked, clock.monotonicMs()), done, atDamage);
     done(result);
     return null;
   }
@@ -82,7 +102,7 @@ export class KvHashes {
     return { hash: HASH_OF_NOTHING, hashRevision: revision, compactRevision, hasKeys: false };
   }
 
-  #compute(task: HashTask, done: (result: KvHash | RevisionError) => void): () => void {
+  #compute(task: HashTask, done: (result: HashResult) => void, atDamage: AtDamage): () => void {
     const { clock, scheduler, store } = this.#options;
     const startedMs = clock.monotonicMs();
     const step = (): StepOutcome => {
@@ -97,11 +117,18 @@ export class KvHashes {
       done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision, hasKeys });
       return "done";
     };
-    this.#running.add(task);
-    scheduler.add({ step });
-    return () => {
+    const cancel = (): void => {
       this.#running.delete(task);
       task.close();
     };
+    const onError = (error: unknown): void => {
+      if (!isPageDamage(error) || !this.#running.has(task)) throw error;
+      if (atDamage === "skip" && task.skipDamagedValue()) return scheduler.add({ step, onError });
+      cancel();
+      done("damaged");
+    };
+    this.#running.add(task);
+    scheduler.add({ step, onError });
+    return cancel;
   }
 }

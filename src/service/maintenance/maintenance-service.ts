@@ -5,7 +5,6 @@ import {
   reportedStorageVersion,
 } from "../../state/membership/emulated-version.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
-import type { RevisionError } from "../../state/mvcc/types.ts";
 import {
   createHashKVResponse,
   createStatusResponse,
@@ -26,7 +25,7 @@ import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { refusalText } from "../../rpc/refusal.ts";
 import { CallQueue, HASHES_MAX } from "./call-queue.ts";
 import { Downgrades, type DowngradesOptions } from "./downgrades.ts";
-import type { KvHash, KvHashes } from "./kv-hashes.ts";
+import type { HashResult, KvHash, KvHashes } from "./kv-hashes.ts";
 
 /** What the Maintenance service answers from. */
 export interface MaintenanceOptions extends Pick<DowngradesOptions, "membership" | "reads"> {
@@ -115,9 +114,10 @@ export class MaintenanceService {
 
   hashKv(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { revision } = decodeHashKVRequest(bytes, start, end);
-    const done = (result: KvHash | RevisionError): void => {
+    const done = (result: HashResult): void => {
       this.#calls.finished(callId);
-      if (typeof result === "string") this.#fail(callId, revisionError(result));
+      if (result === "damaged") this.#fail(callId, WIRE_ERRORS.damaged);
+      else if (typeof result === "string") this.#fail(callId, revisionError(result));
       else this.#replyHash(callId, result);
     };
     this.#calls.add(callId, () => this.#options.hashes.at(revision, done));

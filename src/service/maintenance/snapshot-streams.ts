@@ -34,7 +34,8 @@ export const SNAPSHOTS_MAX = 64;
 const DAMAGE_REMEDY =
   "In a cluster, save the snapshot from another member. This member repairs itself if " +
   "self-repair is on and the others are a healthy majority; otherwise replace it. " +
-  "If it is the only member, restore an earlier snapshot.";
+  "A compaction removes damage in an old version of a large value. " +
+  "If the damage stays on the only member, restore an earlier snapshot.";
 
 /** The database as the bytes of a file, at one moment. */
 export interface DatabaseSnapshot {

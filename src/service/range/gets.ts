@@ -7,6 +7,7 @@ import { createRangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import type { RangeContext, RangeService } from "./range-service.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 
 /** RangeRequest.key, field 1, and .serializable, field 7. */
 const TAG_KEY = 0x0a;
@@ -108,8 +109,8 @@ export class Gets {
     const lookup = this.#lookup;
     const entry = this.#span;
     const out = this.#replies;
-    if (store.reads.attempt(() => lookup.read(revision, ENTRY_BYTES_MAX)) instanceof DiskWait) {
-      // Each get is answered by itself, so that only those wait whose entries are not cached.
+    if (!this.#readAll(revision)) {
+      // Each get is answered by itself, so that only those wait or fail that need the page.
       this.#bounds.fill(0);
       return;
     }
@@ -127,6 +128,17 @@ export class Gets {
     }
   }
 
+  /** Returns false if an entry is not cached, or is damaged. */
+  #readAll(revision: number): boolean {
+    const read = (): void => this.#lookup.read(revision, ENTRY_BYTES_MAX);
+    try {
+      return !(this.#context.store.reads.attempt(read) instanceof DiskWait);
+    } catch (error) {
+      if (!isPageDamage(error)) throw error;
+      return false;
+    }
+  }
+
   #sendReplies(): void {
     const lookup = this.#lookup;
     const { sink, access } = this.#context;
@@ -137,8 +149,15 @@ export class Gets {
       const refusal = access.isEnabled ? access.checkGet(callId, lookup.keyAt(at)) : null;
       if (refusal !== null) sink.finish(callId, refusal.code, refusal.message);
       else if (start < end) sink.reply(callId, this.#replies.bytes, start, end);
-      else
-        this.#ranges.range(callId, { ...createRangeRequest(), key: copyOfSpan(lookup.keyAt(at)) });
+      else this.#answerAlone(callId, copyOfSpan(lookup.keyAt(at)));
+    }
+  }
+
+  #answerAlone(callId: CallId, key: Uint8Array): void {
+    try {
+      this.#ranges.range(callId, { ...createRangeRequest(), key });
+    } catch (error) {
+      this.#context.sink.fault(callId, error);
     }
   }
 }

@@ -327,7 +327,7 @@ export class ShardedKeySpace implements KeySpace {
       ),
       "etcdserverpb.Maintenance/Defragment": new DefragmentCalls({
         sink: host.service.sink,
-        defragment: (done) => host.storage.defragment(() => this.#defragmentShards(done)),
+        defragment: (done) => this.#defragment(done),
       }),
     };
   }
@@ -386,6 +386,13 @@ export class ShardedKeySpace implements KeySpace {
         else sink.finish(callId, Code.failedPrecondition, NO_FEDERATION);
       },
     };
+  }
+
+  #defragment(done: (damage?: Error) => void): void {
+    this.#options.host.storage.defragment((damage) => {
+      if (damage === undefined) this.#defragmentShards(done);
+      else done(damage);
+    });
   }
 
   /** Compact is answered before the shards have removed anything, so this waits for them. */

@@ -81,6 +81,20 @@ export interface ChangeCursor {
   next(unreadBytesMin?: number): boolean;
   /** If this is set, it stands in for `value`. */
   readonly unread?: ValueDigest | null;
+  /**
+   * After `next` has thrown for a damaged value, stands at that change without its value. Returns
+   * the digest of the value as it was written, or null if the change itself is unknown.
+   */
+  skipDamagedValue?(): ValueDigest | null;
+}
+
+/** The changes of one damaged page. Their revisions and sizes are known without reading it. */
+export interface DamagedChanges {
+  readonly error: Error;
+  /** The changes that are not deleted yet. */
+  readonly changes: readonly { main: number; sub: number; valueBytes: number }[];
+  /** Deletes all of them in one step. */
+  deleteAll(): void;
 }
 
 /** Read access to a backend's current state, or to a `BackendRoot`. */
@@ -203,6 +217,11 @@ export interface Backend extends BackendReader {
   appendChange(change: ChangeId, valueBytes: number, out: ByteSpan): void;
   /** Deletes a change; false when there was none. A `cursor` that stands at it saves the search. */
   deleteChange(main: number, sub: number, cursor?: ChangeCursor): boolean;
+  /**
+   * If a change lies among large values that are known to be damaged, returns all changes that are
+   * stored with it. Their page cannot be rewritten, so they can only be deleted together.
+   */
+  damagedWith?(main: number, sub: number): DamagedChanges | null;
 
   /**
    * Closes the open batch and returns its number. Numbers rise by one; an empty batch has one, too.

@@ -140,7 +140,7 @@ const SCENARIOS: Readonly<Record<string, Scenario>> = {
         flipText(member.dataDir, MARKED.value);
         // The read fails, or the client repeats it after the repair.
         assert.equal(await markedAt(member).catch(() => MARKED.value), MARKED.value);
-        assert.match(member.log, /stops serving to repair itself/u);
+        await waitFor("stop", async () => member.log.includes("stops serving to repair itself"));
       });
       assert.equal(await idOf(member), id);
       assert.ok(existsSync(`${member.dataDir}/member/damaged/db`));

@@ -153,6 +153,8 @@ class RepairSimulation {
     const hasRight = (host: (typeof machines)[number]): boolean =>
       cluster.canaryOf(host) === (this.#isWrongEverywhere ? "wrong" : "right");
     const isHealthy = (host: (typeof machines)[number]): boolean => {
+      // A member with a damaged page serves, but it may have neither a hash nor a snapshot.
+      if (replicaOf(host)?.storage.backend.damage) return false;
       const own = replicaOf(host)?.membership.get(host.id);
       return own?.isLearner === false && hasRight(host) && !host.marks.has("copied");
     };

@@ -74,12 +74,25 @@ async function examineCluster(
       : await progress.during("comparing hashes", takeHashes(asked, hashOptions));
   const facts = { ...asked, hashes };
   onStage("beforeSurvey", examinationOf(facts, "not yet"));
-  if (flags.flag("skip-keys")) return examinationOf(facts, SKIPPED);
+  const conclude = async (measured: Space | string): Promise<Examination> => {
+    // A member reports damage only after a read has met it, and that read may have been ours.
+    const hasMetDamage = [hashes, measured].some(suggestsDamage);
+    return examinationOf(
+      hasMetDamage ? { ...(await examiner.examine()), hashes } : facts,
+      measured,
+    );
+  };
+  if (flags.flag("skip-keys")) return conclude(SKIPPED);
   const member = memberToSurvey(facts);
-  if (member === undefined) return examinationOf(facts, "no member answers");
+  if (member === undefined) return conclude("no member answers");
   const options = { inUseBytes: storedBytesMax(facts), maySample: !flags.flag("exact") };
   const client = examiner.client(member.endpoint);
-  return examinationOf(facts, await measure(session, client, options, progress));
+  return conclude(await measure(session, client, options, progress));
+}
+
+/** Whether a read may have failed for damage. A reply that has begun can only be reset. */
+function suggestsDamage(outcome: unknown): boolean {
+  return typeof outcome === "string" && /DAMAGED_PAGE|RST_STREAM/u.test(outcome);
 }
 
 function newScreen({ flags, io }: Invocation): Screen {

@@ -1,6 +1,11 @@
 import { assert } from "../../../base/assert.ts";
 import { newSpan } from "../../../base/span.ts";
-import type { Backend, BackendReader, ChangeCursor } from "../../../storage/backend/backend.ts";
+import type {
+  Backend,
+  BackendReader,
+  ChangeCursor,
+  DamagedChanges,
+} from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
 import { readKeyOf } from "../key-value.ts";
 import { NEVER_COMPACTED } from "../types.ts";
@@ -8,6 +13,7 @@ import { decodeMain, encodeRevision, UNREAD_BYTES_MIN, workOf } from "./revision
 import { RevisionSet } from "./revision-set.ts";
 import { CompactedHashes, CompactionHash } from "./compaction-hash.ts";
 import type { Views } from "./views.ts";
+import { isPageDamage } from "../../../storage/bolt/pages/error.ts";
 
 const META_SCHEDULED = asciiBytes("scheduledCompactRev");
 const META_FINISHED = asciiBytes("finishedCompactRev");
@@ -140,7 +146,7 @@ export class Compaction {
       this.#begin(target);
     }
     if (this.#phase === "index") this.#compactIndex(keysMax);
-    else this.#deleteStored(keysMax);
+    else this.#deleteUpToDamage(keysMax);
     return this.#phase === "idle" && this.#scheduled === this.#finished ? "idle" : "working";
   }
 
@@ -182,6 +188,20 @@ export class Compaction {
     return this.#index.has(this.#key, main, sub);
   }
 
+  /** After damage, the next step begins again, because a later target may drop the damaged page. */
+  #deleteUpToDamage(changesMax: number): void {
+    try {
+      this.#deleteStored(changesMax);
+    } catch (error) {
+      if (!isPageDamage(error)) throw error;
+      this.#phase = "idle";
+      this.#isDeletionDue = false;
+      this.#keptLarge.clear();
+      this.#hash = null;
+      throw error;
+    }
+  }
+
   #deleteStored(changesMax: number): void {
     const changes = this.#changes;
     this.#deleteDue();
@@ -199,9 +219,23 @@ export class Compaction {
 
   #deleteDue(): void {
     if (!this.#isDeletionDue) return;
-    this.#backend.deleteChange(this.#changes.main, this.#changes.sub, this.#changes);
+    const { main, sub } = this.#changes;
+    const damaged = this.#backend.damagedWith?.(main, sub) ?? null;
+    if (damaged === null) this.#backend.deleteChange(main, sub, this.#changes);
+    else this.#deleteDamaged(damaged);
     this.#isDeletionDue = false;
-    this.removedChanges += 1;
+    this.removedChanges += damaged?.changes.length ?? 1;
+  }
+
+  /** Drops a damaged page if the index proves that none of its changes is kept. */
+  #deleteDamaged(damaged: DamagedChanges): void {
+    const areObsolete = damaged.changes.every(
+      ({ main, sub, valueBytes }) =>
+        main <= this.#target && valueBytes >= UNREAD_BYTES_MIN && !this.#keptLarge.has(main, sub),
+    );
+    if (!areObsolete) throw damaged.error;
+    damaged.deleteAll();
+    this.#hash = null;
   }
 
   #finish(): void {

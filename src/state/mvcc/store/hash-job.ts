@@ -1,4 +1,4 @@
-import { crc32cUpdate } from "../../../base/crc32c.ts";
+import { crc32cCombine, crc32cUpdate } from "../../../base/crc32c.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { BackendRoot, ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
@@ -69,6 +69,18 @@ export class RootHashJob implements HashTask {
       return true;
     }
     return false;
+  }
+
+  skipDamagedValue(): boolean {
+    const changes = this.#changes;
+    const digest = changes.skipDamagedValue?.() ?? null;
+    // Whether a change from before the last compaction counts depends on its unreadable key.
+    if (digest === null || changes.main <= this.compactRevision) return false;
+    if (changes.main > this.hashRevision) return true;
+    const key = encodeRevision(changes.main, changes.sub, changes.isTombstone);
+    const withKey = crc32cUpdate(this.#hash, key, 0, key.length);
+    this.#hash = crc32cCombine(withKey, digest.crc32c, digest.bytes);
+    return true;
   }
 
   close(): void {

@@ -368,4 +368,9 @@ export interface HashTask {
   readonly isCompacted: boolean;
   /** Idempotent. */
   close(): void;
+  /**
+   * After `step` has thrown for a damaged value, hashes that value by the checksum that it had when
+   * it was intact. Returns false if that is not possible; the task must then be closed.
+   */
+  skipDamagedValue(): boolean;
 }

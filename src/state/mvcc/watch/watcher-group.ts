@@ -6,6 +6,7 @@ import { Subscriptions } from "./subscriptions.ts";
 import { Slice } from "./slice.ts";
 import { StartHeap } from "./start-heap.ts";
 import type { Subscription, Watcher, GroupHandle } from "./watcher.ts";
+import { isPageDamage } from "../../../storage/bolt/pages/error.ts";
 
 /** Stored changes looked at in one step: 0.1 to 0.3 ms. */
 const CHANGES_PER_STEP = 128;
@@ -27,6 +28,10 @@ const LARGE_SLICE_BYTES = 768 * 1024;
  * group batches revisions as during catch-up.
  */
 const SINGLE_REVISIONS_MAX = 16;
+
+const DAMAGE_REASON =
+  "skein: DAMAGED_PAGE: this member cannot read an event; watch on another member, " +
+  "or from a later revision";
 
 export interface WatcherGroupOptions {
   readonly store: KvStore;
@@ -190,12 +195,39 @@ export class WatcherGroup implements GroupHandle {
     this.pin(nowMs);
     if (this.#state === "idle") this.#begin(target);
     else if (this.#wait?.isOver === false) return false;
-    else {
+    else this.#tryToGather();
+    return true;
+  }
+
+  #tryToGather(): void {
+    try {
       const outcome = this.#options.store.reads.attempt(this.#gather, "watchers");
       this.#wait = outcome instanceof DiskWait ? outcome : null;
       this.#wait?.listen(this.#options.onWork);
+    } catch (error) {
+      if (!isPageDamage(error)) throw error;
+      for (const watcher of this.#dropAtDamage()) {
+        if (watcher.owner.abort === undefined) throw error;
+        this.#options.onRefused(watcher);
+        watcher.owner.abort(watcher, DAMAGE_REASON);
+      }
     }
-    return true;
+  }
+
+  /**
+   * Removes the watchers that need a damaged change, and returns them. Unless the change was read
+   * as a prev_kv, its key is unknown, so it may be an event of any active watcher.
+   */
+  #dropAtDamage(): Watcher[] {
+    const watchers = this.dropWaiting();
+    if (watchers.length > 0) return watchers;
+    while (this.#subscriptions.watchers > 0) {
+      const watcher = this.first!;
+      watcher.from = this.position + 1;
+      this.leave(watcher);
+      watchers.push(watcher);
+    }
+    return watchers;
   }
 
   /**

@@ -7,13 +7,11 @@ import { type PageChecksums, UNKNOWN_CHECKSUM } from "./page-checksums.ts";
 
 /** Bytes that one `verify` reads: about a third of a millisecond. */
 const STEP_BYTES = 256 * 1024;
-/** This distance before a page contains a page boundary, even with the largest values. */
-const RUN_UP_BYTES = 16 * 1024 * 1024;
 
 export interface PageScrubOptions {
   readonly disk: Disk;
   readonly file: FileId;
-  readonly pages: Pick<PageFile, "pageBytes" | "endPage" | "damaged" | "lastDamaged">;
+  readonly pages: Pick<PageFile, "pageBytes" | "endPage" | "damaged" | "damage">;
   readonly checksums: PageChecksums;
   readonly isFree: (id: number) => boolean;
   /** The pages that are not on the disk yet. */
@@ -48,7 +46,7 @@ export class PageScrub {
   verify(): number {
     const { disk, file, pages, checksums, isFree, unwritten } = this.#options;
     const { pageBytes, endPage } = pages;
-    this.#turnToDamage();
+    this.#verifyDamaged();
     const first = this.#startOfUnwritten(this.#position);
     // One wait for the whole step, instead of one for each page.
     admitRead(disk, file, first * pageBytes, Math.min(STEP_BYTES, (endPage - first) * pageBytes));
@@ -62,10 +60,7 @@ export class PageScrub {
         ? pageBytes
         : (unwritten.get(id)?.length ?? this.#intact(id, buffer));
       if (bytes === 0 && isAtBoundary && checksums.get(id) !== UNKNOWN_CHECKSUM) {
-        const error = pages.damaged(id, WRONG_CHECKSUM);
-        // The scrub is at that page already.
-        pages.lastDamaged = null;
-        throw error;
+        throw pages.damaged(id, WRONG_CHECKSUM);
       }
       isAtBoundary = bytes > 0;
       if (isAtBoundary) passed = id;
@@ -75,16 +70,14 @@ export class PageScrub {
     return (id - first) * pageBytes;
   }
 
-  /**
-   * A snapshot survives the damage that it meets, and a pass over 30 GB would need 40 hours to get
-   * there. The page may have been reused since, so the scrub goes back far enough to judge it anew.
-   */
-  #turnToDamage(): void {
-    const { pages } = this.#options;
-    if (pages.lastDamaged === null) return;
-    const id = Math.min(pages.lastDamaged, pages.endPage);
-    this.#position = Math.max(META_PAGES, id - RUN_UP_BYTES / pages.pageBytes);
-    pages.lastDamaged = null;
+  /** Reads the pages again that any read has found damaged, and forgets those that are intact. */
+  #verifyDamaged(): void {
+    const { pages, isFree, unwritten } = this.#options;
+    for (const [id, error] of pages.damage) {
+      const isInFile = id < pages.endPage && !isFree(id) && !unwritten.has(id);
+      if (isInFile && this.#intact(id, new Uint8Array(pages.pageBytes)) === 0) throw error;
+      pages.damage.delete(id);
+    }
   }
 
   /** The disk still has older pages below an unwritten one, and their checksums may match. */

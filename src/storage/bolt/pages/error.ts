@@ -43,6 +43,11 @@ export class BoltError extends Error {
   }
 }
 
+/** True if `error` says that one page is damaged. The other pages of its file can still be read. */
+export function isPageDamage(error: unknown): error is BoltError & { readonly code: "damaged" } {
+  return error instanceof BoltError && error.code === "damaged";
+}
+
 const RESTORE =
   "Restore the member from a snapshot, or remove it from the cluster and add it again.";
 

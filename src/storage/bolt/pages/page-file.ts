@@ -60,6 +60,9 @@ export function reservePageCache(account: MemoryAccount): number {
  */
 const RUN_BYTES_MAX = 64 * 1024;
 
+/** The most damaged pages that are remembered. Their errors take about a megabyte. */
+const DAMAGED_PAGES_MAX = 1024;
+
 type PageSet = Pick<ReadonlySet<number>, "has">;
 const NO_PAGES: PageSet = { has: () => false };
 
@@ -74,8 +77,8 @@ export class PageFile implements PageSource {
   endPage: number;
   readonly path: string;
   readonly longLeaves = null;
-  /** The page of the latest error, which `PageScrub` verifies before all others. */
-  lastDamaged: number | null = null;
+  /** The error of each page that a read has found damaged, until it is free or reads correctly. */
+  readonly damage = new Map<number, BoltError>();
   /** The share of this file's memory that is left for a `ValueCache`. */
   readonly valueBytesMax: number;
   /** If set, it gets the outline of each long leaf that is verified or written. */
@@ -324,16 +327,17 @@ export class PageFile implements PageSource {
     return null;
   }
 
-  /** An error about page `id`. */
+  /** Remembers that page `id` is damaged, and returns the error. */
   damaged(id: number, message: string): BoltError {
-    this.lastDamaged = id;
-    return new BoltError({
+    const error = new BoltError({
       code: "damaged",
       message,
       file: this.path,
       page: id,
       pageBytes: this.pageBytes,
     });
+    if (this.damage.size < DAMAGED_PAGES_MAX) this.damage.set(id, error);
+    return error;
   }
 
   #isOnDiskOnly(id: number, unwritten: PageSet): boolean {

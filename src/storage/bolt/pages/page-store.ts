@@ -265,6 +265,7 @@ export class PageStore implements TreePages, PageSource {
       this.#free.add(id, count);
       this.#memory.drop(id);
       this.#file.forget(id);
+      this.#file.damage.delete(id);
       this.#options.outlines.delete(id);
     },
     // A pinned page that was never committed exists only in memory.

@@ -15,6 +15,7 @@ import type {
   ChangeBatch,
   ChangeCursor,
   ChangeId,
+  DamagedChanges,
   PlainBucket,
   ValueCopy,
   ValueHold,
@@ -131,6 +132,7 @@ class FileBackend implements BoltBackend, BatchView {
   readonly #disk: Disk;
   readonly #file: FileId;
   readonly #store: PageStore;
+  readonly #damage: PageFile["damage"];
   readonly #branches = new RevisionBranches();
   readonly #checksumFile: ChecksumFile | null;
   readonly #clock: Clock | null;
@@ -161,6 +163,7 @@ class FileBackend implements BoltBackend, BatchView {
     const { file, pages, checksumFile } = opened;
     this.#disk = disk;
     this.#file = file;
+    this.#damage = pages.damage;
     this.#checksumFile = checksumFile;
     this.outlines = opened.outlines;
     this.appended = new ChangeOverlay(opened.buffers);
@@ -194,6 +197,10 @@ class FileBackend implements BoltBackend, BatchView {
 
   get reads(): DiskReads {
     return this.#disk.reads;
+  }
+
+  get damage(): BoltBackend["damage"] {
+    return this.#damage.values().next().value ?? null;
   }
 
   get durableBatch(): number {
@@ -308,6 +315,21 @@ class FileBackend implements BoltBackend, BatchView {
     if (!this.#removeChange(main, sub, cursor)) return false;
     this.#wrote(REVISION_BYTES);
     return true;
+  }
+
+  damagedWith(main: number, sub: number): DamagedChanges | null {
+    if (this.#damage.size === 0) return null;
+    const error = this.#damage.get(this.stored.lookup.leafOf(main, sub));
+    const outline = error && this.outlines.get(error.page);
+    if (!outline || outline.indexOf(main, sub) < 0) return null;
+    const changes = outline.changes().filter((it) => !this.appended.isRemoved(it.main, it.sub));
+    const deleteAll = (): void => {
+      for (const change of changes) {
+        this.appended.removeStored(change.main, change.sub, change.key);
+        this.#wrote(REVISION_BYTES);
+      }
+    };
+    return { error, changes, deleteAll };
   }
 
   get awaitsPages(): boolean {

@@ -10,6 +10,7 @@ import type { FileSnapshot } from "../pages/file-snapshot.ts";
 import type { CommitObserver } from "../pages/page-store.ts";
 import type { LeafOutlines } from "../values/leaf-outlines.ts";
 import type { Defragmentation } from "./defragmentation.ts";
+import type { BoltError } from "../pages/error.ts";
 
 export interface BoltOptions {
   readonly disk: Disk;
@@ -51,6 +52,8 @@ export interface BoltBackend extends Backend {
   readonly fingerprint: string | null;
   /** For a checkpoint, which `BoltOptions.readOutlines` reads. */
   readonly outlines: LeafOutlines;
+  /** The error of a page that a read has found damaged and that is still in use, or null. */
+  readonly damage: BoltError | null;
   /** True when nothing waits to become durable. */
   readonly isIdle: boolean;
   /** Bytes of memory held by pages that are not yet on disk. */

@@ -40,6 +40,12 @@ export class RevisionCursor implements ChangeCursor {
     return true;
   }
 
+  skipDamagedValue(): ValueDigest | null {
+    const digest = this.#owesValue ? this.digest() : null;
+    if (digest !== null) this.#owesValue = false;
+    return digest;
+  }
+
   /** Like `next`, but `value` is valid only after `loadValue`. */
   advance(): boolean {
     if (!this.#tree.next()) return false;

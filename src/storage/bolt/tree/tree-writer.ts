@@ -20,6 +20,7 @@ import { BranchBuilder, joinsLeaf, LeafBuilder, SHARED_BYTES_MAX } from "../page
 import type { BranchChild, LeafPair, LeafSize, TreePages } from "../pages/page-builder.ts";
 import type { LeafOutline } from "../values/leaf-outlines.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
+import { isPageDamage } from "../pages/error.ts";
 
 /** Changes of one bucket in ascending order of their keys, each key once. */
 export interface TreeChanges {
@@ -338,7 +339,7 @@ class TreeWriter {
     if (left === null || left === this.#lastWrittenLeaf) return;
     const pending = this.#leaf;
     const addedBytes = pending.sizeBytes - PAGE_HEADER_BYTES;
-    if (!joinsLeaf(this.#sizeOf(left), addedBytes, this.#pages.pageBytes)) return;
+    if (!this.#mayJoin(left, (size) => joinsLeaf(size, addedBytes, this.#pages.pageBytes))) return;
     parent.pop();
     this.#leaf = new LeafBuilder();
     this.#open({ child: left, height: 0 }, true);
@@ -366,9 +367,23 @@ class TreeWriter {
   /** Whether the elements of `kept` may share a page with those pending at its height. */
   #fits({ child, height }: KeptNode): boolean {
     const { pageBytes } = this.#pages;
-    const addedBytes = this.#sizeOf(child).sizeBytes - PAGE_HEADER_BYTES;
-    if (height === 0) return joinsLeaf(this.#leaf, addedBytes, pageBytes);
-    return this.#branch(height).sizeBytes + addedBytes <= pageBytes;
+    return this.#mayJoin(child, ({ sizeBytes }) => {
+      const addedBytes = sizeBytes - PAGE_HEADER_BYTES;
+      if (height === 0) return joinsLeaf(this.#leaf, addedBytes, pageBytes);
+      return this.#branch(height).sizeBytes + addedBytes <= pageBytes;
+    });
+  }
+
+  /** Whether sibling `id` fits and is intact. An optional join must not fail a write. */
+  #mayJoin(id: number, fits: (size: LeafSize) => boolean): boolean {
+    try {
+      if (!fits(this.#sizeOf(id))) return false;
+      this.#pages.page(id);
+      return true;
+    } catch (error) {
+      if (!isPageDamage(error)) throw error;
+      return false;
+    }
   }
 
   /**

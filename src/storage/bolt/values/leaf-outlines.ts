@@ -129,6 +129,17 @@ export class LeafOutline {
     return -1;
   }
 
+  /** The revision, the stored key and the size of each change. */
+  changes(): { main: number; sub: number; key: Uint8Array; valueBytes: number }[] {
+    return Array.from({ length: this.count }, (_, index) => {
+      const main = this.main(index);
+      const sub = this.sub(index);
+      const key = new Uint8Array(this.#keyBytes(index)).fill(TOMBSTONE_MARK, REVISION_BYTES);
+      writeRevisionKey(key, main, sub);
+      return { main, sub, key, valueBytes: this.valueBytes(index) };
+    });
+  }
+
   /** Builds in `buffer` a page with the header and the keys of the leaf, and with empty values. */
   keysPage(buffer: ScanBuffer): Uint8Array {
     const { count } = this;

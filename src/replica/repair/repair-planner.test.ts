@@ -1,0 +1,50 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { repairObstacle } from "./repair-planner.ts";
+import { member } from "./testing/rig.ts";
+
+/** The obstacle for member 2. Each text has the words that describe one member, from id 1 on. */
+function obstacleAmong(states: readonly string[], countsCopies = true): string {
+  const all = states.map((state, at) => {
+    const is = (word: string): boolean => state.includes(word);
+    const own = member(at + 1, { isLearner: is("learner") });
+    const plain = { id: own.id, clusterId: 1n, isLeader: false, databaseBytes: 0, history: "" };
+    const reporter = is("etcd") ? null : { ...plain, isCopy: is("copy"), isDamaged: is("damaged") };
+    return { is, member: own, reporter, hash: Number(is("differs")), compactRevision: 0 };
+  });
+  const up = all.filter(({ is }) => !is("down"));
+  const obstacle = repairObstacle({
+    ownId: 2n,
+    members: all.map((each) => each.member),
+    present: up.filter((each) => each.member.id !== 2n),
+    hashes: up.filter(({ is }) => !is("no hash")),
+    countsCopies,
+  });
+  return obstacle ?? "none";
+}
+
+for (const [expected, ...states] of [
+  [/none/u, "well", "damaged", "well"],
+  [/none/u, "etcd", "damaged", "well"],
+  [/none/u, "well", "damaged learner"],
+  [/none/u, "well", "damaged", "down", "well", "well"],
+  [/too few/u, "well", "damaged", "learner"],
+  [/quorum/u, "well", "damaged", "down", "learner"],
+  [/intact database/u, "etcd", "damaged", "damaged"],
+  [/one hash/u, "well", "damaged", "differs"],
+  [/one hash/u, "etcd", "damaged", "etcd", "differs learner"],
+  [/one hash/u, "well", "damaged", "damaged, no hash"],
+  [/none/u, "well", "damaged, no hash", "copy"],
+  [/one hash/u, "well", "damaged, differs", "copy"],
+  [/none/u, "well", "damaged", "damaged"],
+  [/m1 is repaired first/u, "damaged", "damaged", "well"],
+  [/none/u, "damaged", "damaged, no hash", "well"],
+] as const) {
+  test(`the obstacle to a repair is ${expected} among: ${states.join("; ")}`, () => {
+    assert.match(obstacleAmong(states), expected);
+  });
+}
+
+test("a copy does not count where no checksum proves the damage", () => {
+  assert.match(obstacleAmong(["well", "no hash", "copy"], false), /one hash/u);
+});

@@ -1,0 +1,161 @@
+// Decides when a damaged member that still serves stops for its repair.
+// See docs/decisions/0083-one-policy-for-damage.md.
+
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
+import type { MemberConfig } from "../config.ts";
+import { PlannedRepairError, RecheckError } from "../start-error.ts";
+import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
+import { healthyMajority, isDonor, type MemberHash, quorumOf } from "./member-hashes.ts";
+import { Routine, type Steps } from "./routine.ts";
+
+/** The pause between two attempts, in election timeouts. It lets a returning member catch up. */
+const RETRY_ELECTIONS = 2;
+
+/** What a damaged member has learned about its cluster. */
+export interface RepairFacts {
+  readonly ownId: bigint;
+  readonly members: readonly ClusterMember[];
+  /** The other members that are in touch with a leader. Their hashes mean nothing. */
+  readonly present: readonly MemberHash[];
+  /** The hashes at one revision, with this member's hash if it could compute one. */
+  readonly hashes: readonly MemberHash[];
+  /** Whether members with an unconfirmed copy of a database may count towards the majority. */
+  readonly countsCopies: boolean;
+}
+
+/** Why the cluster cannot do without this member now, or null if it can. */
+function whyNeeded(facts: Pick<RepairFacts, "ownId" | "members" | "present">): string | null {
+  const { ownId, members, present } = facts;
+  if (!hasMajorityWithout(members, ownId)) return "the other members are too few for a majority";
+  const voters = present.filter(({ member }) => !member.isLearner);
+  if (voters.length < quorumOf(members)) return "the cluster needs this member for its quorum";
+  return present.some(isDonor) ? null : "no other member can send an intact database";
+}
+
+function canRepair(id: bigint, { members, hashes, countsCopies }: RepairFacts): boolean {
+  const own = hashes.find(({ member }) => member.id === id);
+  const others = hashes.filter((each) => each !== own);
+  // A copy must not help to outvote a member that still knows its own hash.
+  const agreeing = others.filter(({ hash }) => own === undefined || hash === own.hash);
+  const majority =
+    healthyMajority(members, others) ?? healthyMajority(members, agreeing, { countsCopies });
+  return majority?.some(isDonor) === true;
+}
+
+/**
+ * Why this member must not stop for its repair now, or null if it may. Of the damaged members that
+ * can be repaired, the one with the lowest id goes first.
+ */
+export function repairObstacle(facts: RepairFacts): string | null {
+  const needed = whyNeeded(facts);
+  if (needed !== null) return needed;
+  if (!canRepair(facts.ownId, facts)) return "no healthy majority has one hash";
+  const first = facts.present.find(
+    ({ member: { id }, reporter }) =>
+      reporter?.isDamaged === true && id < facts.ownId && canRepair(id, facts),
+  );
+  return first === undefined ? null : `member ${first.member.name} is repaired first`;
+}
+
+export interface RepairPlannerOptions {
+  readonly platform: ProcessPlatform;
+  readonly config: MemberConfig;
+  readonly ownId: bigint;
+  readonly members: () => readonly ClusterMember[];
+  /** The damage that this member has now, or null. */
+  readonly damage: () => Error | null;
+  /** True while the CORRUPT alarm says that members differ. */
+  readonly isDisputed: () => boolean;
+  /** Collects `RepairFacts.present`. */
+  readonly askPresent: (routine: Routine) => Steps<readonly MemberHash[]>;
+  /** Collects `RepairFacts.hashes`. */
+  readonly askHashes: (routine: Routine) => Steps<readonly MemberHash[]>;
+  /** Transfers the leadership to another member, if this member has it. */
+  readonly handOver: (done: (result: unknown) => void) => void;
+  /** Stops the replica. */
+  readonly onFatal: (error: Error) => void;
+}
+
+/** Stops a damaged member once the cluster can spare it and its repair can succeed. */
+export class RepairPlanner {
+  readonly #options: RepairPlannerOptions;
+  readonly #routine: Routine;
+  #isRunning = false;
+  /** Each attempt that has cost the cluster a hash doubles the pause after the next such one. */
+  #hashedAttempts = 0;
+  #loggedObstacle = "";
+
+  constructor(options: RepairPlannerOptions) {
+    this.#options = options;
+    this.#routine = new Routine(options.platform);
+  }
+
+  /** Begins to plan a repair if the member has damage. Call it regularly. */
+  check(): void {
+    if (this.#isRunning || this.#options.damage() === null) return;
+    this.#isRunning = true;
+    this.#hashedAttempts = 0;
+    this.#loggedObstacle = "";
+    this.#routine.run(this.#attempts(), (error) => {
+      this.#isRunning = false;
+      if (error !== null) this.#options.onFatal(error);
+    });
+  }
+
+  /** Ends the planning for good. Idempotent. */
+  stop(): void {
+    this.#routine.stop();
+  }
+
+  *#attempts(): Steps<void> {
+    const { config, ownId, members, damage, askPresent } = this.#options;
+    for (let found = damage(); found !== null; found = damage()) {
+      let pauseMs = RETRY_ELECTIONS * config.electionTimeoutMs;
+      const present = yield* askPresent(this.#routine);
+      let obstacle = whyNeeded({ ownId, members: members(), present }) ?? this.#ofShards(present);
+      if (obstacle === null) {
+        obstacle = yield* this.#tryToLeave(found, present);
+        pauseMs *= 2 ** this.#hashedAttempts;
+        this.#hashedAttempts += 1;
+      }
+      this.#log(obstacle);
+      yield* this.#routine.sleep(Math.min(pauseMs, config.selfRepairIntervalMs));
+    }
+  }
+
+  /** A group of shards has fewer voters than the cluster, so it may need any one member. */
+  #ofShards(present: readonly MemberHash[]): string | null {
+    const { config, ownId, members } = this.#options;
+    if (config.clusterLayout === "") return null;
+    const ids = new Set([ownId, ...present.map(({ member }) => member.id)]);
+    const absent = members().find(({ id, isLearner }) => !isLearner && !ids.has(id));
+    return absent === undefined ? null : `member ${absent.name} does not answer`;
+  }
+
+  /** Throws the error that stops this member, or returns the obstacle. */
+  *#tryToLeave(damage: Error, present: readonly MemberHash[]): Steps<string> {
+    const { ownId, members, isDisputed, askPresent, askHashes, handOver } = this.#options;
+    const hashes = yield* askHashes(this.#routine);
+    const countsCopies = isPageDamage(damage) && !isDisputed();
+    const obstacleWith = (present: readonly MemberHash[]): string | null =>
+      repairObstacle({ ownId, members: members(), present, hashes, countsCopies });
+    const early = obstacleWith(present);
+    if (early !== null) return early;
+    yield* this.#routine.request<unknown>((_platform, done) => handOver(done));
+    // Hashing can take minutes, in which another member may have failed or found damage.
+    const late = obstacleWith(yield* askPresent(this.#routine));
+    if (late !== null) return late;
+    // Only the start sequence can tell whether a damaged WAL segment is still needed.
+    if (damagedPart(damage) === "log") throw new RecheckError(reasonOf(damage));
+    throw countsCopies ? new PlannedRepairError(reasonOf(damage)) : damage;
+  }
+
+  #log(reason: string): void {
+    if (reason === this.#loggedObstacle) return;
+    this.#loggedObstacle = reason;
+    const text = "this member goes on serving until it can be repaired";
+    this.#options.platform.logger.log("warn", text, { reason });
+  }
+}

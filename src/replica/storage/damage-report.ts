@@ -1,0 +1,45 @@
+import type { Logger } from "../../platform/logger.ts";
+import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
+import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
+
+/** The remedies for a damaged page of a running member. The one that loses least comes first. */
+const REMEDY =
+  "Keep this member running, because it cannot start on that page. With self-repair and three " +
+  "voters, it repairs itself once the others are a healthy majority. Otherwise run skeinctl " +
+  "compaction at the current revision, which removes damage in an old version of a large value. " +
+  "If the damage stays, replace this member. If it is the only one, copy its readable keys to a " +
+  "new cluster, or restore a snapshot";
+
+const DAMAGED_PAGE: Refusal = {
+  name: "DAMAGED_PAGE",
+  message: `a page of the database is damaged, so snapshots and reads of it fail. ${REMEDY}`,
+  refusesReads: false,
+  servesWrites: true,
+};
+
+/** Tells the operator of a damaged page until it is gone, whichever read has found it. */
+export class DamageReport {
+  readonly #backend: BoltBackend;
+  readonly #logger: Logger;
+  #wasDamaged = false;
+
+  constructor(backend: BoltBackend, logger: Logger) {
+    this.#backend = backend;
+    this.#logger = logger;
+  }
+
+  /** This member's entry in `Dispatcher.refusals`, if it has damage. */
+  refusals(): readonly Refusal[] {
+    return this.#backend.damage === null ? NO_REFUSALS : [DAMAGED_PAGE];
+  }
+
+  /** Logs the beginning and the end of the damage. Call it once per tick. */
+  tick(): void {
+    const { damage } = this.#backend;
+    if (this.#wasDamaged === (damage !== null)) return;
+    this.#wasDamaged = damage !== null;
+    if (damage === null) return this.#logger.log("info", "the damaged page is gone");
+    const error = damage.message.replace(damage.remedy, "").trim();
+    this.#logger.log("error", "a file of this member is damaged", { error, remedy: REMEDY });
+  }
+}

@@ -1,0 +1,290 @@
+// Crosses the place of a flipped bit, the work that finds it, and the state of the cluster. Each
+// case follows the remedy until a write succeeds. See docs/decisions/0083-one-policy-for-damage.md.
+
+import assert from "node:assert/strict";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { ClusterWorld } from "../cluster/world.ts";
+import { probe } from "../probe.ts";
+import type { Outcome } from "../sim-member.ts";
+import { RepairCluster, replicaOf } from "./cluster.ts";
+import { contentOf, DATABASE } from "./files.ts";
+import type { RepairHost } from "./host.ts";
+
+/** The sizes give a value a leaf of its own, a long leaf with others, and a page with others. */
+const PLACES = {
+  "an old large value": { bytes: 200_000, isCurrent: false },
+  "a current large value": { bytes: 200_000, isCurrent: true },
+  "an old medium value": { bytes: 5000, isCurrent: false },
+  "a current medium value": { bytes: 5000, isCurrent: true },
+  "an old small value": { bytes: 900, isCurrent: false },
+  "a current small value": { bytes: 900, isCurrent: true },
+} as const;
+const FINDERS = [
+  "a get",
+  "a list",
+  "a transaction",
+  "a watch",
+  "HashKV",
+  "Hash",
+  "a snapshot",
+  "a compaction",
+  "a defragmentation",
+  "the scrubber",
+  "a Raft snapshot",
+] as const;
+const STATES = {
+  "a single member": 1,
+  "two members": 2,
+  "three members": 3,
+  "three members, one down": 3,
+  "three members, two damaged": 3,
+  "five members, two damaged": 5,
+} as const;
+
+/** One combination. The damaged member is the leader. */
+export interface PolicyCase {
+  readonly place: keyof typeof PLACES;
+  readonly finder: (typeof FINDERS)[number];
+  readonly state: keyof typeof STATES;
+}
+
+const KEY = "victim";
+const MARKER = "damaged-here";
+/** The values before and after the damaged one. They keep later writes away from its page. */
+const NEIGHBOURS = 4;
+const REVISION = NEIGHBOURS + 2;
+const SCRUB_MS = 3000;
+/** Longer than two repairs, and shorter than the default interval of the scrubber. */
+const PATIENCE_MS = 60_000;
+const EMPTY = new Uint8Array(0);
+
+/** All combinations in which the finder reads the damaged bytes. */
+export function policyCases(): PolicyCase[] {
+  const places = Object.keys(PLACES) as PolicyCase["place"][];
+  const states = Object.keys(STATES) as PolicyCase["state"][];
+  return places
+    .flatMap((place) =>
+      FINDERS.flatMap((finder) => states.map((state) => ({ place, finder, state }))),
+    )
+    .filter(({ place, finder }) => finder !== "a compaction" || place.includes("small"))
+    .filter(({ finder, state }) => finder !== "a Raft snapshot" || state.endsWith("one down"));
+}
+
+/** A case as a sentence. */
+export function caseName({ place, finder, state }: PolicyCase): string {
+  return `${finder} finds damage in ${place} of ${state}`;
+}
+
+/** Runs one case. @throws AssertionError, Violation */
+export function runPolicyCase(given: PolicyCase, seed: number): void {
+  new PolicyRun(given, seed).run();
+}
+
+class PolicyRun {
+  readonly #case: PolicyCase;
+  readonly #world: ClusterWorld;
+  readonly #cluster: RepairCluster;
+  readonly #value: string;
+  #current: string;
+
+  constructor(given: PolicyCase, seed: number) {
+    const config = {
+      snapshotCount: 5,
+      snapshotCatchupEntries: given.finder === "a Raft snapshot" ? 1 : 500,
+      selfRepairIntervalMs: given.finder === "the scrubber" ? SCRUB_MS : 5 * PATIENCE_MS,
+    };
+    this.#case = given;
+    this.#world = new ClusterWorld(seed, STATES[given.state], { config });
+    this.#world.hasColdReads = seed % 2 === 0;
+    this.#cluster = new RepairCluster(this.#world);
+    this.#value = MARKER.padStart(PLACES[given.place].bytes, "v");
+    this.#current = this.#value;
+  }
+
+  run(): void {
+    const { state, finder, place } = this.#case;
+    const cluster = this.#cluster;
+    const away = state.endsWith("one down") ? cluster.machines.at(-1) : undefined;
+    this.#prepare(away);
+    const leader = cluster.leader()!;
+    const damaged = [leader];
+    if (state.endsWith("two damaged")) damaged.push(cluster.machines.find((it) => it !== leader)!);
+    for (const host of damaged) flip(host);
+    for (const host of damaged) this.#find(host);
+    const isSmall = place.includes("small");
+    if (STATES[state] < 3 || (away !== undefined && finder !== "a Raft snapshot")) {
+      this.#servesAndReports(leader);
+    }
+    away?.start();
+    if (STATES[state] < 3) this.#compactAway(leader, !isSmall);
+    // Neither damaged member has a hash, so nothing can confirm the data of the third.
+    else if (isSmall && state === "three members, two damaged") this.#servesAndReports(leader);
+    else this.#awaitRepairs(damaged);
+    this.#put("last", "write");
+    for (const host of cluster.machines) assert.deepEqual(replicaOf(host)!.alarms.list(0), []);
+  }
+
+  /** Writes the keys, and restarts the members so that none has a page in memory. */
+  #prepare(away: RepairHost | undefined): void {
+    const { machines } = this.#cluster;
+    const { bytes, isCurrent } = PLACES[this.#case.place];
+    const up = machines.filter((host) => host !== away);
+    for (const host of machines) host.start();
+    this.#until("the start", () => machines.every((host) => host.isServing));
+    away?.crash("kill");
+    const other = "n".repeat(Math.min(bytes, 5000));
+    // A defragmentation moves the damaged page into the space that the first value leaves.
+    const isMoved = this.#case.finder === "a defragmentation";
+    this.#put("other", isMoved ? "n".repeat(900_000) : other);
+    for (let at = 1; at < NEIGHBOURS; at += 1) this.#put("other", other);
+    this.#put(KEY, this.#value);
+    for (let at = 0; at < 3 * NEIGHBOURS; at += 1) this.#put("other", other);
+    if (!isCurrent) this.#overwrite();
+    this.#cluster.run(500);
+    if (isMoved) assert.ok(this.#compact(this.#cluster.leader()!, 3).ok);
+    this.#cluster.run(500);
+    for (const host of up) host.crash("kill");
+    for (const host of up) host.start();
+    this.#until("the restart", () => up.every((host) => host.isServing));
+  }
+
+  #find(host: RepairHost): void {
+    const { finder } = this.#case;
+    if (finder === "the scrubber" || finder === "a Raft snapshot") return;
+    if (finder === "a watch") return this.#watch(host);
+    const outcome = this.#request(host);
+    assert.match(outcome.ok ? "success" : outcome.text, /DAMAGED_PAGE|its checksum/u);
+  }
+
+  #request(host: RepairHost): Outcome {
+    const call = (method: string, request: Uint8Array = EMPTY): Outcome =>
+      this.#world.call(host.machine, method, request);
+    const revision = PLACES[this.#case.place].isCurrent ? 0 : REVISION;
+    const get = { ...pb.createRangeRequest(), key: Buffer.from(KEY), revision };
+    const list = { ...get, key: Buffer.from("a"), rangeEnd: Buffer.from("z") };
+    const success = [{ request: { case: "requestRange", value: list } } as const];
+    switch (this.#case.finder) {
+      case "a get":
+        return call("Range", pb.encodeRangeRequestToBytes(get));
+      case "a list":
+        return call("Range", pb.encodeRangeRequestToBytes(list));
+      case "a transaction":
+        return call("Txn", pb.encodeTxnRequestToBytes({ compare: [], success, failure: [] }));
+      case "a compaction":
+        return this.#compact(host);
+      case "a defragmentation":
+        return call("Maintenance/Defragment");
+      case "a snapshot":
+        return call("Maintenance/Snapshot");
+      default:
+        return call(`Maintenance/${this.#case.finder}`);
+    }
+  }
+
+  /** The watcher that needs the damaged event ends without it. One that begins later goes on. */
+  #watch(host: RepairHost): void {
+    const member = host.machine.member!;
+    const responses: pb.WatchResponse[] = [];
+    const callId = member.open("Watch/Watch", (bytes) => {
+      responses.push(pb.decodeWatchResponse(bytes, 0, bytes.length));
+    });
+    const later = REVISION + 3 * NEIGHBOURS;
+    for (const [key, startRevision] of [
+      [KEY, 2],
+      ["other", later],
+    ] as const) {
+      const value = { ...pb.createWatchCreateRequest(), key: Buffer.from(key), startRevision };
+      const requestUnion = { case: "createRequest", value } as const;
+      member.send(callId, pb.encodeWatchRequestToBytes({ requestUnion }));
+    }
+    const revisions = () => responses.flatMap((it) => it.events.map(({ kv }) => kv!.modRevision));
+    const reasons = () => responses.filter((it) => it.canceled).map((it) => it.cancelReason);
+    this.#until("both watchers", () => revisions().length > 0 && reasons().length > 0);
+    assert.match(reasons().join(), /DAMAGED_PAGE/u);
+    assert.deepEqual(revisions(), [later]);
+  }
+
+  #servesAndReports(host: RepairHost): void {
+    const { running } = host;
+    this.#cluster.run(3 * SCRUB_MS);
+    assert.ok(host.running === running, "the member has not stopped");
+    assert.match(this.#probe(host, "/health"), /^503.*DAMAGED_PAGE/u);
+    for (const path of ["/livez", "/readyz"]) assert.match(this.#probe(host, path), /^200/u, path);
+    this.#put("during", "damage");
+    assert.equal(this.#world.get(host.machine, "during"), "damage");
+  }
+
+  /** The remedy of a member that no majority can repair. */
+  #compactAway(host: RepairHost, isCurable: boolean): void {
+    if (PLACES[this.#case.place].isCurrent) {
+      this.#compact(host);
+      this.#servesAndReports(host);
+      this.#overwrite();
+    }
+    assert.equal(this.#compact(host).ok, isCurable, "the compaction finishes");
+    const { store } = replicaOf(host)!;
+    assert.equal(store.checkRevision(REVISION), "compacted");
+    if (!isCurable) return this.#servesAndReports(host);
+    assert.equal(store.compactedHash(store.compactRevision), null);
+    this.#cluster.run(500);
+    this.#assertIntact(host);
+    host.crash("kill");
+    host.start();
+    this.#until("a start on the cured file", () => host.isServing);
+    this.#assertIntact(host);
+  }
+
+  #awaitRepairs(damaged: readonly RepairHost[]): void {
+    const cluster = this.#cluster;
+    this.#until("the repairs", () => {
+      const repairing = damaged.filter((host) => host.isRepairing).length;
+      assert.ok(cluster.machines.length - repairing >= cluster.quorum, "a quorum remains");
+      const repairs = cluster.tally.counts.get("database replaced");
+      return repairs === damaged.length && cluster.machines.every((host) => host.isServing);
+    });
+    assert.equal(cluster.tally.counts.get("repair refused"), undefined);
+    for (const host of damaged) this.#assertIntact(host);
+  }
+
+  #assertIntact(host: RepairHost): void {
+    assert.match(this.#probe(host, "/health"), /^200/u);
+    assert.ok(this.#world.get(host.machine, KEY) === this.#current, "the value is right");
+    assert.ok(this.#world.call(host.machine, "Maintenance/HashKV", EMPTY).ok);
+  }
+
+  #compact(host: RepairHost, at?: number): Outcome {
+    this.#put("before", "compaction");
+    const revision = at ?? replicaOf(this.#cluster.leader()!)!.store.currentRevision;
+    const request = pb.encodeCompactionRequestToBytes({ revision, physical: true });
+    return this.#world.call(host.machine, "Compact", request);
+  }
+
+  #overwrite(): void {
+    this.#current = "new";
+    this.#put(KEY, this.#current);
+  }
+
+  #put(key: string, value: string): void {
+    assert.ok(this.#world.put(this.#world.newLeader(), key, value).ok, `the put of ${key}`);
+  }
+
+  #probe({ machine }: RepairHost, path: string): string {
+    let answer = "";
+    probe(machine.member!, path, (text) => (answer = text));
+    this.#until(path, () => answer !== "");
+    return answer;
+  }
+
+  #until(what: string, isDone: () => boolean): void {
+    this.#cluster.run(PATIENCE_MS, isDone);
+    assert.ok(isDone(), `waited in vain for ${what}`);
+  }
+}
+
+/** Flips a bit in each copy of the marked value. All but one are in free pages. */
+function flip({ machine: { disk } }: RepairHost): void {
+  const bytes = contentOf(disk, DATABASE);
+  for (let at = bytes.indexOf(MARKER); at >= 0; at = bytes.indexOf(MARKER, at + 1)) {
+    disk.flip(DATABASE, at, 1);
+  }
+}
