@@ -7,7 +7,7 @@ import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 import type { MemberConfig } from "../config.ts";
 import { PlannedRepairError, RecheckError } from "../start-error.ts";
 import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
-import { healthyMajority, isDonor, type MemberHash, quorumOf } from "./member-hashes.ts";
+import { healthyMajority, isDonor, type MemberHash } from "./member-hashes.ts";
 import { Routine, type Steps } from "./routine.ts";
 
 /** The pause between two attempts, in election timeouts. It lets a returning member catch up. */
@@ -29,8 +29,10 @@ export interface RepairFacts {
 function whyNeeded(facts: Pick<RepairFacts, "ownId" | "members" | "present">): string | null {
   const { ownId, members, present } = facts;
   if (!hasMajorityWithout(members, ownId)) return "the other members are too few for a majority";
-  const voters = present.filter(({ member }) => !member.isLearner);
-  if (voters.length < quorumOf(members)) return "the cluster needs this member for its quorum";
+  // An absent voter may be in a repair of its own, and repairs take turns.
+  const ids = new Set([ownId, ...present.map(({ member }) => member.id)]);
+  const absent = members.find(({ id, isLearner }) => !isLearner && !ids.has(id));
+  if (absent !== undefined) return `member ${absent.name} is down or has no leader`;
   return present.some(isDonor) ? null : "no other member can send an intact database";
 }
 
@@ -114,7 +116,7 @@ export class RepairPlanner {
     for (let found = damage(); found !== null; found = damage()) {
       let pauseMs = RETRY_ELECTIONS * config.electionTimeoutMs;
       const present = yield* askPresent(this.#routine);
-      let obstacle = whyNeeded({ ownId, members: members(), present }) ?? this.#ofShards(present);
+      let obstacle = whyNeeded({ ownId, members: members(), present });
       if (obstacle === null) {
         obstacle = yield* this.#tryToLeave(found, present);
         pauseMs *= 2 ** this.#hashedAttempts;
@@ -123,15 +125,6 @@ export class RepairPlanner {
       this.#log(obstacle);
       yield* this.#routine.sleep(Math.min(pauseMs, config.selfRepairIntervalMs));
     }
-  }
-
-  /** A group of shards has fewer voters than the cluster, so it may need any one member. */
-  #ofShards(present: readonly MemberHash[]): string | null {
-    const { config, ownId, members } = this.#options;
-    if (config.clusterLayout === "") return null;
-    const ids = new Set([ownId, ...present.map(({ member }) => member.id)]);
-    const absent = members().find(({ id, isLearner }) => !isLearner && !ids.has(id));
-    return absent === undefined ? null : `member ${absent.name} does not answer`;
   }
 
   /** Throws the error that stops this member, or returns the obstacle. */

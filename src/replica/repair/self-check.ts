@@ -314,7 +314,7 @@ export class SelfCheck implements RepairHelper {
     if (this.#fileDamage === null) return;
     this.#options.platform.logger.log("error", "a file of this member is damaged", {
       error: reasonOf(this.#fileDamage),
-      remedy: "It is repaired when the other voters are a healthy majority.",
+      remedy: "It is repaired when all other voters are up, and are a healthy majority.",
     });
     this.#planner.check();
   }

@@ -238,7 +238,7 @@ class PolicyRun {
     const cluster = this.#cluster;
     this.#until("the repairs", () => {
       const repairing = damaged.filter((host) => host.isRepairing).length;
-      assert.ok(cluster.machines.length - repairing >= cluster.quorum, "a quorum remains");
+      assert.ok(repairing <= 1, "one member goes first");
       const repairs = cluster.tally.counts.get("database replaced");
       return repairs === damaged.length && cluster.machines.every((host) => host.isServing);
     });

@@ -82,12 +82,12 @@ async function examineCluster(
       measured,
     );
   };
-  if (flags.flag("skip-keys")) return conclude(SKIPPED);
+  if (flags.flag("skip-keys")) return await conclude(SKIPPED);
   const member = memberToSurvey(facts);
-  if (member === undefined) return conclude("no member answers");
+  if (member === undefined) return await conclude("no member answers");
   const options = { inUseBytes: storedBytesMax(facts), maySample: !flags.flag("exact") };
   const client = examiner.client(member.endpoint);
-  return conclude(await measure(session, client, options, progress));
+  return await conclude(await measure(session, client, options, progress));
 }
 
 /** Whether a read may have failed for damage. A reply that has begun can only be reset. */
