@@ -28,7 +28,7 @@ for (const [expected, ...states] of [
   [/none/u, "etcd", "damaged", "well"],
   [/none/u, "well", "damaged learner"],
   [/none/u, "well", "damaged", "well", "down learner"],
-[/m3 is down/u, "well", "damaged", "down", "well", "well"],
+  [/m3 is down/u, "well", "damaged", "down", "well", "well"],
   [/too few/u, "well", "damaged", "learner"],
   [/m3 is down/u, "well", "damaged", "down", "learner"],
   [/intact database/u, "etcd", "damaged", "damaged"],
