@@ -30,10 +30,11 @@ test("calls wait through an election, and then run in their order", () => {
   assert.deepEqual(outcomes, ["first", "second"]);
 });
 
-test("an election timeout after the loss, waiting calls fail, and new ones fail at once", () => {
+test("two election timeouts after the loss, waiting calls fail, and new ones fail at once", () => {
   const { clock, outcomes, call } = newRig();
-  clock.runFor(900);
+  clock.runFor(1900);
   call("waiting");
+  assert.deepEqual(outcomes, []);
   clock.runFor(110);
   call("new");
   assert.deepEqual(outcomes, ["etcdserver: no leader", "etcdserver: no leader"]);

@@ -5,6 +5,11 @@ import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 
 /** Consecutive checks without a leader after which streams are ended (as in etcd). */
 const MISSES_MAX = 3;
+/**
+ * New calls wait for this many election timeouts. An early election fails if it needs the vote of
+ * an etcd member, and Raft's random timer then takes up to this long.
+ */
+const WAIT_TIMEOUTS = 2;
 
 /**
  * Distinguishes an election from a partition, for the calls that require a leader. During a short
@@ -29,8 +34,8 @@ export class LeaderAbsence {
   }
 
   /**
-   * What happens now to a new call that requires a leader: null if it may run. It waits until an
-   * election timeout after the loss of the leader, and is refused from then on.
+   * What happens now to a new call that requires a leader: null if it may run. It waits for some
+   * time after the loss of the leader, and is refused from then on.
    */
   verdict(): WireError | Wait | null {
     // A new call must not overtake the calls of its connection that still wait.
@@ -53,7 +58,8 @@ export class LeaderAbsence {
   }
 
   #isElecting(): boolean {
-    return !this.#hasLeader() && this.#clock.monotonicMs() - this.#ledMs < this.#electionTimeoutMs;
+    if (this.#hasLeader()) return false;
+    return this.#clock.monotonicMs() - this.#ledMs < WAIT_TIMEOUTS * this.#electionTimeoutMs;
   }
 
   readonly #wait: Wait = (resume) => {

@@ -134,7 +134,7 @@ export class Connection implements H2Handler {
       onClose: (error) => this.#lost(this.#withRemedy(error)),
     });
     this.#timer = options.platform.startTimer(options.connectTimeoutMs, () => {
-      this.#reason = "no answer to the connection preface in time";
+      this.#reason = "no HTTP/2 handshake in time; the member may be starting or lack a quorum";
       this.#socket.destroy();
     });
   }

@@ -25,6 +25,14 @@ test("a dead leader is replaced within two round trips, and only the first voter
   assert.deepEqual(cluster.member(3).group.earlyElections, { refused: 1, silent: 0 });
 });
 
+test("a voter that has granted a pre-vote lets its own turn pass", () => {
+  const cluster = new TestCluster({ size: 5 });
+  cluster.latencyMs = 15;
+  killLeader(cluster, 2, 3, 4, 5);
+  assert.equal(nextLeader(cluster, 65), 2n);
+  assert.equal(cluster.dropped.filter(({ type }) => type === MessageType.preVote).length, 1);
+});
+
 test("two voters never split the vote, at any distance and whenever each of them notices", () => {
   for (const latencyMs of [1, 15, 30, 60]) {
     for (let laterMs = -120; laterMs <= 120; laterMs += 10) {
@@ -35,6 +43,23 @@ test("two voters never split the vote, at any distance and whenever each of them
       killLeader(cluster, 2, 3);
       const sample = `latency ${latencyMs} ms, member 3 notices ${laterMs} ms later`;
       assert.ok(nextLeader(cluster, 50 + 6 * latencyMs), sample);
+      assert.equal(cluster.member(2).group.term, 2, sample);
+    }
+  }
+});
+
+test("nor do they split it while their answers wait for slow disks", () => {
+  const syncsMs = [0, 100, 350, 450];
+  for (const firstMs of syncsMs) {
+    for (const secondMs of syncsMs) {
+      const cluster = new TestCluster();
+      cluster.member(2).syncMs = firstMs;
+      cluster.member(3).syncMs = secondMs;
+      cluster.member(1).propose(1);
+      cluster.clock.runFor(5);
+      killLeader(cluster, 2, 3);
+      const sample = `syncs of ${firstMs} and ${secondMs} ms`;
+      assert.ok(nextLeader(cluster, 50 + 3 * Math.max(firstMs, secondMs)), sample);
       assert.equal(cluster.member(2).group.term, 2, sample);
     }
   }

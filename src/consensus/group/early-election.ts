@@ -8,7 +8,7 @@ import { backoffMs } from "../../platform/sched/retry.ts";
 import { hex } from "../../raft/logger.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
-import { NONE } from "../../raft/types.ts";
+import { NONE, StateType } from "../../raft/types.ts";
 
 /** The time between the turns of two voters, as a part of a tick: a few local round trips. */
 const TURN_TICKS = 1 / 5;
@@ -37,6 +37,8 @@ export interface EarlyElectionOptions {
    * leases for up to two election timeouts after it is cut off, so it must not be replaced early.
    */
   readonly leaderSupportsFailover: () => boolean;
+  /** True while answers of this member wait for its disk, as those to pre-votes do. */
+  readonly awaitsDisk: () => boolean;
   /** A timer has begun a pre-vote, so the Raft core has messages. */
   readonly onCampaign: () => void;
 }
@@ -113,7 +115,7 @@ export class EarlyElection {
   admits(message: Message): boolean {
     const round = this.#current();
     if (round === null) return true;
-    if (message.type === MessageType.preVote) this.#meetRival(round, message);
+    if (message.type === MessageType.preVote) return this.#meetRival(round, message);
     // If both rivals won their pre-votes, they would split the vote.
     return !(round.isGivingWay && message.type === MessageType.preVoteResp && !message.reject);
   }
@@ -151,23 +153,35 @@ export class EarlyElection {
     this.#campaignAfter(turnTicks);
   }
 
-  /** Gives way to a rival that gets this member's pre-vote, unless this member has precedence. */
-  #meetRival(round: Round, { from, term, index, logTerm }: Message): void {
-    const { id, log } = this.#options.node.core;
-    if (term <= round.term || !log.isUpToDate(index, logTerm) || round.rivals.has(from)) return;
+  /**
+   * Gives way to a rival that gets this member's pre-vote. Returns false if this member has
+   * precedence instead: the rival must then get no pre-vote, which it might count much later.
+   */
+  #meetRival(round: Round, { from, term, index, logTerm }: Message): boolean {
+    const { node } = this.#options;
+    const { id, log, state } = node.core;
+    if (term <= round.term || !log.isUpToDate(index, logTerm)) return true;
     const hasSameLog = index === log.lastIndex() && logTerm === log.lastTerm();
-    if (round.tries > 0 && hasSameLog && id < from) return;
+    if (state === StateType.preCandidate && !round.isGivingWay && hasSameLog && id < from) {
+      // The rival may have ignored an earlier request, when it still had the leader.
+      node.campaign();
+      return false;
+    }
+    if (round.rivals.has(from)) return true;
     round.rivals.add(from);
     round.isGivingWay = true;
     this.#campaignAfter(GIVE_WAY_TICKS + round.turnTicks);
+    return true;
   }
 
   #campaignAfter(ticks: number): void {
-    const { clock, tickMs } = this.#options;
+    const { clock, tickMs, awaitsDisk } = this.#options;
     if (this.#timer !== null) clock.cancelTimer(this.#timer);
     this.#timer = clock.startTimer(ticks * tickMs, () => {
       this.#timer = null;
-      this.#campaign();
+      // The others cannot react to an answer before it has left, so the pause begins again.
+      if (awaitsDisk() && ticks > 0 && this.#current() !== null) this.#campaignAfter(ticks);
+      else this.#campaign();
     });
   }
 

@@ -113,6 +113,7 @@ export class Group {
       node: this.#node,
       tickMs: options.tickMs,
       leaderSupportsFailover,
+      awaitsDisk: () => this.#disk.oldest !== undefined,
       onCampaign: () => this.#schedule(),
     });
     this.#proposals = new Proposals({

@@ -23,14 +23,17 @@ export class TestMember {
   supportsFailover = true;
   /** False keeps the member's proposals in its queue. */
   canReach = true;
+  /** The duration of a sync. It may only grow. */
+  syncMs = 0;
 
   constructor(cluster: TestCluster, id: bigint, { size = 3, preVote = true }: TestClusterOptions) {
     const { clock } = cluster;
     const voters = Array.from({ length: size }, (_, at) => BigInt(at + 1));
     const log = new ManualLog();
     log.flush = () => {
-      clock.defer(() => {
-        log.durable = log.ticket;
+      const { ticket } = log;
+      clock.startTimer(this.syncMs, () => {
+        log.durable = ticket;
         this.group.durable();
       });
     };
