@@ -53,13 +53,15 @@ async function connectRaw(world: ThreeMembers, name: string): Promise<RawClient>
       onEnd: () => to.end(),
       onClose: () => to.end(),
     });
+  let isConnected = false;
   const connected = (socket: ByteSocket): void => {
     pipe(socket, client.server);
     pipe(client.server, socket);
     client.hello();
+    isConnected = true;
   };
   world.net.host("raw").connect(url(name, 2379).address, connected, assert.ifError);
-  await world.untilTrue(() => client.frames.length > 0);
+  await world.untilTrue(() => isConnected);
   return client;
 }
 
@@ -128,6 +130,8 @@ test("a member without quorum answers /livez and /metrics, and holds gRPC calls"
   const starting = world.start("m0", { listenMetricsUrls: [url("m0", 2381)] });
   await world.pass(1000);
   const raw = await connectRaw(world, "m0");
+  await world.pass(100);
+  assert.equal(raw.frames.length, 0, "the handshake waits, so a client uses other members");
   readSerializable(raw);
   await world.pass(2000);
   for (const port of [2379, 2381]) await assertAliveButNotReady(world, "m0", port);

@@ -41,6 +41,10 @@ for (const when of ["after", "before"]) {
       // The members connect, but elect no leader yet.
       world.clock.runFor(500);
       world.stall(a);
+      // A write for a shard without a leader may go to the stalled member, and then fails.
+      const { raft } = shardingOf(b.member!.host).node;
+      const areLed = () => raft.groups().every((shard) => raft.status(shard)!.leader !== null);
+      assert.ok(world.clock.runUntil(areLed, 10_000));
     }
     write(FORK_KEYS);
     if (when === "before") world.resume(a);
