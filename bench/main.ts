@@ -18,6 +18,7 @@ import { KUBERNETES_USAGE, runKubernetes } from "./kubernetes/compare.ts";
 import { LARGE_USAGE, runLarge } from "./large/compare.ts";
 import { ONE_MEMBER } from "./large/one-member.ts";
 import { REPLACEMENT } from "./large/replacement.ts";
+import { LATENCY_USAGE, runLatency } from "./latency/compare.ts";
 import { runOutage } from "./outage/compare.ts";
 import { OUTAGE_USAGE } from "./outage/options.ts";
 import { compareCommits } from "./recorded.ts";
@@ -58,6 +59,8 @@ ${KUBERNETES_USAGE}
 ${EVERYDAY_USAGE}
 
 ${OUTAGE_USAGE}
+
+${LATENCY_USAGE}
 
 ${CORES_USAGE}
 
@@ -189,6 +192,7 @@ async function main(argv: readonly string[]): Promise<number> {
   }
   if (argv[0] === "kubernetes") return runKubernetes(argv);
   if (argv[0] === "outage") return runOutage(argv.slice(1));
+  if (argv[0] === "latency") return runLatency(argv.slice(1));
   if (argv[0] === "cores") return runCores(argv);
   if (argv[0] === "sizes") return runSizes(argv);
   if (argv[0] === "everyday") return runEveryday(argv);

@@ -151,6 +151,11 @@ export function versionOf(name: ServerName): string {
   return stdout.trim().split("\n").slice(0, 4).join(", ");
 }
 
+/** The server's name in a table, such as "Skein" or "etcd 3.7.4". */
+export function titleOf(name: ServerName): string {
+  return name === "skein" ? "Skein" : `etcd ${/\d+\.\d+\.\d+/.exec(versionOf(name))![0]}`;
+}
+
 /** True when something takes connections at `address`, which is `host:port`. */
 export function isListening(address: string): Promise<boolean> {
   const { hostname, port } = new URL(`http://${address}`);
@@ -189,6 +194,8 @@ export interface MemberUrls {
   readonly member: string;
   readonly client: string;
   readonly peer: string;
+  /** The URL on which the member listens for peers, if it is not `peer`. */
+  readonly listenPeer?: string;
   /** Value of `--initial-cluster`. */
   readonly cluster: string;
   /** True when the member joins a running cluster that already knows of it. */
@@ -209,7 +216,8 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   if (options.copyOf !== undefined) cpSync(options.copyOf, dataDir, { recursive: true });
   const flags = ["--name", urls.member, "--data-dir", dataDir, "--log-level", "error"];
   flags.push("--listen-client-urls", urls.client, "--advertise-client-urls", urls.client);
-  flags.push("--listen-peer-urls", urls.peer, "--initial-advertise-peer-urls", urls.peer);
+  flags.push("--listen-peer-urls", urls.listenPeer ?? urls.peer);
+  flags.push("--initial-advertise-peer-urls", urls.peer);
   flags.push("--initial-cluster", urls.cluster);
   if (urls.joins === true) flags.push("--initial-cluster-state", "existing");
   if (options.tls !== undefined) flags.push(...options.tls.serverFlags);

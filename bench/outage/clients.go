@@ -26,6 +26,7 @@ const requestTimeout = 10 * time.Second
 var (
 	prefix     = flag.String("prefix", "/", "prefix of all keys")
 	rate       = flag.Int("rate", 40, "puts a second of each client; it sends as many gets")
+	valueBytes = flag.Int("value-bytes", 256, "size of each value")
 	sessionTTL = flag.Int("session-ttl", 5, "TTL of each session in seconds")
 )
 
@@ -70,7 +71,7 @@ func (c *client) send(r *request) {
 	defer cancel()
 	operation := clientv3.OpGet(c.prefix + "0")
 	if r.Key != "" {
-		operation = clientv3.OpPut(r.Key, string(filler[:256]))
+		operation = clientv3.OpPut(r.Key, string(filler[:*valueBytes]))
 	}
 	response, err := c.etcd.Do(limited, operation)
 	r.WaitMs = unixMs(time.Now()) - r.DueMs
@@ -145,7 +146,7 @@ func main() {
 	stop()
 	all.Wait()
 
-	var requests []*request
+	requests := []*request{}
 	lostSessions := 0
 	for _, c := range clients {
 		c.collectEvents()

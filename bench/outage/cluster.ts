@@ -1,37 +1,44 @@
 /** Three members on the hosts of network.ts. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../src/client/index.ts";
+import { Relay } from "../../test/integration/federation/relay.ts";
+import { waitFor } from "../../test/until.ts";
 import { type Server, spawnMember, type StartOptions } from "../servers.ts";
 import type { StoredKey } from "./figures.ts";
-import { clientIpOf, HOSTS, onHost, peerIpOf } from "./network.ts";
+import { clientIpOf, HOSTS, onHost, OWN_IP, peerIpOf } from "./network.ts";
 
 /** A cluster that has not recovered within this time has failed. */
 const RECOVERY_MS_MAX = 60_000;
+/** A new member first receives the whole database, which may have several gigabytes. */
+const JOIN_MS_MAX = 600_000;
 const POLL_MS = 50;
+const PEER_PORT = 2380;
 
 /** How the members of a cluster are started. */
 export interface ClusterOptions extends StartOptions {
   /** The compiled slow-sync.c, for a cluster whose disks will be slowed. */
   readonly slowSync?: string | undefined;
+  /** The members reach each other through relays, which add this much to each round trip. */
+  readonly roundTripMs?: number | undefined;
   /** Keeps the logs and the data directories after the run. */
   readonly isKept?: boolean;
 }
 
 /** Polls `find` until it returns something. @throws Error if that takes too long. */
-async function until<T>(what: string, find: () => Promise<T | undefined>): Promise<T> {
-  const deadline = performance.now() + RECOVERY_MS_MAX;
+async function until<T>(
+  what: string,
+  find: () => Promise<T | undefined>,
+  msMax = RECOVERY_MS_MAX,
+): Promise<T> {
+  const deadline = performance.now() + msMax;
   while (performance.now() < deadline) {
     const found = await find();
     if (found !== undefined) return found;
     await sleep(POLL_MS);
   }
   throw new Error(`waited in vain for ${what}`);
-}
-
-function peerUrlOf(host: number): string {
-  return `http://${peerIpOf(host)}:2380`;
 }
 
 /** One member, which keeps its data across restarts. */
@@ -41,28 +48,34 @@ export class HostedMember {
   readonly address: string;
   readonly #options: ClusterOptions;
   readonly #delayFile: string;
+  readonly #dataDir: string;
+  readonly #peerUrls: ReadonlyMap<number, string>;
   #server: Omit<Server, "address">;
 
-  /** Starts the member's process. */
-  constructor(host: number, options: ClusterOptions) {
+  /** Starts the member's process. `peerUrls` has the advertised URL of each host. */
+  constructor(host: number, options: ClusterOptions, peerUrls: ReadonlyMap<number, string>) {
     this.host = host;
     this.address = `${clientIpOf(host)}:2379`;
     this.#options = options;
     this.#delayFile = path.join(options.baseDir, `sync-delay-${host}`);
+    this.#dataDir = path.join(options.baseDir, `m${host}`);
+    this.#peerUrls = peerUrls;
     this.#server = this.#spawn();
   }
 
-  #spawn(): Omit<Server, "address"> {
-    const { baseDir, slowSync } = this.#options;
+  #spawn({ joins = false } = {}): Omit<Server, "address"> {
+    const { slowSync } = this.#options;
     const wrapper = onHost(this.host);
     if (slowSync !== undefined) wrapper.push(slowSync, this.#delayFile);
     return spawnMember(
-      { ...this.#options, wrapper, dataDir: path.join(baseDir, `m${this.host}`) },
+      { ...this.#options, wrapper, dataDir: this.#dataDir },
       {
         member: `m${this.host}`,
         client: `http://${this.address}`,
-        peer: peerUrlOf(this.host),
-        cluster: HOSTS.map((host) => `m${host}=${peerUrlOf(host)}`).join(),
+        peer: this.#peerUrls.get(this.host)!,
+        listenPeer: `http://0.0.0.0:${PEER_PORT}`,
+        joins,
+        cluster: HOSTS.map((host) => `m${host}=${this.#peerUrls.get(host)}`).join(),
       },
     );
   }
@@ -83,21 +96,50 @@ export class HostedMember {
     await this.untilReady();
   }
 
-  /** Adds `delayMs` to each sync from now on. */
-  delaySyncs(delayMs: number): void {
-    writeFileSync(this.#delayFile, String(delayMs));
+  /** Stops this member, deletes its data, and asks `leader` to add a new member in its place. */
+  async replace(leader: HostedMember): Promise<void> {
+    const { id } = await this.status();
+    await this.stop();
+    rmSync(this.#dataDir, { recursive: true });
+    using client = new Client({ endpoints: [leader.address] });
+    // A cluster refuses these changes until its members have been connected for some seconds.
+    await waitFor("the removal", () => client.cluster.memberRemove(id));
+    await waitFor("the addition", () => client.cluster.memberAdd([this.#peerUrls.get(this.host)!]));
+  }
+
+  /** Starts the new member after `replace`, and waits until it serves. */
+  async join(): Promise<void> {
+    this.#server = this.#spawn({ joins: true });
+    await this.untilReady(JOIN_MS_MAX);
+  }
+
+  /** From now on, adds `delayMs` to each sync of a file whose path contains `pathPart`. */
+  delaySyncs(delayMs: number, pathPart = ""): void {
+    writeFileSync(this.#delayFile, `${delayMs} ${pathPart}`);
+  }
+
+  /** For each sync that begins during `work`, the file's path from the data directory. */
+  async syncsDuring(work: () => Promise<unknown>): Promise<string[]> {
+    const log = `${this.#delayFile}.log`;
+    writeFileSync(log, "");
+    await work();
+    const files = readFileSync(log, "utf8").split("\n").slice(0, -1);
+    rmSync(log);
+    const dataDir = realpathSync(this.#dataDir);
+    return files.map((file) => path.relative(dataDir, file) || ".");
   }
 
   /** Waits until the member answers a linearizable read. @throws Error if it has ended. */
-  async untilReady(): Promise<void> {
-    await until(`m${this.host} to serve`, async () => {
+  async untilReady(msMax?: number): Promise<void> {
+    const probe = async () => {
       if (!this.#server.alive()) throw new Error(`a member has ended:\n${this.#server.logTail()}`);
       const signal = AbortSignal.timeout(1000);
       // Refused connections and time-outs are expected while the member recovers.
       const response = await fetch(`http://${this.address}/readyz`, { signal }).catch(() => null);
       await response?.body?.cancel();
       return response?.ok === true ? true : undefined;
-    });
+    };
+    await until(`m${this.host} to serve`, probe, msMax);
   }
 
   /** The member's id, and whether it considers itself the leader. */
@@ -152,7 +194,18 @@ export async function withCluster<T>(
   work: (members: readonly HostedMember[]) => Promise<T>,
 ): Promise<T> {
   const baseDir = mkdtempSync(path.join(options.baseDir, "skein-outage-"));
-  const members = HOSTS.map((host) => new HostedMember(host, { ...options, baseDir }));
+  using relays = new DisposableStack();
+  const peerUrls = new Map(HOSTS.map((host) => [host, `http://${peerIpOf(host)}:${PEER_PORT}`]));
+  if (options.roundTripMs !== undefined) {
+    // Many kernels lack netem, which could delay the packets themselves.
+    for (const host of HOSTS) {
+      const relay = await Relay.start(options.roundTripMs / 2, OWN_IP);
+      relays.defer(() => relay.close());
+      relay.route(`${clientIpOf(host)}:${PEER_PORT}`);
+      peerUrls.set(host, `http://${relay.endpoint}`);
+    }
+  }
+  const members = HOSTS.map((host) => new HostedMember(host, { ...options, baseDir }, peerUrls));
   try {
     for (const member of members) await member.untilReady();
     return await work(members);

@@ -9,8 +9,21 @@ import { parseOutageOptions } from "./options.ts";
 const SPARE_MINUTES = 20;
 
 /** Returns the exit code: 1 if a write was wrong, or if a check has failed. */
-export async function runOutage(argv: readonly string[]): Promise<number> {
+export function runOutage(argv: readonly string[]): Promise<number> {
   const { failovers = 0, starve = 0, servers } = parseOutageOptions(argv);
+  const script = path.join(import.meta.dirname, "isolated.ts");
+  return runIsolated(script, argv, SPARE_MINUTES + servers.length * (failovers + starve));
+}
+
+/**
+ * Runs `script` in namespaces of its own, and returns 0 if it succeeds within `minutesMax`. Its
+ * arguments are the programs built from clients.go and slow-sync.c, and then `argv`.
+ */
+export async function runIsolated(
+  script: string,
+  argv: readonly string[],
+  minutesMax: number,
+): Promise<number> {
   const problem = whyNoNamespaces();
   if (problem !== undefined) throw new Error(`this benchmark ${problem}`);
   // Go may have to download modules, which it cannot do in the namespaces.
@@ -18,11 +31,10 @@ export async function runOutage(argv: readonly string[]): Promise<number> {
   const slowSync = path.join(path.dirname(generator), "slow-sync");
   const source = path.join(import.meta.dirname, "slow-sync.c");
   execFileSync(process.env["CC"] ?? "cc", ["-O", "-pthread", "-o", slowSync, source]);
-  const script = path.join(import.meta.dirname, "isolated.ts");
   const isPassed = await runInNamespaces([process.execPath, script, generator, slowSync, ...argv], {
     cwd: process.cwd(),
     env: process.env,
-    timeout: Math.ceil(SPARE_MINUTES + servers.length * (failovers + starve)) * 60_000,
+    timeout: Math.ceil(minutesMax) * 60_000,
   });
   return isPassed ? 0 : 1;
 }

@@ -3,11 +3,10 @@
  * from clients.go and slow-sync.c, and then the user's options.
  */
 import assert from "node:assert/strict";
-import { networkInterfaces } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { chooseDir } from "../compare.ts";
 import { aligned } from "../report.ts";
-import { type ServerName, versionOf } from "../servers.ts";
+import { type ServerName, titleOf } from "../servers.ts";
 import { type ClusterOptions, withCluster } from "./cluster.ts";
 import { repeatFailovers, starve, STARVED_CORE } from "./endurance.ts";
 import { type Fault, FAULT_MS, PLACEMENTS, rolesOf } from "./faults.ts";
@@ -53,7 +52,7 @@ function measure(fault: Fault, name: ServerName): Promise<Outcome> {
     return {
       fault: fault.title,
       clients: fault.clients,
-      server: name === "skein" ? "Skein" : `etcd ${/\d+\.\d+\.\d+/.exec(versionOf(name))![0]}`,
+      server: titleOf(name),
       requests: seen.requests.map((request) => ({ ...request, dueMs: request.dueMs - beganMs })),
       lostSessions: seen.lostSessions,
       wrong: wrongWrites(seen.requests, stores),
@@ -97,6 +96,5 @@ async function run(): Promise<boolean> {
   return !verdicts.includes(false);
 }
 
-assert.deepEqual(Object.keys(networkInterfaces()), ["lo"], "use: npm run bench -- outage");
 createNetwork();
 process.exitCode = (await run()) ? 0 : 1;

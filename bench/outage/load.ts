@@ -5,6 +5,7 @@ import { createInterface } from "node:readline";
 
 /** Each client sends this many puts a second, and as many gets. That is a light load. */
 export const PUTS_PER_SECOND = 40;
+const VALUE_BYTES = 256;
 /** A short TTL, as for a lock. It still leaves room for an election. */
 export const SESSION_TTL_SECONDS = 5;
 
@@ -34,10 +35,12 @@ export async function underLoad(
   program: string,
   clients: readonly (readonly string[])[],
   work: () => Promise<void>,
+  { putsPerSecond = PUTS_PER_SECOND, valueBytes = VALUE_BYTES } = {},
 ): Promise<Observations> {
   const args = [
     `--prefix=/${randomUUID()}/`,
-    `--rate=${PUTS_PER_SECOND}`,
+    `--rate=${putsPerSecond}`,
+    `--value-bytes=${valueBytes}`,
     `--session-ttl=${SESSION_TTL_SECONDS}`,
     ...clients.map((endpoints) => endpoints.join()),
   ];

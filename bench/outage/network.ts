@@ -2,7 +2,9 @@
  * Gives each member a network namespace with two links: one to the clients and one to its peers.
  * No proxy is in between, so a dead member refuses connections, and a cut link stays silent.
  */
+import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { networkInterfaces } from "node:os";
 
 /** The numbers of the three hosts. */
 export const HOSTS = [1, 2, 3];
@@ -16,6 +18,9 @@ function run(command: string): string {
 export function clientIpOf(host: number): string {
   return `10.0.0.${host}`;
 }
+
+/** The IP address of the benchmark itself, which every host can reach. */
+export const OWN_IP = clientIpOf(254);
 
 /** The IP address at which the other members reach `host`. */
 export function peerIpOf(host: number): string {
@@ -33,9 +38,10 @@ export function onHost(host: number): string[] {
 
 /** Creates the hosts. The calling process must have network and mount namespaces of its own. */
 export function createNetwork(): void {
+  assert.deepEqual(Object.keys(networkInterfaces()), ["lo"], "start this with: npm run bench");
   run("mount -t tmpfs tmpfs /run");
   for (const bridge of ["clients", "peers"]) run(`ip link add name ${bridge} up type bridge`);
-  run(`ip address add ${clientIpOf(254)}/24 dev clients`);
+  run(`ip address add ${OWN_IP}/24 dev clients`);
   for (const host of HOSTS) {
     const ip = `${onHost(host).join(" ")} ip`;
     run(`ip netns add host${host}`);

@@ -1,5 +1,5 @@
 import { parseArgs } from "node:util";
-import { SERVER_NAMES } from "../servers.ts";
+import { SERVER_NAMES, type ServerName } from "../servers.ts";
 import { FAULTS, LEADER_LOSSES } from "./faults.ts";
 
 /** With this many busy loops on its core, a thread gets about a tenth of the core. */
@@ -15,7 +15,8 @@ export const OUTAGE_USAGE = `npm run bench -- outage [options]: one member of th
   --keep             keeps the members' logs and data
   --servers A,B --dir D --record as above`;
 
-function choose<T>(
+/** The items that a list with commas names. @throws Error for an unknown name. */
+export function choose<T>(
   flag: string,
   list: string,
   all: readonly T[],
@@ -28,7 +29,15 @@ function choose<T>(
   });
 }
 
-function positive(flag: string, text: string | undefined): number | undefined {
+/** The servers of `--servers`. @throws Error for an unknown name. */
+export function chooseServers(list: string): ServerName[] {
+  // etcd 3.4 lacks /readyz.
+  const usable = SERVER_NAMES.filter((name) => name !== "etcd-3.4");
+  return choose("--servers", list, usable, String);
+}
+
+/** The number of a flag, if it is given. @throws Error unless it is above 0. */
+export function positive(flag: string, text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
   if (!(Number(text) > 0)) throw new Error(`${flag} ${text}: use a number above 0`);
   return Number(text);
@@ -62,13 +71,7 @@ export function parseOutageOptions(argv: readonly string[]) {
       values.faults === undefined
         ? faults
         : choose("--faults", values.faults, faults, ({ name }) => name),
-    // etcd 3.4 lacks /readyz.
-    servers: choose(
-      "--servers",
-      servers,
-      SERVER_NAMES.filter((name) => name !== "etcd-3.4"),
-      String,
-    ),
+    servers: chooseServers(servers),
     failovers: positive("--failovers", values.failovers),
     starve: positive("--starve", values.starve),
     loops: positive("--loops", values.loops) ?? BUSY_LOOPS,

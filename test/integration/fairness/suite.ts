@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { type Phase, runLatency } from "../../../bench/latency.ts";
+import { type Phase, runLatency } from "../../../bench/fairness.ts";
 import { memoryOf } from "../../../bench/proc.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client } from "../../../src/client/index.ts";

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import net from "node:net";
 
-/** A TCP relay on loopback. It stands for a link between regions, or for a load balancer. */
+/** A TCP relay. It stands for a link between regions, or for a load balancer. */
 export class Relay {
   readonly #server = net.createServer((socket) => this.#accept(socket));
   readonly #sockets = new Set<net.Socket>();
@@ -11,18 +11,19 @@ export class Relay {
 
   /**
    * Starts a relay that refuses connections until `route` is called. With `delayMs` it holds all
-   * bytes for that time, and applies no backpressure.
+   * bytes for that time, and applies no backpressure. It listens on the address `ip`.
    */
-  static async start(delayMs = 0): Promise<Relay> {
+  static async start(delayMs = 0, ip = "127.0.0.1"): Promise<Relay> {
     const relay = new Relay();
     relay.#delayMs = delayMs;
-    await once(relay.#server.listen(0, "127.0.0.1"), "listening");
+    await once(relay.#server.listen(0, ip), "listening");
     return relay;
   }
 
   /** As `host:port`. */
   get endpoint(): string {
-    return `127.0.0.1:${(this.#server.address() as net.AddressInfo).port}`;
+    const { address, port } = this.#server.address() as net.AddressInfo;
+    return `${address}:${port}`;
   }
 
   /** Ends all connections. New ones go to `target`, a `host:port`; null refuses them. */
@@ -45,7 +46,8 @@ export class Relay {
 
   #accept(near: net.Socket): void {
     if (this.#target === null) return void near.destroy();
-    const far = net.connect(Number(this.#target.split(":")[1]), "127.0.0.1");
+    const [host, port] = this.#target.split(":");
+    const far = net.connect(Number(port), host);
     this.#forward(near, far);
     this.#forward(far, near);
     if (this.#isFrozen) this.freeze();
@@ -60,7 +62,9 @@ export class Relay {
     from.on("error", () => {});
     from.on("close", () => {
       this.#sockets.delete(from);
-      to.destroy();
+      if (this.#delayMs === 0) to.destroy();
+      // The end of a connection must not overtake its last bytes.
+      else setTimeout(() => to.destroySoon(), this.#delayMs);
     });
   }
 }

@@ -1,5 +1,5 @@
 /**
- * `node bench/latency.ts [--server S] [--keys N] [--seconds S]`: measures how long small requests
+ * `node bench/fairness.ts [--server S] [--keys N] [--seconds S]`: measures how long small requests
  * take while the server is busy: under full load, during a compaction of a million revisions, and
  * while 8 clients list 100,000 keys each, 4 of which have stopped reading. Also measures how much
  * those lists grow the process.
