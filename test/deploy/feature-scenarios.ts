@@ -134,6 +134,28 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     assert.equal(await pods.exec(0, "skeinctl user list"), "app\nmanual\nroot");
   },
 
+  async "with a bad password, the upgrade and the pod say that the store is open"() {
+    const pods = new Pods(helmRelease(BASE));
+    const upgrade = async (rootPasswordSecret: string): Promise<void> => {
+      const release = helmRelease({ ...BASE, auth: { enabled: true, rootPasswordSecret } });
+      pods.apply(release);
+      await pods.delete(0);
+      pods.create(0);
+      await pods.ready(0);
+      await pods.hook({ ...release, hook: release.authHook! }).done;
+    };
+    pods.create(0);
+    await pods.ready(0);
+    const open = /the store is open.*has a line break/;
+    await assert.rejects(upgrade("bad-password"), open);
+    await pods.logged(0, open);
+
+    await upgrade("root-password");
+    await upgrade("bad-password");
+    await pods.logged(0, /has a line break/);
+    assert.doesNotMatch(pods.log(0), open, "the store has kept its authentication");
+  },
+
   async "skein consul serves HTTPS, and lends no caller the rights of its certificate"() {
     const permissions = [{ prefix: "consul/kv/", access: "readwrite" }];
     const auth = {

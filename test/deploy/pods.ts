@@ -28,6 +28,7 @@ export interface Container {
 export interface Release {
   readonly member: Container;
   readonly hook: Container;
+  readonly authHook?: Container | undefined;
   readonly consul?: Container | undefined;
   readonly zookeeper?: Container | undefined;
   readonly backup?: Container | undefined;

@@ -11,6 +11,7 @@ export const CHART = path.join(ROOT, "deploy/helm/skein");
 /** The Secrets that the operator has created. */
 export const SECRETS: Record<string, Record<string, string>> = {
   "root-password": { password: "root: secret" },
+  "bad-password": { password: "secret\n" },
   "app-password": { password: "app secret" },
   "zookeeper-users": { users: "kafka:secret\n" },
   "data-key": { key: btoa("d".repeat(32)) },
@@ -79,16 +80,17 @@ export function helmRelease(values: Values): Release {
   const wanted = [
     /^StatefulSet skein$/,
     /^Job/,
+    /^Job skein-fails-if-store-is-open-/,
     /^Deployment skein-backup$/,
     /^StatefulSet skein-consul$/,
     /^Deployment skein-zookeeper$/,
   ];
-  const [member, hook, backup, consul, zookeeper] = wanted.map((pattern) => {
+  const [member, hook, authHook, backup, consul, zookeeper] = wanted.map((pattern) => {
     const pod = manifests.find(({ kind, metadata }) => pattern.test(`${kind} ${metadata.name}`))
       ?.spec.template.spec;
     return pod && containerOf(pod, manifests);
   });
-  return { member: member!, hook: hook!, backup, consul, zookeeper };
+  return { member: member!, hook: hook!, authHook, backup, consul, zookeeper };
 }
 
 function containerOf(pod: PodSpec, manifests: readonly Manifest[]): Container {

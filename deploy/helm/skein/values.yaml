@@ -11,6 +11,7 @@ shardReplicas: 3
 bootstrap: true
 # Records in a ConfigMap that the cluster exists, so that the loss of all volumes is noticed.
 # The members need to reach the Kubernetes API for that, where they may change only this ConfigMap.
+# With `auth.enabled`, they may also create events.
 rememberCluster: true
 # Pods that may replace their member when their volume is empty, such as [skein-1].
 # Empty the list afterwards, or it will hide the next volume that is not mounted.

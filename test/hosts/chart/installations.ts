@@ -79,7 +79,9 @@ async function enableAuthLater(_: Context, namespace: Namespace): Promise<void> 
   await namespace.run(
     "echo secret | kubectl create secret generic root --from-file=password=/dev/stdin",
   );
-  await namespace.fails(`${enable} --timeout 60s`, /post-upgrade/);
+  await namespace.fails(enable, /the store is open.*has a line break[^]*post-upgrade/);
+  assert.match(await namespace.run("helm status skein"), /DESCRIPTION: .*fails-if-store-is-open/);
+  await namespace.until("kubectl describe pod skein-0 | grep 'StoreIsOpen.*has a line break'");
   await namespace.logged("skein-0", "has a line break");
   await namespace.run(`
     kubectl delete secret root

@@ -21,6 +21,7 @@
 import { existsSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { basename } from "node:path";
+import { applyUsers, awaitAuth } from "./enable-auth.mts";
 import { adoptOnlyMember, join, promote, REJOIN_FILE, shrink, wasRemoved } from "./membership.mts";
 import { bootstrap, BOOTSTRAP_FILE, requireAllEmpty, restore } from "./new-cluster.mts";
 import { useRestored, whyRestoredWaits } from "./new-cluster.mts";
@@ -30,7 +31,6 @@ import { recordStart } from "./record.mts";
 import { answerSetAside, REQUEST_SIGNAL, requestSetAside } from "./set-aside.mts";
 import { requireNoUnknownFiles } from "./set-aside.mts";
 import { snapshotOf } from "./take-over.mts";
-import { Accounts, USERS } from "./users.mts";
 import { DATA_DIR, hasMember, hasRestored, isEmpty, moveAside, requireAccess } from "./volume.mts";
 
 /** Exists once this pod has run a member. It outlives the container, but not the pod. */
@@ -169,22 +169,7 @@ async function finish(): Promise<void> {
   await retry(async () => {
     if ((await readyAmong([POD])).length === 0) throw new Error("this pod is not ready yet");
   });
-  await Promise.all([retry(recordStart), retry(applyUsers), retry(adoptOnlyMember)]);
-}
-
-/** A rolling update ends with the first pod, so all pods have root's password by then. */
-async function applyUsers(): Promise<void> {
-  if (USERS === null || POD !== pods()[0]) return;
-  const accounts = new Accounts(clientUrl(POD));
-  await accounts.enable();
-  await accounts.apply(USERS);
-}
-
-/** Pods that are not ready serve nobody, and must not hold up an upgrade that repairs them. */
-async function requireAuth(): Promise<void> {
-  const [via] = await readyAmong(pods());
-  if (via === undefined || (await new Accounts(clientUrl(via)).isEnabled())) return;
-  throw new Error(`the cluster still serves without a login; see the log of ${pods()[0]}`);
+  await Promise.all([retry(recordStart), applyUsers(), retry(adoptOnlyMember)]);
 }
 
 // Process 1 of a container has no default signal handlers.
@@ -192,7 +177,7 @@ process.on("SIGTERM", () => process.exit(1));
 const COMMANDS: Record<string, (args: string[]) => Promise<void>> = {
   start,
   finish,
-  "await-auth": () => retry(requireAuth),
+  "await-auth": awaitAuth,
   "set-aside": requestSetAside,
   snapshot: snapshotOf,
   async restore(args) {

@@ -12,6 +12,13 @@ const ROLE_PREFIX = "chart:";
 /** `auth.users`; null without `auth.enabled`. User `i` has its password in `PASSWORD_i`. */
 export const USERS = JSON.parse(process.env["AUTH_USERS"] ?? "null") as readonly User[] | null;
 
+/** Why the password from a user's Secret cannot be set, with the remedy; otherwise undefined. */
+export function passwordProblem(name: string, password: string | undefined): string | undefined {
+  if (password === undefined || /^.+$/.test(password)) return undefined;
+  const remedy = "correct its Secret, and restart the pods";
+  return `the password of ${name} is empty or has a line break; ${remedy}`;
+}
+
 /** The users and roles at one endpoint. Each method is safe to repeat after a failure. */
 export class Accounts {
   readonly #env: NodeJS.ProcessEnv;
@@ -63,8 +70,8 @@ export class Accounts {
 
   /** The default is a password that nobody knows: a user without one could never get one. */
   async #setPassword(name: string, exists: boolean, password: string = crypto.randomUUID()) {
-    if (!/^.+$/.test(password))
-      throw new Error(`the password of ${name} is empty or has a line break; correct its Secret`);
+    const problem = passwordProblem(name, password);
+    if (problem !== undefined) throw new Error(problem);
     await this.#skeinctl(["user", exists ? "passwd" : "add", name], `${password}\n`.repeat(2));
   }
 

@@ -17,6 +17,12 @@ spec:
         - -c
         - test ! -e config/entry.mts || exec node config/entry.mts {{ last . }}
       {{- include "skein.container" $root | replace "key: password }" "key: password, optional: true }" | nindent 6 }}
+      {{- if and (eq (index . 1) "auth") $root.Values.auth.rootPasswordSecret }}
+        - name: ROOT_PASSWORD
+          valueFrom:
+            secretKeyRef: { name: {{ quote $root.Values.auth.rootPasswordSecret }}, key: password, optional: true }
+      {{- end }}
+      terminationMessagePolicy: FallbackToLogsOnError
       resources:
         requests: { cpu: 50m, memory: 128Mi }
         limits: { memory: 256Mi }

@@ -62,6 +62,10 @@ spec:
         - { name: BACKUP_KEY_FILE, value: keys/backup/key }
         {{- end }}
         {{- if .Values.auth.enabled }}
+        - name: POD_UID
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.uid
         - name: AUTH_USERS
           value: {{ .Values.auth.users | default list | toJson | quote }}
         {{- end }}

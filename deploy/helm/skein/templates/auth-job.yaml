@@ -4,10 +4,16 @@
 apiVersion: batch/v1
 kind: Job
 # The name follows the values, because `kubectl apply` cannot update a job.
-metadata: {{- include "skein.shortMetadata" (list . (list .Values .Chart | toJson | sha256sum | trunc 5 | print "-auth-") 63) | nindent 2 }}
+# It is also all that Helm's error and `helm status` tell about a job that has failed.
+{{- $suffix := list .Values .Chart | toJson | sha256sum | trunc 5 | print "-fails-if-store-is-open-" }}
+metadata:
+  name: {{ include "skein.fit" (list (include "skein.name" .) (len $suffix | sub 63 | int)) }}{{ $suffix }}
+  namespace: {{ quote .Release.Namespace }}
+  labels: {{- include "skein.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 0
   # The job only reads, so it may outlast Helm's timeout. This allows the rollout of many pods.

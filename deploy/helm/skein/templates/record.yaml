@@ -17,6 +17,12 @@ rules:
     resources: [configmaps]
     resourceNames: [{{ $name }}-record]
     verbs: [get, patch]
+  {{- if .Values.auth.enabled }}
+  # The first pod warns with an event if it cannot enable authentication.
+  - apiGroups: [""]
+    resources: [events]
+    verbs: [create]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

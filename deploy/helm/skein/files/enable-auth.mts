@@ -1,0 +1,47 @@
+/**
+ * Enables authentication in a running cluster. If that fails, the cluster goes on serving the
+ * clients that it had, and both the first pod and the upgrade say that it is open.
+ */
+import { postWarning } from "./api.mts";
+import { clientUrl, log, POD, pods, readyAmong, retry } from "./pod.mts";
+import { Accounts, passwordProblem, USERS } from "./users.mts";
+
+const OPEN = "the store is open: every client that connects can read and write all keys";
+/** Kubernetes deletes an event after an hour, so a lasting warning is repeated. */
+const WARNING_INTERVAL_MS = 20 * 60_000;
+
+/** A rolling update ends with the first pod, so all pods have root's password by then. */
+export async function applyUsers(): Promise<void> {
+  const users = USERS;
+  if (users === null || POD !== pods()[0]) return;
+  const accounts = new Accounts(clientUrl(POD));
+  let warnedMs = -Infinity;
+  const explain = async (cause: Error): Promise<never> => {
+    if (await accounts.isEnabled()) throw cause;
+    const message = `${OPEN}; ${cause.message}`;
+    if (performance.now() - warnedMs > WARNING_INTERVAL_MS) {
+      warnedMs = performance.now();
+      await postWarning("StoreIsOpen", message).catch((error: Error) => log(error.message));
+    }
+    throw new Error(message, { cause });
+  };
+  await retry(async () => {
+    await accounts.enable().catch(explain);
+    await accounts.apply(users);
+  });
+}
+
+/** Pods that are not ready serve nobody, and must not hold up an upgrade that repairs them. */
+async function isOpen(): Promise<boolean> {
+  const [via] = await readyAmong(pods());
+  return via !== undefined && !(await new Accounts(clientUrl(via)).isEnabled());
+}
+
+/** Waits until no ready pod serves without a login. @throws Error if waiting cannot help. */
+export async function awaitAuth(): Promise<void> {
+  const problem = passwordProblem("root", process.env["ROOT_PASSWORD"]);
+  if (problem !== undefined && (await retry(isOpen))) throw new Error(`${OPEN}; ${problem}`);
+  await retry(async () => {
+    if (await isOpen()) throw new Error(`${OPEN}; see the log of ${pods()[0]}`);
+  });
+}
