@@ -52,7 +52,7 @@ const EFFECTS: Record<string, Partial<Record<Effect, string[]>>> = {
     byRequest: ["Promote"],
   },
   "skeinpb.Insight": { read: ["Activity", "Sizes"] },
-  "skeinpb.Members": { write: ["Demote", "TransferLeader"], read: ["Statuses"] },
+  "skeinpb.Members": { write: ["Demote", "TransferLeader"], read: ["MemberHash", "Statuses"] },
   "skeinpb.Shards": {
     read: ["Routes", "KeyHash", "Rules", "Status"],
     write: ["SetRule"],

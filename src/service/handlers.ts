@@ -149,9 +149,11 @@ function insightHandlers({ insight }: HandlerParts): Handlers<"skeinpb.Insight/"
   };
 }
 
-function membersHandlers({ unary, leader, statuses }: ClusterCalls): Handlers<"skeinpb.Members/"> {
+function membersHandlers(calls: ClusterCalls): Handlers<"skeinpb.Members/"> {
+  const { unary, leader, statuses, hash } = calls;
   return {
     "skeinpb.Members/Demote": { request: unary.memberDemote.bind(unary) },
+    "skeinpb.Members/MemberHash": hash,
     "skeinpb.Members/Statuses": statuses,
     "skeinpb.Members/TransferLeader": { request: leader.requestAnywhere.bind(leader) },
   };

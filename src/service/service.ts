@@ -394,6 +394,7 @@ export class Service implements RpcService {
       sink,
       header: this.#header,
       electionTimeoutMs: config.electionTimeoutMs,
+      platform,
       pollPeers: (poll) => pollPeers(platform, poll),
       ownStatus: () => this.#parts.maintenance.own(),
     });

@@ -3,7 +3,21 @@ import assert from "node:assert/strict";
 import type { Locator, Page } from "playwright-core";
 import { Election, Mutex, ReadWriteLock, Registry, Semaphore } from "../../src/client/index.ts";
 import { startConsul } from "../compat/consul/servers.ts";
-import { base64, eventually, go, type Scenario, see, VIEWS, type World } from "./world.ts";
+import type { Maker } from "../compat/cluster/processes.ts";
+import { Clinic } from "../integration/doctor/clinic.ts";
+import { changeValue } from "../integration/doctor/divergence.ts";
+import { hideLatency } from "./latency.ts";
+import {
+  base64,
+  confirm,
+  eventually,
+  go,
+  press,
+  type Scenario,
+  see,
+  VIEWS,
+  type World,
+} from "./world.ts";
 
 function card(page: Page, name: string): Locator {
   return page.locator(".card").filter({ has: page.getByRole("heading", { name, exact: true }) });
@@ -136,6 +150,40 @@ async function errors(world: World): Promise<void> {
   }
 }
 
+/** Skein's built-in console, or `skeinctl console` with etcd, finds one value that differs. */
+async function hashes(world: World, maker: Maker): Promise<void> {
+  const flags = maker === "skein" ? ["--self-repair=false"] : [];
+  await using clinic = await Clinic.start([maker, maker, maker], { flags });
+  const check = async (): Promise<void> => {
+    const page = await world.open("overview", null);
+    await hideLatency(page);
+    const compare = async (): Promise<void> => {
+      await see(page, /^3 \/ 3$/);
+      await press(page, "Compare hashes");
+      await confirm(page);
+    };
+    await see(page, "The members' data has not been compared.");
+    await compare();
+    await see(page, "the hashes of m0, m1, m2 were equal at revision 1.");
+    await changeValue(clinic, 1);
+    await page.reload();
+    await compare();
+    await see(page, "the hashes of m0, m1, m2 were not all equal");
+    await see(page, "The data of m1 differs from the majority's: it has another hash");
+    await page.locator(".badge.bad").getByText("Needs attention").waitFor();
+    await world.look(page, `hashes-${maker}`);
+    await world.closePages();
+  };
+  const { home } = world;
+  world.home = clinic.member(0);
+  try {
+    if (maker === "skein") await check();
+    else await world.through({ endpoints: [world.home.endpoint] }, check, "--read-only");
+  } finally {
+    world.home = home;
+  }
+}
+
 export const TRUTH_SCENARIOS: readonly Scenario[] = [
   {
     name: "recipes are told apart among 150 leases, without polling",
@@ -145,4 +193,8 @@ export const TRUTH_SCENARIOS: readonly Scenario[] = [
   { name: "instances of skein consul", run: consulInstances },
   { name: "a failing instance says why", isPortable: true, run: failingInstance },
   { name: "an error is never an empty list", run: errors },
+  ...(["skein", "etcd-3.5"] as const).map((maker): Scenario => ({
+    name: `the hashes show that members of ${maker} differ in one value`,
+    run: (world) => hashes(world, maker),
+  })),
 ];

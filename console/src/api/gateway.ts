@@ -145,7 +145,7 @@ async function withLogin<T>(
 
 /**
  * A call with one response. A `timeoutMs` of 0 means none. `endpoint` is one of the route
- * `endpoints`, for a status or a transfer of leadership. @throws ApiError
+ * `endpoints`, for a status, a hash or a transfer of leadership. @throws ApiError
  */
 export function call<T>(
   path: string,

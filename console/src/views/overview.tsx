@@ -24,6 +24,7 @@ import { useQuery } from "../ui/hooks.ts";
 import { Badge, Card, Loaded, Notice, Page, Unavailable } from "../ui/parts.tsx";
 import { Charts } from "./activity.tsx";
 import { Findings, type FindingsProps, NoSpaceRemedy, NotChecked } from "./findings.tsx";
+import { HashComparison, withHashes } from "./hashes.tsx";
 import { isUnasked, MemberTable } from "./members.tsx";
 import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
 import { SpacePicture, useSpace } from "./space.tsx";
@@ -187,7 +188,7 @@ export function Overview() {
   const examined = useQuery(examine, [], { everyMs: EXAMINE_MS });
   const known = examined.error ? undefined : examined.data;
   const space = useSpace(known?.facts);
-  const doctor = known && { ...known, diagnosis: diagnose(known.facts, space.result) };
+  const doctor = known && { ...known, diagnosis: diagnose(withHashes(known.facts), space.result) };
   const spare = (known && failuresTolerated(known.facts)) ?? null;
   const tolerance = spare === null ? "" : ` · ${t("can take {spare|failure|failures}", { spare })}`;
   const { federation, shards = null } = cluster.data ?? {};
@@ -235,6 +236,7 @@ export function Overview() {
       </dl>
       <Card>
         <Loaded query={cluster}>{() => <MemberTable members={members} />}</Loaded>
+        {known && <HashComparison facts={known.facts} />}
       </Card>
       {shards && <ShardMap status={shards} />}
       {doctor && (

@@ -166,6 +166,7 @@ test("clients are told to repeat only these methods, of which none changes store
     "Maintenance/HashKV",
     "Maintenance/Snapshot",
     "Maintenance/Status",
+    "Members/MemberHash",
     "Members/Statuses",
     "Settings/Get",
     "Settings/MemberFeatures",

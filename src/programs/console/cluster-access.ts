@@ -27,6 +27,7 @@ import { Upstream } from "../grpc-proxy/upstream.ts";
  */
 const PER_MEMBER: readonly MethodPath[] = [
   "etcdserverpb.Maintenance/Status",
+  "etcdserverpb.Maintenance/HashKV",
   "etcdserverpb.Maintenance/MoveLeader",
 ];
 

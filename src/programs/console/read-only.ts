@@ -24,6 +24,7 @@ const ALLOWED: ReadonlySet<MethodPath> = new Set<PathWith<"effect", "read">>([
   "etcdserverpb.Lease/LeaseLeases",
   "etcdserverpb.Cluster/MemberList",
   "etcdserverpb.Maintenance/Status",
+  "etcdserverpb.Maintenance/HashKV",
   "etcdserverpb.Maintenance/Snapshot",
   "etcdserverpb.Auth/Authenticate",
   "etcdserverpb.Auth/AuthStatus",
@@ -34,6 +35,7 @@ const ALLOWED: ReadonlySet<MethodPath> = new Set<PathWith<"effect", "read">>([
   "skeinpb.Federation/Status",
   "skeinpb.Insight/Activity",
   "skeinpb.Insight/Sizes",
+  "skeinpb.Members/MemberHash",
   "skeinpb.Members/Statuses",
   "skeinpb.Shards/Status",
 ]);

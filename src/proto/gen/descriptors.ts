@@ -434,6 +434,10 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "kv", jsonName: "kv", number: 2, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
     { name: "prev_kv", jsonName: "prevKv", number: 3, kind: "message", repeated: false, oneof: undefined, message: "mvccpb.KeyValue", values: undefined },
   ],
+  "skeinpb.MemberHashRequest": [
+    { name: "member_id", jsonName: "memberId", number: 1, kind: "uint64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+    { name: "revision", jsonName: "revision", number: 2, kind: "int64", repeated: false, oneof: undefined, message: undefined, values: undefined },
+  ],
   "skeinpb.StatusesResponse": [
     { name: "header", jsonName: "header", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.ResponseHeader", values: undefined },
     { name: "members", jsonName: "members", number: 2, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.MemberStatus", values: undefined },

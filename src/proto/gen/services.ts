@@ -445,6 +445,14 @@ export const methodEntries: readonly MethodEntry[] = [
     paths: ["/v3/skein/members/demote"],
   },
   {
+    service: "skeinpb.Members",
+    name: "MemberHash",
+    kind: "unary",
+    request: "skeinpb.MemberHashRequest",
+    response: "etcdserverpb.HashKVResponse",
+    paths: ["/v3/skein/members/hash"],
+  },
+  {
     service: "skeinpb.Insight",
     name: "Activity",
     kind: "unary",

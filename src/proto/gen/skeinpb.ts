@@ -75,6 +75,76 @@ export const ShardDrainRequestAction = {
   UNDO: 2,
 } as const;
 
+/** skeinpb.MemberHashRequest */
+export interface MemberHashRequest {
+  memberId: bigint;
+  revision: number;
+}
+
+export function createMemberHashRequest(): MemberHashRequest {
+  return {
+    memberId: 0n,
+    revision: 0,
+  };
+}
+
+export function decodeMemberHashRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): MemberHashRequest {
+  const m = createMemberHashRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeMemberHashRequest(m, c);
+  return m;
+}
+
+export function mergeMemberHashRequest(m: MemberHashRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 8:
+        m.memberId = readUint64(c);
+        break;
+      case 16:
+        m.revision = readInt(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeMemberHashRequest(m: MemberHashRequest): number {
+  let n = 0;
+  if (m.memberId !== 0n) {
+    n += 1 + varint64Size(m.memberId);
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
+  }
+  return n;
+}
+
+export function encodeMemberHashRequest(m: MemberHashRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.memberId !== 0n) {
+    into[at++] = 8;
+    at = writeVarint64(m.memberId, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.revision, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeMemberHashRequestToBytes(m: MemberHashRequest): Uint8Array {
+  const into = new Uint8Array(sizeMemberHashRequest(m));
+  encodeMemberHashRequest(m, into, 0);
+  return into;
+}
+
 /** skeinpb.StatusesResponse */
 export interface StatusesResponse {
   header: ResponseHeader | undefined;

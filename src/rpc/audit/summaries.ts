@@ -128,6 +128,7 @@ const FIELDS: {
   "skeinpb.Insight/Activity": noFields,
   "skeinpb.Insight/Sizes": (r) => keyFields({ key: r.prefix }),
   "skeinpb.Members/Demote": (r) => ({ member: hexId(r.id) }),
+  "skeinpb.Members/MemberHash": (r) => ({ member: hexId(r.memberId) }),
   "skeinpb.Members/Statuses": noFields,
   "skeinpb.Members/TransferLeader": (r) => ({ member: hexId(r.targetID) }),
   "skeinpb.Shards/Routes": noFields,

@@ -134,6 +134,16 @@ export const SKEIN_METHODS = {
     onShards: "refused",
     withoutData: "refused",
   },
+  "skeinpb.Members/MemberHash": {
+    decode: skein.decodeMemberHashRequest,
+    effect: "read",
+    access: "root",
+    lane: "normal",
+    isLongLived: false,
+    onLearner: "allowed",
+    onShards: "refused",
+    withoutData: "refused",
+  },
   "skeinpb.Members/Statuses": {
     decode: pb.decodeStatusRequest,
     effect: "read",

@@ -9,11 +9,12 @@ import type { ClusterControl } from "./cluster-control.ts";
 import { ClusterService } from "./cluster-service.ts";
 import { LeaderMoves } from "./leader-moves.ts";
 import { MemberChanges } from "./member-changes.ts";
+import { MemberHash, type MemberHashOptions } from "./member-hash.ts";
 import { MemberStatuses, type MemberStatusesOptions } from "./member-statuses.ts";
 import { TransfereeCheck, type TransfereeCheckOptions } from "./transferee-check.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 
-export interface ClusterCallsOptions extends MemberStatusesOptions {
+export interface ClusterCallsOptions extends MemberStatusesOptions, MemberHashOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
   readonly membership: Membership;
@@ -35,6 +36,7 @@ export class ClusterCalls {
   readonly changes: MemberChanges;
   readonly leader: LeaderMoves;
   readonly statuses: MemberStatuses;
+  readonly hash: MemberHash;
   readonly transfereeCheck: TransfereeCheck;
   readonly #options: ClusterCallsOptions;
 
@@ -63,6 +65,7 @@ export class ClusterCalls {
       leader: this.leader,
     });
     this.statuses = new MemberStatuses(options);
+    this.hash = new MemberHash(options);
     this.transfereeCheck = new TransfereeCheck(options);
     this.unary = new ClusterService({
       membership: options.membership,

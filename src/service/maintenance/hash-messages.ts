@@ -107,6 +107,12 @@ export function readHashAnswer(body: Uint8Array): HashAnswer | null {
   return revision < 1 ? null : { revision, hash, compactRevision };
 }
 
+/** The revision that a hash response has hashed; 0 if the response does not tell it. */
+export function readHashRevision(body: Uint8Array): number {
+  const revision = objectIn(body)?.["hash_revision"];
+  return Number.isSafeInteger(revision) ? Number(revision) : 0;
+}
+
 function objectIn(body: Uint8Array): Readonly<Record<string, unknown>> | null {
   try {
     const value: unknown = JSON.parse(new TextDecoder().decode(body));

@@ -1,6 +1,6 @@
 /** Makes the data of one member of a running cluster differ from that of the others. */
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Client } from "../../../src/client/index.ts";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
 import { openBolt } from "../../../src/storage/bolt/tree/bolt-backend.ts";
@@ -54,6 +54,8 @@ export async function changeValue(clinic: Clinic, at: number): Promise<void> {
   const before = readFileSync(databaseOf(victim), "latin1");
   assert.ok(before.includes("the right value"));
   writeFileSync(databaseOf(victim), before.replaceAll("the right", "the wrong"), "latin1");
+  // With its checksums, a Skein member would notice the change.
+  rmSync(`${victim.dataDir}/member/db.sums`, { force: true });
   clinic.cluster.launch(victim);
   await caughtUp(victim);
 }

@@ -1,11 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeMoveLeaderRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
-import { decodeStatusesResponse } from "../../../src/proto/gen/skeinpb.ts";
+import {
+  decodeHashKVResponse,
+  encodeCompactionRequestToBytes,
+  encodeMoveLeaderRequestToBytes,
+} from "../../../src/proto/gen/etcdserverpb.ts";
+import {
+  decodeStatusesResponse,
+  encodeMemberHashRequestToBytes,
+} from "../../../src/proto/gen/skeinpb.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 43);
 const STATUSES = "skeinpb.Members/Statuses";
+const MEMBER_HASH = "skeinpb.Members/MemberHash";
 const EMPTY = new Uint8Array(0);
 
 function started() {
@@ -72,4 +80,40 @@ test("a follower moves the leadership, but only to a voter", () => {
     assert.ok(move(idOf(target)).ok);
     assert.equal(world.leader, target);
   }
+});
+
+function hashRequest(memberId: bigint, revision = 0): Uint8Array {
+  return encodeMemberHashRequestToBytes({ memberId, revision });
+}
+
+test("a member fetches the hash of any member, or says why there is none", () => {
+  const { world, leader, follower, other } = started();
+  for (const value of ["1", "2", "3"]) world.put(leader, "key", value);
+  const compaction = encodeCompactionRequestToBytes({ revision: 3, physical: true });
+  assert.ok(world.call(leader, "etcdserverpb.KV/Compact", compaction).ok);
+  world.clock.runFor(1000);
+  const hashAt = (machine: Machine, method: string, request: Uint8Array) => {
+    const outcome = world.call(machine, method, request);
+    if (!outcome.ok) throw new Error(JSON.stringify(outcome));
+    return { ...decodeHashKVResponse(outcome.message, 0, outcome.message.length), header: null };
+  };
+  const fetched = (id: bigint, revision = 0) =>
+    hashAt(follower, MEMBER_HASH, hashRequest(id, revision));
+  for (const machine of world.machines) {
+    const direct = hashAt(machine, "etcdserverpb.Maintenance/HashKV", EMPTY);
+    assert.deepEqual(fetched(idOf(machine)), direct);
+  }
+  const id = idOf(other);
+  assert.throws(() => fetched(id, 2), /etcdserver: mvcc: required revision has been compacted/);
+  assert.throws(() => fetched(1n), /member not found/);
+  world.kill(other, "kill");
+  assert.throws(() => fetched(id), /no hash from .*: no answer/);
+});
+
+test("a member fetches one hash at a time", () => {
+  const { world, leader, follower, other } = started();
+  world.stall(other);
+  follower.member!.call(MEMBER_HASH, hashRequest(idOf(other)), () => {});
+  const second = world.call(follower, MEMBER_HASH, hashRequest(idOf(leader)));
+  assert.match(JSON.stringify(second), /an earlier hash is still running/);
 });
