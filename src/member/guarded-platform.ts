@@ -75,6 +75,10 @@ class GuardedClock implements Clock {
     this.#clock.defer(() => this.#guard.run(callback));
   }
 
+  idleMs(): number {
+    return this.#clock.idleMs?.() ?? 0;
+  }
+
   stepAside(): void {
     this.#clock.stepAside?.();
   }

@@ -21,4 +21,9 @@ export interface Clock {
    * The simulated clock does not implement it.
    */
   stepAside?(): void;
+  /**
+   * For how long the event loop has waited for events since its start, in ms. The simulated clock
+   * does not implement it.
+   */
+  idleMs?(): number;
 }

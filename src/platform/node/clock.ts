@@ -1,3 +1,4 @@
+import { performance } from "node:perf_hooks";
 import type { Clock, TimerHandle } from "../clock.ts";
 import {
   clearTimeout,
@@ -59,6 +60,10 @@ export class NodeClock implements Clock {
 
   defer(callback: () => void): void {
     setImmediate(callback);
+  }
+
+  idleMs(): number {
+    return performance.nodeTiming.idleTime;
   }
 
   stepAside(): void {

@@ -9,6 +9,8 @@ interface Beside {
   /** Other work in each event-loop iteration. */
   readonly othersMs?: number;
   readonly sliceMs?: number;
+  /** The part of the time that requests take. With it, the clock reports the rest as idle. */
+  readonly load?: number;
   /** How long the reader lets it wait after the slice that began at `ms`. */
   readonly readerMsAt?: (ms: number) => number;
 }
@@ -27,6 +29,11 @@ function slicesBeside(beside: Beside): readonly number[] {
     });
   const throttle = new TransferThrottle({ clock, writes: () => writesAt(clock.monotonicMs()) });
   const slicesMs: number[] = [];
+  const { load } = beside;
+  if (load !== undefined) {
+    const idleMs = (): number => clock.monotonicMs() * (1 - load) - slicesMs.length * sliceMs;
+    Object.assign(clock, { idleMs });
+  }
   const slice = (): void => {
     const beganMs = clock.monotonicMs();
     slicesMs.push(beganMs);
@@ -84,6 +91,14 @@ test("the sending of its own bytes does not slow a transfer down, but reads do",
     30,
     "a read every 10 ms",
   );
+});
+
+test("a transfer takes the time that requests leave, except for a reserve", () => {
+  const shareAt = (load: number): number =>
+    shareOf(slicesBeside({ writesAt: stalledWrites(), load }), 200);
+  assert.equal(shareAt(0.15), 70);
+  assert.equal(shareAt(0.4), 45);
+  assert.equal(shareAt(0.7), 30);
 });
 
 test("the gaps between writes are not filled to the brim", () => {

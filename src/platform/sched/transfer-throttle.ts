@@ -1,8 +1,12 @@
 import type { Clock } from "../clock.ts";
 import { POLL_MS } from "./retry.ts";
 
-/** The part of the time that a transfer gets while the member has other work. */
+/** The part of the time that a transfer gets at least, while the member has other work. */
 const SHARE = 0.3;
+/** Beyond that, a transfer takes the event loop's idle time, and leaves this part for bursts. */
+const IDLE_RESERVE = 0.15;
+/** The idle time is measured over this many ms, which span many slices and requests. */
+const IDLE_WINDOW_MS = 50;
 /**
  * A slice is delayed by up to this multiple of the age of the oldest pending write. A transfer thus
  * runs alongside fast writes, and pauses while they queue behind a slow sync or garbage collection.
@@ -38,8 +42,8 @@ export interface TransferThrottleOptions {
 
 /**
  * Decides when the time slices of a long transfer run; used by `Scheduler.throttled`. On an idle
- * member they run back to back. Otherwise they get SHARE of the time, and yield to writes that have
- * waited long. They make up for that delay once writes are fast again
+ * member they run back to back. Otherwise they get SHARE of the time and most of what would be
+ * idle, and yield to writes that have waited long. They make up for that delay afterwards
  * (docs/decisions/0017-throttling-transfers.md).
  */
 export class TransferThrottle {
@@ -49,6 +53,10 @@ export class TransferThrottle {
   /** The count of reads, and when it was last seen to change. */
   #reads: number | undefined;
   #readMs = 0;
+  /** The present part of the time for the transfer, from SHARE to 1. */
+  #share = SHARE;
+  /** When the current window of `#adjustShare` began, and the clock's idle time then. */
+  #window: { readonly atMs: number; readonly idleMs: number } | null = null;
   /** When the next slice should begin. */
   #dueMs = 0;
   /** When the last slice ended without requesting another; null while one is requested. */
@@ -117,11 +125,24 @@ export class TransferThrottle {
     }
   }
 
+  /** Adds the last window's spare time to the share, or takes back what the reserve has lacked. */
+  #adjustShare(): void {
+    const idleMs = this.#clock.idleMs?.();
+    if (idleMs === undefined) return;
+    const atMs = this.#clock.monotonicMs();
+    const window = (this.#window ??= { atMs, idleMs });
+    if (atMs - window.atMs < IDLE_WINDOW_MS) return;
+    const spare = (idleMs - window.idleMs) / (atMs - window.atMs) - IDLE_RESERVE;
+    this.#share = Math.min(Math.max(this.#share + spare, SHARE), 1);
+    this.#window = { atMs, idleMs };
+  }
+
   /** Runs the requested slices that were due at `untilMs`. */
   #runSlices(untilMs: number): void {
     const clock = this.#clock;
     // Bounds the backlog, even if the event loop is too busy to give the transfer its share.
     this.#dueMs = Math.max(this.#dueMs, clock.monotonicMs() - 2 * LATE_MS_MAX);
+    this.#adjustShare();
     this.#isRunning = true;
     for (let left = SLICES_IN_A_ROW_MAX; left > 0 && this.#dueMs <= untilMs; left -= 1) {
       const slice = this.#slice;
@@ -130,7 +151,7 @@ export class TransferThrottle {
       const beganMs = clock.monotonicMs();
       slice();
       const tookMs = clock.monotonicMs() - beganMs;
-      this.#dueMs += Math.min(tookMs / SHARE, tookMs + REST_MS_MAX);
+      this.#dueMs += Math.min(tookMs / this.#share, tookMs + REST_MS_MAX);
     }
     this.#isRunning = false;
     if (this.#slice === null) this.#pausedMs = clock.monotonicMs();
