@@ -52,14 +52,22 @@ export type LockKind = "flock" | "record";
 export type DiskDone = (error: DiskError | null) => void;
 
 /**
- * How long the disk worked on one list, in ms. Neither time includes the wait for earlier lists, or
- * for the event loop to run the callback.
+ * Lists of one queue run in order, and nothing orders the two queues (ADR 0087). The WAL uses
+ * "log", and all other files use "data". One open file must be used in only one queue.
+ */
+export type DiskQueue = "log" | "data";
+
+/**
+ * How long the disk worked on one list, in ms. No time includes the wait for earlier lists, or for
+ * the event loop to run the callback.
  */
 export interface DiskTimes {
   /** All operations of the list. */
   readonly totalMs: number;
   /** Its `sync` and `syncDir` operations. */
   readonly syncMs: number;
+  /** The last of those operations alone. */
+  readonly lastSyncMs: number;
 }
 
 /** How a file is opened; reading is always allowed. */
@@ -102,8 +110,8 @@ export interface Copier {
 }
 
 /**
- * Files. `submit` runs a list of operations on the member's disk thread. Lists run in the order of
- * submission, each until its first failure. Their callbacks are called on the caller's thread in
+ * Files. `submit` runs a list of operations on a disk thread. The lists of a queue run in the order
+ * of submission, each until its first failure. Their callbacks are called on the caller's thread in
  * the same order, never inside `submit`. The blocking calls are for start-up, shutdown and small
  * cached reads; they throw DiskError. After a failed sync the caller must not trust the file any
  * more.
@@ -120,7 +128,8 @@ export interface Disk {
    * that it writes must not change.
    */
   sharedBuffer(sizeBytes: number): Uint8Array;
-  submit(ops: readonly DiskOp[], done: DiskDone): void;
+  /** `queue` defaults to "data". */
+  submit(ops: readonly DiskOp[], done: DiskDone, queue?: DiskQueue): void;
   /** Inside a callback of `submit`: the times of that list. */
   completedTimes(): DiskTimes;
   /**
@@ -197,6 +206,11 @@ export const DISK_HUNG_MS = 5000;
  */
 export function isStalled(disk: Disk): boolean {
   return disk.operationAgeMs() >= DISK_STALLED_MS;
+}
+
+/** Calls `done` when the lists that were submitted so far have ended, in both queues. */
+export function afterSubmitted(disk: Disk, done: () => void): void {
+  disk.submit([], () => disk.submit([], () => done()), "log");
 }
 
 /**

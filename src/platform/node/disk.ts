@@ -5,8 +5,7 @@ import type { Worker } from "node:worker_threads";
 import { assert, unreachable } from "../../base/assert.ts";
 import { DiskError } from "../disk.ts";
 import type { Disk, DiskDone, DiskOp, DiskTimes, FileId, FileScan } from "../disk.ts";
-import type { LockKind, OpenOptions } from "../disk.ts";
-import { DiskBuffers } from "./disk/buffers.ts";
+import type { DiskQueue, LockKind, OpenOptions } from "../disk.ts";
 import { DiskChannel } from "./disk/channel.ts";
 import { NodeCopier } from "./disk/copier.ts";
 import { tryLock } from "./disk/lock.ts";
@@ -21,6 +20,7 @@ import {
   syncDirectory,
   writeAll,
 } from "./disk/posix.ts";
+import { QueueThreads } from "./disk/queues.ts";
 import { Code } from "./disk/ring.ts";
 import type { FailureMessage } from "./disk/ring.ts";
 import { NodeScan } from "./disk/scan.ts";
@@ -51,15 +51,15 @@ const OPERATION: Readonly<Record<DiskOp["op"], string>> = {
 };
 
 /**
- * The real file system. Blocking calls run on the caller's thread. Submitted lists run on a
- * dedicated disk thread, because password hashing in Node's thread pool could delay WAL writes. If
- * the disk thread dies, every list fails with EIO. Scans use the pool, since no write waits for
+ * The real file system. Blocking calls run on the caller's thread. Submitted lists run on
+ * dedicated disk threads, because password hashing in Node's thread pool could delay WAL writes. If
+ * a disk thread dies, all its lists fail with EIO. Scans use the pool, since no write waits for
  * them.
  */
 export class NodeDisk implements Disk {
   readonly #files = new Map<FileId, OpenFile>();
-  readonly #channel: DiskChannel;
-  readonly #buffers = new DiskBuffers((message) => this.#channel.sendBuffer(message));
+  readonly #queues: QueueThreads<DiskChannel>;
+  #completedTimes: DiskTimes = { totalMs: 0, syncMs: 0, lastSyncMs: 0 };
   readonly #descriptorOf = (file: FileId): number => {
     const open = this.#files.get(file);
     return open === undefined || open.closing ? -1 : open.fd;
@@ -72,46 +72,50 @@ export class NodeDisk implements Disk {
 
   constructor({ mayBlock = true, startCopier }: NodeDiskOptions = {}) {
     this.copier = startCopier && new NodeCopier(startCopier, this.#descriptorOf);
-    this.#channel = new DiskChannel(mayBlock);
+    this.#queues = new QueueThreads(new DiskChannel(mayBlock), () => new DiskChannel(false));
   }
 
   sharedBuffer(sizeBytes: number): Uint8Array {
     return new Uint8Array(new SharedArrayBuffer(sizeBytes));
   }
 
-  submit(ops: readonly DiskOp[], done: DiskDone): void {
+  submit(ops: readonly DiskOp[], done: DiskDone, queue: DiskQueue = "data"): void {
+    const channel = this.#queues.begin(queue);
+    const { buffers } = channel;
     let staged: Uint8Array[] | null = null;
     for (const op of ops) {
       if (op.op !== "write") {
-        this.#channel.push(this.#encode(op));
+        channel.push(this.#encode(op));
         continue;
       }
       const { fd } = this.#open(op.file);
       if (op.bytes.buffer instanceof SharedArrayBuffer) {
-        const id = this.#buffers.idOf(op.bytes.buffer);
+        const id = buffers.idOf(op.bytes.buffer);
         const base = op.bytes.byteOffset;
-        this.#channel.push([Code.write, fd, id, base + op.start, base + op.end, op.offset]);
+        channel.push([Code.write, fd, id, base + op.start, base + op.end, op.offset]);
       } else {
-        const copy = this.#buffers.stage(op.bytes, op.start, op.end);
+        const copy = buffers.stage(op.bytes, op.start, op.end);
         (staged ??= []).push(copy);
-        const id = this.#buffers.idOf(copy.buffer as SharedArrayBuffer);
-        this.#channel.push([Code.write, fd, id, 0, op.end - op.start, op.offset]);
+        const id = buffers.idOf(copy.buffer as SharedArrayBuffer);
+        channel.push([Code.write, fd, id, 0, op.end - op.start, op.offset]);
       }
     }
-    this.#channel.endList((failure) => {
-      if (staged !== null) for (const copy of staged) this.#buffers.recycle(copy);
+    channel.endList((failure) => {
+      if (staged !== null) for (const copy of staged) buffers.recycle(copy);
       const error = failure === null ? null : this.#errorOf(failure, ops);
       this.#settleCloses(ops, failure?.step ?? ops.length);
+      this.#completedTimes = channel.completedTimes();
+      this.#queues.ended(queue, this.#completedTimes.totalMs);
       done(error);
     });
   }
 
   completedTimes(): DiskTimes {
-    return this.#channel.completedTimes();
+    return this.#completedTimes;
   }
 
   operationAgeMs(): number {
-    return this.#channel.operationAgeMs();
+    return Math.max(...this.#queues.threads.map((channel) => channel.operationAgeMs()));
   }
 
   scan(file: FileId): FileScan {
@@ -235,18 +239,24 @@ export class NodeDisk implements Disk {
   }
 
   /**
-   * Waits for all submitted lists, ends the thread and closes all files, which releases their
+   * Waits for all submitted lists, ends the threads and closes all files, which releases their
    * locks; then calls `closed`. Nothing may be submitted afterwards.
    */
   close(closed: () => void): void {
     this.#device.close();
     this.copier?.close();
-    this.#channel.close(() => {
+    this.#closeThreads(0, () => {
       for (const file of this.#files.keys()) this.#device.forget(file);
       for (const { fd } of this.#files.values()) fs.closeSync(fd);
       this.#files.clear();
       closed();
     });
+  }
+
+  #closeThreads(from: number, closed: () => void): void {
+    const channel = this.#queues.threads.at(from);
+    if (channel === undefined) closed();
+    else channel.close(() => this.#closeThreads(from + 1, closed));
   }
 
   #open(file: FileId): OpenFile {

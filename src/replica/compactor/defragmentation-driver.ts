@@ -146,6 +146,7 @@ export class DefragmentationDriver implements Task {
     const { clock, store, committer, backend } = this.#options;
     const isHurried = nowMs < this.#hurryEndMs;
     this.#work.isHurried = isHurried;
+    this.#work.commitScale = committer.backgroundScale;
     this.#work.mayGrow = this.#mayGrow;
     // Under a heavy load some commit is always in flight, so the run waits only for its own.
     // While a long entry is being applied, nothing may be committed.

@@ -44,7 +44,8 @@ function guarded(members = THREE, isJoining = false) {
   };
   const ids = { memberId: 1n, clusterId: 0xc1n };
   const forceRemoved = new Set([7n]);
-  const start = { ...ids, forceRemoved, joining: isJoining ? { ...ids, members } : null };
+  const wal = { whenDurable: (_index: number, done: (error: null) => void) => done(null) };
+  const start = { ...ids, wal, forceRemoved, joining: isJoining ? { ...ids, members } : null };
   const guard = new ForkGuard(
     {
       platform,

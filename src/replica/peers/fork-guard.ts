@@ -36,7 +36,9 @@ const VOTERS_MAX = 64;
 export interface ForkGuardOptions {
   readonly platform: Pick<Platform, "clock" | "disk" | "logger">;
   readonly config: MemberConfig;
-  readonly start: Pick<StartState, "memberId" | "clusterId" | "joining" | "forceRemoved">;
+  readonly start: Pick<StartState, "memberId" | "clusterId" | "joining" | "forceRemoved"> & {
+    readonly wal: Pick<StartState["wal"], "whenDurable">;
+  };
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly history: TermHistory;
@@ -231,7 +233,7 @@ export class ForkGuard {
   tick(): void {
     if (this.#isSuspicious) this.#actions.reconnect();
     this.#isSuspicious = false;
-    const { platform, config, history, membership } = this.#options;
+    const { platform, config, start, history, membership } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     if (nowMs - (this.#lossMs ?? nowMs) >= config.electionTimeoutMs) this.#lossMs = null;
     const { version } = history;
@@ -239,8 +241,15 @@ export class ForkGuard {
     // A single member needs its history only to tell later members from former ones.
     if (membership.list().length < 2 && this.#formerTerm() === null) return;
     this.#isSaving = true;
-    const place = { disk: platform.disk, dataDir: config.dataDir };
     const text = String(history);
+    start.wal.whenDurable(history.lastElectedIndex, (error) => {
+      if (error === null) this.#save(text, version);
+    });
+  }
+
+  #save(text: string, version: number): void {
+    const { platform, config } = this.#options;
+    const place = { disk: platform.disk, dataDir: config.dataDir };
     beforeCreating(platform.disk, `${config.dataDir}/member/tmp`, () => {
       // The history of a Raft snapshot may have been saved meanwhile.
       if (this.#isClosed) return;

@@ -131,6 +131,7 @@ export class ReplicaStorage {
       earlyCommits: EARLY_COMMITS,
       openBytesMax: this.#batchMemory.capBytes,
       waitsForPages: true,
+      wal: start.wal,
     });
     const { store, committer } = this;
     this.#snapshotter = new Snapshotter({

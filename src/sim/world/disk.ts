@@ -7,9 +7,9 @@ import { Prng } from "../../base/prng.ts";
 import { Queue } from "../../base/queue.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, DiskTimes, FileId, FileScan } from "../../platform/disk.ts";
-import type { LockKind, OpenOptions } from "../../platform/disk.ts";
+import type { DiskQueue, LockKind, OpenOptions } from "../../platform/disk.ts";
 import { SECTOR_BYTES, VirtualFile } from "./disk/file.ts";
-import { addTime, type List, type RunningList } from "./disk/list.ts";
+import { addTime, type ListQueue } from "./disk/list.ts";
 import { VirtualScan } from "./disk/scan.ts";
 import { FileTree, VirtualDir } from "./disk/tree.ts";
 import { FaultPlan } from "./faults.ts";
@@ -50,12 +50,12 @@ export class VirtualDisk implements Disk {
   readonly reads = new DiskReads(this.cache);
   readonly #machine: Machine;
   readonly #handles = new Map<FileId, Handle>();
-  readonly #lists = new Queue<List>();
+  readonly #queues: Record<DiskQueue, ListQueue> = {
+    log: { name: "log", waiting: new Queue(), running: null, stepMs: 0 },
+    data: { name: "data", waiting: new Queue(), running: null, stepMs: 0 },
+  };
   readonly #copier = new SlabCopier();
-  #running: RunningList | null = null;
-  #completedTimes: DiskTimes = { totalMs: 0, syncMs: 0 };
-  /** When the current operation of the running list began. */
-  #stepMs = 0;
+  #completedTimes: DiskTimes = { totalMs: 0, syncMs: 0, lastSyncMs: 0 };
   #nextFile = 1;
   #dead = false;
 
@@ -117,7 +117,9 @@ export class VirtualDisk implements Disk {
     for (const [id, handle] of this.#handles) {
       copy.#handles.set(id, { ...handle, file: copyOf(handle.file) as VirtualFile });
     }
-    copy.#running = this.#running === null ? null : { ...this.#running };
+    for (const { name, running } of Object.values(this.#queues)) {
+      copy.#queues[name].running = running && { ...running };
+    }
     return copy.crash(mode);
   }
 
@@ -130,11 +132,11 @@ export class VirtualDisk implements Disk {
     return new Uint8Array(new SharedArrayBuffer(sizeBytes));
   }
 
-  submit(ops: readonly DiskOp[], done: DiskDone): void {
+  submit(ops: readonly DiskOp[], done: DiskDone, queue: DiskQueue = "data"): void {
     if (this.#dead) return;
     for (const op of ops) if ("file" in op) this.#handle(op.file);
-    this.#lists.push({ ops: ops.map((op) => this.#ownBytes(op)), done });
-    this.#next();
+    this.#queues[queue].waiting.push({ ops: ops.map((op) => this.#ownBytes(op)), done });
+    this.#next(this.#queues[queue]);
   }
 
   completedTimes(): DiskTimes {
@@ -142,7 +144,11 @@ export class VirtualDisk implements Disk {
   }
 
   operationAgeMs(): number {
-    return this.#running === null ? 0 : this.#machine.options.clock.monotonicMs() - this.#stepMs;
+    return Math.max(this.#ageMs(this.#queues.log), this.#ageMs(this.#queues.data));
+  }
+
+  #ageMs({ running, stepMs }: ListQueue): number {
+    return running === null ? 0 : this.#machine.options.clock.monotonicMs() - stepMs;
   }
 
   scan(file: FileId): FileScan {
@@ -280,53 +286,55 @@ export class VirtualDisk implements Disk {
     return true;
   }
 
-  #next(): void {
-    if (this.#running !== null || this.#dead) return;
-    const list = this.#lists.shift();
+  #next(queue: ListQueue): void {
+    if (queue.running !== null || this.#dead) return;
+    const list = queue.waiting.shift();
     if (list === undefined) return;
-    this.#running = { list, step: 0, totalMs: 0, syncMs: 0 };
-    this.#beginStep();
+    queue.running = { list, step: 0, totalMs: 0, syncMs: 0, lastSyncMs: 0 };
+    this.#beginStep(queue);
   }
 
-  #beginStep(): void {
-    this.#stepMs = this.#machine.options.clock.monotonicMs();
-    this.#later(() => this.#step());
+  #beginStep(queue: ListQueue): void {
+    queue.stepMs = this.#machine.options.clock.monotonicMs();
+    const { list, step } = queue.running!;
+    const moreMs = list.ops[step]?.op === "sync" ? this.faults.syncDelayMs[queue.name] : 0;
+    this.#later(() => this.#step(queue), moreMs);
   }
 
   /** Runs one operation of the current list; its completion follows as a step of its own. */
-  #step(): void {
-    const running = this.#running!;
+  #step(queue: ListQueue): void {
+    const running = queue.running!;
     const resume = (): void => {
-      addTime(running, this.operationAgeMs());
-      this.#beginStep();
+      addTime(running, this.#ageMs(queue));
+      this.#beginStep(queue);
     };
     if (this.faults.holds(resume)) return;
-    addTime(running, this.operationAgeMs());
+    addTime(running, this.#ageMs(queue));
     const op = running.list.ops[running.step];
     if (op === undefined) {
-      this.#finish(null);
+      this.#finish(queue, null);
       return;
     }
     try {
       this.#run(op);
     } catch (error) {
       assert(error instanceof DiskError, String(error));
-      this.#finish(error);
+      this.#finish(queue, error);
       return;
     }
     running.step++;
-    if (running.step < running.list.ops.length) this.#beginStep();
-    else this.#finish(null);
+    if (running.step < running.list.ops.length) this.#beginStep(queue);
+    else this.#finish(queue, null);
   }
 
-  #finish(error: DiskError | null): void {
-    const { list, totalMs, syncMs } = this.#running!;
-    this.#running = null;
+  #finish(queue: ListQueue, error: DiskError | null): void {
+    const { list, totalMs, syncMs, lastSyncMs } = queue.running!;
+    queue.running = null;
     this.#notify(() => {
-      this.#completedTimes = { totalMs, syncMs };
+      this.#completedTimes = { totalMs, syncMs, lastSyncMs };
       list.done(error);
     });
-    this.#next();
+    this.#next(queue);
   }
 
   #notify(completion: () => void): void {
@@ -337,11 +345,11 @@ export class VirtualDisk implements Disk {
     clock.startTimer(0, complete === undefined ? notify : () => complete(notify));
   }
 
-  #later(callback: () => void): void {
+  #later(callback: () => void, moreMs = 0): void {
     const { clock, latencyMs } = this.#machine.options;
     const span = latencyMs === undefined ? 0 : latencyMs.max - latencyMs.min;
     const delayMs = (latencyMs?.min ?? 0) + this.#machine.prng.float() * span;
-    clock.startTimer(delayMs, () => {
+    clock.startTimer(delayMs + moreMs, () => {
       if (!this.#dead) callback();
     });
   }
@@ -388,10 +396,12 @@ export class VirtualDisk implements Disk {
     if (op.op === "write") this.#tear(op);
   }
 
-  /** Tears the write that is in flight at a crash. */
+  /** Tears the writes that are in flight at a crash. */
   #tearRunning(): void {
-    const op = this.#running?.list.ops[this.#running.step];
-    if (!this.#dead && op?.op === "write") this.#tear(op);
+    for (const { running } of Object.values(this.#queues)) {
+      const op = running?.list.ops[running.step];
+      if (!this.#dead && op?.op === "write") this.#tear(op);
+    }
   }
 
   /** Writes a random prefix that ends at a sector boundary. */

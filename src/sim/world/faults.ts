@@ -1,4 +1,4 @@
-import type { DiskOp } from "../../platform/disk.ts";
+import type { DiskOp, DiskQueue } from "../../platform/disk.ts";
 
 /** Operations that can be made to fail, in both their asynchronous and blocking forms. */
 export type FaultPoint = DiskOp["op"] | "open" | "read" | "mkdir" | "lock";
@@ -24,6 +24,8 @@ export class FaultPlan {
   #faults: { fault: Fault; seen: number }[] = [];
   /** True to make every writing operation fail with EROFS. */
   readOnly = false;
+  /** The time that each sync of a queue takes in addition to the latency, in ms. */
+  readonly syncDelayMs: Record<DiskQueue, number> = { log: 0, data: 0 };
   /** Number of operations that have failed as planned. */
   hits = 0;
   /** Called for each injected failure. */

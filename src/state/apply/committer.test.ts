@@ -92,3 +92,30 @@ test("a full batch waits for its pages, then holds up apply, and blocks at twice
     assert.deepEqual(states, waitsForPages ? [0, "behind", "behind", 4] : [1, 2, 3, 4]);
   }
 });
+
+test("with slow syncs, a gap between two writes starts no commit, and commits are rarer", () => {
+  const { backend, committer, write } = newWorld(0);
+  Object.assign(backend, { syncMs: 100 });
+  for (let tick = 1; tick <= 30; tick += 1) {
+    assert.equal(backend.durableBatch, 0);
+    if (tick % 3 === 1) write(tick);
+    committer.tick(100 * tick);
+  }
+  assert.equal(backend.durableBatch, 1);
+  write(31);
+  committer.tick(3100);
+  committer.tick(3500);
+  assert.equal(backend.durableBatch, 2, "the writes have paused for four syncs");
+});
+
+test("the commits of maintenance grow with the cost of a sync, as far as memory allows", () => {
+  const scaleOf = (syncMs: number, megabytes: number): number => {
+    const limits = { intervalMs: 0, ops: 20, openBytesMax: megabytes * 2 ** 20 };
+    const backend = Object.assign(openMemoryBackend(), { syncMs });
+    return new Committer(backend, { index: 0, term: 0 }, limits).backgroundScale;
+  };
+  assert.equal(scaleOf(0.2, 64), 1);
+  assert.equal(scaleOf(4, 64), 2);
+  assert.equal(scaleOf(100, 640), 4);
+  assert.equal(scaleOf(100, 8), 1);
+});

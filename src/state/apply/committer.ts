@@ -10,9 +10,24 @@ import {
   type ConsistentIndex,
   writeConsistentIndex,
 } from "../../storage/schema/consistent-index.ts";
+import type { Wal } from "../../storage/wal/types.ts";
 
 /** Bytes that background maintenance may move at a time: well below a millisecond. */
 export const MAINTAIN_BYTES = 256 * 1024;
+
+/**
+ * On a slow disk, commits are at least this many syncs apart, so that their three syncs take a
+ * tenth of the disk's time. The upper bound keeps the replay after a crash short.
+ */
+const INTERVAL_SYNCS = 30;
+const INTERVAL_MS_MAX = 5000;
+/** Writes have paused after the time of this many syncs. A write itself may wait for two. */
+const PAUSE_SYNCS = 4;
+/**
+ * The commits of maintenance grow by their usual size for each `syncMs` that a sync costs. Each
+ * such step needs `bytes` of the batch's memory account.
+ */
+const BACKGROUND_SCALE = { syncMs: 2, bytes: 16 * 1024 * 1024, max: 4 } as const;
 
 const NOTHING_APPLIED: ConsistentIndex = { index: 0, term: 0 };
 
@@ -20,7 +35,7 @@ const NOTHING_APPLIED: ConsistentIndex = { index: 0, term: 0 };
 export interface CommitLimits {
   /**
    * Age of the oldest change in the batch, ms. With 0 it is COMMIT_INTERVAL_MS, and the batch is
-   * also committed as soon as nothing was written between two ticks.
+   * also committed as soon as nothing was written between two ticks. Slow syncs lengthen both.
    */
   readonly intervalMs: number;
   readonly ops: number;
@@ -30,6 +45,8 @@ export interface CommitLimits {
   readonly openBytesMax?: number;
   /** A full batch stays open while pages of its commit are not cached. By default, it blocks. */
   readonly waitsForPages?: boolean;
+  /** The log of the applied entries. Without it, they must be durable before they are applied. */
+  readonly wal?: Pick<Wal, "whenDurable">;
 }
 
 const LIMITS_DEFAULT: CommitLimits = { intervalMs: 0, ops: COMMIT_OPS_MAX };
@@ -40,6 +57,7 @@ const LIMITS_DEFAULT: CommitLimits = { intervalMs: 0, ops: COMMIT_OPS_MAX };
  *
  * Invariant: data and consistent index are committed together, never in the middle of an entry.
  * Invariant: durable index <= index of the last committed batch <= consistent index.
+ * Invariant: a commit writes nothing before the WAL has synced the entries up to its index.
  * Invariant: the consistent index never decreases.
  */
 export class Committer {
@@ -54,6 +72,8 @@ export class Committer {
   #tickedMs = 0;
   /** The operations that the open batch had at the last tick. */
   #tickedOps = 0;
+  /** The last tick that found new operations in the open batch. */
+  #writtenMs = 0;
   #commits = 0;
   /**
    * True after a fault. An entry may have changed the state without advancing the consistent index,
@@ -109,7 +129,14 @@ export class Committer {
   /** True if the values that a compaction has to move fill the open batch, or enlarge the file. */
   get isFullOfRewrites(): boolean {
     if (this.#backend.isGrowingNeedlessly === true) return true;
-    return (this.#backend.rewrittenBytes ?? 0) >= this.#commitBytes;
+    return (this.#backend.rewrittenBytes ?? 0) >= this.#commitBytes * this.backgroundScale;
+  }
+
+  /** How many times its usual size a commit of a compaction or a defragmentation should have. */
+  get backgroundScale(): number {
+    const { syncMs, bytes, max } = BACKGROUND_SCALE;
+    const wanted = (this.#backend.syncMs ?? 0) / syncMs;
+    return Math.max(1, Math.min(wanted, this.#openBytesMax / bytes, max));
   }
 
   /** Call when an entry is completely applied. */
@@ -132,11 +159,14 @@ export class Committer {
   tick(nowMs: number): void {
     // No-op entries write nothing, but the log must be kept until a commit covers their index.
     const uncovered = this.#index - this.#closed.index;
-    const { pendingOps } = this.#backend;
+    const { pendingOps, syncMs = 0 } = this.#backend;
     const { intervalMs, ops, earlyCommits = 0 } = this.#limits;
     const isEarly = intervalMs === 0 && this.#commits < earlyCommits;
-    const hasPaused = intervalMs === 0 && pendingOps === this.#tickedOps;
-    const isOld = nowMs - this.#openedMs >= (intervalMs || COMMIT_INTERVAL_MS);
+    const isUnchanged = pendingOps === this.#tickedOps;
+    if (!isUnchanged) this.#writtenMs = nowMs;
+    const hasPaused =
+      intervalMs === 0 && isUnchanged && nowMs - this.#writtenMs >= PAUSE_SYNCS * syncMs;
+    const isOld = nowMs - this.#openedMs >= (intervalMs || defaultIntervalMs(syncMs));
     this.#tickedMs = nowMs;
     this.#tickedOps = pendingOps;
     if (pendingOps === 0 && uncovered < ops) this.#openedMs = nowMs;
@@ -175,7 +205,9 @@ export class Committer {
     this.#commits += 1;
     this.beforeCommit?.();
     writeConsistentIndex(this.#backend, this.#closed);
-    this.#batch = this.#backend.commit();
+    const { wal } = this.#limits;
+    const { index } = this.#closed;
+    this.#batch = this.#backend.commit(wal && ((open) => wal.whenDurable(index, open)));
     return this.#batch;
   }
 
@@ -188,4 +220,8 @@ export class Committer {
   get isFree(): boolean {
     return this.#backend.durableBatch >= this.#batch;
   }
+}
+
+function defaultIntervalMs(syncMs: number): number {
+  return Math.min(Math.max(COMMIT_INTERVAL_MS, INTERVAL_SYNCS * syncMs), INTERVAL_MS_MAX);
 }

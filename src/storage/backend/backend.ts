@@ -22,13 +22,19 @@ export type PlainBucket = (typeof PLAIN_BUCKETS)[number];
 
 /**
  * The open batch is committed when it is this old (etcd: backend-batch-interval, 100 ms). The WAL
- * has its changes already, and has to wait during the three syncs of each commit.
+ * has its changes already, and shares the disk with the three syncs of each commit.
  */
 export const COMMIT_INTERVAL_MS = 1000;
 /** The open batch is committed at this many operations (etcd: backend-batch-limit). */
 export const COMMIT_OPS_MAX = 10_000;
 /** The open batch is committed at this size, as a commit needs about five times as much memory. */
 export const COMMIT_BYTES_MAX = 2 * 1024 * 1024;
+
+/**
+ * Holds back the writes of a commit until it calls `open`. With an error, the backend writes no
+ * commit any more. The gate of a commit must also cover the commits before it.
+ */
+export type CommitGate = (open: (error: Error | null) => void) => void;
 
 /** The most revisions that one `ChangeBatch` may have. */
 export const CHANGE_READS_MAX = 128;
@@ -226,7 +232,7 @@ export interface Backend extends BackendReader {
   /**
    * Closes the open batch and returns its number. Numbers rise by one; an empty batch has one, too.
    */
-  commit(): number;
+  commit(gate?: CommitGate): number;
   /** Every batch up to this number is durable; 0 before the first. */
   readonly durableBatch: number;
   /** Operations and bytes (keys and values) in the open batch. */
@@ -236,6 +242,8 @@ export interface Backend extends BackendReader {
   readonly rewrittenBytes?: number;
   /** True if the file grows although a commit would make many of its pages reusable. */
   readonly isGrowingNeedlessly?: boolean;
+  /** What a sync of one page costs, in ms, as the last commits have measured it. */
+  readonly syncMs?: number;
 
   openRoot(): BackendRoot;
 

@@ -2,7 +2,7 @@ import type { DiskReads } from "../../platform/disk-reads.ts";
 import { assert } from "../../base/assert.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, DiskTimes, FileId, FileScan } from "../../platform/disk.ts";
-import type { LockKind, OpenOptions } from "../../platform/disk.ts";
+import type { DiskQueue, LockKind, OpenOptions } from "../../platform/disk.ts";
 import { performSync } from "../restore/blocking-disk.ts";
 import { blockEnd, blockStart } from "./block-cipher.ts";
 import { type Change, EncryptedFile, type Plan } from "./encrypted-file.ts";
@@ -58,7 +58,7 @@ export class EncryptedDisk implements Disk {
     return this.#renamingLists > 0;
   }
 
-  submit(ops: readonly DiskOp[], done: DiskDone): void {
+  submit(ops: readonly DiskOp[], done: DiskDone, queue?: DiskQueue): void {
     let bytes = 0;
     for (const op of ops) if (isChange(op)) bytes += planBytesMax(op);
     const staging = bytes === 0 ? null : this.#takeStaging(bytes);
@@ -67,7 +67,7 @@ export class EncryptedDisk implements Disk {
     const failure = this.#plan(ops, plan, files);
     const renames = ops.some(({ op }) => op === "rename") ? 1 : 0;
     this.#renamingLists += renames;
-    this.inner.submit(plan.ops, (innerError) => {
+    const settle: DiskDone = (innerError) => {
       const error = innerError ?? failure;
       this.#renamingLists -= renames;
       for (const file of files) file.settle(plan, error !== null);
@@ -77,7 +77,8 @@ export class EncryptedDisk implements Disk {
         if (op.op === "close") this.#files.delete(op.file);
       }
       done(error);
-    });
+    };
+    this.inner.submit(plan.ops, settle, queue);
   }
 
   completedTimes(): DiskTimes {

@@ -1,4 +1,4 @@
-import { type Disk, DiskError, type DiskOp } from "../../platform/disk.ts";
+import { afterSubmitted, type Disk, DiskError, type DiskOp } from "../../platform/disk.ts";
 import type { MemberDirs } from "../member-dirs.ts";
 import { listMember } from "./directory.ts";
 import type { EncryptedDisk } from "./encrypted-disk.ts";
@@ -18,7 +18,7 @@ export function rotateKeys(
 ): void {
   const { inner, keys } = disk;
   if (disk.isRenaming) {
-    inner.submit([], () => rotateKeys(disk, member, done));
+    afterSubmitted(inner, () => rotateKeys(disk, member, done));
     return;
   }
   let failure: DiskError | null = null;

@@ -45,7 +45,7 @@ export class BlockingDisk implements Disk {
   }
 
   completedTimes(): DiskTimes {
-    return { totalMs: 0, syncMs: 0 };
+    return { totalMs: 0, syncMs: 0, lastSyncMs: 0 };
   }
 
   operationAgeMs(): number {

@@ -1,5 +1,5 @@
 import { DiskError } from "../../platform/disk.ts";
-import type { Disk, DiskOp, FileId } from "../../platform/disk.ts";
+import type { Disk, DiskDone, DiskOp, FileId } from "../../platform/disk.ts";
 import { lockSegment } from "./segments.ts";
 import { WalError } from "./types.ts";
 
@@ -8,6 +8,12 @@ import { WalError } from "./types.ts";
  * (docs/internals/wal.md). One step and its sync take the disk thread about a millisecond.
  */
 export const GROW_BYTES = 512 * 1024;
+
+/**
+ * If a sync takes longer than this, the zeros go to the disk with the next batch. A sync of their
+ * own would delay that batch by more than they do.
+ */
+const OWN_SYNC_MS_MAX = 2;
 
 /** How far past the end of the log a segment is preallocated. */
 const AHEAD_BYTES = 4 * 1024 * 1024;
@@ -55,7 +61,7 @@ export class SegmentPreparer {
   }
 
   /**
-   * Does at most one step; call it after each batch. `offset` is the current end of the log.
+   * Does at most one step; call it in the callback of each batch. `offset` is the end of the log.
    * Without `wantsZeros` the next segment is only created, and the files grow by their appends.
    */
   step(current: GrowingSegment, offset: number, wantsZeros: boolean): void {
@@ -97,17 +103,22 @@ export class SegmentPreparer {
     if (segment.full || allocatedBytes >= wanted) return false;
     const lengthBytes = Math.min(this.#segmentBytes, Math.max(allocatedBytes, offset) + GROW_BYTES);
     this.#busy = true;
-    this.#disk.submit([{ op: "allocate", file, lengthBytes }], (error) => {
+    this.#enqueue([{ op: "allocate", file, lengthBytes }], (error) => {
       if (error === null) segment.allocatedBytes = lengthBytes;
       else if (error.code === "ENOSPC" || error.code === "EDQUOT") segment.full = true;
       else this.#onFailure(error);
     });
+    const isSyncCheap = this.#disk.completedTimes().lastSyncMs <= OWN_SYNC_MS_MAX;
     // A separate list, because ENOSPC during preallocation is harmless but a failed sync is fatal.
-    this.#disk.submit([{ op: "sync", file }], (error) => {
+    this.#enqueue(isSyncCheap ? [{ op: "sync", file }] : [], (error) => {
       this.#busy = false;
       if (error !== null) this.#onFailure(error);
     });
     return true;
+  }
+
+  #enqueue(ops: readonly DiskOp[], done: DiskDone): void {
+    this.#disk.submit(ops, done, "log");
   }
 
   /**

@@ -104,6 +104,11 @@ export interface Wal {
   noteCommit(index: number): void;
   /** Starts writing the saved records, or does so after the sync in flight. Does not block. */
   flush(): void;
+  /**
+   * Calls `done` once all saved entries up to `index` are durable, also those that replace older
+   * ones; at once if they are. `done` gets an error if the WAL fails before that.
+   */
+  whenDurable(index: number, done: (error: Error | null) => void): void;
   /** The highest ticket that is durable; 0 before the first. */
   durableTicket(): number;
   /** The highest ticket issued; 0 before the first. */
@@ -134,7 +139,10 @@ export interface Wal {
   readerAt(index: number): EntryReader;
   /** True for an error that means that the log cannot be read; false for a bug. */
   isUnreadable(error: unknown): error is Error;
-  /** Writes and syncs everything, unlocks and closes; `done` gets the failure, if any. */
+  /**
+   * Writes and syncs everything, unlocks and closes; `done` gets the failure, if any. It also waits
+   * for the disk's other queue, so that the caller can open the member's files again.
+   */
   close(done: (error: Error | null) => void): void;
 }
 

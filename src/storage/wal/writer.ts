@@ -1,6 +1,6 @@
 import { assert } from "../../base/assert.ts";
-import { DiskError, isStalled } from "../../platform/disk.ts";
-import type { DiskOp, FileId } from "../../platform/disk.ts";
+import { afterSubmitted, DiskError, isStalled } from "../../platform/disk.ts";
+import type { DiskDone, DiskOp, FileId } from "../../platform/disk.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
 import { encodeSnapshot } from "./codec.ts";
 import { WalEntryReader } from "./entry-reader.ts";
@@ -12,6 +12,7 @@ import { SegmentPreparer } from "./next-segment.ts";
 import type { GrowingSegment } from "./next-segment.ts";
 import { KEPT_FREE_BYTES, KEPT_FREE_PART, SEGMENT_BYTES, WalError } from "./types.ts";
 import type { Wal, WalOptions, WalSnapshot } from "./types.ts";
+import { UnsyncedEntries } from "./unsynced-entries.ts";
 
 /**
  * Records that only move the commit index wait in memory for the next sync, or until there are this
@@ -64,6 +65,7 @@ export class WalWriter implements Wal {
   readonly #frames: FrameWriter;
   readonly #preparer: SegmentPreparer;
   readonly #segments: HeldSegment[];
+  readonly #unsynced = new UnsyncedEntries();
   #current: GrowingSegment;
   /** The last argument of `purge`; 0 keeps all. */
   #segmentsMax = 0;
@@ -161,6 +163,7 @@ export class WalWriter implements Wal {
   noteCommit(index: number): void {
     assert(this.#closing === null, "save after close");
     if (this.#failure !== null || index <= this.#state.commit) return;
+    assert(this.#unsynced.isDurable(index), "the commit index is ahead of the durable log");
     const before = this.#frames.offset;
     this.#saveState({ ...this.#state, commit: index });
     this.#saved(before, false);
@@ -169,6 +172,10 @@ export class WalWriter implements Wal {
   flush(): void {
     if (this.#inFlight) this.#flushWanted = true;
     else this.#start();
+  }
+
+  whenDurable(index: number, done: (error: Error | null) => void): void {
+    this.#unsynced.whenDurable(index, done);
   }
 
   durableTicket(): number {
@@ -244,14 +251,14 @@ export class WalWriter implements Wal {
   }
 
   #purgeOldest(count: number): void {
-    const { disk, dir } = this.#options;
+    const { dir } = this.#options;
     const segments = this.#segments;
     const surplus = segments.splice(0, count);
     this.#isPurging = true;
     // A separate list, because a failed unlink is not fatal. The list stops at the failure, so it
     // never leaves a gap between segments.
     const ops = surplus.map(({ name }): DiskOp => ({ op: "unlink", path: `${dir}/${name}` }));
-    disk.submit(ops, (error) => {
+    this.#enqueue(ops, (error) => {
       this.#isPurging = false;
       if (error === null) return;
       const failed = surplus.findIndex(({ name }) => error.path === `${dir}/${name}`);
@@ -288,7 +295,10 @@ export class WalWriter implements Wal {
   /** Frames entries and hard state; true when they have to be synced. */
   #frame(hardState: HardState | null, entries: readonly Entry[]): boolean {
     for (let i = 0; i < entries.length; i++) this.#frames.entry(entries[i]);
-    if (entries.length > 0) this.#lastIndex = entries[entries.length - 1].index;
+    if (entries.length > 0) {
+      this.#unsynced.saved(entries[0].index);
+      this.#lastIndex = entries[entries.length - 1].index;
+    }
     return this.#saveState(hardState) || entries.length > 0;
   }
 
@@ -388,10 +398,14 @@ export class WalWriter implements Wal {
   #awaitPreparer(): void {
     this.#inFlight = true;
     // Lists complete in order.
-    this.#options.disk.submit([], () => {
+    this.#enqueue([], () => {
       this.#inFlight = false;
       this.#start();
     });
+  }
+
+  #enqueue(ops: readonly DiskOp[], done: DiskDone): void {
+    this.#options.disk.submit(ops, done, "log");
   }
 
   #submit(): void {
@@ -406,7 +420,8 @@ export class WalWriter implements Wal {
     this.#gatheredBytes = 0;
     this.#flushWanted = false;
     this.#inFlight = true;
-    disk.submit(ops, (error) => {
+    this.#unsynced.submitted();
+    this.#enqueue(ops, (error) => {
       this.#inFlight = false;
       if (error !== null) {
         this.#fail(error);
@@ -428,12 +443,14 @@ export class WalWriter implements Wal {
   #completed(ticket: number): void {
     const rose = ticket > this.#durable;
     this.#durable = ticket;
+    this.#unsynced.synced();
     const areBatchesSmall = this.#meanBatchBytes < LARGE_BATCH_BYTES;
     this.#preparer.step(this.#current, this.#frames.offset, areBatchesSmall);
     if (areBatchesSmall) this.#frames.shrinkPool();
     // The next batch is submitted first: the callback would only delay it.
     if (this.#flushWanted) this.#start();
     if (rose) this.#options.onDurable(ticket);
+    this.#unsynced.release();
     if (this.#closing !== null && !this.#inFlight) this.#finishClose();
   }
 
@@ -448,12 +465,13 @@ export class WalWriter implements Wal {
     this.#runs = [];
     const { onFailure, dir } = this.#options;
     onFailure(error instanceof DiskError ? error : new DiskError("EIO", dir, error.message));
+    this.#unsynced.fail(error);
     this.#finishClose();
   }
 
   /** Reports a synchronous failure asynchronously, like a disk error. */
   #failSoon(error: Error): void {
-    this.#options.disk.submit([], () => this.#fail(error));
+    this.#enqueue([], () => this.#fail(error));
   }
 
   #finishClose(): void {
@@ -466,6 +484,6 @@ export class WalWriter implements Wal {
       segment.file = null;
     }
     if (ops.length === 0) return;
-    disk.submit(ops, (error) => done(this.#failure ?? error));
+    this.#enqueue(ops, (error) => afterSubmitted(disk, () => done(this.#failure ?? error)));
   }
 }

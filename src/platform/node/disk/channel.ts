@@ -4,6 +4,7 @@ import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
 import type { DiskTimes } from "../../disk.ts";
 import { startWorker } from "../assets.ts";
+import { DiskBuffers } from "./buffers.ts";
 import { QuietLoop } from "./quiet-loop.ts";
 import {
   Code,
@@ -11,6 +12,7 @@ import {
   Control,
   RING_WORDS,
   TIMED_LISTS,
+  TIMES_PER_LIST,
   timesPosition,
   timeWord,
 } from "./ring.ts";
@@ -43,6 +45,8 @@ export type ListDone = (failure: FailureMessage | null) => void;
  * Pending lists keep the process alive.
  */
 export class DiskChannel {
+  /** The shared buffers that this thread knows. */
+  readonly buffers = new DiskBuffers((message) => this.#sendBuffer(message));
   readonly #worker: Worker;
   readonly #control: Int32Array;
   readonly #ring: Float64Array;
@@ -68,7 +72,7 @@ export class DiskChannel {
     this.#mayBlock = mayBlock;
     const control = new SharedArrayBuffer(CONTROL_WORDS * 4);
     const ring = new SharedArrayBuffer(RING_WORDS * 8);
-    const times = new SharedArrayBuffer(TIMED_LISTS * 2 * 8);
+    const times = new SharedArrayBuffer(TIMED_LISTS * TIMES_PER_LIST * 8);
     const { port1, port2 } = new MessageChannel();
     this.#control = new Int32Array(control);
     this.#ring = new Float64Array(ring);
@@ -104,7 +108,11 @@ export class DiskChannel {
   /** See `Disk.completedTimes`. */
   completedTimes(): DiskTimes {
     const at = timesPosition(this.#done);
-    return { totalMs: this.#times[at], syncMs: this.#times[at + 1] };
+    return {
+      totalMs: this.#times[at],
+      syncMs: this.#times[at + 1],
+      lastSyncMs: this.#times[at + 2],
+    };
   }
 
   /** See `Disk.operationAgeMs`. */
@@ -114,7 +122,7 @@ export class DiskChannel {
   }
 
   /** Sends a buffer to the thread; must come before the first operation that uses its id. */
-  sendBuffer(message: BufferMessage): void {
+  #sendBuffer(message: BufferMessage): void {
     this.#worker.postMessage(message);
     Atomics.add(this.#control, Control.messages, 1);
   }

@@ -17,9 +17,12 @@ export const RING_WORDS = 16384;
  */
 export const TIMED_LISTS = 1024;
 
-/** The position of a list's `totalMs` in `WorkerInput.times`. Its `syncMs` follows. */
+/** The number of fields in `DiskTimes`. */
+export const TIMES_PER_LIST = 3;
+
+/** The position in `WorkerInput.times` of a list's `totalMs`, `syncMs` and `lastSyncMs`. */
 export function timesPosition(list: number): number {
-  return 2 * (list & (TIMED_LISTS - 1));
+  return TIMES_PER_LIST * (list & (TIMED_LISTS - 1));
 }
 
 /** Positions of the control words: counters of 32 bits, which wrap around. */
@@ -80,7 +83,7 @@ export const Code = {
 export interface WorkerInput {
   readonly control: SharedArrayBuffer;
   readonly ring: SharedArrayBuffer;
-  /** Two doubles for each of `TIMED_LISTS`, written before the counter `done` changes. */
+  /** The times of each of `TIMED_LISTS`, written before the counter `done` changes. */
   readonly times: SharedArrayBuffer;
   readonly errors: MessagePort;
 }

@@ -30,6 +30,7 @@ class DiskThread {
   /** The times of the current list; see `DiskTimes`. */
   #totalMs = 0;
   #syncMs = 0;
+  #lastSyncMs = 0;
 
   constructor(input: WorkerInput) {
     this.#control = new Int32Array(input.control);
@@ -109,7 +110,10 @@ class DiskThread {
     }
     const tookMs = monotonicMs() - beganMs;
     this.#totalMs += tookMs;
-    if (code === Code.sync || code === Code.syncDir) this.#syncMs += tookMs;
+    if (code === Code.sync || code === Code.syncDir) {
+      this.#syncMs += tookMs;
+      this.#lastSyncMs = tookMs;
+    }
     Atomics.store(this.#control, Control.started, 0);
   }
 
@@ -152,8 +156,10 @@ class DiskThread {
     const at = timesPosition(Atomics.load(this.#control, Control.done) + 1);
     this.#times[at] = this.#totalMs;
     this.#times[at + 1] = this.#syncMs;
+    this.#times[at + 2] = this.#lastSyncMs;
     this.#totalMs = 0;
     this.#syncMs = 0;
+    this.#lastSyncMs = 0;
     Atomics.add(this.#control, Control.done, 1);
     Atomics.notify(this.#control, Control.done);
   }

@@ -1,8 +1,8 @@
 /** The file grows by this many bytes at a time (bbolt's AllocSize). */
 const GROW_BYTES = 16 * 1024 * 1024;
 /**
- * Maximum bytes truncated at once. WAL writes wait during a truncate: about 1 ms for this size, but
- * 10 to 60 ms for 64 MiB.
+ * Maximum bytes truncated at once on a fast disk. WAL writes wait during a truncate: about 1 ms for
+ * this size, but 10 to 60 ms for 64 MiB. On a slower disk, a truncate may take half a sync's time.
  */
 export const CUT_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -17,6 +17,7 @@ export class FileLength {
   #bytes: number;
   /** The end page of each meta page on disk; Infinity until this instance has written it. */
   readonly #ends = [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY];
+  #cutBytes = CUT_BYTES_MAX;
   /** True to shorten the file with each commit, as far as that is possible. */
   isShrinking = false;
 
@@ -38,12 +39,16 @@ export class FileLength {
     }
     const needed = Math.max(endPage, ...this.#ends) * this.#pageBytes;
     if (!this.isShrinking || needed >= this.#bytes) return null;
-    this.#bytes = Math.max(needed, this.#bytes - CUT_BYTES_MAX);
+    this.#bytes = Math.max(needed, this.#bytes - this.#cutBytes);
     return this.#bytes;
   }
 
-  /** To be called when the meta page of transaction `txid`, with `endPage`, is on the disk. */
-  committed(txid: number, endPage: number): void {
+  /**
+   * To be called when the meta page of transaction `txid`, with `endPage`, is on the disk. `syncMs`
+   * is the present cost of a sync.
+   */
+  committed(txid: number, endPage: number, syncMs = 0): void {
+    this.#cutBytes = CUT_BYTES_MAX * Math.max(1, Math.floor(syncMs / 2));
     this.#ends[txid % 2] = endPage;
   }
 }

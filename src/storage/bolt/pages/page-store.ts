@@ -4,6 +4,7 @@ import { type ByteSpan, copyOf } from "../../../base/span.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { DiskError } from "../../../platform/disk.ts";
 import type { Scheduler, StepOutcome } from "../../../platform/sched/scheduler.ts";
+import type { CommitGate } from "../../backend/backend.ts";
 import { PageScrub } from "../checksums/page-scrub.ts";
 import { PageScan } from "../cache/page-scan.ts";
 import {
@@ -50,6 +51,7 @@ interface Commit extends CommitContent {
   spillMs: number;
   prepareMs: number;
   readonly beganMs: number;
+  gate?: CommitGate | undefined;
 }
 
 export interface PageStoreOptions extends CommitWriterOptions {
@@ -80,6 +82,9 @@ export class PageStore implements TreePages, PageSource {
   readonly longLeaves: LongLeaves;
   /** Batch number of the last commit that is on the disk. */
   durableBatch = 0;
+  /** See `Backend.syncMs`. It is the lower of two measurements, so one outlier does not count. */
+  syncMs = 0;
+  #lastSyncMs = 0;
   readonly #options: PageStoreOptions;
   readonly #file: PageFile;
   readonly #free = new FreePages();
@@ -337,7 +342,7 @@ export class PageStore implements TreePages, PageSource {
    * Commits the tree at `rootPage`; returns the number of the batch. `spillMs`: how long it took to
    * write the tree in memory.
    */
-  commit(rootPage: number, spillMs = 0): number {
+  commit(rootPage: number, spillMs = 0, gate?: CommitGate): number {
     const batch = (this.#batch += 1);
     const endPage = this.#free.trim(this.#file.endPage);
     this.#file.endPage = endPage;
@@ -356,6 +361,7 @@ export class PageStore implements TreePages, PageSource {
       Object.assign(this.#waiting, { batch, rootPage, endPage });
       this.#waiting.spillMs += spillMs;
     }
+    this.#waiting.gate = gate ?? this.#waiting.gate;
     this.#start();
     return batch;
   }
@@ -374,7 +380,12 @@ export class PageStore implements TreePages, PageSource {
     if (commit === null || this.#inFlight !== null || this.#failed) return;
     this.#waiting = null;
     this.#inFlight = commit;
-    this.#runSliced(this.#submitting(commit));
+    const write = (error: Error | null): void => {
+      if (error === null) this.#runSliced(this.#submitting(commit));
+      else this.#failed = true;
+    };
+    if (commit.gate === undefined) write(null);
+    else commit.gate(write);
   }
 
   /** Runs the first step of `work` now, and the others at the priority of apply, which needs it. */
@@ -410,13 +421,16 @@ export class PageStore implements TreePages, PageSource {
       return;
     }
     this.#writer.trim();
+    const { totalMs, lastSyncMs } = this.#options.disk.completedTimes();
+    this.syncMs = Math.min(lastSyncMs, this.#lastSyncMs);
+    this.#lastSyncMs = lastSyncMs;
     this.#options.onCommit?.({
       spillMs: commit.spillMs,
-      writeMs: commit.prepareMs + this.#options.disk.completedTimes().totalMs,
+      writeMs: commit.prepareMs + totalMs,
       waitMs: this.#nowMs() - commit.beganMs,
     });
     this.durableBatch = commit.batch;
-    this.#length.committed(commit.txid, commit.endPage);
+    this.#length.committed(commit.txid, commit.endPage, this.syncMs);
     this.#options.checksumFile?.committed(commit);
     this.#runSliced(this.#finishing(commit));
   }

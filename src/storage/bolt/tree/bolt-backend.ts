@@ -15,6 +15,7 @@ import type {
   ChangeBatch,
   ChangeCursor,
   ChangeId,
+  CommitGate,
   DamagedChanges,
   PlainBucket,
   ValueCopy,
@@ -233,6 +234,10 @@ class FileBackend implements BoltBackend, BatchView {
     return this.#store.isGrowingNeedlessly;
   }
 
+  get syncMs(): number {
+    return this.#store.syncMs;
+  }
+
   get fileBytes(): number {
     return this.#store.fileBytes;
   }
@@ -348,7 +353,7 @@ class FileBackend implements BoltBackend, BatchView {
     return this.#mergeWait === null;
   }
 
-  commit(): number {
+  commit(gate?: CommitGate): number {
     assert(!this.reads.isAttempting, "bolt: a commit inside an attempt to read");
     const beganMs = this.#clock?.monotonicMs() ?? 0;
     this.#merge();
@@ -360,7 +365,7 @@ class FileBackend implements BoltBackend, BatchView {
     const top = { page: this.#topPage };
     this.#topPage = writeTree(this.#store, top, bucketHeaders(this.#trees), false);
     this.#store.nextVersion();
-    return this.#store.commit(this.#topPage, (this.#clock?.monotonicMs() ?? 0) - beganMs);
+    return this.#store.commit(this.#topPage, (this.#clock?.monotonicMs() ?? 0) - beganMs, gate);
   }
 
   openRoot(): BackendRoot {

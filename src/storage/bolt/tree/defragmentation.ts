@@ -108,6 +108,8 @@ export interface MovableTrees {
 export class Defragmentation {
   /** True to work in larger slices and commits. It may be set at any time. */
   isHurried = false;
+  /** Multiplies the number of pages that one commit moves. It may be set at any time. */
+  commitScale = 1;
   /** Whether the file may grow by so much. Repacking asks before each window. */
   mayGrow: (bytes: number) => boolean = () => true;
   readonly #store: PageStore;
@@ -205,7 +207,7 @@ export class Defragmentation {
     if (prescan.resume === null) this.#nextTree();
     else this.#from = prescan.resume;
     const movedMax = this.isHurried ? HURRIED_COMMIT_PAGES_MAX : COMMIT_PAGES_MAX;
-    if (this.#moved < movedMax) return "working";
+    if (this.#moved < movedMax * this.commitScale) return "working";
     this.#moved = 0;
     return "commit";
   }
