@@ -7,9 +7,9 @@ export interface StateMachine {
    * Applies `entries[from]` and as many of those after it as fit in a slice of about two
    * milliseconds, each exactly once and in order. Returns how many were applied to their end; 0
    * when a long entry needs further calls with the same arguments. Readers see an entry whole or
-   * not at all.
+   * not at all. It asks `mayApply` right before each entry, and stops if the answer is false.
    */
-  apply(entries: readonly Entry[], from: number): number;
+  apply(entries: readonly Entry[], from: number, mayApply: (entry: Entry) => boolean): number;
   /** True when nothing can be applied for now, because the disk is too far behind. */
   readonly isBlocked: boolean;
   /** Set while the next entry waits for values that are not cached. `apply` must wait too. */
@@ -25,6 +25,7 @@ export interface LogStorage {
   saveCommit(hardState: HardState): number;
   flush(): void;
   durableTicket(): number;
+  pendingBytes(): number;
   isFull(): boolean;
   keepFrom(index: number): number;
   readerAt(index: number): LogReader;

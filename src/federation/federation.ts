@@ -169,6 +169,10 @@ export class FederatedKeySpace implements KeySpace {
     return stored === null ? this.#wantsPrimary || this.#fencing.fence !== undefined : !isPrimary;
   }
 
+  get appliesUnsynced(): boolean {
+    return false;
+  }
+
   get mayCompact(): boolean {
     return !this.isStandby;
   }

@@ -25,6 +25,11 @@ export interface RaftConfig {
    */
   readonly asyncStorageWrites?: boolean;
   /**
+   * With `asyncStorageWrites`: committed entries are handed out for applying even before this
+   * member has stored them. etcd's library lacks this option. Default false.
+   */
+  readonly applyUnstableEntries?: boolean;
+  /**
    * Largest size of the encoded entries in a MsgApp; 0 means one entry per message. Default
    * UNLIMITED.
    */

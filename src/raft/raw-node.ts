@@ -38,7 +38,7 @@ export class RawNode {
   constructor(config: RaftConfig) {
     this.core = openRaft(config);
     this.#isAsync = config.asyncStorageWrites ?? false;
-    this.#outbox = new Outbox(this.core, this.#isAsync);
+    this.#outbox = new Outbox(this.core, this.#isAsync, config.applyUnstableEntries);
   }
 
   get id(): bigint {

@@ -15,6 +15,7 @@ import type { ReceivedSnapshot } from "../consensus/transport/snapshot-receiver.
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
 import type { KvStore } from "../state/mvcc/store/store.ts";
+import { DISK_HUNG_MS } from "../platform/disk.ts";
 import type { Platform } from "../platform/platform.ts";
 import {
   type ProcessPlatform,
@@ -140,6 +141,11 @@ export class Replica implements Stores {
   #isKeySpaceRunning = false;
   /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
+  /**
+   * As of the last tick. A member with a hung disk refuses writes. It also stops applying, so that
+   * it fails `/readyz`, and a load balancer sends its clients elsewhere.
+   */
+  #isDiskHung = false;
   #isClosed = false;
   /** `due`: `run` was called and waits for a WAL sync. */
   #phase: "opened" | "due" | "running" = "opened";
@@ -275,6 +281,7 @@ export class Replica implements Stores {
     if (group.isLeader && !storage.wal.isFull()) {
       this.lateHeartbeats.sent(nowMs, Math.max(0, this.membership.list().length - 1));
     }
+    this.#isDiskHung = this.#platform.disk.operationAgeMs() >= DISK_HUNG_MS;
     this.storage.expireFreeSpace();
     this.#peers.tick();
     this.service.tick();
@@ -473,6 +480,7 @@ export class Replica implements Stores {
       log: this.storage.wal,
       history: this.history,
       stateMachine,
+      appliesUnsynced: () => this.#keySpace.appliesUnsynced && !this.#isDiskHung,
       owner: proposer,
       tickMs: heartbeatIntervalMs,
       electionTicks: Math.floor(electionTimeoutMs / heartbeatIntervalMs),

@@ -59,6 +59,8 @@ export interface KeySpace extends ApplyHook {
   readonly leaseKeeper: LeaseKeeper;
   /** False if another cluster decides when to compact. */
   readonly mayCompact: boolean;
+  /** True if committed entries may be applied before this member's WAL has them (ADR 0088). */
+  readonly appliesUnsynced: boolean;
 
   /**
    * The handlers of all `KeySpaceMethod`s, and of the other methods that this key space answers in

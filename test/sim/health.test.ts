@@ -168,6 +168,9 @@ for (const size of [1, 3]) {
     const signals = new Signals(world);
     const endHang = world.machines[0]!.disk.faults.hang();
     world.put(world.machines.at(-1)!, "k", "v");
+    // The member has applied that write without its disk, so its reads are still current.
+    signals.expect(["DISK_HUNG"]);
+    world.put(world.machines.at(-1)!, "k", "later");
     // Only a lone member knows that no write was acknowledged without it.
     signals.expect(["DISK_HUNG"], size === 1);
     assert.match(signals.get("/readyz"), size === 1 ? /^200/u : /^503/u);

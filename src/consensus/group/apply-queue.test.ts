@@ -11,6 +11,7 @@ test("a slow entry counts once, and time without entries not at all", () => {
   const clock = new VirtualClock();
   let doneMs = 0;
   const queue: ApplyQueue = new ApplyQueue({
+    mayApply: () => true,
     clock,
     scheduler: new Scheduler(clock),
     stateMachine: { isBlocked: true, apply: () => (clock.monotonicMs() < doneMs ? 0 : 1) },
@@ -35,6 +36,7 @@ test("apply sleeps while the state machine waits for a read, and continues right
   const wait = new DiskWait();
   let calls = 0;
   const queue: ApplyQueue = new ApplyQueue({
+    mayApply: () => true,
     clock,
     scheduler: new Scheduler(clock),
     stateMachine: { isBlocked: false, wait, apply: () => calls++ },

@@ -20,6 +20,8 @@ export interface ApplyQueueOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly stateMachine: StateMachine;
+  /** False while an entry has to wait for the disk. The owner then calls `run` after each sync. */
+  readonly mayApply: (entry: Entry) => boolean;
   /** Gets each entry after the state machine has applied it. */
   readonly onApplied: (entry: Entry) => void;
   /** The last entry that the state has at the start. */
@@ -68,13 +70,13 @@ export class ApplyQueue implements Task {
   /** Applies entries for one time slice. `onMore` is called later if some are left. */
   run(): void {
     const queue = this.#queue;
-    if (this.#isWaiting || queue.length === 0) return;
+    if (this.#isWaiting || !this.#hasNext()) return;
     const { clock, scheduler, stateMachine } = this.#options;
     const deadlineMs = this.#noteTime() + SLICE_MS.apply;
-    while (queue.length > 0 && this.#applySlice(queue[0]!)) {
+    while (this.#hasNext() && this.#applySlice(queue[0]!)) {
       if (this.#noteTime() >= deadlineMs) break;
     }
-    if (queue.length === 0) {
+    if (!this.#hasNext()) {
       this.#sinceMs = Number.POSITIVE_INFINITY;
       this.#timedIndex = -1;
       return;
@@ -83,6 +85,11 @@ export class ApplyQueue implements Task {
     if (stateMachine.wait) stateMachine.wait.listen(() => scheduler.add(this, "apply"));
     else if (stateMachine.isBlocked) clock.startTimer(POLL_MS.disk, () => this.step());
     else scheduler.add(this, "apply");
+  }
+
+  #hasNext(): boolean {
+    const work = this.#queue[0];
+    return work !== undefined && this.#options.mayApply(work.entries[this.#done]!);
   }
 
   /** Nothing more is applied. */
@@ -110,7 +117,7 @@ export class ApplyQueue implements Task {
   /** True when all of `work` is applied, and it is off the queue. */
   #applySlice({ entries, responses }: Message): boolean {
     assert(entries[this.#done]!.index === this.index + 1, "apply: an entry is out of order");
-    const count = this.#options.stateMachine.apply(entries, this.#done);
+    const count = this.#options.stateMachine.apply(entries, this.#done, this.#options.mayApply);
     if (count === 0) return false;
     for (let at = 0; at < count; at += 1) this.#options.onApplied(entries[this.#done + at]!);
     this.#done += count;

@@ -129,10 +129,13 @@ export class CatchUps {
   /**
    * Evicts entries that no follower needs, and all up to `barrier`. Of the others, the last `usual`
    * entries stay, if memory allows.
+   *
+   * Invariant: only durable entries leave memory, so nobody reads the WAL beyond its durable index.
    */
   trim(raft: Raft, usual: number, barrier = 0): void {
     const { clock, log, recent } = this.#options;
-    if (barrier >= recent.firstIndex() && barrier <= raft.log.applied) {
+    const evictable = Math.min(raft.log.applied, raft.log.stableIndex);
+    if (barrier >= recent.firstIndex() && barrier <= evictable) {
       recent.forget(barrier, 0, 0);
       recent.offerFrom(barrier + 1);
       this.#lostBefore = Math.max(this.#lostBefore, barrier + 1);
@@ -145,9 +148,10 @@ export class CatchUps {
     const memory = this.#memory;
     // Other replicas of this process share the account.
     const keptBytesMax = Math.max(0, memory.capBytes - memory.usedBytes + memory.heldBytes);
-    recent.forget(applied, Math.max(usual, wanted, recent.entriesForReaders), keptBytesMax);
-    this.#forgetReplicated(raft);
-    // Anything beyond that is not applied yet, and is bounded by the `proposals` cap.
+    recent.forget(evictable, Math.max(usual, wanted, recent.entriesForReaders), keptBytesMax);
+    this.#forgetReplicated(raft, evictable);
+    // Anything beyond that is not applied or not durable yet. The caps of `proposals` and `wal`
+    // bound it.
     memory.set(Math.min(recent.payloadBytes, keptBytesMax));
     const isLeader = raft.state === StateType.leader;
     const needed = Math.min(afterSnapshots, this.#neededByLaggards(raft, usual));
@@ -163,10 +167,10 @@ export class CatchUps {
   }
 
   /** Only a leader knows which entries all members have. */
-  #forgetReplicated({ state, log, tracker }: Raft): void {
+  #forgetReplicated({ state, tracker }: Raft, evictable: number): void {
     const { recent } = this.#options;
     if (state !== StateType.leader || recent.payloadBytes <= REPLICATED_BYTES_MAX) return;
-    let index = log.applied - recent.entriesForReaders;
+    let index = evictable - recent.entriesForReaders;
     for (const { match } of tracker.peers) index = Math.min(index, match);
     recent.forget(index, Number.POSITIVE_INFINITY, REPLICATED_BYTES_MAX);
   }
@@ -215,11 +219,13 @@ export class CatchUps {
   }
 
   /** Reads ahead for members that lack old entries. */
-  #readFor({ tracker }: Raft): void {
+  #readFor({ tracker, id: ownId }: Raft): void {
     const { recent } = this.#options;
     const ahead = this.#ahead;
     for (const id of ahead.ids) if (tracker.progress(id) === undefined) ahead.drop(id);
     for (const peer of tracker.peers) {
+      // A leader with a slow disk lags like a follower, but needs no entries.
+      if (peer.id === ownId) continue;
       const isProbed = peer.state === ProgressState.probe;
       const next = isProbed ? peer.next : peer.match + 1;
       const isOffered = next >= recent.firstIndex() && next <= recent.olderIndex;

@@ -1,13 +1,25 @@
 import { type Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
-import { type Entry, StateType } from "../../raft/types.ts";
+import { type Entry, EntryType, StateType } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
 import { NotedCommit } from "./noted-commit.ts";
 import type { LogStart, RecentLog } from "./recent-log.ts";
 import { RepeatedAcks } from "./repeated-acks.ts";
 
+/** The memory of an unsynced entry besides its WAL record: the entry, and its responses. */
+const UNSYNCED_ENTRY_BYTES = 256;
+/**
+ * The part of the WAL's memory that a member may use for its lead over the disk. The rest stays
+ * free, because a member with a full WAL sends no heartbeats and cannot hand over its leadership.
+ */
+const LEAD_FRACTION = 1 / 2;
+
 export interface DurableLogOptions {
+  /** See `GroupOptions.appliesUnsynced`. */
+  readonly appliesUnsynced: () => boolean;
+  /** The WAL is full at this many bytes that are not durable. */
+  readonly pendingBytesMax: number;
   readonly log: LogStorage;
   readonly start: LogStart;
   readonly recent: RecentLog;
@@ -32,6 +44,8 @@ export class DurableLog {
   readonly #recent: RecentLog;
   readonly #node: RawNode;
   readonly #noted: NotedCommit;
+  readonly #appliesUnsynced: () => boolean;
+  readonly #leadBytesMax: number;
   /** The responses that wait for the disk, in ascending order of their tickets. */
   readonly #acks: Acknowledgement[] = [];
   /** The ticket of the last save that has to reach the disk. */
@@ -42,7 +56,9 @@ export class DurableLog {
   /** The ticket that `noteChange` waits for. */
   #noteTicket = 0;
 
-  constructor({ log, start, recent, node }: DurableLogOptions) {
+  constructor({ log, start, recent, node, appliesUnsynced, pendingBytesMax }: DurableLogOptions) {
+    this.#appliesUnsynced = appliesUnsynced;
+    this.#leadBytesMax = pendingBytesMax * LEAD_FRACTION;
     this.#log = log;
     this.#recent = recent;
     this.#node = node;
@@ -64,6 +80,14 @@ export class DurableLog {
   get isNotingChange(): boolean {
     return this.#noteTicket > this.#durableTicket;
   }
+
+  /** Whether a committed entry may be applied now, or has to wait for this disk (ADR 0088). */
+  readonly mayApply = ({ type, index }: Entry): boolean => {
+    const leadEntries = index - this.#node.core.log.stableIndex;
+    if (leadEntries <= 0) return true;
+    if (type !== EntryType.normal || !this.#appliesUnsynced()) return false;
+    return this.#log.pendingBytes() + leadEntries * UNSYNCED_ENTRY_BYTES <= this.#leadBytesMax;
+  };
 
   /** Records up to which ticket the WAL has synced. */
   synced(): void {

@@ -21,6 +21,7 @@ import { ApplyQueue } from "./apply-queue.ts";
 import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog, needsDurability } from "./durable-log.ts";
 import { EarlyElection, type LeaderLoss } from "./early-election.ts";
+import { announceFirstCommit } from "./first-commit.ts";
 import { tickLearner } from "./learner-tick.ts";
 import { newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
@@ -77,28 +78,23 @@ export class Group {
       // Only a placeholder: the transport substitutes a current snapshot when it sends the message.
       snapshot: () => this.#snapshot(),
     });
-    this.#catchUps = new CatchUps({
-      log: options.log,
-      logger: options.logger,
-      clock: options.clock,
-      scheduler,
-      memory,
-      recent: this.recent,
-      writes: () => this,
-      onFetched: (peer) => {
-        this.#node.fetched(peer);
-        // Runs inline, so that the throttle charges the time for sending to the transfer.
-        this.#run();
-      },
-    });
+    this.#catchUps = this.#newCatchUps(options);
     this.#reads = new ReadRounds(random.uint32());
     this.#node = newNode(options, this.recent);
-    const { clock, stateMachine, log } = options;
-    this.#disk = new DurableLog({ log, start, recent: this.recent, node: this.#node });
+    const { clock, stateMachine, log, appliesUnsynced = () => false } = options;
+    this.#disk = new DurableLog({
+      log,
+      start,
+      recent: this.recent,
+      node: this.#node,
+      appliesUnsynced,
+      pendingBytesMax: memory.capBytes("wal"),
+    });
     this.#applying = new ApplyQueue({
       scheduler,
       clock,
       stateMachine,
+      mayApply: this.#disk.mayApply,
       onApplied: (entry) => {
         options.history?.add(entry);
         this.#proposals.applied(entry);
@@ -131,6 +127,23 @@ export class Group {
     });
   }
 
+  #newCatchUps({ log, logger, clock, scheduler, memory }: GroupOptions): CatchUps {
+    return new CatchUps({
+      log,
+      logger,
+      clock,
+      scheduler,
+      memory,
+      recent: this.recent,
+      writes: () => this,
+      onFetched: (peer) => {
+        this.#node.fetched(peer);
+        // Runs inline, so that the throttle charges the time for sending to the transfer.
+        this.#run();
+      },
+    });
+  }
+
   /** Term of the last applied entry: what response headers show. */
   get appliedTerm(): number {
     return this.#applying.term;
@@ -142,6 +155,11 @@ export class Group {
 
   get commitIndex(): number {
     return this.#node.core.log.committed;
+  }
+
+  /** The last entry that this member's own disk is known to have. Apply may be ahead of it. */
+  get durableIndex(): number {
+    return this.#node.core.log.stableIndex;
   }
 
   get lastIndex(): number {
@@ -417,7 +435,9 @@ export class Group {
       this.#proposals.run();
       this.#work();
       const appliedBefore = this.appliedIndex;
+      const termBefore = this.appliedTerm;
       this.#applying.run();
+      if (termBefore < this.term && this.appliedTerm === this.term) announceFirstCommit(this.#node);
       this.#proposals.afterApply();
       // Applied entries make room in the log.
       if (this.#proposals.isWaiting && this.appliedIndex > appliedBefore) this.#schedule();
@@ -451,13 +471,20 @@ export class Group {
     const { core } = this.#node;
     const isEarly = this.isLeader && !core.hasCommittedInTerm;
     if (isEarly || core.lead === NONE) return;
-    const context = this.#reads.begin(this.#options.clock.monotonicMs());
-    if (context !== null) this.#node.readIndex(context);
+    const { clock } = this.#options;
+    const context = this.#reads.begin(clock.monotonicMs());
+    if (context === null) return;
+    this.#node.readIndex(context);
+    // Reads that arrive during the gap begin their round at its end.
+    const { gapMs } = this.#reads;
+    if (gapMs !== null) clock.startTimer(gapMs, () => this.#schedule());
   }
 
   #handle(ready: Ready): void {
     if (ready.softState !== null) this.#changeRole(ready.softState);
-    for (const { context, index } of ready.readStates) this.#reads.confirm(context, index);
+    for (const { context, index } of ready.readStates) {
+      this.#reads.confirm(context, index, this.#options.clock.monotonicMs());
+    }
     const { messages } = ready;
     let count = messages.length;
     // Messages to the storage are the last ones; those before them may be sent at once.

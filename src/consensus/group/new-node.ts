@@ -2,9 +2,13 @@ import { RawNode } from "../../raft/raw-node.ts";
 import type { GroupOptions } from "./options.ts";
 import type { RecentLog } from "./recent-log.ts";
 
-/** Bytes of entries in one message to a peer, and messages in flight to it: etcd's limits. */
+/** Bytes of entries in one message to a peer: etcd's limit. */
 const MESSAGE_BYTES_MAX = 1024 * 1024;
-const INFLIGHT_MESSAGES_MAX = 512;
+/**
+ * Messages of entries that a peer has not acknowledged yet. With etcd's 512, a follower whose syncs
+ * take 400 ms would get its entries late from 640 writes a second on.
+ */
+const INFLIGHT_MESSAGES_MAX = 4096;
 /**
  * The part of a peer's send queue that entries in flight may fill. Once the queue overflows,
  * retransmissions would keep it full.
@@ -27,6 +31,7 @@ export function newNode(options: GroupOptions, storage: RecentLog): RawNode {
     heartbeatTicks: 1,
     random: (bound) => random.uint32() % bound,
     asyncStorageWrites: true,
+    applyUnstableEntries: true,
     bytesPerMessageMax: MESSAGE_BYTES_MAX,
     committedBytesPerReadyMax: APPLYING_BYTES_MAX,
     inflightMessagesMax: INFLIGHT_MESSAGES_MAX,

@@ -13,6 +13,8 @@ export interface GroupOptions extends Resources {
   readonly start: LogStart;
   readonly log: LogStorage;
   readonly stateMachine: StateMachine;
+  /** True while entries may be applied before `log` has synced them (ADR 0088). Default: never. */
+  readonly appliesUnsynced?: () => boolean;
   readonly owner: ProposalOwner;
   /** Gets each applied entry. */
   readonly history?: TermHistory;

@@ -2,6 +2,17 @@
  * After this time without an answer a round counts as lost, and another one begins (etcd: 500 ms).
  */
 const ROUND_MS = 500;
+/** Rounds overlap if they take this long. On a local network, one at a time batches more reads. */
+const DISTANT_MS = 10;
+/** So many rounds begin in the time of one. A read then waits a 16th of that time for its round. */
+const OVERLAPPING_ROUNDS = 8;
+/** No further round overlaps so many unanswered ones, because the leader may be gone. */
+const UNANSWERED_MAX = 2 * OVERLAPPING_ROUNDS;
+/**
+ * The estimate of a round's time falls at once, but rises only by this part of the difference. So a
+ * busy event loop is not taken for distance.
+ */
+const RISE_WEIGHT = 1 / 8;
 const CONTEXT_BYTES = 8;
 const TWO_32 = 2 ** 32;
 const NO_ROUND = 0;
@@ -16,6 +27,9 @@ interface Confirmed {
  * Batches linearizable reads into rounds that share one read index. A read that arrives during a
  * round waits for the next, because the current round's index may miss writes that the read has to
  * see. The answer for a round also confirms all earlier rounds.
+ *
+ * Between distant members, the next round begins before the current one is answered. The clock
+ * decides only when a round begins, never whether a read is safe.
  */
 export class ReadRounds {
   /** The context of the round in flight: four bytes of salt, then the round's number. */
@@ -23,7 +37,10 @@ export class ReadRounds {
   #next = 1;
   /** True if a read waits for the next round. */
   #isWanted = false;
+  /** The newest round, until it is answered. */
   #inFlight = NO_ROUND;
+  /** An estimate of the shortest time that a round takes, in ms. */
+  #roundMs = 0;
   /** The last round that reads have asked for. */
   #requested = NO_ROUND;
   /** Answers to this round and earlier ones are ignored. */
@@ -55,11 +72,18 @@ export class ReadRounds {
     return this.#next;
   }
 
+  /** How long after the start of a round the next may overlap it, in ms; null if none may. */
+  get gapMs(): number | null {
+    const mayOverlap = this.#roundMs >= DISTANT_MS && this.#beganMs.size < UNANSWERED_MAX;
+    return mayOverlap ? Math.floor(this.#roundMs / OVERLAPPING_ROUNDS) : null;
+  }
+
   /** Begins a round if one is due, and returns the context for `RawNode.readIndex`; else null. */
   begin(nowMs: number): Uint8Array | null {
     const isInFlight = this.#inFlight !== NO_ROUND;
-    if (isInFlight ? nowMs - this.#startedMs < ROUND_MS : !this.#isWanted) return null;
-    if (isInFlight) this.slowRounds += 1;
+    const isGapOver = nowMs >= this.#startedMs + (this.gapMs ?? ROUND_MS);
+    if (isInFlight && nowMs - this.#startedMs >= ROUND_MS) this.slowRounds += 1;
+    else if (!this.#isWanted || (isInFlight && !isGapOver)) return null;
     this.#inFlight = this.#next;
     this.#next += 1;
     this.#isWanted = false;
@@ -74,11 +98,13 @@ export class ReadRounds {
    * Records the read index of a round. An answer counts even after the next round has begun:
    * between distant members, all answers are that late.
    */
-  confirm(context: Uint8Array, index: number): void {
+  confirm(context: Uint8Array, index: number, nowMs: number): void {
     const round = this.#roundOf(context);
     if (round <= this.#settled) return;
     this.#settled = round;
     this.ledMs = this.#beganMs.get(round)!;
+    const tookMs = nowMs - this.ledMs;
+    this.#roundMs = Math.min(tookMs, this.#roundMs + (tookMs - this.#roundMs) * RISE_WEIGHT);
     for (const began of this.#beganMs.keys()) if (began <= round) this.#beganMs.delete(began);
     this.#confirmed.push({ index, round });
     if (round === this.#inFlight || round >= this.#requested) this.#inFlight = NO_ROUND;

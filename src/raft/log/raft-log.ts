@@ -37,6 +37,11 @@ export class RaftLog {
     return this.window.applied;
   }
 
+  /** The entries up to this index are known to be in this member's storage. */
+  get stableIndex(): number {
+    return this.unstable.offset - 1;
+  }
+
   firstIndex(): number {
     const { snapshot } = this.unstable;
     return snapshot === null ? this.#storage.firstIndex() : snapshot.metadata.index + 1;

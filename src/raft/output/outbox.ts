@@ -18,6 +18,7 @@ const NO_READS: readonly ReadState[] = [];
 export class Outbox {
   readonly #raft: Raft;
   readonly #isAsync: boolean;
+  readonly #appliesUnstable: boolean;
   /** The soft and hard state as of the last Ready. */
   #lead: bigint;
   #state: StateType;
@@ -27,9 +28,10 @@ export class Outbox {
   /** Synchronous mode: the messages that `advance` steps, as if storage had answered. */
   readonly #acknowledgements: Gathered<Message> = new Gathered();
 
-  constructor(raft: Raft, isAsync: boolean) {
+  constructor(raft: Raft, isAsync: boolean, appliesUnstable = false) {
     this.#raft = raft;
     this.#isAsync = isAsync;
+    this.#appliesUnstable = appliesUnstable || !isAsync;
     this.#lead = raft.lead;
     this.#state = raft.state;
     this.#term = raft.term;
@@ -54,7 +56,7 @@ export class Outbox {
       messages.length > 0 ||
       messagesAfterAppend.length > 0 ||
       log.unstable.hasNextEntries ||
-      log.hasNextCommitted(!this.#isAsync) ||
+      log.hasNextCommitted(this.#appliesUnstable) ||
       this.#hardStateChanged() ||
       this.#softStateChanged() ||
       readStates.length > 0 ||
@@ -81,7 +83,7 @@ export class Outbox {
       readStates: readStates.length > 0 ? readStates.take() : NO_READS,
       entries,
       snapshot: unstable.nextSnapshot(),
-      committedEntries: log.nextCommitted(!this.#isAsync),
+      committedEntries: log.nextCommitted(this.#appliesUnstable),
       messages: NO_MESSAGES,
       mustSync,
     };
@@ -90,7 +92,7 @@ export class Outbox {
     if (this.#raft.messages.length > 0) ready.messages = this.#raft.messages.take();
     unstable.acceptInProgress();
     const { committedEntries } = ready;
-    if (committedEntries.length > 0) log.acceptApplying(committedEntries, !this.#isAsync);
+    if (committedEntries.length > 0) log.acceptApplying(committedEntries, this.#appliesUnstable);
     return ready;
   }
 

@@ -23,6 +23,7 @@ export class LocalKeySpace implements KeySpace {
   readonly consensus: KeyConsensus;
   readonly leaseKeeper: LeaseKeeper;
   readonly mayCompact = true;
+  readonly appliesUnsynced = true;
   readonly isBlocked = false;
   readonly #host: KeySpaceHost;
   readonly #newFederation: (local: KeySpace) => KeySpace;

@@ -78,6 +78,14 @@ function registerFailover(metrics: MetricsRegistry, { group }: Replica): void {
     },
     () => group.repeatedProposals,
   );
+  metrics.sampled(
+    {
+      name: "skein_wal_lag_entries",
+      help: "Committed entries that this member has received, and that its WAL has not synced yet.",
+      type: "gauge",
+    },
+    () => Math.max(0, group.commitIndex - group.durableIndex),
+  );
 }
 
 function registerKnownPeers(metrics: MetricsRegistry, { membership, start }: Replica): void {

@@ -3,6 +3,7 @@ import type { Histogram, Metrics } from "../../platform/metrics.ts";
 import { SLOW_SYNC_MS, type WalOptions } from "../../storage/wal/wal.ts";
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
+import { slowSyncLog } from "./slow-syncs.ts";
 
 /** Watches the log's writes and syncs, for metrics. */
 export type WalObserver = NonNullable<WalOptions["observer"]>;
@@ -34,6 +35,7 @@ export function walMetrics(metrics: MetricsRegistry, logger: Logger): WalObserve
     name: "skein_disk_slow_syncs_total",
     help: "Syncs of the log that took longer than a second.",
   });
+  const logIfSlow = slowSyncLog(logger);
   let writtenBytes = 0;
   metrics.sampled(
     {
@@ -49,6 +51,7 @@ export function walMetrics(metrics: MetricsRegistry, logger: Logger): WalObserve
       fsync.observe(syncMs / 1000);
       write.observe((totalMs - syncMs) / 1000);
       wait.observe(waitMs / 1000);
+      if (syncMs > 0) logIfSlow(syncMs);
       if (totalMs > SLOW_SYNC_MS) {
         slow.add(1);
         logger.log("warn", "slow fdatasync", {

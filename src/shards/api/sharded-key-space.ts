@@ -72,6 +72,7 @@ export class ShardedKeySpace implements KeySpace {
   readonly consensus: KeyConsensus;
   readonly leaseKeeper: LeaseKeeper;
   readonly mayCompact = true;
+  readonly appliesUnsynced = false;
   readonly isBlocked = false;
   readonly sequencer: Sequencer;
   readonly splitter: Splitter;

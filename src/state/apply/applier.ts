@@ -145,13 +145,14 @@ export class Applier implements StateMachine {
     return this.#options.membership.replayBarrier;
   }
 
-  apply(entries: readonly Entry[], from: number): number {
+  apply(entries: readonly Entry[], from: number, mayApply?: (entry: Entry) => boolean): number {
     const { clock, committer } = this.#options;
     const startMs = clock.monotonicMs();
     const deadlineMs = startMs + SLICE_MS.apply;
     let at = from;
     while (at < entries.length && !this.isBlocked) {
       const entry = entries[at]!;
+      if (mayApply?.(entry) === false) break;
       if ((at - from) % PREFETCH_ENTRIES === 0) this.#prefetchKeys(entries, at);
       if (this.#long === null) this.#start(entry);
       if (this.#long !== null && !this.#resume(this.#long, deadlineMs)) break;

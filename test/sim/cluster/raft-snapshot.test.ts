@@ -206,6 +206,9 @@ test("entries written during a snapshot install are sent from the log on the dis
   assert.ok(world.clock.runUntil(isThere, 60_000), "it catches up");
   assert.equal(world.replaced, 1, "one state was enough");
   assert.ok(most > 50, `${most} segments`);
+  // The member is ahead of its slow disk, and the leader keeps what it has not acknowledged.
+  const { group } = late.member!.replica;
+  assert.ok(world.clock.runUntil(() => group.durableIndex === group.lastIndex, 600_000));
   // Now no member needs the old segments any more.
   for (let i = 0; i < 20; i += 1) write();
   world.clock.runFor(1000);

@@ -2,6 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../src/platform/logger.ts";
 import { logWaits } from "../../../src/member/wait-log.ts";
+import {
+  createRangeRequest,
+  encodeRangeRequestToBytes,
+} from "../../../src/proto/gen/etcdserverpb.ts";
 import { ClusterWorld } from "./world.ts";
 
 /** Each state is reached from a world whose first member has just started alone. */
@@ -60,3 +64,25 @@ for (const preVote of [true, false]) {
     });
   }
 }
+
+test("across a distance, a read takes one round trip at the leader and two at a follower", () => {
+  const world = new ClusterWorld(3, 3);
+  world.network.latencyMs = { min: 30, max: 30 };
+  world.start();
+  const leader = world.newLeader();
+  assert.ok(world.put(leader, "k", "v").ok);
+  const request = encodeRangeRequestToBytes({ ...createRangeRequest(), key: Buffer.from("k") });
+  /** The slowest of the last 50 of 100 reads, which begin 11 ms apart, in round trips. */
+  const slowestAt = ({ member }: typeof leader): number => {
+    const waitsMs: number[] = [];
+    for (let count = 0; count < 100; count += 1) {
+      const beganMs = world.clock.monotonicMs();
+      member!.call("Range", request, () => waitsMs.push(world.clock.monotonicMs() - beganMs));
+      world.clock.runFor(11);
+    }
+    assert.ok(world.clock.runUntil(() => waitsMs.length === 100, 1000));
+    return Math.max(...waitsMs.slice(50)) / 60;
+  };
+  assert.ok(slowestAt(leader) <= 1.2);
+  assert.ok(slowestAt(world.machines.find((each) => each !== leader)!) <= 2.3);
+});

@@ -23,13 +23,16 @@ export class TestMember {
   supportsFailover = true;
   /** False keeps the member's proposals in its queue. */
   canReach = true;
+  /** See `GroupOptions.appliesUnsynced`. */
+  appliesUnsynced = true;
+  readonly log = new ManualLog();
   /** The duration of a sync. It may only grow. */
   syncMs = 0;
 
   constructor(cluster: TestCluster, id: bigint, { size = 3, preVote = true }: TestClusterOptions) {
     const { clock } = cluster;
     const voters = Array.from({ length: size }, (_, at) => BigInt(at + 1));
-    const log = new ManualLog();
+    const { log } = this;
     log.flush = () => {
       const { ticket } = log;
       clock.startTimer(this.syncMs, () => {
@@ -50,6 +53,7 @@ export class TestMember {
       },
       log,
       stateMachine: { apply: (entries, from) => this.#apply(entries[from]!), isBlocked: false },
+      appliesUnsynced: () => this.appliesUnsynced,
       owner: {
         idOf: ({ data }) => (data[0] === Number(id) ? data[1]! : 0),
         mayRepeat: (proposal) => !this.ended.has(proposal),

@@ -14,6 +14,7 @@ export class ManualLog implements LogStorage {
   ticket = 0;
   durable = 0;
   flushes = 0;
+  unsyncedBytes = 0;
 
   save(hardState: HardState | null, entries: readonly Entry[]): number {
     assert.equal(this.full, false, "saved into a full log");
@@ -40,6 +41,10 @@ export class ManualLog implements LogStorage {
     return this.durable;
   }
 
+  pendingBytes(): number {
+    return this.unsyncedBytes;
+  }
+
   isFull(): boolean {
     return this.full;
   }
@@ -64,10 +69,13 @@ export class CountingMachine implements StateMachine {
   isBlocked = false;
   calls = 0;
 
-  apply(entries: readonly Entry[], from: number): number {
+  apply(entries: readonly Entry[], from: number, mayApply: (entry: Entry) => boolean): number {
     this.calls += 1;
-    const count = this.isBlocked ? 0 : Math.min(entries.length - from, this.perCall);
-    for (let i = from; i < from + count; i += 1) this.applied.push(entries[i]!.index);
+    const countMax = this.isBlocked ? 0 : Math.min(entries.length - from, this.perCall);
+    let count = 0;
+    for (; count < countMax && mayApply(entries[from + count]!); count += 1) {
+      this.applied.push(entries[from + count]!.index);
+    }
     return count;
   }
 }

@@ -1,4 +1,5 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import type { DiskQueue } from "../../../../src/platform/disk.ts";
 import { victimOf } from "../../../../src/sim/cluster/nemesis-target.ts";
 import {
   blackout,
@@ -137,6 +138,23 @@ function cutOff(faultTarget: FaultTarget, { name }: Host): () => void {
   };
 }
 
+/**
+ * The syncs of one queue of a disk are so slow that the member's files drift far apart. At the end
+ * that machine often loses power, and sometimes all do.
+ */
+function slowQueue(faultTarget: FaultTarget, queue: DiskQueue): Draw<Fault<SimMember>> {
+  return fault(`slow ${queue} queue`, (_arena, prng) => {
+    const host = victimOn(faultTarget, prng);
+    const { syncDelayMs } = host.machine.disk.faults;
+    syncDelayMs[queue] = prng.between(50, 1500);
+    const ending = prng.below(3);
+    return () => {
+      syncDelayMs[queue] = 0;
+      losePower([[], [host], faultTarget.machines][ending]!);
+    };
+  });
+}
+
 /** Breaks all connections of a machine. */
 function reset(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
   return fault("reset", (_arena, prng) => {
@@ -155,7 +173,14 @@ function victimOn(faultTarget: FaultTarget, prng: Prng): Host {
 export const CLUSTER_FAULTS: readonly string[] = [
   ...["kill", "power", "relapse", "changed places", "blackout", "stall", "long stall", "skew"],
   ...["isolation", "partition", "one-way cut", "bridge", "random cuts", "slow link", "reset"],
-  ...["disk error", "slow disk", "hanging disk", "short terms"],
+  ...[
+    "disk error",
+    "slow disk",
+    "slow log queue",
+    "slow data queue",
+    "hanging disk",
+    "short terms",
+  ],
 ];
 
 /**
@@ -170,11 +195,13 @@ export function clusterFaults(faultTarget: FaultTarget, isSkewed: boolean): Draw
     changePlaces(faultTarget),
     isolate(),
     diskError(faultTarget),
+    slowQueue(faultTarget, "log"),
   );
   const rarely = [
     blackout<SimMember>(),
     slowDisk<SimMember>(),
     hangingDisk<SimMember>(),
+    slowQueue(faultTarget, "data"),
     reset(faultTarget),
   ];
   rarely.push(partition(), oneWay(), bridge(), randomCuts(), slowLink());

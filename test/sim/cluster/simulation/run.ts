@@ -70,6 +70,8 @@ const SETTLED_MS = 20_000;
 const MINORITY_EVERY = 4;
 /** The election timeouts of members whose flags differ, as they do during a rollout. */
 const MIXED_TIMEOUTS_MS = [500, 1000, 2500] as const;
+/** What a sync of each queue takes in addition, on members whose disks differ. */
+const MIXED_SYNCS_MS = [0, 0, 20, 100] as const;
 
 /** What distinguishes one kind of cluster simulation from another. */
 interface Variant {
@@ -116,6 +118,7 @@ class ClusterSimulation {
     this.#isSkewed = !hasSickMinority && prng.chance(0.2);
     this.#world = newWorld(prng, hasSickMinority && prng.chance(0.5) ? 5 : 3);
     if (!hasSickMinority && prng.chance(0.25)) this.#mixTimeouts(prng.fork());
+    if (!hasSickMinority && prng.chance(0.3)) this.#mixDisks(prng.fork());
     Object.assign(this.#world.config, config);
     if (hasPriorities) this.#world.leaderPriorityOf = randomPriorities(prng.fork());
     if (prng.chance(0.25)) this.#world.network.latencyMs = FAR_MS;
@@ -147,8 +150,17 @@ class ClusterSimulation {
     });
   }
 
+  /** Gives the WAL and the database of each first member a speed of its own. */
+  #mixDisks(prng: Prng): void {
+    this.#tally.count("mixed disks");
+    for (const { disk } of this.#world.machines) {
+      disk.faults.syncDelayMs.log = MIXED_SYNCS_MS[prng.below(MIXED_SYNCS_MS.length)]!;
+      disk.faults.syncDelayMs.data = MIXED_SYNCS_MS[prng.below(MIXED_SYNCS_MS.length)]!;
+    }
+  }
+
   /** Shows the checker each entry and each revision that `replica` applies. */
-  #observe({ service, history, start, store }: Replica): void {
+  #observe({ service, history, start, store, group }: Replica): void {
     const { watch } = service;
     const published = watch.published.bind(watch);
     watch.published = () => {
@@ -158,6 +170,7 @@ class ClusterSimulation {
     const add = history.add.bind(history);
     history.add = (entry: Entry) => {
       this.#checker.applied(entry);
+      if (entry.index > group.durableIndex) this.#tally.count("applied ahead of the disk");
       add(entry);
     };
   }

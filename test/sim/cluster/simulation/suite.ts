@@ -25,6 +25,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
       ...["member added", "learner promoted", "member removed", "machine lost", "leader moved"],
       ...["proposal repeated", "leader refused", "leader silent", "mixed timeouts"],
+      ...["mixed disks", "applied ahead of the disk"],
       ...["Raft snapshot", "stopped by its disk", "stopped when removed"],
     ],
   };
