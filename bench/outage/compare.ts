@@ -1,6 +1,6 @@
 /** `npm run bench -- outage`: builds the tools, and runs isolated.ts in namespaces of its own. */
-import { execFileSync } from "node:child_process";
 import path from "node:path";
+import { buildSlowSync } from "../../test/compat/cluster/slow-disk.ts";
 import { runInNamespaces, whyNoNamespaces } from "../../test/namespaces.ts";
 import { buildGenerator } from "../kubernetes/generator.ts";
 import { parseOutageOptions } from "./options.ts";
@@ -28,9 +28,7 @@ export async function runIsolated(
   if (problem !== undefined) throw new Error(`this benchmark ${problem}`);
   // Go may have to download modules, which it cannot do in the namespaces.
   const generator = buildGenerator("outage/clients.go");
-  const slowSync = path.join(path.dirname(generator), "slow-sync");
-  const source = path.join(import.meta.dirname, "slow-sync.c");
-  execFileSync(process.env["CC"] ?? "cc", ["-O", "-pthread", "-o", slowSync, source]);
+  const slowSync = buildSlowSync(path.dirname(generator));
   const isPassed = await runInNamespaces([process.execPath, script, generator, slowSync, ...argv], {
     cwd: process.cwd(),
     env: process.env,

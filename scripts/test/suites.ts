@@ -503,6 +503,13 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     needs: ["oracles"],
     ci: "even seeds",
     release: { size: "ci", lane: "shared", minutes: 1 },
+    variants: {
+      "--slow-wal": {
+        proves: "etcd and Skein go on with a WAL that lacks writes which its member has answered",
+        ci: "never",
+        release: { size: "full", lane: "alone", minutes: 3 },
+      },
+    },
   },
   "old-etcd": {
     proves: "directories that etcd 3.4 and 3.5 have made go to Skein and back",
@@ -598,7 +605,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     proves: "etcd's Antithesis workload and checker under faults",
     group: "Processes under faults",
     module: "test/compat/antithesis/suite.ts",
-    options: "--rounds N, --jobs N",
+    options: "--rounds N, --jobs N, --slow-disk",
     needs: ["oracles", "Go"],
     ci: "never",
     release: { size: "full", lane: "alone", minutes: 11 },

@@ -7,6 +7,7 @@ import { freePorts } from "../../integration/server-process.ts";
 import { waitFor } from "../../until.ts";
 import { type Maker, ProcessCluster } from "../cluster/processes.ts";
 import { ask, CALL_MS } from "../cluster/raft-snapshots.ts";
+import { SlowDisk } from "../cluster/slow-disk.ts";
 import type { ServerProgram } from "../ctl/servers.ts";
 import { ELECTION_TIMEOUT_MS, hasEnded, Nemesis } from "./nemesis.ts";
 import { PeerNetwork } from "./peer-network.ts";
@@ -25,6 +26,8 @@ const POLL_MS = 50;
  * catches up from the log.
  */
 const CATCHUP_ENTRIES = [10, 10, 10, 100, 5000];
+/** What a sync of the slow disk takes. The workload gives up a request after 200 ms. */
+const SLOW_SYNCS_MS = [20, 50, 100];
 const FLAGS = [
   `--election-timeout=${ELECTION_TIMEOUT_MS}`,
   `--heartbeat-interval=${ELECTION_TIMEOUT_MS / 10}`,
@@ -42,6 +45,8 @@ export interface RoundPlan {
   readonly makers: readonly Maker[];
   readonly ioThreads: number;
   readonly skein: ServerProgram;
+  /** The first member, which runs Skein, has slow syncs for the whole round. */
+  readonly hasSlowDisk?: boolean;
 }
 
 /** How a round ended. */
@@ -59,8 +64,11 @@ export async function playRound(plan: RoundPlan): Promise<RoundResult> {
   const dir = mkdtempSync(path.join(EVIDENCE_DIR, `seed-${plan.seed}-`));
   const prng = new Prng(plan.seed);
   const ports = await freePorts(plan.makers.length);
+  const slowDisk = plan.hasSlowDisk ? new SlowDisk(dir) : null;
+  slowDisk?.delay(prng.pick(SLOW_SYNCS_MS));
   const cluster = await ProcessCluster.start(plan.makers, {
     skein: plan.skein,
+    wrappers: [slowDisk?.wrapper ?? []],
     flags: [...FLAGS, `--snapshot-catchup-entries=${prng.pick(CATCHUP_ENTRIES)}`],
     memberFlags: plan.makers.map((maker, at) => [
       `--listen-peer-urls=http://127.0.0.1:${ports[at]}`,

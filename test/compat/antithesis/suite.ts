@@ -37,6 +37,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     options: {
       rounds: { type: "string", default: String(ROUNDS[size]) },
       jobs: { type: "string", default: "1" },
+      "slow-disk": { type: "boolean", default: false },
       mutants: { type: "boolean" },
     },
   });
@@ -49,7 +50,8 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   if (values.mutants) return findMutants(seed);
   const work = async (): Promise<void> => {
     for (let round = tally.next(); round !== null; round = tally.next()) {
-      const { outcome, conditions } = await playAndPrint(planOf(seed, round));
+      const plan = { ...planOf(seed, round), hasSlowDisk: values["slow-disk"] };
+      const { outcome, conditions } = await playAndPrint(plan);
       tally.add(outcome, conditions);
     }
   };

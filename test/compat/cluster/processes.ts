@@ -28,6 +28,8 @@ export interface Process {
   readonly credentials?: Credentials;
   readonly dataDir: string;
   readonly args: readonly string[];
+  /** The words before the program's command, such as those of a `SlowDisk`. */
+  readonly wrapper?: readonly string[];
   /** Value of `--initial-cluster`. For a newcomer, `join` sets it. */
   initialCluster: string;
   child: ChildProcess | null;
@@ -70,6 +72,8 @@ export interface StartOptions {
   readonly flags?: readonly string[];
   /** Additional flags for each member, by index. */
   readonly memberFlags?: readonly (readonly string[])[];
+  /** The `wrapper` of each member, by index. */
+  readonly wrappers?: readonly (readonly string[])[];
   readonly credentials?: Credentials;
   /** Default: the server of this clone. */
   readonly skein?: ServerProgram;
@@ -99,6 +103,7 @@ export class ProcessCluster {
       scheme = "http",
       flags = [],
       memberFlags = [],
+      wrappers = [],
       credentials = {},
       skein = skeinProgram(),
     }: StartOptions = {},
@@ -111,6 +116,7 @@ export class ProcessCluster {
       return {
         ...member,
         args: [...member.args, ...flags, ...(memberFlags[at] ?? [])],
+        wrapper: wrappers[at] ?? [],
         credentials,
       };
     });
@@ -133,7 +139,8 @@ export class ProcessCluster {
   launch(member: Process, more: readonly string[] = []): void {
     const { command, prefix } = programOf(member.maker, this.#skein);
     const cluster = ["--initial-cluster", member.initialCluster];
-    const child = spawn(command, [...prefix, ...member.args, ...cluster, ...more], {
+    const [program, ...words] = [...(member.wrapper ?? []), command, ...prefix];
+    const child = spawn(program, [...words, ...member.args, ...cluster, ...more], {
       stdio: ["ignore", "pipe", "pipe"],
     });
     for (const stream of [child.stdout, child.stderr]) {

@@ -14,6 +14,7 @@ import { DAMAGE_FLAGS, DAMAGE_MAKERS, findDamaged } from "./damage.ts";
 import { type Maker, ProcessCluster } from "./processes.ts";
 import { agree, CALL_MS, leaderOf } from "./raft-snapshots.ts";
 import { type ClusterRun, secureRun } from "./security.ts";
+import { slowWalRun } from "./slow-wal.ts";
 
 const SIZES = { ci: { kills: 3, writers: 16 }, full: { kills: 50, writers: 64 } } as const;
 const CLUSTERS: readonly (readonly Maker[])[] = [
@@ -25,6 +26,7 @@ const CLUSTERS: readonly (readonly Maker[])[] = [
 const CHECKED = ["--corrupt-check-time", "500ms"];
 /** A new leader acknowledges this many writes before it is killed. */
 const WRITES_BETWEEN = 200;
+const SLOW_WAL_KILLS = { ci: 4, full: 30 } as const;
 
 /** What the writers were told so far. */
 interface Ledger {
@@ -34,7 +36,10 @@ interface Ledger {
   isOver: boolean;
 }
 
-/** Runs the clusters one after another. `--secure` runs only those with TLS and authentication. */
+/**
+ * Runs the clusters one after another. `--secure` runs only those with TLS and authentication.
+ * `--slow-wal` runs the scenario of slow-wal.ts instead.
+ */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const runs = variantsFor(CLUSTERS, { seed, size }).map((makers) => {
     return {
@@ -49,8 +54,11 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   for (const tokens of variantsFor(["simple", "jwt"] as const, { seed, size })) {
     all.push(await secureRun(mkdtempSync(path.join(certificates, tokens)), tokens));
   }
+  const chosen = args.includes("--slow-wal")
+    ? [slowWalRun(certificates, seed, SLOW_WAL_KILLS[size])]
+    : all;
   let failed = 0;
-  for (const { makers, work, ...options } of all) {
+  for (const { makers, work, ...options } of chosen) {
     const name = makers.join(", ");
     const cluster = await ProcessCluster.start(makers, options);
     try {
@@ -64,7 +72,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     }
   }
   rmSync(certificates, { recursive: true });
-  return { passed: all.length - failed, failed };
+  return { passed: chosen.length - failed, failed };
 }
 
 async function killLeaders(
