@@ -67,13 +67,19 @@ test("slow databases on all members delay no write", () => {
 test("no file gets ahead of a WAL that still has the entries of an earlier leader", () => {
   const { world, leader: old } = newWorld();
   const others = world.machines.filter((each) => each !== old);
-  for (const { name } of others) world.network.block(old.name, name);
+  const ways = others.flatMap(({ name }) => [
+    [old.name, name],
+    [name, old.name],
+  ]);
+  for (const [from, to] of ways) world.network.block(from, to);
   for (let at = 0; at < 20; at += 1) old.member!.call("Put", putBytes("late", "v"), () => {});
   world.clock.runFor(50);
   old.disk.faults.syncDelayMs.log = 5 * SLOW_MS;
   const next = world.newLeader(old);
   for (let at = 0; at < 8; at += 1) assert.ok(world.put(next, `k${at}`, "v").ok);
-  for (const { name } of others) world.network.unblock(old.name, name);
+  // Without the delayed messages, one append replaces the old entries with all of the new ones.
+  for (const { name } of others) world.network.reset(old.name, name);
+  for (const [from, to] of ways) world.network.unblock(from, to);
   const { group } = old.member!.replica;
   let wasAhead = false;
   for (let step = 0; step < 20; step += 1) {
