@@ -20,6 +20,8 @@ export interface Context {
   readonly memory: MemoryAccount;
   /** The time limit of a client's request, in ms. */
   readonly timeoutMs: number;
+  /** The request id of an entry that this member has proposed; 0 for another member's entry. */
+  ownRequestId(data: Uint8Array): number;
   /** Monotonic ms. */
   now(): number;
   /**

@@ -1,9 +1,7 @@
 /** Separates the log entries that all clusters apply from those that concern only one cluster. */
-import { decodeRequestHeader } from "../proto/gen/etcdserverpb.ts";
 import { RequestField } from "../proto/log-request.ts";
 import { peekV2Method } from "../proto/v2-request.ts";
 import { Cursor, readLength, readTag, skipField } from "../proto/wire.ts";
-import { ownId } from "../state/apply/put-entry.ts";
 
 const FIELD_HEADER = 100;
 /** The fields with lower numbers are InternalRaftRequest.ID and a v2 request. */
@@ -52,12 +50,4 @@ export function fieldOf(data: Uint8Array, field: number): Uint8Array {
     skipField(cursor, tag);
   }
   return data.subarray(0, 0);
-}
-
-/**
- * The request id of an entry that member `memberId` has proposed; 0 if another member proposed it.
- */
-export function requestIdOf(memberId: bigint, data: Uint8Array): number {
-  const header = fieldOf(data, FIELD_HEADER);
-  return ownId(memberId, decodeRequestHeader(header, 0, header.length).id);
 }

@@ -7,7 +7,7 @@ import { FEDERATION } from "../proto/features.ts";
 import * as fed from "../proto/gen/federationpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
 import { type KeySpaceRequest, RequestField } from "../proto/log-request.ts";
-import type { Entry } from "../raft/types.ts";
+import { type Entry, EntryType } from "../raft/types.ts";
 import type { KeySpaceHost } from "../replica/key-space/host.ts";
 import { StartError } from "../replica/start-error.ts";
 import type { Handler } from "../rpc/call.ts";
@@ -20,13 +20,14 @@ import type { ServiceHandlers } from "../service/handlers.ts";
 import type { KeySpace, KeyStorage, SomeHandlers } from "../service/key-space.ts";
 import { revocationsIn } from "../service/lease/pending-revocations.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
+import { RequestIdReader } from "../service/propose/request-id.ts";
 import type { RunEntry } from "../state/apply/results.ts";
 import { AdminService, type Reply } from "./admin/admin-service.ts";
 import { controlProblem, PRIMARY_DISK_FULL } from "./admission.ts";
 import { type Context, hasAppliedTerm, ownSiteOf } from "./context.ts";
 import { listReports } from "./divergence.ts";
 import { Enrolment, PrimaryDuties } from "./duties.ts";
-import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
+import { kindOf, requestFieldOf } from "./entries.ts";
 import { Fencing } from "./fencing.ts";
 import { Follower } from "./follower.ts";
 import { Installer } from "./install.ts";
@@ -325,9 +326,9 @@ export class FederatedKeySpace implements KeySpace {
   }
 
   #newState(host: KeySpaceHost): FederatedState {
-    const { service, memberId, store, storage } = host;
+    const { service, store, storage } = host;
     const take = (data: Uint8Array): CallId =>
-      service.proposer.take(requestIdOf(memberId, data), "timeout");
+      service.proposer.take(this.#context.ownRequestId(data), "timeout");
     return new FederatedState({
       ...storeEffects(host, storage.backend),
       clusterId: host.clusterId,
@@ -349,7 +350,7 @@ export class FederatedKeySpace implements KeySpace {
       changed: (data) => {
         this.#fencing.changed();
         this.#adjustReplica();
-        service.proposer.take(requestIdOf(memberId, data));
+        service.proposer.take(this.#context.ownRequestId(data));
         this.#wake();
       },
     });
@@ -359,6 +360,7 @@ export class FederatedKeySpace implements KeySpace {
     const { platform, config } = this.#host;
     const { proposer, clusterReads } = host.service;
     const state = this.state;
+    const requestIds = new RequestIdReader(host.memberId);
     const encode = (change: Change): Uint8Array =>
       fed.encodeControlToBytes({ epoch: state.epoch?.number ?? 0, change });
     // Nothing may be proposed while an entry is applied, or a round of reads is completed.
@@ -373,6 +375,7 @@ export class FederatedKeySpace implements KeySpace {
       memory: platform.memory.account("federation"),
       isStandby: () => this.isStandby,
       timeoutMs: proposalTimeoutMs(config.electionTimeoutMs),
+      ownRequestId: (data) => requestIds.read({ type: EntryType.normal, data }),
       now: () => platform.clock.monotonicMs(),
       propose: (change, done) => {
         const settle = (error: string | null): void => later(done, error === null);

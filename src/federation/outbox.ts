@@ -6,7 +6,7 @@ import { Code } from "../rpc/rpc.ts";
 import type { ClusterConsensus, Consensus } from "../service/consensus.ts";
 import { refusalOf } from "./admission.ts";
 import type { Context } from "./context.ts";
-import { kindOf, requestFieldOf, requestIdOf } from "./entries.ts";
+import { kindOf, requestFieldOf } from "./entries.ts";
 import { callPeer, type Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
 import { CallError, type Remote } from "./remote.ts";
@@ -82,9 +82,9 @@ export class RequestOutbox {
 
   /** Call for a request of this cluster's log that came after the primary stepped down. */
   refused(data: Uint8Array): void {
-    const { now, host } = this.#context;
+    const { now, host, ownRequestId } = this.#context;
     if (this.#isAwaited(data)) return this.#hold({ data, hasPriority: false, atMs: now() });
-    host.service.proposer.take(requestIdOf(host.memberId, data), "notLeader");
+    host.service.proposer.take(ownRequestId(data), "notLeader");
   }
 
   update(): void {
@@ -114,13 +114,13 @@ export class RequestOutbox {
   }
 
   #reject(data: Uint8Array, error: WireError): void {
-    const { service, memberId } = this.#context.host;
-    service.proposer.reject(requestIdOf(memberId, data), error);
+    const { host, ownRequestId } = this.#context;
+    host.service.proposer.reject(ownRequestId(data), error);
   }
 
   #isAwaited(data: Uint8Array): boolean {
-    const { service, memberId } = this.#context.host;
-    return service.proposer.wants(requestIdOf(memberId, data));
+    const { host, ownRequestId } = this.#context;
+    return host.service.proposer.wants(ownRequestId(data));
   }
 
   /**
