@@ -44,6 +44,9 @@ import { nameOf } from "./shared.ts";
 import { type Change, FederatedState, isEnd } from "./state.ts";
 import { registerMetrics, statusOf } from "./admin/status.ts";
 import { Takeover } from "./takeover.ts";
+import { GivenPromises } from "./witness/given-promises.ts";
+import { HeldPromises } from "./witness/held-promises.ts";
+import { Verification } from "./witness/verification.ts";
 import { WitnessLease } from "./witness/witness-lease.ts";
 import { CurrentWitness } from "./witness/witness.ts";
 
@@ -66,6 +69,9 @@ export class FederatedKeySpace implements KeySpace {
   readonly #links: Links;
   readonly #witness: CurrentWitness;
   readonly #lease: WitnessLease;
+  readonly #verification: Verification;
+  readonly #heldPromises: HeldPromises;
+  readonly #givenPromises: GivenPromises;
   readonly #duties: PrimaryDuties;
   readonly #enrolment: Enrolment;
   readonly #outbox: RequestOutbox;
@@ -116,16 +122,20 @@ export class FederatedKeySpace implements KeySpace {
     if (refusal !== null && isOpening) throw refusal;
     const fencing = (this.#fencing = new Fencing(context, () => this.#wantsPrimary));
     const links = (this.#links = new Links(context, fencing));
-    this.#witness = new CurrentWitness(context);
-    const lease = (this.#lease = new WitnessLease(context, this.#witness, fencing));
+    const witness = (this.#witness = new CurrentWitness(context));
+    const lease = (this.#lease = new WitnessLease(context, witness, fencing));
+    const verification = (this.#verification = new Verification(context, witness));
+    this.#heldPromises = new HeldPromises(context, lease, verification, fencing);
+    const promises = (this.#givenPromises = new GivenPromises(context, verification));
     const duties = (this.#duties = new PrimaryDuties(context, fencing, lease));
-    const takeover = (this.#takeover = new Takeover(context, this.#witness, links, fencing));
+    const takeover = new Takeover(context, { witness, links, fencing, promises });
+    this.#takeover = takeover;
     const obstacles = (this.#obstacles = new Obstacles(context, links, takeover));
     const problem = (): string => this.#problem();
     const hasAsked = (): boolean => this.#hasAsked;
     const refusals = new Refusals(context, { links, duties, fencing, hasAsked, problem });
     this.#refusals = refusals;
-    const outbox = (this.#outbox = new RequestOutbox(context, links, clusterConsensus, refusals));
+    this.#outbox = new RequestOutbox(context, links, clusterConsensus, refusals);
     this.#enrolment = new Enrolment(context);
     this.#reads = new FederatedReads(context, links, keyReads, refusals);
     this.#follower = new Follower(context, links);
@@ -136,30 +146,14 @@ export class FederatedKeySpace implements KeySpace {
     const startedMs = context.now();
     const sources = { links, duties, lease, refusals, obstacles, problem, startedMs };
     this.#status = () => statusOf(context, sources);
-    const status = (): pb.FederationStatus => this.status();
-    this.#admin = new AdminService(context, {
-      links,
-      duties,
-      takeover,
-      obstacles,
-      fencing,
-      status,
-    });
-    const isEnabled = (): boolean => this.#isEnabled;
-    this.#peers = new PeerService(context, {
-      fencing,
-      refusals,
-      outbox,
-      obstacles,
-      duties,
-      problem,
-      isEnabled,
-    });
+    this.#admin = this.#newAdminService();
+    this.#peers = this.#newPeerService();
     registerMetrics(
       host.platform.metrics,
       context,
       this.#status,
       () => listReports(context).length,
+      () => this.#heldPromises.areHeld || promises.isPromised,
     );
     host.storage.committer.beforeCommit = () => this.state.save();
     this.#adjustReplica();
@@ -201,6 +195,8 @@ export class FederatedKeySpace implements KeySpace {
     this.#host.platform.clock.cancelTimer(this.#timer);
     for (const part of [this.#links, this.#follower, this.#installer, this.#admin]) part.stop();
     this.#obstacles.stop();
+    this.#verification.stop();
+    this.#heldPromises.stop();
     this.#witness.close();
   }
 
@@ -297,7 +293,8 @@ export class FederatedKeySpace implements KeySpace {
     const { fence, highestEpoch } = this.#fencing;
     if (!this.#hasAsked || fence !== undefined) return false;
     if (stored === null) return !this.#wantsPrimary;
-    return isPrimary && highestEpoch <= epoch!.number && this.#lease.isHeld;
+    if (!isPrimary || highestEpoch > epoch!.number) return false;
+    return this.#lease.isHeld || this.#heldPromises.areHeld;
   }
 
   /** Only the applied log says which other clusters there are. */
@@ -325,6 +322,33 @@ export class FederatedKeySpace implements KeySpace {
     return this.#ending.isFound;
   }
 
+  #newAdminService(): AdminService {
+    return new AdminService(this.#context, {
+      links: this.#links,
+      duties: this.#duties,
+      lease: this.#lease,
+      takeover: this.#takeover,
+      obstacles: this.#obstacles,
+      fencing: this.#fencing,
+      status: () => this.status(),
+    });
+  }
+
+  #newPeerService(): PeerService {
+    return new PeerService(this.#context, {
+      fencing: this.#fencing,
+      refusals: this.#refusals,
+      outbox: this.#outbox,
+      obstacles: this.#obstacles,
+      duties: this.#duties,
+      lease: this.#lease,
+      promises: this.#givenPromises,
+      verification: this.#verification,
+      problem: () => this.#problem(),
+      isEnabled: () => this.#isEnabled,
+    });
+  }
+
   #newState(host: KeySpaceHost): FederatedState {
     const { service, store, storage } = host;
     const take = (data: Uint8Array): CallId =>
@@ -347,6 +371,8 @@ export class FederatedKeySpace implements KeySpace {
       },
       refused: (data) => this.#outbox.refused(data),
       progressed: (progress) => this.#duties.progressed(progress),
+      promised: (isServing) => this.#givenPromises.promised(isServing),
+      intended: () => this.#verification.reset(),
       changed: (data) => {
         this.#fencing.changed();
         this.#adjustReplica();
@@ -469,6 +495,9 @@ export class FederatedKeySpace implements KeySpace {
     this.#links.refresh();
     this.#refusals.tick();
     this.#obstacles.tick();
+    this.#givenPromises.tick();
+    if (this.#hasAsked) this.#verification.tick();
+    if (this.#hasAsked) this.#heldPromises.tick();
     if (this.#hasAsked) this.#duties.tick();
     this.leaseKeeper.tick();
     this.#logRole();
@@ -492,7 +521,9 @@ export class FederatedKeySpace implements KeySpace {
 
   #problem(): string {
     const login = { problem: this.#links.loginProblem };
-    const parts = [this.#links, login, this.#follower, this.#lease, this.#takeover];
+    const suspension = { problem: this.#heldPromises.suspension };
+    const promises = [suspension, this.#heldPromises, this.#givenPromises];
+    const parts = [this.#links, login, this.#follower, this.#lease, ...promises, this.#takeover];
     const all = this.state.stored === null ? [this.#enrolment] : parts;
     return all
       .map(({ problem }) => problem.text)

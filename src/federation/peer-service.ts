@@ -11,7 +11,10 @@ import { isInEpoch } from "./history.ts";
 import type { Obstacles } from "./admin/obstacles.ts";
 import type { Refusals } from "./refusals.ts";
 import type { RequestOutbox } from "./outbox.ts";
-import { findSite, isNamesake, isRegistered } from "./shared.ts";
+import { findSite, isNamesake, isRegistered, isSameCluster } from "./shared.ts";
+import type { GivenPromises } from "./witness/given-promises.ts";
+import type { Verification } from "./witness/verification.ts";
+import type { WitnessLease } from "./witness/witness-lease.ts";
 
 /** Answers a request. A message refuses the request, which then certainly had no effect. */
 type Reply = (result: Partial<pb.Response> | string) => void;
@@ -29,6 +32,9 @@ export interface PeerServiceOptions {
   readonly obstacles: Obstacles;
   readonly outbox: RequestOutbox;
   readonly duties: PrimaryDuties;
+  readonly lease: WitnessLease;
+  readonly promises: GivenPromises;
+  readonly verification: Verification;
 }
 
 /**
@@ -59,10 +65,15 @@ export class PeerService {
 
   #answer(message: pb.Request, reply: Reply): void {
     const { request } = message;
-    const { fencing, isEnabled } = this.#options;
+    const { fencing, isEnabled, promises, verification } = this.#options;
     if (!isEnabled() && !this.#context.isStandby()) return reply(WIRE_ERRORS.notFederated.message);
     if (message.lineage === this.#context.state.shared?.lineage) fencing.heard(message.epoch);
     if (request?.case === "hello") return reply({ view: this.#view() });
+    if (request?.case === "promise") return promises.give(message.claim, request.value, reply);
+    if (request?.case === "vouch")
+      return verification.vouch(message.claim, request.value, (isVerified) =>
+        reply({ isVerified }),
+      );
     if (fencing.fence !== undefined) return reply("the primary is fenced; see its status");
     if (message.claim !== undefined && fencing.ignores(message.claim))
       return reply("the sender has followed a member that has left this cluster by force");
@@ -154,9 +165,14 @@ export class PeerService {
       if (own.isForced) return void propose({ case: "join", value: own }, again);
       const problem = this.#nameProblem(site, message);
       if (problem !== null) return reply(problem);
+      // A known standby goes on following, and registers its new URLs or voters later.
+      const { rosterRefusal } = this.#options.lease;
+      const isKnown = shared!.sites.some((each) => isSameCluster(each, site));
+      if (rosterRefusal !== null && !isKnown) return reply(rosterRefusal);
       if (isNamesake(shared!, site))
         return void propose({ case: "remove", value: findSite(shared!, site.name)! }, again);
-      if (!isRegistered(shared!, site)) return void propose({ case: "join", value: site }, again);
+      if (rosterRefusal === null && !isRegistered(shared!, site))
+        return void propose({ case: "join", value: site }, again);
       if (!this.#hasGoneBack(site.id, claim?.point)) return reply({ view });
       const { generation, waitsFor } = shared!;
       const value = {

@@ -29,6 +29,8 @@ export class ReplayRouter implements Pick<ApplyHook, "applyEntry"> {
       applying: ignore,
       refused: ignore,
       progressed: ignore,
+      promised: ignore,
+      intended: ignore,
       bump: (amount) => this.#isOver || stores.store.bumpRevision(amount),
       changed: () => adjustStores(stores, this.#state),
     });

@@ -16,6 +16,33 @@ const REMOVED_MAX = 32;
  */
 export const VACANT = 2 ** 32;
 
+/** A standby waits for a whole promise after each start, so a long TTL must not prolong that. */
+const PROMISE_MAX_MS = 10_000;
+
+/** The fields that tell a cluster from other clusters, and from its own copies. */
+export type SiteIdentity = Pick<Site, "id" | "urls" | "voters">;
+
+/** The part of the witness's record on which a primary without its lease relies. */
+export interface Roster {
+  /** The only clusters that may swap the record. The primary needs a promise from each. */
+  readonly standbys: readonly SiteIdentity[];
+  /** For how long a promise binds a standby. */
+  readonly promiseMs: number;
+}
+
+/** The length of a promise in ms. It is at most the TTL of the lease, and 0 without a witness. */
+export function promiseMsOf({ witness }: Shared): number {
+  return Math.min(1000 * (witness?.ttlSeconds ?? 0), PROMISE_MAX_MS);
+}
+
+/** The roster that the witness should have. */
+export function rosterOf(shared: Shared): Roster {
+  const standbys = shared.sites
+    .filter(({ id }) => id !== epochOf(shared).primary)
+    .map(({ id, urls, voters }) => ({ id, urls, voters }));
+  return { standbys, promiseMs: promiseMsOf(shared) };
+}
+
 /** The site with this id or name. */
 export function findSite({ sites }: Shared, key: number | string): Site | undefined {
   return sites.find(({ id, name }) => id === key || name === key);
@@ -48,13 +75,18 @@ export function isNamesake(shared: Shared, site: Site): boolean {
   const holder = findSite(shared, site.name);
   if (holder === undefined || site.id === epochOf(shared).primary) return false;
   if (holder.id !== site.id) return isSynchronousStandby(shared, holder.id);
-  const isElsewhere = holder.urls.length > 0 && !holder.urls.some((url) => site.urls.includes(url));
-  const isSplit = hasQuorumWithout(holder, site) || hasQuorumWithout(site, holder);
-  return (isElsewhere || isSplit) && holder.id === shared.waitsFor;
+  return !isSameCluster(holder, site) && holder.id === shared.waitsFor;
+}
+
+/** True if `site` is the cluster `known`, and neither a copy of it nor a part that has left it. */
+export function isSameCluster(known: SiteIdentity, site: SiteIdentity): boolean {
+  const isElsewhere = known.urls.length > 0 && !known.urls.some((url) => site.urls.includes(url));
+  const isSplit = hasQuorumWithout(known, site) || hasQuorumWithout(site, known);
+  return known.id === site.id && !isElsewhere && !isSplit;
 }
 
 /** True if `site` can run without the voters of `other`. A change of one voter keeps it false. */
-function hasQuorumWithout(site: Site, other: Site): boolean {
+function hasQuorumWithout(site: SiteIdentity, other: SiteIdentity): boolean {
   return 2 * site.voters.filter((id) => !other.voters.includes(id)).length > site.voters.length;
 }
 

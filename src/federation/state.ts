@@ -49,6 +49,10 @@ export interface StateHost {
   /** A request reached this cluster's log while it was not the primary. It has no effect. */
   refused(data: Uint8Array): void;
   progressed(progress: pb.Progress): void;
+  /** This cluster's log has a promise not to take over. `isServing` is that of its request. */
+  promised(isServing: boolean): void;
+  /** This cluster's log has the intent to swap the witness's record. */
+  intended(): void;
   /** A control entry of this cluster's log was applied. */
   changed(data: Uint8Array): void;
 }
@@ -147,6 +151,9 @@ export class FederatedState {
     // The standbys accept every control entry of the primary, even one that has no effect there.
     if (isPrimary) yield* this.#accept({ ...position, data }, run);
     if (change.case === "init") return yield* this.#init(position, change.value);
+    // These two count in any epoch, because their proposer acts as soon as they are applied.
+    if (change.case === "promise") return this.#host.promised(change.value);
+    if (change.case === "intent") return this.#host.intended();
     if (stored === null || epoch !== (this.epoch?.number ?? 0)) return;
     if (change.case === "begin") yield* this.#begin(position, change.value, run);
     else if (change.case === "hints") this.#rejoin(change.value.urls);
@@ -279,6 +286,15 @@ export class FederatedState {
         // The primary promotes itself, so the rest of its log belongs to the next epoch.
         shared.ended = change.value.primary === epochOf(shared).primary;
         return;
+      default:
+        return this.#reconfigure(shared, change);
+    }
+  }
+
+  #reconfigure(shared: pb.Shared, change: Change): void {
+    const rosterText = (): string => JSON.stringify(rules.rosterOf(shared));
+    const before = rosterText();
+    switch (change.case) {
       case "join":
         rules.join(shared, change.value);
         break;
@@ -297,6 +313,7 @@ export class FederatedState {
     // These changes outlast the epoch, so a standby that lacks one of them cannot continue in the
     // next epoch.
     shared.sequence += 1;
+    if (rosterText() !== before) shared.rosterSequence = shared.sequence;
   }
 
   /** Promotes this cluster, or follows another one's promotion. */

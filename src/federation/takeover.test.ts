@@ -47,7 +47,12 @@ function leaderOf(site: TestSite, record: WitnessRecord | null = null) {
   };
   const current = { get: (): unknown => (site.shared.witness === undefined ? null : third) };
   const fencing = new Fencing(site.context(), () => false);
-  const takeover = new Takeover(site.context(), current as CurrentWitness, links as Links, fencing);
+  const takeover = new Takeover(site.context(), {
+    witness: current as CurrentWitness,
+    links: links as Links,
+    fencing,
+    promises: { objection: () => null, intend: (_roster, done) => done(null) },
+  });
   const outcome = (): string =>
     `${site.state.epoch!.lossless ? "lossless" : "lossy"} ${site.state.epoch!.number}`;
   /** Lets these times pass. Returns the new epoch, or else the problem. */

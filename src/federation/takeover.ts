@@ -8,7 +8,8 @@ import type { Fencing } from "./fencing.ts";
 import { contains, epochOf, isInEpoch, pointOf } from "./history.ts";
 import type { Links } from "./links.ts";
 import { CallError } from "./remote.ts";
-import { nameOf, wantedStandby } from "./shared.ts";
+import { isSameCluster, nameOf, wantedStandby } from "./shared.ts";
+import type { GivenPromises } from "./witness/given-promises.ts";
 import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./witness/witness.ts";
 
 /** How often a standby's leader reads the witness. */
@@ -33,6 +34,15 @@ export interface Plan {
    * this cluster as the primary.
    */
   readonly swap: { readonly witness: Witness; readonly seen: WitnessState } | null;
+  /** True if the old primary has stepped down for this cluster, and so relies on no promise. */
+  readonly isSwitchover?: boolean;
+}
+
+export interface TakeoverOptions {
+  readonly witness: CurrentWitness;
+  readonly links: Links;
+  readonly fencing: Fencing;
+  readonly promises: Pick<GivenPromises, "objection" | "intend">;
 }
 
 /**
@@ -49,6 +59,7 @@ export class Takeover {
   readonly #witness: CurrentWitness;
   readonly #links: Links;
   readonly #fencing: Fencing;
+  readonly #promises: TakeoverOptions["promises"];
   /**
    * The earliest time of the next round. Before it, a round is in flight or the next one is not
    * due.
@@ -58,7 +69,8 @@ export class Takeover {
   /** Since when the witness has had this record and no lease. */
   #vacant: { readonly modRevision: number; readonly sinceMs: number } | null = null;
 
-  constructor(context: Context, witness: CurrentWitness, links: Links, fencing: Fencing) {
+  constructor(context: Context, { witness, links, fencing, promises }: TakeoverOptions) {
+    this.#promises = promises;
     this.#fencing = fencing;
     this.#context = context;
     this.#witness = witness;
@@ -167,10 +179,17 @@ export class Takeover {
       point,
     } as const;
     const lease = swap.seen.lease === 0n ? "free" : "end";
-    swap.witness.swap({ seen: swap.seen, record, lease }, (result) => {
-      if (result === true) begin();
-      else done(result === false ? "the witness's record has just changed" : result.message);
-    });
+    const send = (): void => {
+      // A witness that was replaced meanwhile would never answer.
+      if (swap.witness !== this.#witness.get()) return done("the witness has just changed");
+      swap.witness.swap({ seen: swap.seen, record, lease }, (result) => {
+        if (result === true) begin();
+        else done(result === false ? "the witness's record has just changed" : result.message);
+      });
+    };
+    const { roster } = swap.seen.record!;
+    if (plan.isSwitchover === true || roster === undefined) return send();
+    this.#promises.intend(roster, (objection) => (objection === null ? send() : done(objection)));
   }
 
   /**
@@ -211,7 +230,7 @@ export class Takeover {
     const swap = record === null ? null : { witness, seen };
     // The old primary has stepped down in its own log, which fences it.
     if (shared.successor === id && Math.max(record?.epoch ?? 0, highestEpoch) <= from) {
-      return { ...base, epoch: from + 1, lossless: true, swap };
+      return { ...base, epoch: from + 1, lossless: true, swap, isSwitchover: true };
     }
     if (record === null || record.takeover === "retired") {
       return (
@@ -237,7 +256,24 @@ export class Takeover {
       const name = nameOf(shared, record.primary);
       return isAutomatic ? "" : `${name} is the primary and has its lease; switch over instead`;
     }
-    return isAutomatic ? (this.#objection(seen, isSameEpoch, isEntitled) ?? plan) : plan;
+    const promise = record.roster && this.#promises.objection(record.roster);
+    if (typeof promise === "string") {
+      this.#vacant = null;
+      return isAutomatic ? "" : promise;
+    }
+    const objection = isAutomatic ? this.#objection(seen, isSameEpoch, isEntitled) : null;
+    return objection ?? this.#rosterObjection(record) ?? plan;
+  }
+
+  /** The primary asks only the standbys of the roster for promises, so no other may take over. */
+  #rosterObjection({ roster }: WitnessRecord): string | null {
+    const own = this.#context.ownSite();
+    if (roster === undefined || roster.standbys.some((site) => isSameCluster(site, own)))
+      return null;
+    return (
+      "the witness does not know this standby: it was removed, or has other URLs or members. If " +
+      "the primary is stopped, skeinctl federation promote --force goes on without the witness"
+    );
   }
 
   /**

@@ -22,6 +22,7 @@ import {
 } from "../shared.ts";
 import { type Change, REVISION_BUMP } from "../state.ts";
 import type { Plan, Takeover } from "../takeover.ts";
+import type { WitnessLease } from "../witness/witness-lease.ts";
 import { WitnessSetup } from "../witness/witness-setup.ts";
 
 /** With this TTL, the grace period and an election, a standby takes over within 15 s. */
@@ -37,6 +38,7 @@ export type Reply = (result: Uint8Array | string | CallError) => void;
 export interface AdminServiceOptions {
   readonly links: Links;
   readonly duties: PrimaryDuties;
+  readonly lease: WitnessLease;
   readonly takeover: Takeover;
   readonly obstacles: Obstacles;
   readonly fencing: Fencing;
@@ -182,7 +184,7 @@ export class AdminService {
     const { state } = this.#context;
     if (!state.isPrimary)
       return this.#passOn("Remove", pb.encodeClusterNameToBytes({ name }), reply);
-    const problem = removalProblem(state.shared!, name);
+    const problem = removalProblem(state.shared!, name) ?? this.#options.lease.rosterRefusal;
     if (problem !== null) return reply(problem);
     const site = findSite(state.shared!, name)!;
     if (isSynchronousStandby(state.shared!, site.id) && this.#options.duties.isConnected(site.id)) {

@@ -136,6 +136,7 @@ export function registerMetrics(
   { state }: Context,
   status: () => pb.FederationStatus,
   reports: () => number,
+  isPromised: () => boolean,
 ): void {
   const gauge = (name: string, help: string, read: () => number | boolean): void =>
     metrics.sampled({ name: `skein_federation_${name}`, help, type: "gauge" }, () =>
@@ -150,6 +151,11 @@ export function registerMetrics(
   );
   gauge("seeding", "1 while this standby copies the primary's database.", () => status().seeding);
   gauge("has_problem", "1 while the status names a problem.", () => status().problem !== "");
+  gauge(
+    "failover_suspended",
+    "1 while promises of the standbys replace the primary's lease, so no fail-over is possible.",
+    isPromised,
+  );
   gauge("synchronous_wanted", "1 in synchronous mode.", () => status().synchronous !== "");
   gauge(
     "synchronous_active",

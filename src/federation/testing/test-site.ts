@@ -214,6 +214,8 @@ export class TestSite {
       applying: (data) => this.events.push(`applying ${keyOf(data)}`),
       refused: (data) => this.events.push(`refused ${keyOf(data)}`),
       progressed: ({ site }) => this.events.push(`progress of ${site}`),
+      promised: () => this.events.push("promised"),
+      intended: () => this.events.push("intended"),
       changed: () => this.events.push("changed"),
     });
   }

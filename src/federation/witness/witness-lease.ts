@@ -9,15 +9,19 @@ import { epochOf } from "../history.ts";
 import {
   claimOfWitness,
   type CurrentWitness,
+  hasRosterOf,
   recordOf,
   type Witness,
   type WitnessState,
 } from "./witness.ts";
 
-/** The part of a TTL on which a member relies. Its clock may be 20 % slower than the witness's. */
-const TRUSTED_FRACTION = 0.8;
+/**
+ * The part of a lease or a promise on which a member relies. The member's clock may be 20 % slower
+ * than the clock of the witness or the standby.
+ */
+export const TRUSTED_FRACTION = 0.8;
 /** Renewals per TTL. Several may fail before the primary stops. */
-const RENEWALS_PER_TTL = 8;
+export const RENEWALS_PER_TTL = 8;
 
 /** One round of calls, for one epoch and one witness. */
 interface Round {
@@ -26,6 +30,8 @@ interface Round {
   readonly epoch: number;
   /** The time before the round's first request was sent. */
   readonly beganMs: number;
+  /** `Shared.rosterSequence` at that time. */
+  readonly rosterSequence: number;
 }
 
 /**
@@ -35,9 +41,13 @@ interface Round {
  * Invariant: while `isHeld`, the lease key exists, so no standby can take the record. The exception
  * is a switch-over, which the primary's own log has fenced before.
  * Invariant: the pair of epoch and generation in the record never decreases.
+ * Invariant: a roster is written only with a lease that was renewed after the roster had changed.
+ * That lease outlasts the promises on which a member with the previous roster relies.
  */
 export class WitnessLease {
   readonly problem: Problem;
+  /** True if the witness, in its last answer, had lost the record. */
+  isRecordLost = false;
   readonly #context: Context;
   readonly #witness: CurrentWitness;
   readonly #fencing: Fencing;
@@ -48,6 +58,8 @@ export class WitnessLease {
   #lease = 0n;
   #validMs = Number.NEGATIVE_INFINITY;
   #generation = 0;
+  /** `Shared.rosterSequence` when the last round began. */
+  #rosterSequence = 0;
 
   constructor(context: Context, witness: CurrentWitness, fencing: Fencing) {
     this.#context = context;
@@ -61,6 +73,23 @@ export class WitnessLease {
     const { state, now } = this.#context;
     if (state.shared?.witness === undefined) return true;
     return this.#isCurrent(this.#known) && now() < this.#validMs;
+  }
+
+  /** For how many more ms this member relies on the lease; −Infinity if it knows of none. */
+  get leftMs(): number {
+    return this.#isCurrent(this.#known) ? this.#validMs - this.#context.now() : -Infinity;
+  }
+
+  /**
+   * Why no standby may be added or removed now, or null. Promises count only while the witness has
+   * the present roster, so such a change would stop a primary that cannot reach the witness.
+   */
+  get rosterRefusal(): string | null {
+    if (this.isHeld && this.problem.text === "") return null;
+    return (
+      "no standby can be added or removed while the primary cannot renew its lease at the " +
+      "witness; bring the witness back, or remove it from the federation"
+    );
   }
 
   /** True if the witness has recorded the present state, or if there is no witness. */
@@ -83,9 +112,12 @@ export class WitnessLease {
       this.#generation = 0;
       this.#dueMs = 0;
     }
-    const isUrgent = !this.isRecorded && this.problem.text === "";
+    const { rosterSequence } = state.shared!;
+    const hasNews = !this.isRecorded || rosterSequence !== this.#rosterSequence;
+    const isUrgent = hasNews && this.problem.text === "";
     if (this.#round !== null || (now() < this.#dueMs && !isUrgent)) return;
-    const round = { ...this.#known!, witness, beganMs: now() };
+    const round = { ...this.#known!, witness, beganMs: now(), rosterSequence };
+    this.#rosterSequence = rosterSequence;
     this.#round = round;
     // A member without a quorum must let the lease expire, or no standby could take over.
     afterLocalRead((isCurrent) => {
@@ -124,6 +156,7 @@ export class WitnessLease {
       const { record, lease } = seen;
       const { number, primary } = epochOf(shared);
       if (lease === 0n || record === null) this.#validMs = Number.NEGATIVE_INFINITY;
+      this.isRecordLost = record === null;
       // The lost record may have named another primary.
       if (record === null) return this.#end(round, "the witness has lost this federation's record");
       const isOwn = record.epoch === number && record.primary === primary;
@@ -137,13 +170,17 @@ export class WitnessLease {
       if (isRenewed) this.#hold(round, renewedTtl);
       this.#lease = lease;
       this.#generation = record.generation;
-      if (record.generation >= shared.generation) return this.#end(round, "", isRenewed);
+      const isUpToDate = record.generation >= shared.generation && hasRosterOf(shared, record);
+      if (isUpToDate) return this.#end(round, "", isRenewed);
+      if (!isRenewed || shared.rosterSequence !== round.rosterSequence) return this.#end(round, "");
+      // This member is behind the one that wrote the record.
+      if (record.generation > shared.generation) return this.#end(round, "", true);
       const change = { seen, record: recordOf(shared), lease: "keep" } as const;
       round.witness.swap(
         change,
         this.#then(round, (isSwapped) => {
           if (isSwapped) this.#generation = change.record.generation;
-          this.#end(round, "", isSwapped && isRenewed);
+          this.#end(round, "", isSwapped);
         }),
       );
     };
@@ -160,6 +197,7 @@ export class WitnessLease {
   #acquire(round: Round, seen: WitnessState, isOwn: boolean): void {
     const { witness, settings } = round;
     const swap = ({ id: lease, ttl }: { id: bigint; ttl: number }, shared: Shared): void => {
+      if (shared.rosterSequence !== round.rosterSequence) return this.#end(round, "");
       // This member may be behind the one that wrote the record.
       const isNewer = isOwn && seen.record!.generation > shared.generation;
       const record = isNewer ? seen.record! : recordOf(shared);

@@ -10,6 +10,7 @@ import { SynchronousState } from "../../proto/gen/skeinpb.ts";
 import type { Context } from "../context.ts";
 import { CallError, Remote } from "../remote.ts";
 import { epochOf, pointOf } from "../history.ts";
+import { type Roster, rosterOf } from "../shared.ts";
 
 /**
  * The time limit of a call. It is short, so that a silent member of the witness costs the primary
@@ -32,6 +33,8 @@ export interface WitnessRecord {
   readonly lossless: boolean;
   /** The history of the cluster that wrote the record. An older version wrote none. */
   readonly point?: Point;
+  /** Absent until the primary of this epoch has written the record, and in an older version. */
+  readonly roster?: Roster;
 }
 
 /** The record and the lease key, read at one revision. */
@@ -69,7 +72,16 @@ export function recordOf(shared: Shared): WitnessRecord {
     takeover: witnessRetiring ? "retired" : takeover,
     lossless,
     point: pointOf(shared),
+    roster: rosterOf(shared),
   };
+}
+
+/**
+ * True if the record was written after the last change of the roster in `shared`. Equal rosters
+ * would prove less, because a write with a roster from in between could still be on its way.
+ */
+export function hasRosterOf(shared: Shared, { roster, point }: WitnessRecord): boolean {
+  return roster !== undefined && point !== undefined && point.sequence >= shared.rosterSequence;
 }
 
 /** What the witness remembers of a federation's history. */
@@ -172,6 +184,12 @@ function parseRecord(value: Uint8Array): WitnessRecord | undefined {
     const record = JSON.parse(new TextDecoder().decode(value)) as WitnessRecord;
     const numbers = [record.epoch, record.primary, record.generation];
     if (record.point !== undefined) numbers.push(record.point.epoch, record.point.index);
+    if (record.roster !== undefined) {
+      const { promiseMs, standbys } = record.roster;
+      const lists = standbys.flatMap(({ urls, voters }) => [urls, voters]);
+      if (!lists.every((list) => Array.isArray(list))) return undefined;
+      numbers.push(promiseMs);
+    }
     return numbers.every((number) => Number.isSafeInteger(number)) ? record : undefined;
   } catch {
     return undefined;

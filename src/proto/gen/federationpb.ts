@@ -1066,6 +1066,7 @@ export interface Shared {
   digest: number;
   removed: number[];
   split: Split | undefined;
+  rosterSequence: number;
 }
 
 export function createShared(): Shared {
@@ -1089,6 +1090,7 @@ export function createShared(): Shared {
     digest: 0,
     removed: [],
     split: undefined,
+    rosterSequence: 0,
   };
 }
 
@@ -1199,6 +1201,9 @@ export function mergeShared(m: Shared, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 160:
+        m.rosterSequence = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -1265,6 +1270,9 @@ export function sizeShared(m: Shared): number {
   }
   if (m.split !== undefined) {
     n += 2 + delimitedSize(sizeSplit(m.split));
+  }
+  if (m.rosterSequence !== 0) {
+    n += 2 + varintSize(m.rosterSequence);
   }
   return n;
 }
@@ -1359,6 +1367,11 @@ export function encodeShared(m: Shared, into: Uint8Array, start: number): number
     into[at++] = 1;
     at = writeVarint(sizeSplit(m.split), into, at);
     at = encodeSplit(m.split, into, at);
+  }
+  if (m.rosterSequence !== 0) {
+    into[at++] = 160;
+    into[at++] = 1;
+    at = writeVarint(m.rosterSequence, into, at);
   }
   return finish(into, at);
 }
@@ -1621,6 +1634,8 @@ export type ControlChange =
   | { case: "step"; value: Step }
   | { case: "end"; value: End }
   | { case: "fence"; value: Fence }
+  | { case: "promise"; value: boolean }
+  | { case: "intent"; value: boolean }
   | undefined;
 
 /** federationpb.Control */
@@ -1808,6 +1823,12 @@ export function mergeControl(m: Control, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 128:
+        m.change = { case: "promise", value: readBool(c) };
+        break;
+      case 136:
+        m.change = { case: "intent", value: readBool(c) };
+        break;
       default:
         skipField(c, tag);
     }
@@ -1876,6 +1897,14 @@ export function sizeControl(m: Control): number {
       }
       case "fence": {
         n += 1 + delimitedSize(sizeFence(o0.value));
+        break;
+      }
+      case "promise": {
+        n += 2 + 1;
+        break;
+      }
+      case "intent": {
+        n += 2 + 1;
         break;
       }
     }
@@ -1974,6 +2003,18 @@ export function encodeControl(m: Control, into: Uint8Array, start: number): numb
         into[at++] = 122;
         at = writeVarint(sizeFence(o0.value), into, at);
         at = encodeFence(o0.value, into, at);
+        break;
+      }
+      case "promise": {
+        into[at++] = 128;
+        into[at++] = 1;
+        into[at++] = o0.value ? 1 : 0;
+        break;
+      }
+      case "intent": {
+        into[at++] = 136;
+        into[at++] = 1;
+        into[at++] = o0.value ? 1 : 0;
         break;
       }
     }
@@ -2595,6 +2636,8 @@ export type RequestRequest =
   | { case: "read"; value: boolean }
   | { case: "renew"; value: bigint }
   | { case: "timeToLive"; value: bigint }
+  | { case: "promise"; value: PromiseRequest }
+  | { case: "vouch"; value: VouchRequest }
   | undefined;
 
 /** federationpb.Request */
@@ -2697,6 +2740,28 @@ export function mergeRequest(m: Request, c: Cursor): void {
       case 96:
         m.isRejoining = readBool(c);
         break;
+      case 106: {
+        const outer = enter(c, readUint(c));
+        let o = m.request;
+        if (o?.case !== "promise") {
+          m.request = o = { case: "promise", value: createPromiseRequest() };
+        }
+        const value = o.value;
+        mergePromiseRequest(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 114: {
+        const outer = enter(c, readUint(c));
+        let o = m.request;
+        if (o?.case !== "vouch") {
+          m.request = o = { case: "vouch", value: createVouchRequest() };
+        }
+        const value = o.value;
+        mergeVouchRequest(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2752,6 +2817,19 @@ export function sizeRequest(m: Request): number {
   }
   if (m.isRejoining) {
     n += 1 + 1;
+  }
+  const o1 = m.request;
+  if (o1 !== undefined) {
+    switch (o1.case) {
+      case "promise": {
+        n += 1 + delimitedSize(sizePromiseRequest(o1.value));
+        break;
+      }
+      case "vouch": {
+        n += 1 + delimitedSize(sizeVouchRequest(o1.value));
+        break;
+      }
+    }
   }
   return n;
 }
@@ -2822,12 +2900,179 @@ export function encodeRequest(m: Request, into: Uint8Array, start: number): numb
     into[at++] = 96;
     into[at++] = m.isRejoining ? 1 : 0;
   }
+  const o1 = m.request;
+  if (o1 !== undefined) {
+    switch (o1.case) {
+      case "promise": {
+        into[at++] = 106;
+        at = writeVarint(sizePromiseRequest(o1.value), into, at);
+        at = encodePromiseRequest(o1.value, into, at);
+        break;
+      }
+      case "vouch": {
+        into[at++] = 114;
+        at = writeVarint(sizeVouchRequest(o1.value), into, at);
+        at = encodeVouchRequest(o1.value, into, at);
+        break;
+      }
+    }
+  }
   return finish(into, at);
 }
 
 export function encodeRequestToBytes(m: Request): Uint8Array {
   const into = new Uint8Array(sizeRequest(m));
   encodeRequest(m, into, 0);
+  return into;
+}
+
+/** federationpb.PromiseRequest */
+export interface PromiseRequest {
+  site: Site | undefined;
+  isServing: boolean;
+}
+
+export function createPromiseRequest(): PromiseRequest {
+  return {
+    site: undefined,
+    isServing: false,
+  };
+}
+
+export function decodePromiseRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): PromiseRequest {
+  const m = createPromiseRequest();
+  const c = new Cursor(bytes, start, end);
+  mergePromiseRequest(m, c);
+  return m;
+}
+
+export function mergePromiseRequest(m: PromiseRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.site ??= createSite());
+        mergeSite(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.isServing = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizePromiseRequest(m: PromiseRequest): number {
+  let n = 0;
+  if (m.site !== undefined) {
+    n += 1 + delimitedSize(sizeSite(m.site));
+  }
+  if (m.isServing) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodePromiseRequest(m: PromiseRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.site !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeSite(m.site), into, at);
+    at = encodeSite(m.site, into, at);
+  }
+  if (m.isServing) {
+    into[at++] = 16;
+    into[at++] = m.isServing ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodePromiseRequestToBytes(m: PromiseRequest): Uint8Array {
+  const into = new Uint8Array(sizePromiseRequest(m));
+  encodePromiseRequest(m, into, 0);
+  return into;
+}
+
+/** federationpb.VouchRequest */
+export interface VouchRequest {
+  site: Site | undefined;
+  rosterSequence: number;
+}
+
+export function createVouchRequest(): VouchRequest {
+  return {
+    site: undefined,
+    rosterSequence: 0,
+  };
+}
+
+export function decodeVouchRequest(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): VouchRequest {
+  const m = createVouchRequest();
+  const c = new Cursor(bytes, start, end);
+  mergeVouchRequest(m, c);
+  return m;
+}
+
+export function mergeVouchRequest(m: VouchRequest, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10: {
+        const outer = enter(c, readUint(c));
+        const value = (m.site ??= createSite());
+        mergeSite(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 16:
+        m.rosterSequence = readUint(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeVouchRequest(m: VouchRequest): number {
+  let n = 0;
+  if (m.site !== undefined) {
+    n += 1 + delimitedSize(sizeSite(m.site));
+  }
+  if (m.rosterSequence !== 0) {
+    n += 1 + varintSize(m.rosterSequence);
+  }
+  return n;
+}
+
+export function encodeVouchRequest(m: VouchRequest, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.site !== undefined) {
+    into[at++] = 10;
+    at = writeVarint(sizeSite(m.site), into, at);
+    at = encodeSite(m.site, into, at);
+  }
+  if (m.rosterSequence !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.rosterSequence, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeVouchRequestToBytes(m: VouchRequest): Uint8Array {
+  const into = new Uint8Array(sizeVouchRequest(m));
+  encodeVouchRequest(m, into, 0);
   return into;
 }
 
@@ -2838,6 +3083,7 @@ export interface Response {
   found: boolean;
   seconds: number;
   refusals: Refusal[];
+  isVerified: boolean;
 }
 
 export function createResponse(): Response {
@@ -2847,6 +3093,7 @@ export function createResponse(): Response {
     found: false,
     seconds: 0,
     refusals: [],
+    isVerified: false,
   };
 }
 
@@ -2889,6 +3136,9 @@ export function mergeResponse(m: Response, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 48:
+        m.isVerified = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2911,6 +3161,9 @@ export function sizeResponse(m: Response): number {
   }
   for (const v of m.refusals) {
     n += 1 + delimitedSize(sizeRefusal(v));
+  }
+  if (m.isVerified) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -2938,6 +3191,10 @@ export function encodeResponse(m: Response, into: Uint8Array, start: number): nu
     into[at++] = 42;
     at = writeVarint(sizeRefusal(v), into, at);
     at = encodeRefusal(v, into, at);
+  }
+  if (m.isVerified) {
+    into[at++] = 48;
+    into[at++] = m.isVerified ? 1 : 0;
   }
   return finish(into, at);
 }

@@ -120,6 +120,7 @@ export interface SitesOptions {
 export class Sites {
   east!: Site;
   west!: Site;
+  witness!: Site;
   credentials: Credentials = {};
   readonly #dir = mkdtempSync(`${tmpdir()}/skein-federation-`);
   readonly #all: Site[] = [];
@@ -139,6 +140,7 @@ export class Sites {
       this.#startSite("witness", 1, []),
     ]);
     this.east = east;
+    this.witness = witness;
     for (const site of [east, witness]) await this.#prepare(site);
     const standbyOf = `--standby-of=${this.#urls(east.relayed).join()}`;
     this.west = await this.#startSite("west", members, [...flags, standbyOf]);

@@ -1,6 +1,7 @@
 /** Fail-over and switch-over between two clusters of real processes, with a witness. */
 import assert from "node:assert/strict";
 import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Client, Mutex } from "../../../src/client/index.ts";
@@ -14,6 +15,10 @@ import { type Site, Sites, type SitesOptions } from "./sites.ts";
 
 /** Shorter than a run, so the lock survives only if its renewals do. */
 const LOCK_TTL_S = 20;
+/** Three times the TTL of the primary's lease at the witness. */
+const OUTAGE_MS = 24_000;
+/** Members verify a new witness within half a second, and no status shows when they have. */
+const VERIFICATION_MS = 5000;
 const SECRET = "secret-0123456789";
 
 /** Nothing is lost, so one history, one watch and one lock span all three epochs. */
@@ -90,6 +95,34 @@ async function asynchronous(sites: Sites, seed: number): Promise<string> {
   return `longest wait in the fail-over ${failOverMs.toFixed(0)} ms`;
 }
 
+/** No request fails while only the witness is down. After its return, a fail-over works again. */
+async function witnessDown({ east, west, witness }: Sites): Promise<string> {
+  const isSuspended = async (site: Site): Promise<boolean> =>
+    (await site.status()).problem.includes("no fail-over is possible now");
+  await sleep(VERIFICATION_MS);
+  await witness.kill();
+  let writes = 0;
+  let longestMs = 0;
+  for (const endMs = performance.now() + OUTAGE_MS; performance.now() < endMs; writes += 1) {
+    const { client } = writes % 2 === 0 ? east : west;
+    const beganMs = performance.now();
+    await client.kv.put("count", String(writes));
+    assert.equal(await client.kv.getText("count"), String(writes));
+    longestMs = Math.max(longestMs, performance.now() - beganMs);
+    await sleep(50);
+  }
+  for (const site of [east, west]) assert.ok(await isSuspended(site), `the status of ${site.name}`);
+  assert.match(east.cluster.members[0]!.log, /no fail-over is possible now/u);
+  witness.restart();
+  await waitFor("the end of the promises", async () => !(await isSuspended(west)));
+  await east.serves("PRIMARY", 1);
+  await east.kill();
+  await west.serves("PRIMARY", 2);
+  east.restart();
+  await east.serves("STANDBY", 2);
+  return `${writes} writes and reads without the witness; longest wait ${longestMs.toFixed(0)} ms`;
+}
+
 /** Members of the standby lose their database, then their directory. It can still take over. */
 async function repair(sites: Sites, seed: number): Promise<string> {
   const { east, west, credentials } = sites;
@@ -163,6 +196,7 @@ interface Scenario extends SitesOptions {
 const SCENARIOS: readonly Scenario[] = [
   { scenario: synchronous, members: 3, tokens: "jwt" },
   { scenario: asynchronous, members: 3, tokens: "jwt" },
+  { scenario: witnessDown, members: 3, tokens: "jwt" },
   { scenario: repair, members: 3, tokens: "simple", flags: ["--self-repair-interval=1s"] },
   { scenario: kubernetes, members: 1 },
 ];

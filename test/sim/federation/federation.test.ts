@@ -355,11 +355,11 @@ test("a standby that missed the removal of the witness does not take over", () =
   calls.put(e, "a", "1");
 });
 
-test("a primary whose witness is gone serves again once that is removed by force", () => {
-  const { world, calls, east, witness, e } = started();
+test("a primary without witness and standby serves once the witness is removed by force", () => {
+  const { world, calls, east, west, witness, e } = started();
   calls.useWitness(east, witness, 3);
   const { id } = calls.grant(e, 5);
-  world.kill(witness.hosts);
+  world.kill([...witness.hosts, ...west.hosts]);
   world.until("the end of the lease", () => !statusOf(e)!.serving);
   assert.match(errorOf(calls.call(e, "Put", putRequest("a", "1"))), /timed out/u);
   assert.ok(calls.federation(e, "Configure", witnessRequest([], 0, true)).ok);

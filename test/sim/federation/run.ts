@@ -10,7 +10,7 @@ import { Calls } from "./calls.ts";
 import { HistoryChecker, type Report } from "./history-checker.ts";
 import { Clients, signRenewals } from "./clients.ts";
 import { readFile } from "./directories.ts";
-import { FAULTS, type FaultTarget, primaryOf, WITNESS_TTL_S } from "./faults.ts";
+import { block, FAULTS, type FaultTarget, primaryOf, WITNESS_TTL_S } from "./faults.ts";
 import { FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -19,6 +19,8 @@ const FAULT_GAP_MS = { min: 300, max: 3500 } as const;
 /** Long faults outlast the lease, the grace period and an election. */
 const SHORT_FAULT_MS = { min: 50, max: 2500 } as const;
 const LONG_FAULT_MS = { min: 5000, max: 10_000 } as const;
+/** One in this many seeds has a long outage of the witness, beside the other faults. */
+const OUTAGE_EVERY = 3;
 /** After the faults the clusters may need elections, Raft snapshots and seeds. */
 const SETTLE_MS = 30_000;
 
@@ -125,11 +127,24 @@ class FederationSimulation {
   #trouble(): void {
     const { world } = this.#faultTarget;
     this.#clients.start();
+    if (this.#plan.seed % OUTAGE_EVERY === 1) this.#loseWitness();
     this.#nextFault();
     world.clock.runFor(this.#plan.troubleMsMax);
     this.#isTroubled = false;
     for (const end of this.#ends) end();
     this.#ends.clear();
+  }
+
+  /** The primary then depends on promises. Often the standbys can still reach the witness. */
+  #loseWitness(): void {
+    const { world, prng, tally, clusters, witness, usesWitness } = this.#faultTarget;
+    if (!usesWitness) return;
+    world.clock.runFor(1000);
+    const hosts = prng.chance(0.6) ? clusters[0]!.hosts : clusters.flatMap((each) => each.hosts);
+    this.#ends.add(block(this.#faultTarget, hosts, witness.hosts));
+    world.clock.startTimer(2000 * WITNESS_TTL_S, () => {
+      if (serves(clusters[0]!, "PRIMARY", 1)) tally.count("served on promises");
+    });
   }
 
   #nextFault(): void {

@@ -18,7 +18,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     happenings: [
       ...[...served, "watcher moved", "watcher listed again", "compacted", "seeded again"],
       ...["switched over", "promoted by hand", "mode changed", "witness changed"],
-      ...["epoch with a bump", "epoch without loss", "lost write reported"],
+      ...["epoch with a bump", "epoch without loss", "lost write reported", "served on promises"],
     ],
   };
   return runSeeds(suite, options);

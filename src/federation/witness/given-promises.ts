@@ -1,0 +1,112 @@
+/** A standby promises not to take over, so that the primary can serve without its lease. */
+import type { Claim, PromiseRequest, Response } from "../../proto/gen/federationpb.ts";
+import { type Context, Problem } from "../context.ts";
+import { isSameCluster, promiseMsOf, type Roster } from "../shared.ts";
+import type { Verification } from "./verification.ts";
+
+const NO_QUORUM = "this cluster has no quorum";
+const PROMISED =
+  "no fail-over is possible now: the primary has not reached the witness, and this standby has " +
+  "promised not to take over";
+
+/**
+ * Promises and intents are entries of the standby's log. Each member counts a promise from when it
+ * applies the entry, which is after the primary has asked. See ADR 0086.
+ *
+ * Invariant: a member sends a swap only after its intent is applied, and all promises before that
+ * intent had ended when it was proposed.
+ */
+export class GivenPromises {
+  readonly problem: Problem;
+  readonly #context: Context;
+  readonly #verification: Verification;
+  /** When this member applied the last promise. */
+  #promisedMs = Number.NEGATIVE_INFINITY;
+  /** When this member applied the last promise to a primary that was serving. */
+  #servedMs = Number.NEGATIVE_INFINITY;
+  /** The last Raft term that this member has seen since its start, and when it first saw it. */
+  #seen: { readonly term: number; readonly sinceMs: number } | null = null;
+
+  constructor(context: Context, verification: Verification) {
+    this.#context = context;
+    this.#verification = verification;
+    this.problem = new Problem(context, "the primary has no lease at the witness");
+  }
+
+  /** True while a promise in this standby's log binds it. */
+  get isPromised(): boolean {
+    const { state, now } = this.#context;
+    if (state.shared === undefined || state.isPrimary) return false;
+    return now() < this.#promisedMs + promiseMsOf(state.shared);
+  }
+
+  /** Call on each tick. */
+  tick(): void {
+    this.#termSinceMs();
+    this.problem.set(this.isPromised ? PROMISED : "");
+  }
+
+  /** Call when a promise is applied. */
+  promised(isServing: boolean): void {
+    this.#promisedMs = this.#context.now();
+    if (isServing) this.#servedMs = this.#promisedMs;
+  }
+
+  /** Answers the primary's request for a promise. A text refuses it. */
+  give(
+    claim: Claim | undefined,
+    { site, isServing }: PromiseRequest,
+    reply: (result: Pick<Response, "isVerified"> | string) => void,
+  ): void {
+    const { state, ownSite, propose } = this.#context;
+    if (site === undefined || !isSameCluster(site, ownSite()))
+      return reply("another cluster answers at its URLs");
+    if (state.isPrimary) return reply("it has taken over");
+    // The primary could not use this promise, which would only delay a fail-over.
+    if (!isServing && !this.#verification.covers(claim))
+      return reply("it has restarted or tried to take over since it last saw the primary's lease");
+    propose({ case: "promise", value: isServing }, (isApplied) => {
+      reply(isApplied ? { isVerified: this.#verification.covers(claim) } : NO_QUORUM);
+    });
+  }
+
+  /**
+   * Why this standby must not plan a takeover now, or null. Promises to a primary that does not
+   * serve are no reason: that primary may lack another standby's promise, and ask for ever.
+   */
+  objection(roster: Roster): string | null {
+    return this.#objectionSince(this.#servedMs, roster, this.#context.now());
+  }
+
+  /** Commits the intent to swap. `done` gets null if the swap may be sent, or else the reason. */
+  intend(roster: Roster, done: (objection: string | null) => void): void {
+    // A primary that still serves when the intent is committed would accept later promises too.
+    const proposedMs = this.#context.now();
+    this.#context.propose({ case: "intent", value: true }, (isApplied) => {
+      done(isApplied ? this.#objectionSince(this.#promisedMs, roster, proposedMs) : NO_QUORUM);
+    });
+  }
+
+  #objectionSince(promisedMs: number, { promiseMs }: Roster, atMs: number): string | null {
+    const sinceMs = Math.max(promisedMs, this.#termSinceMs());
+    const leftMs = sinceMs + promiseMs - atMs;
+    if (leftMs <= 0) return null;
+    const cause =
+      sinceMs === promisedMs
+        ? "has promised"
+        : "has just started or changed its leader, and may have promised";
+    const remedy = `if the primary is down, try again in ${Math.ceil(leftMs / 1000)} s`;
+    return `this standby ${cause} the primary not to take over; ${remedy}`;
+  }
+
+  /**
+   * When this member started, or saw the present term begin. It may not know the promises before
+   * that time, because they are in a snapshot, or the members that had them were rolled back.
+   */
+  #termSinceMs(): number {
+    const { host, now } = this.#context;
+    const { term } = host.group;
+    if (this.#seen?.term !== term) this.#seen = { term, sinceMs: now() };
+    return this.#seen.sinceMs;
+  }
+}
