@@ -520,3 +520,37 @@ for (const [name, block, waitMs, isSpared] of [
     assert.equal(rig.server.calls, 0);
   });
 }
+
+for (const [frozenMs, isSpared] of [
+  [3000, true],
+  [150, false],
+] as const) {
+  const outcome = isSpared ? "are a backlog" : "are a flood";
+  test(`6,000 calls that arrive with their resets after ${frozenMs} ms ${outcome}`, () => {
+    const rig = new ServerRig();
+    const client = rig.client();
+    rig.run(frozenMs);
+    for (let at = 0; at < 6000; at++) {
+      client.send(headers(id(at), range, false), data(id(at), grpcMessage("a"), true));
+      client.send(rstStream(id(at), 8));
+    }
+    rig.settle();
+    assert.equal(client.goaway?.debug, isSpared ? undefined : "too many resets");
+  });
+}
+
+test("each call that has timed out may be reset once, however many there are", () => {
+  const rig = new ServerRig();
+  const client = rig.client();
+  const block = grpcBlock(PATHS.range, ["grpc-timeout", "1S"]);
+  const ids = Array.from({ length: 5000 }, (_, at) => id(at));
+  for (const n of ids) client.send(headers(n, block, false), data(n, grpcMessage("a"), true));
+  rig.run(1020);
+  const resetAll = (): string | undefined => {
+    for (const n of ids) client.send(rstStream(n, 8));
+    rig.settle();
+    return client.goaway?.debug;
+  };
+  assert.equal(resetAll(), undefined);
+  assert.equal(resetAll(), "too many frames without content");
+});

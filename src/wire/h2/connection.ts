@@ -61,8 +61,11 @@ export class H2Connection {
 
   /** Reads a piece of the peer's byte stream, of any length; the bytes are not kept. */
   receive(chunk: Uint8Array): void {
-    this.#core.receivedMs = this.#core.config.nowMs();
-    this.#keepalive?.heard(this.#core.receivedMs);
+    const core = this.#core;
+    const nowMs = core.config.nowMs();
+    core.guard.received(nowMs - core.receivedMs);
+    core.receivedMs = nowMs;
+    this.#keepalive?.heard(nowMs);
     this.#inbound.receive(chunk);
   }
 

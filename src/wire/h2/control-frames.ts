@@ -95,7 +95,10 @@ export class ControlFrames {
       return core.fail(ErrorCode.protocolError, "RST_STREAM on an idle stream");
     }
     const stream = core.streams.get(streamId);
-    if (stream === undefined) return this.spend(1);
+    if (stream === undefined) {
+      if (!core.guard.excusesLateReset()) this.spend(1);
+      return;
+    }
     const code = readUint32(frame.bytes, frame.start);
     const answered = stream.sendEnded || stream.dataSent;
     const hasWaited = core.receivedMs - stream.openedMs >= FREE_RESET_AGE_MS;
@@ -103,7 +106,7 @@ export class ControlFrames {
     core.handler.onReset(streamId, code);
     // A stream that has been answered cost no more than one that ends normally. A reset is the only
     // way to end a Watch call, and a proxy ends thousands on one connection.
-    if (!answered && !hasWaited) core.chargeReset();
+    if (!answered && !hasWaited && !core.guard.excusesEarlyReset()) core.chargeReset();
   }
 
   /** SETTINGS, §6.5. */

@@ -73,7 +73,7 @@ export class H2Core implements SenderOwner {
   readonly sender: Sender;
   failed = false;
   /** When the parsing of the latest input began, in monotonic ms. */
-  receivedMs = 0;
+  receivedMs: number;
   /** Highest stream id the peer has opened. */
   lastPeerStreamId = 0;
   /** Client: id of the next stream. */
@@ -105,6 +105,7 @@ export class H2Core implements SenderOwner {
     this.isServer = role === "server";
     this.handler = handler;
     this.config = fillIn(options);
+    this.receivedMs = this.config.nowMs();
     this.nextStreamId = options.firstStreamId ?? 1;
     this.guard = new FloodGuard(this.config.nowMs, options.trustsPeer);
     this.sender = new Sender(this, this.guard, this.config);
@@ -175,6 +176,7 @@ export class H2Core implements SenderOwner {
     this.sender.drop(stream);
     this.streams.close(stream, how);
     if (how === ClosedHow.ended) this.guard.streamDone();
+    if (how !== ClosedHow.resetByPeer) this.guard.expectLateReset();
     this.checkDrained();
   }
 

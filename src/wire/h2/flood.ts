@@ -41,6 +41,10 @@ export class FloodGuard {
   readonly #control: TokenBucket;
   readonly #resets: TokenBucket;
   readonly #nowMs: () => number;
+  /** The resets that silence has earned; see `BACKLOG_SILENCE_MS`. */
+  #backlogResets = 0;
+  /** How many streams have ended without a reset by the peer, which may still be on its way. */
+  #crossingResets = 0;
 
   constructor(nowMs: () => number, trustsPeer = false) {
     this.trustsPeer = trustsPeer;
@@ -62,6 +66,32 @@ export class FloodGuard {
   /** To be called when the peer causes a stream to be reset. False: there were too many. */
   reset(): boolean {
     return this.trustsPeer || this.#resets.spend(1, this.#nowMs);
+  }
+
+  /** To be called for each input, with the time since the previous input. */
+  received(silentMs: number): void {
+    if (silentMs < limits.BACKLOG_SILENCE_MS) return;
+    const earned = Math.floor(silentMs * limits.RESETS_PER_SILENT_MS);
+    this.#backlogResets = Math.min(this.#backlogResets + earned, limits.STREAMS_HARD_MAX);
+  }
+
+  /** True if the peer's reset of a young stream is free, because it may come from a backlog. */
+  excusesEarlyReset(): boolean {
+    if (this.#backlogResets === 0) return false;
+    this.#backlogResets -= 1;
+    return true;
+  }
+
+  /** True if the peer's reset of a closed stream is free, because it may have crossed the end. */
+  excusesLateReset(): boolean {
+    if (this.#crossingResets === 0) return false;
+    this.#crossingResets -= 1;
+    return true;
+  }
+
+  /** To be called when a stream is closed, unless the peer has reset it. */
+  expectLateReset(): void {
+    if (this.#crossingResets < limits.STREAMS_HARD_MAX) this.#crossingResets += 1;
   }
 
   /** To be called for a frame with content, in either direction. */

@@ -102,6 +102,16 @@ export const RESETS_PER_SECOND = 200;
  * given up, as all clients do in an outage. Ordinary calls end sooner, so a flood gains nothing.
  */
 export const FREE_RESET_AGE_MS = 25;
+/**
+ * Input that follows a silence of this length, in ms, may be a backlog: this process was frozen, or
+ * the network was down. Calls then arrive together with their resets, however long they waited.
+ */
+export const BACKLOG_SILENCE_MS = 100;
+/**
+ * Each millisecond of such a silence earns this many resets, up to `STREAMS_HARD_MAX`. A flood
+ * gains nothing by pausing, because it could reset as many streams after `FREE_RESET_AGE_MS`.
+ */
+export const RESETS_PER_SILENT_MS = 20;
 
 /** How many pings too many grpc-go accepts before it ends the connection. */
 export const PING_STRIKES_MAX = 2;
