@@ -178,7 +178,7 @@ export class KvService {
       function* check(): Sliced<RequestError | null> {
         return refusedByAlarm(alarms, "txn", 0) ?? (yield* gate.denialOfTxn(callId, txn, 0));
       }
-      readTxns.startNested(callId, txn, bytes.length + parts * PART_BYTES, check());
+      readTxns.startNested(callId, txn, bytes.length + parts * PART_BYTES, check);
     };
     if (consensus.readNow()) run();
     else this.#whenReadable(callId, run);

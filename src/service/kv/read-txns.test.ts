@@ -21,12 +21,14 @@ import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.t
 import { HeaderWriter } from "../header.ts";
 import type { ReplySink } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
+import { MEMORY_WAIT_MS } from "../memory-waits.ts";
 import { UnreadReplies } from "../unread-replies.ts";
 import { LargeReplies } from "./large-replies.ts";
 import { ReadTxns } from "./read-txns.ts";
 import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 const KEYS = 3000;
+const MIB = 1024 * 1024;
 
 interface Rig {
   readonly clock: BusyClock;
@@ -40,10 +42,9 @@ interface Rig {
   compact(revision: number): void;
 }
 
-function newRig(): Rig {
+function newRig(capBytes = 256 * MIB, clock = new BusyClock(0.5)): Rig {
   const backend = openMemoryBackend();
   const store = openStore({ backend, hashSeed: 7 });
-  const clock = new BusyClock(0.5);
   const replies = new Map<number, TxnResponse>();
   const failures = new Map<number, string>();
   const sink: ReplySink = {
@@ -68,7 +69,7 @@ function newRig(): Rig {
     metadata: () => undefined,
   };
   const scheduler = new Scheduler(clock);
-  const memory = new MemoryBudget().account("replies");
+  const memory = new MemoryBudget(Infinity, { replies: capBytes }).account("replies");
   const txns = new ReadTxns({
     access: OPEN_ACCESS,
     clock,
@@ -246,4 +247,47 @@ test("what a transaction has read is counted before the next transaction runs", 
   while (reads.mock.callCount() < 100) clock.runIteration();
   reads.mock.restore();
   assert.ok(memory.usedBytes - usedBytes > 100 * 4096, `${memory.usedBytes - usedBytes} bytes`);
+});
+
+test("a burst of transactions that needs several times the account is answered", () => {
+  const { clock, memory, txns, replies, failures } = newRig(MIB / 4, new BusyClock(0.1));
+  const request = rangesOf(ALL);
+  for (let callId = 1; callId <= 20; callId++) txns.start(callId, request, 100, () => request);
+  while (clock.step()) assert.ok(memory.usedBytes <= memory.capBytes);
+  assert.deepEqual([...failures], []);
+  assert.equal(replies.size, 20);
+  assert.equal(memory.usedBytes, 0);
+});
+
+test("a transaction that has waited for memory is authorized again, and reads the new state", () => {
+  const { clock, memory, txns, replies, failures, put } = newRig(MIB, new BusyClock(0.5));
+  const request = rangesOf({ key: utf8("k10000") });
+  let denial: "permissionDenied" | null = null;
+  txns.startNested(1, rangesOf(ALL), 100, function* () {
+    const verdict = denial;
+    yield;
+    return verdict;
+  });
+  memory.take(MIB);
+  txns.start(2, request, 100, () => request);
+  txns.start(3, request, 100, () => request);
+  txns.cancel(3);
+  clock.runFor(100);
+  put("k10000", "new");
+  denial = "permissionDenied";
+  memory.release(MIB);
+  clock.runFor(100);
+  assert.deepEqual([...failures], [[1, "etcdserver: permission denied"]]);
+  assert.deepEqual([...replies.values()].map(found), [[["1", "new"]]]);
+});
+
+test("the bytes of waiting transactions and the time of a wait are bounded", () => {
+  const { clock, memory, txns, failures } = newRig(MIB, new BusyClock());
+  memory.take(MIB);
+  for (const first of [1, 11]) {
+    for (let at = 0; at < 5; at++) txns.start(first + at, LONG, 100_000, () => LONG);
+    assert.equal(txns.inFlight, 2);
+    clock.runFor(MEMORY_WAIT_MS);
+  }
+  assert.deepEqual([...failures.values()], Array(10).fill("etcdserver: too many requests"));
 });

@@ -18,6 +18,7 @@ import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { HeaderWriter } from "../header.ts";
 import { type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { type LargeReplies } from "./large-replies.ts";
+import { type MemoryWait, MemoryWaits } from "../memory-waits.ts";
 import type { ReadTimes } from "./read-times.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
 
@@ -47,6 +48,13 @@ export interface ReadTxnsOptions {
   readonly txnTimes?: ReadTimes;
 }
 
+/** How a transaction starts again, at a later revision, after it has waited for memory. */
+interface Restart {
+  /** The wait that has led to the present attempt, if there was one. */
+  readonly waited: MemoryWait | undefined;
+  readonly retry: MemoryWait["retry"];
+}
+
 /**
  * Runs read-only transactions, each at one revision. A transaction runs inline while the time slice
  * lasts and then continues as a task, because a hundred full scans can take a minute.
@@ -57,12 +65,14 @@ export class ReadTxns {
   readonly #checker: PlanChecker;
   readonly #executor: Executor;
   readonly #waiting = new Map<CallId, ReadTxn>();
+  readonly #memoryWaits: MemoryWaits;
   readonly #out = new ByteWriter();
   readonly #state = newKeyState();
 
   constructor(options: ReadTxnsOptions) {
     const { store, leases } = options;
     this.#options = options;
+    this.#memoryWaits = new MemoryWaits(options, options.memory);
     this.#comparer = new Comparer(store);
     this.#checker = new PlanChecker(store, leases);
     this.#executor = new Executor(store, new RangeReader(store), true, options.memory.capBytes);
@@ -70,20 +80,29 @@ export class ReadTxns {
 
   /**
    * Answers `request` at the current revision. The request is borrowed, and `own` must return a
-   * copy of it. `own` is called at most once, before `start` returns.
+   * copy of it. `own` is called at most once, before `start` returns. `waited` is given if the call
+   * starts again after a wait for memory.
    */
-  start(callId: CallId, request: TxnRequest, requestBytes: number, own: () => TxnRequest): void {
+  start(
+    callId: CallId,
+    request: TxnRequest,
+    requestBytes: number,
+    own: () => TxnRequest,
+    waited?: MemoryWait,
+  ): void {
     const { store, sink, access } = this.#options;
     const refusal = access.check(callId, { case: "txn", value: request });
     if (refusal !== null) return sink.finish(callId, refusal.code, refusal.message);
     const revision = store.currentRevision;
     const isLong = mayBeLong(request) || this.#namesLargeEntry(request, revision);
     const parts = request.compare.length + request.success.length + request.failure.length;
-    const run = (mayPause: boolean): boolean =>
-      this.#run(callId, mayPause, requestBytes + parts * PART_BYTES, (txn) =>
-        this.#steps(mayPause ? own() : request, revision, txn),
-      );
-    if (!run(isLong)) run(true);
+    const heldBytes = requestBytes + parts * PART_BYTES;
+    if (!isLong && this.#run(callId, heldBytes, this.#steps.bind(this, request, revision))) return;
+    const copy = own();
+    this.#run(callId, heldBytes, this.#steps.bind(this, copy, revision), {
+      waited,
+      retry: (wait) => this.start(callId, copy, requestBytes, () => copy, wait),
+    });
   }
 
   /**
@@ -94,21 +113,30 @@ export class ReadTxns {
     callId: CallId,
     request: TxnRequest,
     heldBytes: number,
-    check: Sliced<RequestError | null>,
+    check: () => Sliced<RequestError | null>,
+    waited?: MemoryWait,
   ): void {
     const steps = this.#steps.bind(this, request, this.#options.store.currentRevision);
-    this.#run(callId, true, heldBytes, function* (txn) {
-      return (yield* check) ?? (yield* steps(txn));
+    function* checkedSteps(txn: ReadTxn): Sliced<TxnResult | RequestError> {
+      return (yield* check()) ?? (yield* steps(txn));
+    }
+    this.#run(callId, heldBytes, checkedSteps, {
+      waited,
+      retry: (wait) => this.startNested(callId, request, heldBytes, check, wait),
     });
   }
 
-  /** Returns false, without an answer, if a short transaction would wait for the disk. */
+  /**
+   * Without `restart`, the transaction is short and must end within this call. If it would have to
+   * wait for the disk or for memory, it gets no answer, and the result is false.
+   */
   #run(
     callId: CallId,
-    isLong: boolean,
     heldBytes: number,
     steps: ReadTxnOptions["steps"],
+    restart?: Restart,
   ): boolean {
+    const isLong = restart !== undefined;
     const { store, clock, scheduler, memory, sink } = this.#options;
     const revision = store.currentRevision;
     const view = isLong ? store.openView(revision, clock.monotonicMs()) : null;
@@ -123,7 +151,12 @@ export class ReadTxns {
       view: view === null || typeof view === "string" ? null : view,
       memory,
       heldBytes: TXN_BYTES + heldBytes,
+      reservedBytes: restart?.waited?.bytes ?? 0,
       steps,
+      onMemoryShort: (bytes) => {
+        this.#waiting.delete(callId);
+        if (restart !== undefined) this.#waitForMemory(callId, heldBytes, bytes, restart);
+      },
       finished: (result) => {
         this.#waiting.delete(callId);
         this.#answer(callId, result, revision);
@@ -136,13 +169,19 @@ export class ReadTxns {
     let outcome = txn.step();
     while (outcome === "again" && (!isLong || scheduler.hasTime("request"))) outcome = txn.step();
     if (outcome === "done") return true;
-    if (isLong) scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
-    else this.cancel(callId);
+    if (!isLong) this.cancel(callId);
+    else if (outcome !== "asleep") scheduler.add(txn, "background", ownerOf(sink.caller(callId)));
     return isLong;
+  }
+
+  #waitForMemory(callId: CallId, requestBytes: number, bytes: number, restart: Restart): void {
+    const sinceMs = restart.waited?.sinceMs ?? this.#options.clock.monotonicMs();
+    this.#memoryWaits.add(callId, { requestBytes, bytes, sinceMs, retry: restart.retry });
   }
 
   /** Frees the state of a cancelled call. */
   cancel(callId: CallId): void {
+    this.#memoryWaits.cancel(callId);
     const txn = this.#waiting.get(callId);
     if (txn === undefined) return;
     txn.cancel();
@@ -152,7 +191,7 @@ export class ReadTxns {
 
   /** Transactions that wait. */
   get inFlight(): number {
-    return this.#waiting.size;
+    return this.#waiting.size + this.#memoryWaits.size;
   }
 
   /** Whether one of the few single keys that `request` names has a large entry. */
@@ -239,6 +278,10 @@ interface ReadTxnOptions {
   readonly memory: MemoryAccount;
   /** Bytes that it holds besides its reply. */
   readonly heldBytes: number;
+  /** The least memory that it takes, from its first step on. */
+  readonly reservedBytes: number;
+  /** The transaction has released all its memory, and should start again with `bytes`. */
+  readonly onMemoryShort: (bytes: number) => void;
   readonly steps: (txn: ReadTxn) => Sliced<TxnResult | RequestError>;
   /** Not called after `cancel`. */
   readonly finished: (result: TxnResult | RequestError) => void;
@@ -269,12 +312,14 @@ class ReadTxn implements Task {
     // The view can expire during a long wait for the disk.
     if (this.view?.isCancelled === true) return this.#finish("timeout");
     this.view?.touch(this.#options.clock.monotonicMs());
-    if (!this.#takeMemory()) return this.#finish("tooManyRequests");
+    if (!this.#takeMemory()) return "asleep";
     const { reads, sink, callId } = this.#options;
     const step = reads.step(this.#steps, ownerOf(sink.caller(callId)));
-    if (!(step instanceof DiskWait) && step.done === true) return this.#finish(step.value);
+    const result = !(step instanceof DiskWait) && step.done === true ? step.value : null;
+    if (typeof result === "string") return this.#finish(result);
     // Invariant: what a step has built is counted at once. Thousands may run before its next turn.
-    if (!this.#takeMemory()) return this.#finish("tooManyRequests");
+    if (!this.#takeMemory(result)) return "asleep";
+    if (result !== null) return this.#finish(result);
     if (step instanceof DiskWait) return step;
     return "again";
   }
@@ -293,13 +338,19 @@ class ReadTxn implements Task {
     return "done";
   }
 
-  /** Reserves memory for the reply. Returns false if the account is full. */
-  #takeMemory(): boolean {
-    const { memory, heldBytes } = this.#options;
+  /** Reserves the reply's memory. If the account is full, ends this attempt and returns false. */
+  #takeMemory(result: TxnResult | null = null): boolean {
+    const { memory, heldBytes, reservedBytes } = this.#options;
     const runBytes = this.run === null ? 0 : this.run.replyBytes + this.run.rangeBytes;
-    const more = heldBytes + runBytes - this.#takenBytes;
+    const neededBytes = Math.max(heldBytes + (result?.bytes ?? runBytes), reservedBytes);
+    const more = neededBytes - this.#takenBytes;
     if (more <= 0) return true;
-    if (!memory.tryTakeFor(this.#options.callId, more, this.#takenBytes)) return false;
+    if (!memory.tryTakeFor(this.#options.callId, more, this.#takenBytes)) {
+      this.cancel();
+      // The size of an unfinished reply is unknown. Doubling keeps the number of attempts small.
+      this.#options.onMemoryShort(neededBytes + (result === null ? runBytes : 0));
+      return false;
+    }
     this.#takenBytes += more;
     return true;
   }

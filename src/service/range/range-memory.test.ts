@@ -20,7 +20,7 @@ import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
-import { MEMORY_WAIT_MS } from "./memory-waits.ts";
+import { MEMORY_WAIT_MS } from "../memory-waits.ts";
 import { RangeService } from "./range-service.ts";
 import { OPEN_ACCESS } from "../testing/open-access.ts";
 

@@ -28,7 +28,7 @@ import type { ReadTimes } from "../kv/read-times.ts";
 import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { UnreadReplies } from "../unread-replies.ts";
 import { LargeRange, largeRangeBytes } from "./large-range.ts";
-import { type MemoryWait, MemoryWaits } from "./memory-waits.ts";
+import { type MemoryWait, MemoryWaits } from "../memory-waits.ts";
 import { OneWalk, RangeSource, WrittenFeed } from "./range-source.ts";
 import { FIRST_CHUNK_KEYS, RangeStream, rangeStreamBytes } from "./range-stream.ts";
 import { copyRequest, rangeTail, revisionError } from "./range-messages.ts";
@@ -45,7 +45,7 @@ const SMALL_ENTRY_BYTES = 16 * 1024;
 const PULLED_ENTRY_BYTES = 2048;
 /** Replies with more entries are made while the reader takes them. */
 const SMALL_REPLY_KEYS = 2000;
-/** A request with a longer key and range end cannot wait for memory, as no account counts them. */
+/** A request with a longer key and range end does not wait for memory: it would fill the queue. */
 const WAITING_KEY_BYTES_MAX = 1024;
 
 /** Maximum bytes of a sorted stream, which is built in one step. */
@@ -61,7 +61,7 @@ function isSorting({ sortTarget, countOnly, rangeEnd }: RangeRequest): boolean {
   return sortTarget !== SortTarget.key && !countOnly && rangeEnd.length > 0;
 }
 
-type Retry = MemoryWait["retry"];
+type Retry = (request: RangeRequest, wait: MemoryWait) => void;
 
 /** What is needed to answer ranges. */
 export interface RangeContext {
@@ -190,8 +190,7 @@ export class RangeService {
       callId,
       revision,
       rangeStreamBytes(request),
-      this.#waiter(callId, request, (wait) =>
-        this.rangeStream(callId, wait.request, maxRequestBytes),
+      this.#waiter(callId, request, (copy) => this.rangeStream(callId, copy, maxRequestBytes),
       ),
     );
     if (view === null) return;
@@ -297,7 +296,7 @@ export class RangeService {
       callId,
       revision,
       PULLED_ENTRY_BYTES,
-      this.#waiter(callId, request, (wait) => this.range(callId, wait.request)),
+      this.#waiter(callId, request, (copy) => this.range(callId, copy)),
     );
     if (view === null) return;
     const memory = this.#memory;
@@ -397,7 +396,7 @@ export class RangeService {
   #startLarge(callId: CallId, request: RangeRequest, revision: number, waited?: MemoryWait): void {
     const { clock, store, scheduler, sink } = this.#context;
     const reservedBytes = waited?.bytes ?? largeRangeBytes(request);
-    const retry: Retry = (wait) => this.range(callId, wait.request, wait);
+    const retry: Retry = (kept, wait) => this.range(callId, kept, wait);
     const view = this.#admit(callId, revision, reservedBytes, this.#waiter(callId, request, retry));
     if (view === null) return;
     const out = this.#begin();
@@ -452,11 +451,13 @@ export class RangeService {
   /** Returns a function that queues the call until so many bytes are free, or refuses the call. */
   #waiter(callId: CallId, request: RangeRequest, retry: Retry, earlier?: MemoryWait) {
     return (bytes: number): void => {
-      if (request.key.length + request.rangeEnd.length > WAITING_KEY_BYTES_MAX) {
+      const requestBytes = request.key.length + request.rangeEnd.length;
+      if (requestBytes > WAITING_KEY_BYTES_MAX) {
         return this.#fail(callId, WIRE_ERRORS.tooManyRequests);
       }
       const sinceMs = earlier?.sinceMs ?? this.#context.clock.monotonicMs();
-      this.#waits.add(callId, { request: copyRequest(request), bytes, sinceMs, retry });
+      const copy = copyRequest(request);
+      this.#waits.add(callId, { requestBytes, bytes, sinceMs, retry: (wait) => retry(copy, wait) });
     };
   }
 

@@ -11,6 +11,16 @@ const WAITING_FRACTION_MAX = 1 / 64;
 /** The generators, closures and timers of a request that waits. */
 const FLOW_BYTES = 4096;
 
+/** A request has failed, because the `bytes` that it needs while it waits were not free. */
+export class MemoryShort extends Failure {
+  readonly bytes: number;
+
+  constructor(bytes: number) {
+    super("tooManyRequests");
+    this.bytes = bytes;
+  }
+}
+
 /** It counts against the share of the call's client, and is free as soon as the call has ended. */
 export class CallMemory {
   heldBytes = 0;
@@ -84,12 +94,12 @@ export class CallMemories {
     this.#answers = host.platform.memory.account("ranges");
   }
 
-  /** Counts a request that waits, and its `bytes`. @throws Failure if memory is short. */
+  /** Counts a request that waits, and its `bytes`. @throws MemoryShort */
   forRequest(callId: CallId, bytes = 0): CallMemory {
     const memory = this.#openIn(this.#requests, callId);
     if (memory.tryTake(FLOW_BYTES + bytes)) return memory;
     memory[Symbol.dispose]();
-    throw new Failure("tooManyRequests");
+    throw new MemoryShort(FLOW_BYTES + bytes);
   }
 
   /** For the answers of the groups, and the response. @throws Failure if the call has ended. */

@@ -14,6 +14,7 @@ import type { CallId } from "../../rpc/rpc.ts";
 import { checkRange } from "../../service/kv/check.ts";
 import { isSerializable } from "../../service/kv/kv-service.ts";
 import { type DecodedWrite, KvWrites, type WriteTarget } from "../../service/kv/kv-writes.ts";
+import { MemoryWaits } from "../../service/memory-waits.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { copyRequest } from "../../service/range/range-messages.ts";
 import type { Quota } from "../../state/apply/quota.ts";
@@ -25,7 +26,7 @@ import { type Chunks, NO_CHUNKS } from "../../state/kv/txn/result.ts";
 import type { WriteRequest } from "../protocol/direct-write.ts";
 import { Footprint, txnOf } from "../protocol/footprint.ts";
 import { sortInSteps } from "../protocol/sort.ts";
-import type { CallMemories, CallMemory } from "./call-memory.ts";
+import { type CallMemories, type CallMemory, MemoryShort } from "./call-memory.ts";
 import type { Coordinator, Job, Outcome } from "./coordinator.ts";
 import type { CutReader } from "./cut-reader.ts";
 import { DirectCalls, WRITE_KINDS } from "./direct-calls.ts";
@@ -83,6 +84,7 @@ export class KvCalls implements WriteTarget {
   readonly #options: KvCallsOptions;
   /** The keys of a lease come without pages, so a client lists each lease once at a time. */
   readonly #listings: Windows;
+  readonly #memoryWaits: MemoryWaits;
 
   constructor(options: KvCallsOptions) {
     this.#options = options;
@@ -91,6 +93,8 @@ export class KvCalls implements WriteTarget {
     const { scheduler, sink, access, gate, noSpace } = host.service;
     const { store, config } = host;
     const { maxTxnOps } = config;
+    const { clock, memory } = host.platform;
+    this.#memoryWaits = new MemoryWaits({ clock, scheduler, sink }, memory.account("pendingReads"));
     // The control group's store has no keys, so the groups estimate the work of a transaction.
     this.writes = new KvWrites(
       { store, scheduler, sink, access, gate, quota, noSpace, maxTxnOps, maxTxnRepeatedKeys: 0 },
@@ -100,7 +104,7 @@ export class KvCalls implements WriteTarget {
     this.#direct = new DirectCalls({ host, sequencer, batches, permissions, onDeclined });
     const onSkipped = (callId: CallId, key: Uint8Array): void => {
       const request = { ...pb.createRangeRequest(), key, serializable: true };
-      this.#runTimed("Range", callId, this.#range(callId, request, key.length));
+      this.#runRange(callId, request, key.length);
     };
     this.#gets = new GetBatches({ host, flows, client, sequencer, onSkipped });
   }
@@ -110,7 +114,7 @@ export class KvCalls implements WriteTarget {
     const error = checkRange(request);
     if (error !== null) this.fail(callId, WIRE_ERRORS[error]);
     else if (isGet(request)) this.#gets.add(callId, request);
-    else this.#runTimed("Range", callId, this.#range(callId, copyRequest(request), end - start));
+    else this.#runRange(callId, copyRequest(request), end - start);
   }
 
   write(callId: CallId, field: RequestField, raw: ByteSpan, decoded: DecodedWrite | null): void {
@@ -126,13 +130,16 @@ export class KvCalls implements WriteTarget {
 
   readTxn(callId: CallId, _txn: pb.TxnRequest, raw: ByteSpan): void {
     const bytes = copyOfSpan(raw);
-    const flow = this.#read(callId, pb.decodeTxnRequest(bytes, 0, bytes.length), bytes.length);
-    this.#runTimed("ReadonlyTxn", callId, this.#encodeTxn(callId, flow));
+    this.#runRead("ReadonlyTxn", callId, bytes.length, () => {
+      const txn = pb.decodeTxnRequest(bytes, 0, bytes.length);
+      return this.#encodeTxn(callId, this.#read(callId, txn, bytes.length));
+    });
   }
 
   /** Frees what an ended call holds. A write that was sent cannot be taken back. */
   cancel(callId: CallId): void {
     this.writes.cancel(callId);
+    this.#memoryWaits.cancel(callId);
     this.#options.memories.cancel(callId);
   }
 
@@ -168,18 +175,22 @@ export class KvCalls implements WriteTarget {
 
   /** Answers a unary call with the message or the failure of `flow`. */
   run(callId: CallId, flow: Flow<Message>, onEnd?: (isSuccess: boolean) => void): void {
-    const { host, flows } = this.#options;
+    this.#options.flows.run(flow, (outcome) => {
+      onEnd?.(!(outcome instanceof Failure));
+      this.#answer(callId, outcome);
+    });
+  }
+
+  #answer(callId: CallId, outcome: Message | Failure): void {
+    const { host } = this.#options;
     const { replies } = host.service;
     const isRange = host.dispatcher.calls.find(callId)?.method.name === "Range";
     const refusal = isRange ? WIRE_ERRORS.tooManyRequests : WIRE_ERRORS.replyTooLarge;
-    flows.run(flow, (outcome) => {
-      onEnd?.(!(outcome instanceof Failure));
       if (outcome instanceof Failure) return this.refuse(callId, outcome);
       if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome, refusal);
       const bytes = outcome.length;
       if (bytes <= SMALL_REPLY_BYTES) host.service.sink.reply(callId, outcome, 0, bytes);
       else replies.chunks(callId, outcome, NO_CHUNKS, refusal);
-    });
   }
 
   /** Ends a call with a failure, which counts in the metrics if it is a denial. */
@@ -195,6 +206,26 @@ export class KvCalls implements WriteTarget {
     const { flows, host } = this.#options;
     const startMs = sinceMs ?? flows.nowMs;
     this.run(callId, flow, (isDone) => host.observeRequest(type, isDone, flows.nowMs - startMs));
+  }
+
+  #runRange(callId: CallId, request: pb.RangeRequest, bytes: number): void {
+    this.#runRead("Range", callId, bytes, () => this.#range(callId, request, bytes));
+  }
+
+  /** Like `#runTimed`, for a read. If memory is short, the read waits and starts a new flow. */
+  #runRead(type: string, callId: CallId, requestBytes: number, start: () => Flow<Message>): void {
+    const { flows, host } = this.#options;
+    const sinceMs = flows.nowMs;
+    const attempt = (): void =>
+      flows.run(start(), (outcome) => {
+        if (outcome instanceof MemoryShort) {
+          const { bytes } = outcome;
+          return this.#memoryWaits.add(callId, { requestBytes, bytes, sinceMs, retry: attempt });
+        }
+        host.observeRequest(type, !(outcome instanceof Failure), flows.nowMs - sinceMs);
+        this.#answer(callId, outcome);
+      });
+    attempt();
   }
 
   *#range(callId: CallId, request: pb.RangeRequest, bytes: number): Flow<Message> {

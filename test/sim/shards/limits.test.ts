@@ -280,3 +280,19 @@ test("a member with an almost full disk refuses puts to its shards, but not dele
   bytesOf(world.call(machine, "DeleteRange", pb.encodeDeleteRangeRequestToBytes(deletion)));
   assert.equal(world.get(machine, there), undefined);
 });
+
+test("1,200 waiters of a lock read at once in a small container, and none is refused", () => {
+  const { world, machine } = started(1, { shards: 2, memoryLimitBytes: 256 * MIB });
+  fill(world, 3);
+  const value = { ...pb.createRangeRequest(), ...ALL, limit: 1, sortOrder: 2, sortTarget: 2 };
+  const success = [{ request: { case: "requestRange", value } } as const];
+  const txn = pb.encodeTxnRequestToBytes({ compare: [], success, failure: [] });
+  const ends: string[] = [];
+  const onEnd = (outcome: Outcome): void => void ends.push(outcome.ok ? "ok" : outcome.text);
+  for (let pair = 0; pair < 600; pair++) {
+    machine.member!.call("Range", rangeBytes(value), onEnd);
+    machine.member!.call("Txn", txn, onEnd);
+  }
+  assert.ok(world.clock.runUntil(() => ends.length === 1200, LIMIT_MS));
+  assert.deepEqual([...new Set(ends)], ["ok"]);
+});

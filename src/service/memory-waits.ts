@@ -1,19 +1,23 @@
-import type { Clock } from "../../platform/clock.ts";
-import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
-import type { RangeRequest } from "../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../../rpc/errors.ts";
-import type { CallId, ReplySink } from "../../rpc/rpc.ts";
+import type { Clock } from "../platform/clock.ts";
+import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
+import type { Scheduler, StepOutcome, Task } from "../platform/sched/scheduler.ts";
+import { WIRE_ERRORS } from "../rpc/errors.ts";
+import type { CallId, ReplySink } from "../rpc/rpc.ts";
 
 /** The longest wait of a call whose deadline is not earlier. It equals etcd's request timeout. */
 export const MEMORY_WAIT_MS = 7000;
-/** A waiting call takes about a KiB here, so the queue stays below a quarter of its account. */
-const ACCOUNT_BYTES_PER_WAIT = 4096;
+/** The least memory of a waiting call. It includes a short request. */
+const WAIT_BYTES_MIN = 1024;
+/** The waiting calls together hold at most this fraction of their account's cap, outside it. */
+const QUEUE_FRACTION = 1 / 4;
+/** The interval at which the queue looks for free memory. An account does not report releases. */
+const POLL_MS = 10;
 
 /** A call that needs more memory than is free. */
 export interface MemoryWait {
-  /** A copy that does not refer to the socket's buffer. */
-  readonly request: RangeRequest;
+  /** The memory of the copy of the request that `retry` keeps. */
+  readonly requestBytes: number;
+  /** The memory that the call waits for. */
   readonly bytes: number;
   /** When the call first had to wait, in monotonic ms. */
   readonly sinceMs: number;
@@ -28,7 +32,7 @@ interface MemoryWaitsContext {
 }
 
 /**
- * The calls that wait for space in a memory account, the oldest first.
+ * The reads that wait for space in a memory account, the oldest first.
  *
  * Invariant: a waiting call holds nothing of the account, and no view.
  */
@@ -36,6 +40,8 @@ export class MemoryWaits implements Task {
   readonly #context: MemoryWaitsContext;
   readonly #memory: MemoryAccount;
   readonly #waits = new Map<CallId, MemoryWait>();
+  #queuedBytes = 0;
+  #isPollDue = false;
 
   constructor(context: MemoryWaitsContext, memory: MemoryAccount) {
     this.#context = context;
@@ -48,16 +54,22 @@ export class MemoryWaits implements Task {
 
   /** Queues a call, or refuses it if the queue is full or the call has waited too long. */
   add(callId: CallId, wait: MemoryWait): void {
-    const isFull = this.#waits.size * ACCOUNT_BYTES_PER_WAIT >= this.#memory.capBytes;
-    if (isFull || this.#isLate(wait)) this.#refuse(callId);
-    else this.#waits.set(callId, wait);
+    const queuedBytes = this.#queuedBytes + costOf(wait);
+    const isFull = queuedBytes > this.#memory.capBytes * QUEUE_FRACTION;
+    if (isFull || this.#isLate(wait)) return this.#refuse(callId);
+    this.#queuedBytes = queuedBytes;
+    this.#waits.set(callId, wait);
+    this.#pollLater();
   }
 
   cancel(callId: CallId): void {
+    const wait = this.#waits.get(callId);
+    if (wait === undefined) return;
     this.#waits.delete(callId);
+    this.#queuedBytes -= costOf(wait);
   }
 
-  /** Call once a tick, and when memory may have become free. */
+  /** Looks for free memory now, and not only at the next poll. */
   wake(): void {
     if (this.#waits.size > 0) this.#context.scheduler.add(this);
   }
@@ -67,8 +79,11 @@ export class MemoryWaits implements Task {
     if (first === undefined) return "done";
     const [callId, wait] = first;
     const fits = this.#memory.hasSpace(wait.bytes);
-    if (!fits && !this.#isLate(wait)) return "done";
-    this.#waits.delete(callId);
+    if (!fits && !this.#isLate(wait)) {
+      this.#pollLater();
+      return "asleep";
+    }
+    this.cancel(callId);
     try {
       if (fits) wait.retry(wait);
       else this.#refuse(callId);
@@ -76,6 +91,16 @@ export class MemoryWaits implements Task {
       this.#context.sink.fault(callId, error);
     }
     return "again";
+  }
+
+  /** Only `step` starts the timer again, so the polling ends when the scheduler stops. */
+  #pollLater(): void {
+    if (this.#isPollDue) return;
+    this.#isPollDue = true;
+    this.#context.clock.startTimer(POLL_MS, () => {
+      this.#isPollDue = false;
+      this.wake();
+    });
   }
 
   #isLate({ sinceMs }: MemoryWait): boolean {
@@ -86,4 +111,8 @@ export class MemoryWaits implements Task {
     const { code, message } = WIRE_ERRORS.tooManyRequests;
     this.#context.sink.finish(callId, code, message);
   }
+}
+
+function costOf({ requestBytes }: MemoryWait): number {
+  return Math.max(requestBytes, WAIT_BYTES_MIN);
 }
