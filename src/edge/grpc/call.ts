@@ -37,6 +37,8 @@ export interface CallConnection {
   readonly share: FairShare;
   memoryUsedBytes: number;
   livenessCalls: number;
+  /** See `Flushable.fullWatches`. Only `GrpcCall.setFull` changes it. */
+  fullWatches: number;
   scheduleFlush(): void;
   makeRoom(bytes: number): void;
   chargeQueued(): void;
@@ -60,6 +62,8 @@ export class GrpcCall {
   headersSent = false;
   /** True when the client will send no more. */
   clientEnded = false;
+  isWatch = false;
+  #isFullWatch = false;
   /** True when replies may be compressed with gzip. */
   gzip = false;
   headerBlock: Uint8Array = PLAIN_HEADER_BLOCK;
@@ -97,5 +101,12 @@ export class GrpcCall {
     if (this.fieldCount > KEPT_FIELDS_MAX) this.fields.length = 0;
     else for (let i = 0; i < this.fieldCount; i++) this.fields[i] = VACANT_FIELD;
     this.fieldCount = 0;
+  }
+
+  /** Records whether the service waits until this live call's queued output is sent. */
+  setFull(isFull: boolean): void {
+    if (!this.isWatch || isFull === this.#isFullWatch) return;
+    this.#isFullWatch = isFull;
+    this.connection!.fullWatches += isFull ? 1 : -1;
   }
 }

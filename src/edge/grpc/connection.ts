@@ -45,6 +45,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   readonly caller: Caller;
   /** Open calls of the liveness lane, such as keep-alive streams. */
   livenessCalls = 0;
+  fullWatches = 0;
   flushDue = false;
   backlogged = false;
   readonly held: Uint8Array[] = [];
@@ -331,6 +332,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   onWritable(streamId: number): void {
     const call = this.streams.get(streamId);
     if (call === null) return this.plain.exchanges.get(streamId)?.listener?.onWritable();
+    call.setFull(false);
     if (call.source !== null) this.#owner.replies.sourceDone(call);
     else this.#core.dispatcher.writable(call.callId);
   }

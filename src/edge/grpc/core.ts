@@ -210,6 +210,7 @@ export class ServerCore {
     const { durations } = this.counters;
     durations?.[call.methodId]?.observe((this.clock.monotonicMs() - call.startedMs) / 1000);
     connection.streams.remove(call);
+    call.setFull(false);
     if (call.lane === "liveness") connection.livenessCalls--;
     this.hold(connection, -CALL_RECORD_BYTES);
     if (call.chargedBytes > 0) this.charge(call, 0);

@@ -25,6 +25,7 @@ function newRig(): Rig {
       let left = slices;
       return {
         flushDue: false,
+        fullWatches: 0,
         get backlogged() {
           return left > 0 && left < slices;
         },

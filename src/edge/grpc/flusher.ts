@@ -8,6 +8,8 @@ export interface Flushable {
   flushDue: boolean;
   /** True if the last flush left output unsent. */
   readonly backlogged: boolean;
+  /** How many of its watch streams can take no event until their output is sent. */
+  readonly fullWatches: number;
   /**
    * Sends output until `untilMs` (monotonic), or up to FLUSH_SLICE_BYTES if that is 0. Returns true
    * if there is more and the socket would accept it.
@@ -21,7 +23,7 @@ const CLOCK_EVERY = 16;
 /**
  * Sends the output of all connections at the end of an event-loop iteration, so that each needs one
  * write for all its frames. Small replies go first. Backlogged connections follow round robin, at
- * a lower priority.
+ * a lower priority. A connection with a full watch stream also sends in the time slice of watches.
  */
 export class Flusher {
   readonly #clock: Clock;
@@ -29,6 +31,7 @@ export class Flusher {
   readonly #beforeFlush: () => void;
   readonly #small = new Queue<Flushable>();
   readonly #backlogged = new Queue<Flushable>();
+  readonly #withFullWatches = new Set<Flushable>();
 
   /** `beforeFlush` may add output that should be part of the same writes. */
   constructor(clock: Clock, scheduler: Scheduler, beforeFlush: () => void) {
@@ -39,6 +42,10 @@ export class Flusher {
 
   /** Queues `connection` for a flush. */
   add(connection: Flushable): void {
+    if (connection.fullWatches > 0) {
+      this.#withFullWatches.add(connection);
+      this.#scheduler.add(this.#flushWatches, "watch");
+    }
     if (connection.flushDue) return;
     connection.flushDue = true;
     if (connection.backlogged) {
@@ -68,6 +75,16 @@ export class Flusher {
       const connection = this.#backlogged.shift();
       if (connection !== undefined) this.#flush(connection, deadlineMs);
       return this.#backlogged.size === 0 ? "done" : "again";
+    },
+  };
+
+  readonly #flushWatches: Task = {
+    step: (deadlineMs) => {
+      const [connection] = this.#withFullWatches;
+      if (connection === undefined) return "done";
+      this.#withFullWatches.delete(connection);
+      if (connection.flush(deadlineMs)) this.add(connection);
+      return this.#withFullWatches.size === 0 ? "done" : "again";
     },
   };
 

@@ -77,6 +77,7 @@ export class Replies implements FrontEnd {
     this.#countSent(call);
     const more = connection.h2.sendMessage(call.streamId, this.#parts, false);
     this.#parts.bytes = NOTHING;
+    if (!more) call.setFull(true);
     connection.scheduleFlush();
     return more;
   }
@@ -101,6 +102,7 @@ export class Replies implements FrontEnd {
     framed.end = end;
     const more = connection.h2.sendMessage(call.streamId, framed, false);
     framed.bytes = NOTHING;
+    if (!more) call.setFull(true);
     connection.scheduleFlush();
     return more;
   }
@@ -199,6 +201,7 @@ export class Replies implements FrontEnd {
     writePrefix(this.#prefix, FLAG_PLAIN, totalBytes);
     const parts: SourceParts = { prefix: this.#prefix, totalBytes, source, trailerBlock: null };
     call.source = source;
+    call.setFull(true);
     const { streamId } = call;
     source.wakeWith?.(() => {
       connection.h2.resumeSource(streamId);

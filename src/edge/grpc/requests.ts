@@ -83,6 +83,7 @@ export class Requests implements MessageHandler {
     if (counters.durations !== null) call.startedMs = core.clock.monotonicMs();
     call.kind = core.methods.kinds[methodId] ?? "unary";
     call.lane = core.dispatcher.methods[methodId]!.lane;
+    call.isWatch = core.dispatcher.methods[methodId]!.name === "Watch";
     if (call.lane === "liveness") connection.livenessCalls++;
     call.clientEnded = ended;
     call.gzip = head.gzip;

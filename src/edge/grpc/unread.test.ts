@@ -209,3 +209,22 @@ test("output that a socket has sent leaves the account before the next flush", (
   (core.findCall(callId)!.connection as GrpcConnection).drained();
   assert.equal(core.unreadBytes, 0);
 });
+
+test("only a watch that waits for its output gives a connection the time slice of watches", () => {
+  const rig = new ServerRig();
+  const client = rig.client([4, 0]);
+  client.send(windowUpdate(0, WINDOW_BYTES));
+  for (const [at, path] of [PATHS.watch, PATHS.watch, PATHS.keepAlive].entries()) {
+    client.send(headers(2 * at + 1, grpcBlock(path), false));
+  }
+  rig.settle();
+  const { callIds, sink } = rig.service;
+  const connection = rig.server.core.findCall(callIds[0]!)!.connection!;
+  for (const callId of callIds) rig.service.send(callId, "x".repeat(100_000));
+  assert.equal(connection.fullWatches, 2);
+  client.send(windowUpdate(1, WINDOW_BYTES));
+  rig.settle();
+  assert.equal(connection.fullWatches, 1);
+  sink.finish(callIds[1]!, 0, "");
+  assert.equal(connection.fullWatches, 0);
+});

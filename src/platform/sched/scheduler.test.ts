@@ -9,6 +9,7 @@ import {
   Scheduler,
   SLICE_MS,
   type Task,
+  WATCH_SLICE_MS_MAX,
 } from "./scheduler.ts";
 
 function newRig() {
@@ -63,6 +64,16 @@ for (const priority of ["bulk", "background"] as const) {
     assert.equal(sliceAfter(0), base, "idle time earns nothing");
   });
 }
+
+test("watch events that are left over get four times their wait, within a bound", () => {
+  const { clock, scheduler, task, iterate } = newRig();
+  scheduler.add(task("w", 100, 1), "watch");
+  assert.equal(iterate().length, SLICE_MS.watch);
+  clock.spentMs += 1;
+  assert.equal(iterate().length, 4);
+  clock.spentMs += 500;
+  assert.equal(iterate().length, WATCH_SLICE_MS_MAX);
+});
 
 test("an owner with many tasks gets as many steps as an owner with one", () => {
   const { scheduler, task, iterate } = newRig();

@@ -22,7 +22,7 @@ export const SLICE_MS = {
   apply: 1,
   /** Answering short reads and HTTP requests. */
   request: 1,
-  /** Delivering new events to synced watchers. */
+  /** Delivering recent events to watchers, and writing the output that watch streams wait for. */
   watch: 1,
   /** Queued lease renewals and HTTP health checks. They are cheap, and wait for no other task. */
   liveness: 0.5,
@@ -32,14 +32,31 @@ export const SLICE_MS = {
   background: 0.5,
 } as const;
 
+/** How a slice grows after the previous one has left work to do. */
+interface Growth {
+  /** The slice lasts this multiple of the time for which its tasks have waited. */
+  readonly shareOfWait: number;
+  readonly sliceMsMax: number;
+}
+
+/** Bulk and background slices grow to this at most: their share when all other slices are full. */
+export const GROWN_SLICE_MS_MAX = 3;
+/** The watch slice grows to this at most: a tenth of the default heartbeat interval. */
+export const WATCH_SLICE_MS_MAX = 10;
+
+const NO_GROWTH: Growth = { shareOfWait: 0, sliceMsMax: 0 };
+
 /**
  * Under load an iteration is long, and a fixed slice would be a twentieth of it: lists would crawl,
- * and a watcher that is behind would never catch up. So a slice of these priorities grows to this
- * fraction of the time for which its tasks have waited.
+ * and a watcher that is behind would never catch up.
  */
-const SHARE_OF_WAIT: Partial<Record<Priority, number>> = { bulk: 1 / 3, background: 1 / 3 };
-/** A slice grows to this at most, which is its share when all other slices are full. */
-export const GROWN_SLICE_MS_MAX = 3;
+const GROWTH: Partial<Record<Priority, Growth>> = {
+  bulk: { shareOfWait: 1 / 3, sliceMsMax: GROWN_SLICE_MS_MAX },
+  background: { shareOfWait: 1 / 3, sliceMsMax: GROWN_SLICE_MS_MAX },
+  // Sending a change to its watchers can cost several times as much as writing it. A watcher whose
+  // client does not read has no task, and so takes none of this time from the writers.
+  watch: { shareOfWait: 4, sliceMsMax: WATCH_SLICE_MS_MAX },
+};
 
 /** Ends a slice in the simulator, whose time stands still meanwhile. Real time runs out first. */
 const SLICE_STEPS_MAX = 4096;
@@ -61,19 +78,19 @@ class Lane {
   /** The end of the current slice; 0 if none has begun. */
   #deadlineMs = 0;
   #isScheduled = false;
-  readonly #shareOfWait: number;
+  readonly #growth: Growth;
   /** When the last slice ended, if it left work to do. */
   #waitsSinceMs: number | null = null;
 
   constructor(
     clock: Clock,
     sliceMs: number,
-    shareOfWait = 0,
+    growth = NO_GROWTH,
     defer = (slice: () => void) => clock.defer(slice),
   ) {
     this.#clock = clock;
     this.#sliceMs = sliceMs;
-    this.#shareOfWait = shareOfWait;
+    this.#growth = growth;
     this.#defer = defer;
   }
 
@@ -104,8 +121,9 @@ class Lane {
 
   #runSlice(): void {
     let nowMs = this.#clock.monotonicMs();
-    const shareMs = (nowMs - (this.#waitsSinceMs ?? nowMs)) * this.#shareOfWait;
-    this.#deadlineMs = nowMs + Math.max(this.#sliceMs, Math.min(shareMs, GROWN_SLICE_MS_MAX));
+    const { shareOfWait, sliceMsMax } = this.#growth;
+    const shareMs = (nowMs - (this.#waitsSinceMs ?? nowMs)) * shareOfWait;
+    this.#deadlineMs = nowMs + Math.max(this.#sliceMs, Math.min(shareMs, sliceMsMax));
     for (let left = SLICE_STEPS_MAX; left > 0 && nowMs < this.#deadlineMs; left -= 1) {
       this.queue.step(this.#deadlineMs, nowMs);
       if (this.queue.size === 0) return;
@@ -140,7 +158,7 @@ export class Scheduler {
     const paced = isNetworkBehind && pacedDefer(clock, isNetworkBehind);
     for (const priority of Object.keys(SLICE_MS) as Priority[]) {
       const defer = UNPACED.includes(priority) ? undefined : paced;
-      this.#lanes[priority] = new Lane(clock, SLICE_MS[priority], SHARE_OF_WAIT[priority], defer);
+      this.#lanes[priority] = new Lane(clock, SLICE_MS[priority], GROWTH[priority], defer);
     }
   }
 
@@ -210,7 +228,7 @@ export class Scheduler {
   throttled(writes: () => Writes): Scheduler {
     const clock = this.#clock;
     const throttle = new TransferThrottle({ clock, writes });
-    const background = new Lane(clock, SLICE_MS.background, 0, (slice) => throttle.next(slice));
+    const background = new Lane(clock, SLICE_MS.background, NO_GROWTH, (slice) => throttle.next(slice));
     const child = this.scope();
     child.#lanes = { ...this.#lanes, background };
     return child;

@@ -201,7 +201,14 @@ export class WatchHub {
       due.shift()!.done(this.position);
     }
     // A watcher that was full for a moment keeps its share. With less it would never catch up.
-    return isBusy || this.#catchUp.stepNear(nowMs);
+    return isBusy || this.#stepResuming() || this.#catchUp.stepNear(nowMs);
+  }
+
+  /** Resumes a batch of parked watchers, and assigns a batch. Returns false if none is resumed. */
+  #stepResuming(): boolean {
+    if (!this.#stepQueue(this.#resuming, this.#resumeOne)) return false;
+    this.#assignArrivals();
+    return true;
   }
 
   /** If the disk stalls, the watchers that need it go on waiting in catch-up. */

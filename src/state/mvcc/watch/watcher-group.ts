@@ -18,9 +18,10 @@ const REVISIONS_PER_SLICE = 1000;
 const SLICE_BYTES = 32 * 1024;
 /**
  * From this mean size of a revision's events on, a watcher that catches up gets longer slices. They
- * are streamed, which saves two copies, and the watcher is not parked after every event.
+ * are streamed, which saves two copies, and the watcher is not parked after every event. But each
+ * watcher then reads the events by itself, so events that fit into a stream's queue stay shared.
  */
-const LARGE_REVISION_BYTES = 16 * 1024;
+const LARGE_REVISION_BYTES = 64 * 1024;
 /** With the largest event added, such a slice stays below the 4 MiB that gRPC clients accept. */
 const LARGE_SLICE_BYTES = 768 * 1024;
 /**
