@@ -1,6 +1,7 @@
 import type { Clock, TimerHandle } from "../platform/clock.ts";
 import type { ByteSocket } from "../platform/network.ts";
 import type { ClientTable } from "../platform/sched/client-table.ts";
+import type { LimitLog } from "../platform/sched/limit-log.ts";
 import type { MemoryBudget } from "../platform/sched/memory-budget.ts";
 import { Sniffer, type SnifferOwner, type Takeover } from "./sniffer.ts";
 
@@ -32,6 +33,7 @@ export class ClientPort implements SnifferOwner {
   readonly http2: Takeover;
   readonly http1: Takeover | null;
   readonly #clock: Clock;
+  readonly #limitLog: LimitLog;
   /**
    * Connections whose protocol is not known yet, oldest first, with the time when each was
    * accepted.
@@ -41,6 +43,7 @@ export class ClientPort implements SnifferOwner {
 
   constructor(options: ClientPortOptions) {
     this.#clock = options.clock;
+    this.#limitLog = options.memory.limitLog;
     this.clients = options.memory.clients;
     this.http2 = options.http2;
     this.http1 = options.http1 ?? null;
@@ -63,7 +66,8 @@ export class ClientPort implements SnifferOwner {
     if (!this.clients.add(sniffer, this.#clock)) return socket.destroy();
     if (this.#undecided.size >= UNDECIDED_MAX) {
       const [oldest] = this.#undecided.keys();
-      oldest?.drop();
+      this.#limitLog.reachedAt("too many silent connections", oldest!.remoteAddress);
+      oldest!.drop();
     }
     this.#undecided.set(sniffer, this.#clock.monotonicMs());
     this.#timer ??= this.#clock.startTimer(SWEEP_MS, this.#sweep);

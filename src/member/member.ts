@@ -280,7 +280,7 @@ class RunningMember implements MemberRun {
   }
 
   async #bind(): Promise<void> {
-    await this.#tls.open();
+    await this.#tls.open(this.#platform.memory.limitLog);
     const config = this.#config;
     const { clientPort, httpPort, metricsPort } = this.#frontEnds;
     const bound = await this.#clientListeners.bind("client", config.listenClientUrls, clientPort);

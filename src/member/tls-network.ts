@@ -1,6 +1,7 @@
 import type { Address, ByteSocket, Listener, Network } from "../platform/network.ts";
 import type { Platform } from "../platform/platform.ts";
-import { type TlsEndpoint, TlsFileError, type TlsRole } from "../platform/tls.ts";
+import type { LimitLog } from "../platform/sched/limit-log.ts";
+import { type OnTlsLimit, type TlsEndpoint, TlsFileError, type TlsRole } from "../platform/tls.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { StartError } from "../replica/start-error.ts";
 import { endpointOptions, usesTls, warnAboutTls } from "./tls-settings.ts";
@@ -35,8 +36,8 @@ export class MemberTls {
   }
 
   /** Checks the settings and loads the certificates. @throws StartError by rejection. */
-  async open(): Promise<void> {
-    for (const network of this.#networks) await network.open();
+  async open(limitLog: LimitLog): Promise<void> {
+    for (const network of this.#networks) await network.open(limitLog.reachedAt);
   }
 
   /** Aborts handshakes in flight, and stops reloading files. */
@@ -54,6 +55,7 @@ class TlsNetwork implements Network {
   readonly #pendingMax: number;
   #loading: Promise<TlsEndpoint> | null = null;
   #endpoint: TlsEndpoint | null = null;
+  #onLimit: OnTlsLimit | undefined;
   #isClosed = false;
 
   constructor(config: MemberConfig, world: Platform, role: TlsRole, pendingMax: number) {
@@ -64,7 +66,8 @@ class TlsNetwork implements Network {
     this.#pendingMax = pendingMax;
   }
 
-  async open(): Promise<void> {
+  async open(onLimit: OnTlsLimit): Promise<void> {
+    this.#onLimit = onLimit;
     warnAboutTls(this.#config, this.#role, this.#world.logger);
     if (usesTls(this.#config, this.#role)) await this.#loaded();
   }
@@ -109,7 +112,7 @@ class TlsNetwork implements Network {
     if (this.#world.openTls === undefined) {
       throw new StartError("this platform does not support TLS", "Use http or unix URLs.");
     }
-    this.#endpoint = await this.#world.openTls(options).catch((error: unknown) => {
+    this.#endpoint = await this.#world.openTls(options, this.#onLimit).catch((error: unknown) => {
       throw error instanceof TlsFileError ? new StartError(error.message, error.remedy) : error;
     });
     if (this.#isClosed) this.#endpoint.close();

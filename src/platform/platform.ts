@@ -8,7 +8,7 @@ import type { Logger } from "./logger.ts";
 import type { Network } from "./network.ts";
 import type { Random } from "./random.ts";
 import type { Resolver } from "./resolver.ts";
-import type { TlsEndpoint, TlsEndpointOptions } from "./tls.ts";
+import type { OnTlsLimit, TlsEndpoint, TlsEndpointOptions } from "./tls.ts";
 
 /**
  * Everything outside that a member uses. The real one is in platform/node, the simulated one in
@@ -36,7 +36,7 @@ export interface Platform {
    */
   readonly isNetworkBehind?: (() => boolean) | undefined;
   /** Loads certificates. Absent if there is no TLS. @throws TlsFileError by rejection. */
-  readonly openTls?: (options: TlsEndpointOptions) => Promise<TlsEndpoint>;
+  readonly openTls?: (options: TlsEndpointOptions, onLimit?: OnTlsLimit) => Promise<TlsEndpoint>;
   readonly resolver: Resolver;
   readonly random: Random;
   readonly crypto: Crypto;

@@ -77,7 +77,8 @@ export async function listenerTls(
   if (!options.certFile || !options.keyFile) {
     throw new ToolError(Exit.error, "TLS for clients needs both --cert-file and --key-file");
   }
-  const endpoint = await context.platform.openTls!(options).catch((error: unknown) => {
+  const { reachedAt } = context.platform.memory.limitLog;
+  const endpoint = await context.platform.openTls!(options, reachedAt).catch((error: unknown) => {
     if (!(error instanceof TlsFileError)) throw error;
     throw new ToolError(Exit.error, `${error.message}. ${error.remedy}`);
   });

@@ -37,7 +37,10 @@ async function listenWith(line: string) {
     if (clientCertAuth) events.push("certificates");
     return Promise.resolve({});
   };
-  const context = { platform: { network: { listen }, logger: { log }, openTls }, onStop: () => {} };
+  const context = {
+    platform: { network: { listen }, logger: { log }, memory: { limitLog: {} }, openTls },
+    onStop: () => {},
+  };
   const addresses = await listenForClients(context as unknown as ProgramContext, flags, port);
   return { events: events.join(" "), addresses, numbers: port.numbers };
 }

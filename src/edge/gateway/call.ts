@@ -1,11 +1,12 @@
 /** One gateway call, from its HTTP request to the end of its response. */
 import type { HttpHeaders, HttpListener, HttpRequest, HttpResponse } from "../../platform/http.ts";
 import type { Holding, Party } from "../../platform/sched/fair-share.ts";
+import type { LimitLog } from "../../platform/sched/limit-log.ts";
 import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { messageDescriptors } from "../../proto/gen/descriptors.ts";
 import { JsonEncoder, toJson } from "../../proto/json/to-json.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
-import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import { limitOf, WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { isClientStreaming, type RpcMethod } from "../../rpc/methods.ts";
 import {
   anonymousCaller,
@@ -43,6 +44,7 @@ const BROKEN_SOURCE: WireError = { code: Code.internal, message: "skein: reply b
 
 /** What all calls of a gateway share. */
 export interface CallContext extends ReaderContext {
+  readonly limitLog: LimitLog;
   readonly dispatcher: Dispatcher;
   readonly counters: GrpcCounters;
   /** The maximum size of a request message as protobuf. */
@@ -363,6 +365,8 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
   }
 
   #refuse(error: WireError): void {
+    const limit = limitOf(error.code, error.message);
+    if (limit !== null) this.#context.limitLog.reached(limit, this.party, this.#method.path);
     this.#close(error.code);
     this.#response.send(errorResponse(error, this.#cors));
   }

@@ -39,6 +39,8 @@ function chunksOf(text: string): string[] {
 function setUp(maxConcurrentStreams?: number, clock: VirtualClock = new VirtualClock()) {
   const service = Object.assign(new StubService(), { methods: METHODS });
   const memory = new MemoryBudget(Infinity, { http: MIB, gateway: 2 * MIB });
+  const limitsReached: string[] = [];
+  memory.limitLog.reached = (limit) => void limitsReached.push(limit);
   const resources = { clock, memory, scheduler: new Scheduler(clock) };
   const dispatcher = dispatcherFor(service, clock);
   const counters = new GrpcCounters(METHODS);
@@ -76,7 +78,7 @@ function setUp(maxConcurrentStreams?: number, clock: VirtualClock = new VirtualC
     assert.equal(dispatcher.calls.size, 0);
     assert.equal(dispatcher.calls.pulled.size, 0);
   };
-  return { clock, service, memory, server, dispatcher, connect, pull, assertFreed };
+  return { limitsReached, clock, service, memory, server, dispatcher, connect, pull, assertFreed };
 }
 
 test("a request may arrive byte by byte, and a small response leaves in one write", (t) => {
@@ -207,7 +209,7 @@ test("half-sent bodies block no small request, and large ones only for 5 s", () 
 });
 
 test("size and depth are limited, and the connection stays usable", () => {
-  const { connect, service } = setUp();
+  const { connect, service, limitsReached } = setUp();
   service.onRequest = (_, callId) => service.reply(callId, "");
   const nested = (levels: number): string =>
     post("kv/txn", `${'{"success":[{"request_txn":'.repeat(levels)}{}${"}]}".repeat(levels)}`);
@@ -215,6 +217,17 @@ test("size and depth are limited, and the connection stays usable", () => {
     post("kv/put", `{"key":"${"A".repeat(5 * MIB)}"}`) + nested(334) + nested(333),
   );
   assert.match(client.text, / 429 [^]*--max-request-bytes[^]* 400 [^]*max depth[^]* 200 /);
+  assert.deepEqual(limitsReached, ["skein: JSON request larger than max"]);
+});
+
+test("a token of 32 KB and the largest value pass, and a much longer head is logged", () => {
+  const { connect, service, limitsReached } = setUp();
+  service.onRequest = (_, callId) => service.reply(callId, "");
+  const token = (bytes: number): string => `Authorization: ${"t".repeat(bytes)}\r\n`;
+  const largest = `{"value":"${"AAAA".repeat(MIB / 2)}"}`;
+  assert.match(connect(post("kv/put", largest, token(32_000))).text, / 200 /);
+  assert.match(connect(post("kv/put", "{}", token(70_000))).text, / 431 /);
+  assert.deepEqual(limitsReached, ["request head too large"]);
 });
 
 test("a large request is converted over many event-loop iterations", () => {

@@ -60,6 +60,7 @@ export class Gateway {
       dispatcher,
       counters,
       memory: options.memory.account("gateway"),
+      limitLog: options.memory.limitLog,
       messageBytesMax: limits.maxMessageBytes,
       jsonBytesMax: limits.maxMessageBytes * JSON_SIZE_FACTOR,
       incomplete: new Map(),

@@ -371,6 +371,10 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.#linger();
   }
 
+  onLimit(limit: string): void {
+    this.#core.logLimit(limit, this);
+  }
+
   #linger(): void {
     this.#closing = true;
     this.#giveUpMs = this.#core.clock.monotonicMs() + this.#core.limits.lingerMs;

@@ -146,3 +146,14 @@ test("short inputs cannot starve long ones", () => {
   for (let i = 0; i < 100; i += 1) rig.intake.receive(rig.source("r", 0), new Uint8Array(512));
   for (let i = 0; i < 2; i += 1) assert.equal(rig.iterate(), `${"r".repeat(32)}w`);
 });
+
+test("when too much input waits, a light client and short inputs are still admitted", () => {
+  const rig = new Rig();
+  const intake = new Intake(new Scheduler(rig.clock), overwritingPool(), INTAKE_SLICE_BYTES);
+  const connect = (client: string) => Object.assign(rig.source(client, SLICE_MS.input), { client });
+  const chunk = new Uint8Array(2 * INTAKE_SLICE_BYTES);
+  for (let count = 0; count < 4; count++) intake.receive(connect("heavy"), chunk);
+  assert.equal(intake.admits(connect("heavy"), chunk), false);
+  assert.equal(intake.admits(connect("heavy"), new Uint8Array(100)), true);
+  assert.equal(intake.admits(connect("light"), chunk), true);
+});

@@ -25,6 +25,14 @@ const CASES: [limit: string, limits: RigLimits, frames: (id: number) => Uint8Arr
   ["memory for connections", { connectionMemoryBytes: 100_000 }, (id) => [open(id)]],
   ["skein: too many calls", { maxCalls: 10 }, (id) => [open(id)]],
   ["too many resets", {}, (id) => [open(id), rstStream(id, 8)]],
+  ["too many concurrent streams", { maxConcurrentStreams: 1000 }, (id) => [open(id)]],
+  [
+    "header list too large",
+    { maxHeaderListBytes: 1000 },
+    (id) => [
+      id === 3 ? headers(id, grpcBlock(PATHS.range, ["a", "x".repeat(1000)]), false) : open(id),
+    ],
+  ],
   ["too_many_pings", {}, () => [ping()]],
   [
     "grpc: received message larger than max",
@@ -46,6 +54,18 @@ for (const [limit, limits, frames] of CASES) {
     assert.deepEqual(lines, [`${limit} at 10.0.0.7:41`]);
   });
 }
+
+test("a client that leaks a stream with each renewal is named when its calls begin to fail", () => {
+  const { rig, lines } = loggingRig({ connectionMemoryBytes: 100_000 });
+  const client = rig.connect("10.0.0.7:41");
+  client.hello();
+  for (let id = 1; id < 400; id += 2) {
+    client.send(headers(id, grpcBlock(PATHS.keepAlive), false), data(id, grpcMessage("a"), false));
+    rig.settle();
+    assert.equal(lines.length, client.outcome(id) === "nothing" ? 0 : 1);
+  }
+  assert.deepEqual(lines, ["memory for connections at 10.0.0.7:41"]);
+});
 
 test("a flood from many hosts gives a few lines in each period, and hides no other limit", () => {
   const { rig, lines } = loggingRig();

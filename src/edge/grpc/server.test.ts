@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Flag, FrameType } from "../../wire/h2/frames.ts";
 import { gzipSync } from "node:zlib";
 import { Code } from "../../rpc/rpc.ts";
 import { encodeConstantBlock } from "../../wire/h2/hpack/encoder.ts";
-import { data, headers, rstStream } from "../../wire/h2/testing/raw-frames.ts";
+import { data, headers, rawFrame, rstStream } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
 import { ServerRig } from "../testing/rig.ts";
 import { LetterSource, PATHS } from "../testing/stub-service.ts";
@@ -498,4 +499,18 @@ test("shutdown lets calls end, close does not", () => {
   late.hello();
   rig.settle();
   assert.equal(late.closed, true);
+});
+
+test("an idle client that answers pings stays, and a silent one is closed", () => {
+  const rig = new ServerRig({ pingAfterMs: 10_000 });
+  const answering = rig.client();
+  const silent = rig.client();
+  for (let round = 0; round < 20; round++) {
+    rig.run(15_000);
+    for (const { type, payload } of answering.frames.splice(0)) {
+      if (type === FrameType.ping) answering.send(rawFrame(type, Flag.ack, 0, payload));
+    }
+  }
+  assert.equal(answering.closed, false);
+  assert.equal(silent.closed, true);
 });

@@ -12,6 +12,7 @@ import type {
 } from "../../platform/http.ts";
 import { type ByteSocket, closeWhenSent, type SocketHandler } from "../../platform/network.ts";
 import type { ClientTable } from "../../platform/sched/client-table.ts";
+import type { LimitLog } from "../../platform/sched/limit-log.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import {
@@ -34,6 +35,7 @@ const COALESCED_CHARACTERS_MAX = 16 * 1024;
 export interface Http1Owner {
   readonly clock: Clock;
   readonly clients: ClientTable;
+  readonly limitLog: LimitLog;
   readonly date: HttpDate;
   readonly scheduler: Scheduler;
   readonly memory: MemoryAccount;
@@ -97,7 +99,8 @@ export class Http1Connection implements SocketHandler {
           this.#isInBody = false;
           if (this.#state === "open") this.#listener?.onEnd();
         },
-        onMalformed: (reason) => this.#refuse(reason === HEAD_TOO_LONG ? 431 : 400),
+        onMalformed: (reason) =>
+          reason === HEAD_TOO_LONG ? this.#refuseLongHead() : this.#refuse(400),
       },
       false,
     );
@@ -260,6 +263,12 @@ export class Http1Connection implements SocketHandler {
       this.write(`${line}\r\n${fields}\r\n\r\n${line.slice("HTTP/1.1 ".length)}`);
     }
     this.#closeAfterOutput();
+  }
+
+  #refuseLongHead(): void {
+    const { limitLog, clients } = this.owner;
+    limitLog.reached("request head too large", clients.partyOf(this.remoteAddress));
+    this.#refuse(431);
   }
 
   #closeAfterOutput(): void {

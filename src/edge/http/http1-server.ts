@@ -4,6 +4,7 @@ import type { HttpHandler } from "../../platform/http.ts";
 import type { ByteSocket, SocketHandler } from "../../platform/network.ts";
 import type { ClientTable } from "../../platform/sched/client-table.ts";
 import { heaviestFirst } from "../../platform/sched/fair-share.ts";
+import type { LimitLog } from "../../platform/sched/limit-log.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Resources } from "../../platform/sched/resources.ts";
 import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
@@ -25,6 +26,7 @@ export class Http1Server implements Http1Owner {
   readonly scheduler: Scheduler;
   readonly memory: MemoryAccount;
   readonly clients: ClientTable;
+  readonly limitLog: LimitLog;
   readonly date = new HttpDate();
   isStopping = false;
   readonly #connections = new Set<Http1Connection>();
@@ -42,6 +44,7 @@ export class Http1Server implements Http1Owner {
     this.scheduler = scheduler;
     this.memory = memory.account("http");
     this.clients = memory.clients;
+    this.limitLog = memory.limitLog;
   }
 
   /** Number of open connections. */

@@ -104,10 +104,10 @@ export function nodePlatform(
     overwritesBuffers: overwritesBuffers(),
     reservedMemoryBytes: io?.reservedBytes ?? 0,
     isNetworkBehind: io?.isBehind,
-    openTls: async (options) => {
+    openTls: async (options, onLimit) => {
       const { NodeTls } = await import("./tls/endpoint.ts");
       tls ??= new NodeTls({ clock, logger, metrics, newHandshaker: io?.newHandshaker });
-      return tls.open(options);
+      return tls.open(options, onLimit);
     },
     resolver,
     random: new NodeRandom(),

@@ -21,6 +21,10 @@ export class LimitLog {
     this.#platform = platform;
   }
 
+  /** Like `reached`, for a connection whose user is not known. */
+  readonly reachedAt = (limit: string, address: string): void =>
+    this.reached(limit, { user: null, address });
+
   /** Call whenever a limit acts. The text of `limit` must not depend on the client's input. */
   reached(limit: string, party: Party, method?: string): void {
     if (this.#platform === null) return;

@@ -228,7 +228,9 @@ export class Scheduler {
   throttled(writes: () => Writes): Scheduler {
     const clock = this.#clock;
     const throttle = new TransferThrottle({ clock, writes });
-    const background = new Lane(clock, SLICE_MS.background, NO_GROWTH, (slice) => throttle.next(slice));
+    const background = new Lane(clock, SLICE_MS.background, NO_GROWTH, (slice) =>
+      throttle.next(slice),
+    );
     const child = this.scope();
     child.#lanes = { ...this.#lanes, background };
     return child;

@@ -259,7 +259,7 @@ test("a burst of transactions that needs several times the account is answered",
   assert.equal(memory.usedBytes, 0);
 });
 
-test("a transaction that has waited for memory is authorized again, and reads the new state", () => {
+test("a transaction that has waited for memory is authorized again, and reads new data", () => {
   const { clock, memory, txns, replies, failures, put } = newRig(MIB, new BusyClock(0.5));
   const request = rangesOf({ key: utf8("k10000") });
   let denial: "permissionDenied" | null = null;

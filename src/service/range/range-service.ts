@@ -190,8 +190,7 @@ export class RangeService {
       callId,
       revision,
       rangeStreamBytes(request),
-      this.#waiter(callId, request, (copy) => this.rangeStream(callId, copy, maxRequestBytes),
-      ),
+      this.#waiter(callId, request, (copy) => this.rangeStream(callId, copy, maxRequestBytes)),
     );
     if (view === null) return;
     const stream = new RangeStream({

@@ -186,11 +186,11 @@ export class KvCalls implements WriteTarget {
     const { replies } = host.service;
     const isRange = host.dispatcher.calls.find(callId)?.method.name === "Range";
     const refusal = isRange ? WIRE_ERRORS.tooManyRequests : WIRE_ERRORS.replyTooLarge;
-      if (outcome instanceof Failure) return this.refuse(callId, outcome);
-      if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome, refusal);
-      const bytes = outcome.length;
-      if (bytes <= SMALL_REPLY_BYTES) host.service.sink.reply(callId, outcome, 0, bytes);
-      else replies.chunks(callId, outcome, NO_CHUNKS, refusal);
+    if (outcome instanceof Failure) return this.refuse(callId, outcome);
+    if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome, refusal);
+    const bytes = outcome.length;
+    if (bytes <= SMALL_REPLY_BYTES) host.service.sink.reply(callId, outcome, 0, bytes);
+    else replies.chunks(callId, outcome, NO_CHUNKS, refusal);
   }
 
   /** Ends a call with a failure, which counts in the metrics if it is a denial. */

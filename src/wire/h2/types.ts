@@ -149,6 +149,8 @@ export interface H2Handler {
    * further calls for live streams, and their sources are released. Called at most once.
    */
   onConnectionError(code: ErrorCode, text: string): void;
+  /** Server: the engine has refused a request, of which the handler hears nothing else. */
+  onLimit?(limit: string): void;
 }
 
 /** How many pings of a client a server accepts; see `keepalive.ts` (grpc-go's rule). */

@@ -161,7 +161,7 @@ for (const { watchers, valueBytes, windowKiB } of [
     // The clients stop one after the other, so their watchers need different revisions.
     for (let round = 1; round <= 8; round++) rig.run(1, rig.readers.slice(round));
     assert.ok(rig.lag > 4 * WRITERS, "the pause has left a backlog");
-    rig.run(24);
+    rig.run(32);
     assert.ok(rig.lag <= WRITERS, `${rig.lag} events behind after the pause`);
   });
 

@@ -39,6 +39,8 @@ export class TlsRig {
   readonly clock = new ManualClock(Date.now());
   readonly metrics = new MetricsRegistry();
   readonly warnings: string[] = [];
+  /** The limits that have acted, each with the remote address. */
+  readonly limits: string[] = [];
   readonly accepted: ByteSocket[] = [];
   port = 0;
   serve = (socket: ByteSocket): void =>
@@ -70,14 +72,17 @@ export class TlsRig {
     rig.#network = t.io?.network("peer") ?? new NodeNetwork();
     const { clock, metrics } = rig;
     const tls = new NodeTls({ clock, metrics, logger, newHandshaker: t.io?.newHandshaker });
-    const endpoint = await tls.open({
-      role: "peer",
-      minVersion: "TLS1.2",
-      maxVersion: "TLS1.3",
-      cipherSuites: [],
-      pendingMax: 100,
-      ...options,
-    });
+    const endpoint = await tls.open(
+      {
+        role: "peer",
+        minVersion: "TLS1.2",
+        maxVersion: "TLS1.3",
+        cipherSuites: [],
+        pendingMax: 100,
+        ...options,
+      },
+      (limit, address) => rig.limits.push(`${limit} at ${address}`),
+    );
     rig.#tls = tls;
     rig.#endpoint = endpoint;
     const accept = (raw: ByteSocket): void => {

@@ -361,6 +361,7 @@ both("stalled handshakes are evicted or time out, and established connections st
   await rig.advance(HANDSHAKE_TIMEOUT_MS);
   await Promise.all(closed);
   assert.match(rig.warnings.join(), /too many handshakes.*timed out/);
+  assert.match(rig.limits.join(), /too many handshakes.*timed out/);
   assert.ok(await echoes(client));
 });
 

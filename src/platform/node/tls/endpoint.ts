@@ -6,9 +6,14 @@ import type { LogFields } from "../../logger.ts";
 import type { Counter, Gauge, Labelled } from "../../metrics.ts";
 import type { ByteSocket, TlsUse } from "../../network.ts";
 import type { Platform } from "../../platform.ts";
-import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
+import {
+  type OnTlsLimit,
+  type TlsEndpoint,
+  type TlsEndpointOptions,
+  TlsFileError,
+} from "../../tls.ts";
 import { Credentials, type ReadFile } from "./credentials.ts";
-import { EOF, FailureLog } from "./failures.ts";
+import { EOF, FailureLog, HANDSHAKE_LIMITS } from "./failures.ts";
 import { FileReloader, TlsFileReads } from "./file-reloader.ts";
 import { PEM_REMEDY } from "./files.ts";
 import { type HandshakeContext, missingSocketMembers } from "./handshake.ts";
@@ -75,7 +80,7 @@ export class NodeTls {
   }
 
   /** Loads the files, after generating them for auto-TLS. @throws TlsFileError by rejection. */
-  async open(options: TlsEndpointOptions): Promise<TlsEndpoint> {
+  async open(options: TlsEndpointOptions, onLimit?: OnTlsLimit): Promise<TlsEndpoint> {
     const missing = missingSocketMembers().join(", ");
     if (missing !== "") {
       throw new TlsFileError(
@@ -96,7 +101,7 @@ export class NodeTls {
       }
       this.#services.logger.log("info", "created cert file", { path: certFile });
     }
-    return new Endpoint(options, this.#services, this.#metrics, this.fileReads);
+    return new Endpoint(options, this.#services, this.#metrics, this.fileReads, onLimit);
   }
 }
 
@@ -108,6 +113,7 @@ class Endpoint implements TlsEndpoint {
   readonly #reloadFailures: Counter;
   readonly #floods: Labelled<Counter>;
   readonly #failures: FailureLog;
+  readonly #onLimit: OnTlsLimit | undefined;
   readonly #reloaders: readonly FileReloader[];
   readonly #handshaker: Handshaker;
   /** The wall time at which each warning about a file was last logged. */
@@ -120,6 +126,7 @@ class Endpoint implements TlsEndpoint {
     services: Services,
     metrics: TlsMetrics,
     reads: TlsFileReads,
+    onLimit: OnTlsLimit | undefined,
   ) {
     const { clock, logger, newHandshaker } = services;
     const credentials = new Credentials(options);
@@ -129,6 +136,7 @@ class Endpoint implements TlsEndpoint {
     this.#rejections = metrics.rejections.with(options.role);
     this.#reloadFailures = metrics.reloadFailures.with(options.role);
     this.#failures = new FailureLog(clock, logger);
+    this.#onLimit = onLimit;
     this.#floods = metrics.floods;
     const onHung = (): void => this.#reloadFailures.add(1);
     this.#reloaders = credentials.fileGroups().map((files, group) => {
@@ -145,7 +153,7 @@ class Endpoint implements TlsEndpoint {
   accept(socket: ByteSocket, use: TlsUse, secured: (socket: ByteSocket) => void): void {
     if (this.#isClosed) return socket.destroy();
     this.#handshaker.accept(socket, use, (result) => {
-      if ("error" in result) this.#rejected(hostOf(socket.remoteAddress), result);
+      if ("error" in result) this.#rejected(socket.remoteAddress, result);
       else secured(result);
     });
   }
@@ -175,12 +183,14 @@ class Endpoint implements TlsEndpoint {
     for (const reloader of this.#reloaders) reloader.close();
   }
 
-  #rejected(host: string, { error, fields: remote }: HandshakeFailure): void {
+  #rejected(remoteAddress: string, { error, fields: remote }: HandshakeFailure): void {
     const message = `rejected connection on ${this.#context.options.role} endpoint`;
     const fields = { ...remote, error };
     if (error === EOF) return this.#logger.log("debug", message, fields);
     this.#rejections.add(1);
-    this.#failures.warn(message, host, fields);
+    const limit = HANDSHAKE_LIMITS.find((text) => error.startsWith(text));
+    if (limit !== undefined) this.#onLimit?.(limit, remoteAddress);
+    this.#failures.warn(message, hostOf(remoteAddress), fields);
   }
 
   readonly #poll = (): void => {
@@ -191,6 +201,7 @@ class Endpoint implements TlsEndpoint {
   readonly #onFlood = (remoteAddress: string, { action, error }: RecordFlood): void => {
     const { role } = this.#context.options;
     this.#floods.with(role, action).add(1);
+    this.#onLimit?.(error, remoteAddress);
     const fields = { "remote-addr": remoteAddress, error };
     this.#failures.warn(`${action} connection on ${role} endpoint`, hostOf(remoteAddress), fields);
   };

@@ -13,6 +13,13 @@ export const NOT_TLS = "tls: first record does not look like a TLS handshake";
 /** A certificate was required but not sent. */
 export const NO_CERTIFICATE = "tls: client didn't provide a certificate";
 
+/** The beginnings of the errors with which a limit ends a handshake. */
+export const HANDSHAKE_LIMITS: readonly string[] = [
+  "tls: too many handshakes in flight",
+  "tls: handshake is larger",
+  TIMED_OUT,
+];
+
 /** For an error that OpenSSL's own look at the chain has left behind; see announced-names.ts. */
 export const STRAY_ERROR_REMEDY =
   "the remote certificate file should have only " +

@@ -96,6 +96,7 @@ for (const side of ["client", "server"] as const) {
       if (outcome === "refused") return;
       const line = `^${outcome} connection on peer endpoint .*"remote-addr":"127.0.0.1:\\d+"`;
       assert.match(rig.warnings.at(-1) ?? "", new RegExp(line));
+      assert.match(rig.limits.at(-1) ?? "", /^tls: .* at 127.0.0.1:\d+$/);
       assert.match(rig.metrics.expose(), new RegExp(`floods_total.*${outcome}.*\\} 1`));
     });
   }
@@ -175,4 +176,5 @@ both("a handshake without client certificates is bounded too", async (t) => {
   socket.write(record(Buffer.of(1, 2, 0, 0)));
   socket.write(Buffer.concat(Array.from({ length: 20_000 }, () => record(Buffer.of(0)))));
   assert.match(await rig.nextWarning(), /handshake is larger than 16384 bytes/);
+  assert.match(rig.limits.join(), /^tls: handshake is larger at 127.0.0.1:\d+$/);
 });

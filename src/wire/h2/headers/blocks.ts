@@ -47,7 +47,10 @@ export class HeaderBlocks {
     if (!this.decoder.decode(bytes, start, end)) {
       // Go's server ends with the same error, as it decodes no CONTINUATION beyond its limit.
       return this.decoder.isFlood
-        ? core.fail(ErrorCode.protocolError, "header list far too large")
+        ? core.fail(
+            this.#atLimit("header list too large", ErrorCode.protocolError),
+            "header list far too large",
+          )
         : core.fail(ErrorCode.compressionError, "bad header block");
     }
     if (begins) return this.#request(frame);
@@ -116,13 +119,23 @@ export class HeaderBlocks {
     const core = this.#core;
     if (frame.selfDependent) return ErrorCode.protocolError;
     // grpc-go uses this code for a header list above its limit.
-    if (this.decoder.list.truncated) return ErrorCode.frameSizeError;
+    if (this.decoder.list.truncated)
+      return this.#atLimit("header list too large", ErrorCode.frameSizeError);
     if (contentLength === MALFORMED) return ErrorCode.protocolError;
     if (frame.endStream && contentLength > 0) return ErrorCode.protocolError;
-    const full =
-      core.streams.live >= core.config.maxConcurrentStreams ||
-      core.sender.queueCostBytes > SEND_QUEUE_REFUSE_BYTES;
-    return full ? ErrorCode.refusedStream : ErrorCode.noError;
+    if (core.streams.live >= core.config.maxConcurrentStreams) {
+      return this.#atLimit("too many concurrent streams", ErrorCode.refusedStream);
+    }
+    if (core.sender.queueCostBytes > SEND_QUEUE_REFUSE_BYTES) {
+      return this.#atLimit("too many queued replies", ErrorCode.refusedStream);
+    }
+    return ErrorCode.noError;
+  }
+
+  /** Reports `limit` to the handler, and returns `code`. */
+  #atLimit(limit: string, code: ErrorCode): ErrorCode {
+    this.#core.handler.onLimit?.(limit);
+    return code;
   }
 
   #response(stream: H2Stream, endStream: boolean): void {
