@@ -39,7 +39,9 @@ test("each limit that the code names is listed", () => {
     .map(read)
     .join("\n");
   for (const naming of NAMINGS) assertListed(captured(source, naming));
-  assertListed(Object.values(WIRE_ERRORS).flatMap(({ code, message }) => limitOf(code, message) ?? []));
+  assertListed(
+    Object.values(WIRE_ERRORS).flatMap(({ code, message }) => limitOf(code, message) ?? []),
+  );
   assertListed(HANDSHAKE_LIMITS);
 });
 
