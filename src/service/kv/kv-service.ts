@@ -174,11 +174,11 @@ export class KvService {
   #readNested(callId: CallId, bytes: Uint8Array, parts: number): void {
     const { alarms, consensus, gate, readTxns } = this.#options;
     const run = (): void => {
-      const txn = openTxn(bytes);
-      function* check(): Sliced<RequestError | null> {
+      const open = (): TxnRequest => openTxn(bytes);
+      function* check(txn: TxnRequest): Sliced<RequestError | null> {
         return refusedByAlarm(alarms, "txn", 0) ?? (yield* gate.denialOfTxn(callId, txn, 0));
       }
-      readTxns.startNested(callId, txn, bytes.length + parts * PART_BYTES, check);
+      readTxns.startNested(callId, open, bytes.length + parts * PART_BYTES, check);
     };
     if (consensus.readNow()) run();
     else this.#whenReadable(callId, run);

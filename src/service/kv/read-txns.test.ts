@@ -263,7 +263,8 @@ test("a transaction that has waited for memory is authorized again, and reads ne
   const { clock, memory, txns, replies, failures, put } = newRig(MIB, new BusyClock(0.5));
   const request = rangesOf({ key: utf8("k10000") });
   let denial: "permissionDenied" | null = null;
-  txns.startNested(1, rangesOf(ALL), 100, function* () {
+  const open = mock.fn(() => rangesOf(ALL));
+  txns.startNested(1, open, 100, function* () {
     const verdict = denial;
     yield;
     return verdict;
@@ -278,6 +279,7 @@ test("a transaction that has waited for memory is authorized again, and reads ne
   memory.release(MIB);
   clock.runFor(100);
   assert.deepEqual([...failures], [[1, "etcdserver: permission denied"]]);
+  assert.equal(open.mock.callCount(), 2, "each attempt has its own request");
   assert.deepEqual([...replies.values()].map(found), [[["1", "new"]]]);
 });
 

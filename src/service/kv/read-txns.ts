@@ -107,22 +107,24 @@ export class ReadTxns {
 
   /**
    * Like `start`, for a nested transaction that is not borrowed. `check` authorizes it, and begins
-   * in the step that chooses the revision.
+   * in the step that chooses the revision. Each attempt calls `open` for a new request, because a
+   * `LongTxn` keeps what an abandoned attempt has decoded.
    */
   startNested(
     callId: CallId,
-    request: TxnRequest,
+    open: () => TxnRequest,
     heldBytes: number,
-    check: () => Sliced<RequestError | null>,
+    check: (request: TxnRequest) => Sliced<RequestError | null>,
     waited?: MemoryWait,
   ): void {
+    const request = open();
     const steps = this.#steps.bind(this, request, this.#options.store.currentRevision);
     function* checkedSteps(txn: ReadTxn): Sliced<TxnResult | RequestError> {
-      return (yield* check()) ?? (yield* steps(txn));
+      return (yield* check(request)) ?? (yield* steps(txn));
     }
     this.#run(callId, heldBytes, checkedSteps, {
       waited,
-      retry: (wait) => this.startNested(callId, request, heldBytes, check, wait),
+      retry: (wait) => this.startNested(callId, open, heldBytes, check, wait),
     });
   }
 
