@@ -341,3 +341,9 @@ test("a standby that has not caught up since its start is lossless only after a 
     assert.equal(byItself(), hasEnded ? "lossless 2" : "lossy 2");
   }
 });
+
+test("a primary whose successor never takes over returns, although no roster has it", () => {
+  const { east, record } = withWitness();
+  east.end(WEST);
+  assert.equal(leaderOf(east, record).byItself(), "lossless 2");
+});

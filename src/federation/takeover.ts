@@ -266,8 +266,10 @@ export class Takeover {
   }
 
   /** The primary asks only the standbys of the roster for promises, so no other may take over. */
-  #rosterObjection({ roster }: WitnessRecord): string | null {
+  #rosterObjection({ roster, epoch, primary }: WitnessRecord): string | null {
     const own = this.#context.ownSite();
+    // This cluster is the record's primary, and has stepped down. So no member relies on promises.
+    if (primary === own.id && epoch === this.#context.state.epoch!.number) return null;
     if (roster === undefined || roster.standbys.some((site) => isSameCluster(site, own)))
       return null;
     return (
