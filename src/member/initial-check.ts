@@ -26,7 +26,12 @@ export function checkBeforeServing(
   const requester = { platform, memberId, clusterId, membership, timeoutMs };
   service.hashes.at(0, (own) => {
     if (own === "damaged") {
-      const remedy = "Start it again when the other members are a healthy majority.";
+      // A single member has no peer whose hash it could have compared.
+      if (membership.list().length === 1) return done(null);
+      const remedy =
+        "Start it again when the other members are a healthy majority. To let it serve its " +
+        "intact keys meanwhile, start it with --self-repair=false and " +
+        "--feature-gates InitialCorruptCheck=false.";
       done(new DamageError("database", "a page of the database is damaged", remedy));
       return;
     }

@@ -16,6 +16,7 @@ import type { MemberConfig } from "../replica/config.ts";
 import { checkBeforeServing } from "./initial-check.ts";
 import { faultFields } from "../replica/disk-fault.ts";
 import {
+  mayPostponeRepair,
   noteWalPlace,
   pendingDamage,
   reasonOf,
@@ -32,6 +33,7 @@ import {
 import { prepareDirectories } from "../replica/storage/directories.ts";
 import { walExists } from "../storage/wal/wal.ts";
 import type { ReplicaHost } from "./replica-host.ts";
+import { Marks } from "../replica/repair/marks.ts";
 
 /** After a power loss of this machine, the other members take over 5 s to notice and dial again. */
 const CALLERS_WAIT_MS = 10_000;
@@ -110,9 +112,10 @@ export class StartSequence {
     this.#routine.throwIfStopped();
     prepareDirectories(platform.disk, config);
     if (!config.forceNewCluster) refuseOtherHistory(platform.disk, config);
-    yield* this.#repairs.cure(config, pendingDamage(platform.disk, config));
+    const isPostponed = yield* this.#repairPending();
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     yield* this.#openReplica(yield* this.#findCluster());
+    if (isPostponed) new Marks(platform.disk, config.dataDir).clear("needs-repair");
     noteWalPlace(platform.disk, config);
     // A member with bad data must not vote. A forced start has no peers to compare with.
     if (config.forceNewCluster) noteNewCluster(platform.disk, config, host.replica.group.term);
@@ -122,6 +125,23 @@ export class StartSequence {
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     yield* publish(this.#routine, host, config, boundUrls);
     host.serve();
+  }
+
+  /**
+   * Repairs the damage that an earlier run has marked. Returns true if a planned repair has to
+   * wait, as when another member has failed since. The quorum may then need this member.
+   */
+  *#repairPending(): Steps<boolean> {
+    const { platform, config } = this.#options;
+    const damage = pendingDamage(platform.disk, config);
+    try {
+      yield* this.#repairs.cure(config, damage);
+      return false;
+    } catch (error) {
+      const isRefused = error === damage && damage?.part === "database";
+      if (isRefused && mayPostponeRepair(platform.disk, config.dataDir)) return true;
+      throw error;
+    }
   }
 
   /**

@@ -25,7 +25,7 @@ export class DamageError extends StartError {
 
 /**
  * A running member stops for a page that fails its checksum. It has seen that the other members
- * agree and that nothing speaks against their data, so their copies count for its repair.
+ * agree with all that it can still read, so their copies count for its repair.
  */
 export class PlannedRepairError extends DamageError {
   constructor(message: string) {

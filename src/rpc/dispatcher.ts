@@ -13,7 +13,7 @@ import type { Call, Handler, Interceptor, RpcService, Wait } from "./call.ts";
 import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } from "./errors.ts";
 import { FIELDS_MAX, hasTooManyFields } from "./field-limit.ts";
 import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
-import { type Caller, type CallId, Code, type FrontEnd, type ReplySink } from "./rpc.ts";
+import { type Caller, type CallId, Code, type FrontEnd, type ReplySink, NO_CALL } from "./rpc.ts";
 import type { SlowCall } from "./slow-calls.ts";
 import { STARTING, WaitingCalls } from "./waiting-calls.ts";
 import type { Refusal } from "./refusal.ts";
@@ -390,7 +390,14 @@ export class Dispatcher {
     const message = this.calls.pulled.get(callId);
     if (message === undefined) return true;
     const bytes = message.remainingBytes;
-    return this.#reserve(bytes) && message.buffer(() => this.#memory.release(bytes), INTERRUPTED);
+    if (!this.#reserve(bytes)) return false;
+    try {
+      return message.buffer(() => this.#memory.release(bytes), INTERRUPTED);
+    } catch (error) {
+      this.fault(NO_CALL, error);
+      this.#memory.release(bytes);
+      return false;
+    }
   }
 
   /**

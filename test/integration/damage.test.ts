@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import os from "node:os";
 import path from "node:path";
-import { test } from "node:test";
+import { buffer } from "node:stream/consumers";
+import { test, type TestContext } from "node:test";
 import { Client } from "../../src/client/index.ts";
 import { httpUrl, memberConfig } from "../../src/replica/config.ts";
 import { type Member, startMember } from "../../src/member/member.ts";
@@ -11,6 +12,8 @@ import type { Logger } from "../../src/platform/logger.ts";
 import { nodePlatform } from "../../src/platform/node/platform.ts";
 import { BoltError } from "../../src/storage/bolt/pages/error.ts";
 import { waitFor } from "../until.ts";
+import { ctl } from "../../src/cli/ctl/testing/ctl.ts";
+import { explainStartFailure } from "../../src/cli/server/start-failure.ts";
 
 const MIB = 1024 * 1024;
 /** Number of values of 1 MiB; more than the cache for large pages holds (16 MiB). */
@@ -108,4 +111,85 @@ test("a damaged page fails a read; in apply it stops its member, not the process
   assert.equal(second.status().revision, VALUES + 2);
   await second.close();
   assert.equal(await second.closed, null);
+});
+
+const MARKER = "damaged-here";
+const SILENT: Logger = { enabled: () => false, log: () => {}, with: () => SILENT };
+
+/** A single member on a new directory. Each `start` ends the run before it. */
+function singleMember(t: TestContext) {
+  const dataDir = mkdtempSync(path.join(os.tmpdir(), "skein-damage-"));
+  let run = new AsyncDisposableStack();
+  const stop = () => run.disposeAsync();
+  t.after(() => stop().then(() => rmSync(dataDir, { recursive: true, force: true })));
+  const start = async () => {
+    await stop();
+    run = new AsyncDisposableStack();
+    const platform = run.adopt(nodePlatform(SILENT), (each) => each.close());
+    const urls = [httpUrl("127.0.0.1", 0)];
+    const config = memberConfig({ dataDir, listenPeerUrls: urls, listenClientUrls: urls });
+    const member = run.adopt(await startMember(config, platform), (each) => each.close());
+    const url = member.clientUrls[0]!;
+    return {
+      client: run.adopt(new Client({ endpoints: [url] }), (each) => each.close()),
+      ctl: (...words: string[]) => ctl(["--endpoints", url, ...words]),
+      health: async () => (await fetch(`${url}/health`)).status,
+    };
+  };
+  const flip = (): void => {
+    const file = `${dataDir}/member/snap/db`;
+    const damaged = readFileSync(file, "latin1").replaceAll(MARKER, `e${MARKER.slice(1)}`);
+    writeFileSync(file, damaged, { encoding: "latin1", flag: "r+" });
+  };
+  return { start, stop, flip };
+}
+
+for (const finder of ["the doctor", "a snapshot", "a list"]) {
+  test(`the doctor reports what ${finder} has found, until a compaction cures it`, async (t) => {
+    const member = singleMember(t);
+    let run = await member.start();
+    for (const key of ["a", "b", "c"]) await run.client.kv.put(key, Buffer.alloc(MIB));
+    await run.client.kv.put("victim", MARKER.padStart(200_000));
+    await run.client.kv.put("victim", "new");
+    run = await member.start();
+    member.flip();
+    assert.equal(await run.health(), 200);
+    if (finder === "a snapshot") {
+      await assert.rejects(buffer(run.client.maintenance.snapshot()), /checksum/u);
+    } else if (finder === "a list") {
+      // The first reply is reset halfway, and the client repeats the call.
+      for (const order of ["ASCEND", "DESCEND"]) {
+        const { err } = await run.ctl("get", "", "--prefix", "--rev=5", `--order=${order}`);
+        assert.match(err, /Error: .*DAMAGED_PAGE/u);
+      }
+    }
+    const assertReported = async (...flags: string[]): Promise<void> => {
+      const { code, out } = await run.ctl("doctor", ...flags);
+      assert.match(out, /DAMAGED_PAGE.*compaction.*restore/su);
+      assert.equal(code, 2);
+      assert.equal(await run.health(), 503);
+      await run.client.kv.put("during", "damage");
+    };
+    await assertReported(...(finder === "the doctor" ? [] : ["--skip-keys"]));
+    run = await member.start();
+    await assertReported("--skip-keys");
+    assert.equal((await run.ctl("compaction", "8", "--physical")).code, 0);
+    await waitFor("the end of the report", async () => (await run.health()) === 200);
+    assert.doesNotMatch((await run.ctl("doctor", "--hash")).out, /DAMAGED_PAGE/u);
+    assert.equal((await run.ctl("get", "victim")).out, "victim\nnew\n");
+  });
+}
+
+test("the command that a refused start prints copies the intact keys", async (t) => {
+  const member = singleMember(t);
+  const { client } = await member.start();
+  for (const key of ["a", MARKER, "z"]) await client.kv.put(key, "v".repeat(3990));
+  await member.stop();
+  member.flip();
+  const { remedy } = explainStartFailure(await member.start().catch((error: unknown) => error));
+  const words = /skeinctl (undo .*) \(/u.exec(remedy)![1]!.replaceAll('"', "").split(" ");
+  const fresh = await singleMember(t).start();
+  const { code, err } = await fresh.ctl(...words, "--yes");
+  assert.equal(code, 7, err);
+  assert.equal((await fresh.ctl("get", "", "--prefix", "--keys-only")).out, "a\n\nz\n\n");
 });

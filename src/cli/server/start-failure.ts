@@ -22,9 +22,14 @@ export function explainStartFailure(error: unknown): StartFailure {
 /** The ways out for a member that has stopped at a damaged page. The first one loses least. */
 function pageRemedy({ file, remedy }: BoltError): string {
   return (
-    "With three or more voters, bring the others up, and start this member with self-repair " +
-    `on: nothing is lost. Otherwise: ${remedy} Keep the damaged file, because it may have keys ` +
-    `that a snapshot lacks: skeinctl --snapshot ${file} --allow-damaged get "" --prefix reads them.`
+    "Keep this data directory. If the other members can be a majority, bring them up, and start " +
+    "this member with self-repair on: nothing is lost. If they cannot, stop them, start the " +
+    "intact one with the newest data with --force-new-cluster, and add the others as new " +
+    "members. If no member is intact, restore a continuous backup. Without one, start a new " +
+    'cluster, and copy the intact keys into it: skeinctl undo "" --prefix --only-create ' +
+    `--other-cluster --allow-damaged --from ${file} (keys of the damaged page may be missing ` +
+    "or outdated, and users and leased keys are not copied). A snapshot lacks all later " +
+    `writes, so it is the last resort: ${remedy}`
   );
 }
 

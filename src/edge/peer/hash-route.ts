@@ -7,6 +7,7 @@ import {
   COMPARE_FIELD,
   compareText,
   encodeHashAnswer,
+  GAPS_FIELD,
   readPeerHashRequest,
   type RepairHelper,
   REPORTER_FIELD,
@@ -14,6 +15,7 @@ import {
 } from "../../service/maintenance/hash-messages.ts";
 import type { PendingReads } from "../../service/reads.ts";
 import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
+import { gapsText, readGaps } from "../../state/mvcc/store/hash-gaps.ts";
 
 /** A request holds one number. */
 const REQUEST_BYTES_MAX = 4096;
@@ -79,10 +81,14 @@ function serveComparison(
   { helper, reads }: Comparing,
 ): void {
   const theirs = request.headers.get(COMPARE_FIELD)!;
+  const asked = request.headers.get(GAPS_FIELD);
+  const gaps = asked === "unreadable" ? asked : readGaps(asked);
+  if (gaps === null) return reply(errorReply(400, `malformed ${GAPS_FIELD}`));
   const answer: Parameters<KvHashes["fresh"]>[1] = (own) => {
     if (typeof own === "string") return reply(errorReply(400, REFUSALS[own]));
     const reporter = helper.reporter();
     const fields = answerFields(reporter.clusterId.toString(16));
+    if (own.gaps?.length) fields.push([GAPS_FIELD, gapsText(own.gaps)]);
     const body = encodeHashAnswer(hashes.revision, own);
     reply({ status: 200, headers: [...fields, [REPORTER_FIELD, reporterText(reporter)]], body });
     if (revision <= 0 || !theirs.startsWith(`${own.compactRevision}/`)) return;
@@ -92,13 +98,13 @@ function serveComparison(
   reads.add(
     () => {
       if (hashes.inFlight >= IN_FLIGHT_MAX) reply(errorReply(503, BUSY));
-      else hashes.fresh(revision, answer);
+      else hashes.fresh(revision, answer, gaps);
     },
     () => reply(errorReply(503, "this member has no leader")),
   );
 }
 
-function answerFields(cluster: string): readonly HeadField[] {
+function answerFields(cluster: string): HeadField[] {
   return [
     ["X-Etcd-Cluster-ID", cluster],
     ["Content-Type", "application/json"],

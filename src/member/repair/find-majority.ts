@@ -17,9 +17,11 @@ import { hasMajorityWithout, isRepairPlanned } from "../../replica/repair/damage
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import {
   collectHashes,
+  completeHashes,
   hashTimeoutMs,
   healthyMajority,
   isDonor,
+  isWhole,
   type MemberHash,
   requestHash,
 } from "../../replica/repair/member-hashes.ts";
@@ -154,21 +156,28 @@ function* compare(
   }
   const requestMs = proposalTimeoutMs(config.electionTimeoutMs);
   const timeoutMs = hashTimeoutMs(requestMs, reporter.databaseBytes);
-  const query = { clusterId: reporter.clusterId, revision, timeoutMs };
+  const isPlanned = isRepairPlanned(disk, config.dataDir);
+  const gaps = isPlanned ? "unreadable" : [];
+  const query = { clusterId: reporter.clusterId, revision, gaps, timeoutMs } as const;
   const others = members.filter((member) => member !== own);
   // A member without data has nothing that copies could outvote. And without this member, the
   // others may be too few ever to confirm a copy.
-  const countsCopies = isRequested || isRepairPlanned(disk, config.dataDir);
+  const countsCopies = isRequested || isPlanned;
   // etcd refuses a revision that it has not applied yet.
   yield* routine.sleep(config.heartbeatIntervalMs);
-  const majority = yield* routine.request<readonly MemberHash[] | string>((platform, done) => {
+  const majorityOf = (hashes: readonly MemberHash[]): readonly MemberHash[] | null => {
+    const found = healthyMajority(members, hashes, { countsCopies });
+    return found?.some(isDonor) === true ? found : null;
+  };
+  const answers = yield* routine.request<readonly MemberHash[]>((platform, done) => {
     collectHashes(platform, others, query, (hashes, isComplete) => {
-      const found = healthyMajority(members, hashes, { countsCopies });
-      const hasDonor = found?.some(isDonor) === true;
-      if (hasDonor || isComplete) done(hasDonor ? found : whyNoMajority(members, hashes));
+      const found = majorityOf(hashes.filter(isWhole));
+      if (found !== null || isComplete) done(found ?? hashes);
     });
   });
-  return typeof majority === "string" ? majority : { ...view, own, majority };
+  const hashes = yield* completeHashes(routine, answers, query);
+  const majority = majorityOf(hashes);
+  return majority === null ? whyNoMajority(members, hashes) : { ...view, own, majority };
 }
 
 /** The confirmation of a copy can need this member's hash, so waiting may never help. */

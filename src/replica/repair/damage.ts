@@ -79,6 +79,15 @@ export function isRepairPlanned(disk: Disk, dataDir: string): boolean {
 }
 
 /**
+ * True if a planned repair has not touched the database yet. If that repair is refused, the member
+ * may serve again as it did before. @throws DiskError.
+ */
+export function mayPostponeRepair(disk: Disk, dataDir: string): boolean {
+  if (new Marks(disk, dataDir).has("rejoining")) return false;
+  return isRepairPlanned(disk, dataDir) && disk.existsSync(`${dataDir}/member/snap/db`);
+}
+
+/**
  * The damage that an earlier run has left to repair, or null. Turning self-repair off or forcing a
  * new cluster discards it. @throws DiskError.
  */

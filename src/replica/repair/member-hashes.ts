@@ -7,6 +7,7 @@ import {
   COMPARE_FIELD,
   compareText,
   encodePeerHashRequest,
+  GAPS_FIELD,
   HASH_PATH,
   type HashAnswer,
   readHashAnswer,
@@ -19,6 +20,13 @@ import type { HeadField } from "../../wire/http1/head.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 import type { MemberConfig } from "../config.ts";
 import { WHOLE_CLUSTER } from "../corruption/verdicts.ts";
+import {
+  gapsText,
+  type HashGap,
+  type HashGaps,
+  readGaps,
+} from "../../state/mvcc/store/hash-gaps.ts";
+import type { Routine, Steps } from "./routine.ts";
 
 /** Even a busy member hashes 5 MB/s. */
 const HASHED_BYTES_PER_MS = 5000;
@@ -33,6 +41,8 @@ export interface MemberHash extends Pick<HashAnswer, "hash" | "compactRevision">
    * `--self-repair=false`.
    */
   readonly reporter: Reporter | null;
+  /** The changes that the member has not hashed, and so does not confirm. */
+  readonly gaps?: readonly HashGap[];
 }
 
 /** What to ask the members. */
@@ -45,6 +55,8 @@ export interface HashQuery {
    * The requester's own hash, if it has one. A member with another hash starts its own comparison.
    */
   readonly own?: Pick<HashAnswer, "hash" | "compactRevision">;
+  /** What the hashes may leave out. Pass hashes with gaps through `completeHashes`. */
+  readonly gaps?: HashGaps;
   readonly timeoutMs: number;
 }
 
@@ -57,14 +69,17 @@ export function hashTimeoutMs(requestTimeoutMs: number, databaseBytes: number): 
 export function requestHash(
   platform: Platform,
   urls: readonly string[],
-  { clusterId, revision, own, timeoutMs }: HashQuery,
-  done: (answer: (HashAnswer & { readonly reporter: Reporter | null }) | null) => void,
+  { clusterId, revision, own, gaps = [], timeoutMs }: HashQuery,
+  done: (answer: (HashAnswer & Omit<MemberHash, "member">) | null) => void,
 ): void {
   const fields: HeadField[] = [[COMPARE_FIELD, own === undefined ? "-" : compareText(own)]];
   if (clusterId !== null) fields.push(["X-Etcd-Cluster-ID", clusterId.toString(16)]);
+  if (gapsText(gaps) !== "") fields.push([GAPS_FIELD, gapsText(gaps)]);
   const read = ({ status, fields: answered, body }: PeerResponse): Parameters<typeof done>[0] => {
     const answer = status === 200 ? readHashAnswer(body) : null;
-    return answer && { ...answer, reporter: readReporter(answered.get(REPORTER_FIELD)) };
+    const leftOut = readGaps(answered.get(GAPS_FIELD));
+    if (answer === null || leftOut === null) return null;
+    return { ...answer, gaps: leftOut, reporter: readReporter(answered.get(REPORTER_FIELD)) };
   };
   const body = encodePeerHashRequest(revision);
   const limits = { timeoutMs, responseBytesMax: ANSWER_BYTES_MAX };
@@ -93,6 +108,35 @@ export function collectHashes(
   }
 }
 
+/** True if the member has hashed all its changes. */
+export function isWhole({ gaps = [] }: MemberHash): boolean {
+  return gaps.length === 0;
+}
+
+/**
+ * Makes hashes with gaps comparable with the others. A donor with the most common hash computes its
+ * hash again with the same gaps. If the two are equal, the damaged member gets the donor's whole
+ * hash, and keeps its `gaps`. Otherwise that member is left out of the result.
+ */
+export function* completeHashes(
+  routine: Routine,
+  hashes: readonly MemberHash[],
+  query: HashQuery,
+): Steps<readonly MemberHash[]> {
+  const result = hashes.filter(isWhole);
+  const groups = [...Map.groupBy(result, compareText).values()];
+  const donor = groups.sort((a, b) => b.length - a.length)[0]?.find(isDonor);
+  if (donor === undefined) return result;
+  for (const partial of hashes.filter((each) => !isWhole(each))) {
+    const [theirs] = yield* routine.request<readonly MemberHash[]>((platform, done) => {
+      collectHashes(platform, [donor.member], { ...query, gaps: partial.gaps! }, done);
+    });
+    if (theirs === undefined || compareText(theirs) !== compareText(partial)) continue;
+    result.push({ ...partial, hash: donor.hash });
+  }
+  return result;
+}
+
 /** True if the member can send its database to a member that is being repaired. */
 export function isDonor({ reporter }: MemberHash): boolean {
   return reporter !== null && reporter.isDamaged !== true;
@@ -107,7 +151,7 @@ export function quorumOf(members: readonly ClusterMember[]): number {
  * The members that share the hash of a healthy majority, or null if there is no such majority. Only
  * voters that computed their state themselves count. A member with a copied database counts only
  * with `countsCopies`: a leader with a wrong value could otherwise use its copies to outvote the
- * last good member.
+ * last good member. The same holds for a member whose hash was completed from a donor's.
  */
 export function healthyMajority(
   members: readonly ClusterMember[],
@@ -116,7 +160,8 @@ export function healthyMajority(
 ): readonly MemberHash[] | null {
   const counts = ({ member, reporter }: MemberHash): boolean =>
     !member.isLearner && (countsCopies || reporter?.isCopy !== true);
-  const groups = [...Map.groupBy(hashes, compareText).values()];
+  const usable = countsCopies ? hashes : hashes.filter(isWhole);
+  const groups = [...Map.groupBy(usable, compareText).values()];
   return groups.find((group) => group.filter(counts).length >= quorumOf(members)) ?? null;
 }
 

@@ -10,7 +10,8 @@ function obstacleAmong(states: readonly string[], countsCopies = true): string {
     const own = member(at + 1, { isLearner: is("learner") });
     const plain = { id: own.id, clusterId: 1n, isLeader: false, databaseBytes: 0, history: "" };
     const reporter = is("etcd") ? null : { ...plain, isCopy: is("copy"), isDamaged: is("damaged") };
-    return { is, member: own, reporter, hash: Number(is("differs")), compactRevision: 0 };
+    const gaps = is("gaps") ? [{ after: { main: 2, sub: 0 }, before: { main: 5, sub: 0 } }] : [];
+    return { is, member: own, reporter, gaps, hash: Number(is("differs")), compactRevision: 0 };
   });
   const up = all.filter(({ is }) => !is("down"));
   const obstacle = repairObstacle({
@@ -35,7 +36,11 @@ for (const [expected, ...states] of [
   [/one hash/u, "well", "damaged", "differs"],
   [/one hash/u, "etcd", "damaged", "etcd", "differs learner"],
   [/one hash/u, "well", "damaged", "damaged, no hash"],
-  [/none/u, "well", "damaged, no hash", "copy"],
+  [/one hash/u, "well", "damaged, no hash", "copy"],
+  [/none/u, "well", "damaged, gaps", "copy"],
+  [/none/u, "well", "damaged, gaps", "damaged, gaps"],
+  [/m1 is repaired first/u, "damaged, gaps", "damaged, gaps", "well"],
+  [/one hash/u, "well", "damaged, no hash", "damaged, gaps"],
   [/one hash/u, "well", "damaged, differs", "copy"],
   [/none/u, "well", "damaged", "damaged"],
   [/m1 is repaired first/u, "damaged", "damaged", "well"],
@@ -47,5 +52,5 @@ for (const [expected, ...states] of [
 }
 
 test("a copy does not count where no checksum proves the damage", () => {
-  assert.match(obstacleAmong(["well", "no hash", "copy"], false), /one hash/u);
+  assert.match(obstacleAmong(["well", "well", "copy"], false), /one hash/u);
 });

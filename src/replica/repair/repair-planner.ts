@@ -9,6 +9,7 @@ import { PlannedRepairError, RecheckError } from "../start-error.ts";
 import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
 import { healthyMajority, isDonor, type MemberHash } from "./member-hashes.ts";
 import { Routine, type Steps } from "./routine.ts";
+import { compareText } from "../../service/maintenance/hash-messages.ts";
 
 /** The pause between two attempts, in election timeouts. It lets a returning member catch up. */
 const RETRY_ELECTIONS = 2;
@@ -19,7 +20,7 @@ export interface RepairFacts {
   readonly members: readonly ClusterMember[];
   /** The other members that are in touch with a leader. Their hashes mean nothing. */
   readonly present: readonly MemberHash[];
-  /** The hashes at one revision, with this member's hash if it could compute one. */
+  /** The hashes at one revision, after `completeHashes`. This member's hash may be among them. */
   readonly hashes: readonly MemberHash[];
   /** Whether members with an unconfirmed copy of a database may count towards the majority. */
   readonly countsCopies: boolean;
@@ -36,14 +37,23 @@ function whyNeeded(facts: Pick<RepairFacts, "ownId" | "members" | "present">): s
   return present.some(isDonor) ? null : "no other member can send an intact database";
 }
 
-function canRepair(id: bigint, { members, hashes, countsCopies }: RepairFacts): boolean {
+/**
+ * True if member `id` shares its hash with a majority of the others, which includes a donor. The
+ * repair then changes nothing that the member can still read, so copies may count.
+ */
+function losesNothing(
+  id: bigint,
+  { members, hashes, countsCopies }: Omit<RepairFacts, "ownId" | "present">,
+): boolean {
   const own = hashes.find(({ member }) => member.id === id);
-  const others = hashes.filter((each) => each !== own);
-  // A copy must not help to outvote a member that still knows its own hash.
-  const agreeing = others.filter(({ hash }) => own === undefined || hash === own.hash);
-  const majority =
-    healthyMajority(members, others) ?? healthyMajority(members, agreeing, { countsCopies });
-  return majority?.some(isDonor) === true;
+  if (own === undefined || !countsCopies) return false;
+  const agreeing = hashes.filter((each) => each !== own && compareText(each) === compareText(own));
+  return healthyMajority(members, agreeing, { countsCopies })?.some(isDonor) === true;
+}
+
+function canRepair(id: bigint, facts: RepairFacts): boolean {
+  const others = facts.hashes.filter(({ member }) => member.id !== id);
+  return losesNothing(id, facts) || healthyMajority(facts.members, others)?.some(isDonor) === true;
 }
 
 /**
@@ -142,7 +152,8 @@ export class RepairPlanner {
     if (late !== null) return late;
     // Only the start sequence can tell whether a damaged WAL segment is still needed.
     if (damagedPart(damage) === "log") throw new RecheckError(reasonOf(damage));
-    throw countsCopies ? new PlannedRepairError(reasonOf(damage)) : damage;
+    const isCompared = losesNothing(ownId, { members: members(), hashes, countsCopies });
+    throw isCompared ? new PlannedRepairError(reasonOf(damage)) : damage;
   }
 
   #log(reason: string): void {

@@ -23,6 +23,7 @@ import { Routine, type Steps } from "./routine.ts";
 import { Scrubber } from "./scrubber.ts";
 import {
   collectHashes,
+  completeHashes,
   type HashQuery,
   hashTimeoutMs,
   judge,
@@ -33,6 +34,7 @@ import {
 import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 import { AlarmType, type Alarms } from "../../state/membership/alarms.ts";
 import { RepairPlanner } from "./repair-planner.ts";
+import type { HashGaps } from "../../state/mvcc/store/hash-gaps.ts";
 
 /** The first comparison is early, because files are mostly changed while a member is down. */
 export const FIRST_CHECK_MS = 15_000;
@@ -48,6 +50,8 @@ export const COPY_CHECK_MS = 2000;
 export const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
 /** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
 export const ATTEMPTS = 3;
+
+type AskedHash = Pick<HashQuery, "revision" | "own" | "gaps">;
 
 export interface SelfCheckOptions {
   readonly start: StartState;
@@ -256,15 +260,17 @@ export class SelfCheck implements RepairHelper {
     return suspectsOf(verdict, member.id);
   }
 
-  /** Requests the hashes of all other members, and waits for each answer or failure. */
-  *#askPeers(
-    routine: Routine,
-    asked: Pick<HashQuery, "revision" | "own">,
-  ): Steps<readonly MemberHash[]> {
-    const { config, membership, start, storage } = this.#options;
+  #query(asked: AskedHash): HashQuery {
+    const { config, start, storage } = this.#options;
     const hashedBytes = asked.revision < 0 ? 0 : storage.backend.sizeInUseBytes;
     const timeoutMs = hashTimeoutMs(proposalTimeoutMs(config.electionTimeoutMs), hashedBytes);
-    const query = { ...asked, clusterId: start.clusterId, timeoutMs };
+    return { ...asked, clusterId: start.clusterId, timeoutMs };
+  }
+
+  /** Requests the hashes of all other members, and waits for each answer or failure. */
+  *#askPeers(routine: Routine, asked: AskedHash): Steps<readonly MemberHash[]> {
+    const { membership, start } = this.#options;
+    const query = this.#query(asked);
     const peers = membership.list().filter(({ id }) => id !== start.memberId);
     return yield* routine.request<readonly MemberHash[]>((platform, done) => {
       collectHashes(platform, peers, query, (hashes, isComplete) => {
@@ -277,20 +283,23 @@ export class SelfCheck implements RepairHelper {
   *#allHashes(routine: Routine): Steps<readonly MemberHash[]> {
     const { membership, start, storage } = this.#options;
     const applied = storage.store.currentRevision;
-    const own = yield* this.#ownHash(routine);
-    const others = yield* this.#askPeers(routine, { revision: own?.hashRevision ?? applied });
+    const own = yield* this.#ownHash(routine, "unreadable");
+    const asked = { revision: own?.hashRevision ?? applied, gaps: "unreadable" } as const;
+    const hashes = [...(yield* this.#askPeers(routine, asked))];
     const member = membership.get(start.memberId);
-    if (own === null || member === undefined) return others;
-    return [{ ...own, member, reporter: this.reporter() }, ...others];
+    if (own !== null && member !== undefined) {
+      hashes.unshift({ ...own, member, reporter: this.reporter() });
+    }
+    return yield* completeHashes(routine, hashes, this.#query(asked));
   }
 
   /** The hash at the cluster's newest revision; null without a leader, or if damage prevents it. */
-  *#ownHash(routine: Routine): Steps<KvHash | null> {
+  *#ownHash(routine: Routine, gaps: HashGaps = []): Steps<KvHash | null> {
     const { service, config } = this.#options;
     const { clusterReads: reads, hashes } = service;
     const own = yield* routine.request<KvHash | null>((_platform, done) => {
       const hash = (): void =>
-        void hashes.fresh(0, (at) => done(typeof at === "string" ? null : at));
+        void hashes.fresh(0, (at) => done(typeof at === "string" ? null : at), gaps);
       reads.add(hash, () => done(null));
     });
     // etcd refuses a revision that it has not applied yet.

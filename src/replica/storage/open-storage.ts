@@ -81,7 +81,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
   const indexFile = new IndexFile(platform, config.dataDir);
   const known = yield* indexFile.fingerprint();
   const readOutlines = () => indexFile.readOutlines(known);
-  const bolt = { ...boltOptions(options), sink, known, readOutlines };
+  const bolt = { ...boltOptions(options), sink, known, readOutlines, survivesDamage: true };
   // Lock the database before creating a WAL: a concurrently starting etcd would replace the WAL.
   let file = disk.existsSync(path) || !walExists(wal) ? yield* openingBolt(bolt) : null;
   let start: StartState | null = null;

@@ -11,6 +11,7 @@ import type { HeaderWriter } from "../header.ts";
 import type { ByteSource, ReplySink, CallId } from "../../rpc/rpc.ts";
 import type { OldestKey } from "./lock-store.ts";
 import { StoredKeyValue, TAG_KV } from "./stored-key-value.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 
 export interface LeaderResponsesOptions {
   readonly store: KvStore;
@@ -38,14 +39,18 @@ export class LeaderResponses {
   /** Answers a unary call with the key that was the oldest at `revision`. */
   reply(callId: CallId, key: OldestKey, revision: number): void {
     const { sink } = this.#options;
-    const large = this.#writeOldest(key, revision);
+    const large = this.#tryWrite(callId, () => this.#writeOldest(key, revision));
+    if (large === "failed") return;
     if (large !== null) sink.replyFrom(callId, large.totalBytes, large.source);
     else sink.reply(callId, this.#out.bytes, 0, this.#out.length);
   }
 
   /** Like `reply`, on a stream. Returns false if the stream is full. */
   sendOldest(callId: CallId, key: OldestKey, revision: number): boolean {
-    return this.#send(callId, this.#writeOldest(key, revision));
+    return this.#send(
+      callId,
+      this.#tryWrite(callId, () => this.#writeOldest(key, revision)),
+    );
   }
 
   /**
@@ -53,7 +58,10 @@ export class LeaderResponses {
    * compaction. Returns false if the stream is full.
    */
   send(callId: CallId, state: KeyState, revision: number, view: ReadView): boolean {
-    return this.#send(callId, this.#write(state, revision, view));
+    return this.#send(
+      callId,
+      this.#tryWrite(callId, () => this.#write(state, revision, view)),
+    );
   }
 
   /** Like `send`, for a `kv` field that is already encoded. */
@@ -68,7 +76,21 @@ export class LeaderResponses {
     return this.#send(callId, null);
   }
 
-  #send(callId: CallId, large: LargeResponse | null): boolean {
+  /** One task answers many calls, so damage that `write` meets must fail only `callId`. */
+  #tryWrite(callId: CallId, write: () => LargeResponse | null): LargeResponse | null | "failed" {
+    const { sink, clock } = this.#options;
+    try {
+      return write();
+    } catch (error) {
+      if (!isPageDamage(error)) throw error;
+      // Ending the call closes its observer, which is still running here.
+      clock.defer(() => sink.fault(callId, error));
+      return "failed";
+    }
+  }
+
+  #send(callId: CallId, large: LargeResponse | null | "failed"): boolean {
+    if (large === "failed") return false;
     const { sink } = this.#options;
     if (large === null) return sink.send(callId, this.#out.bytes, 0, this.#out.length);
     sink.sendFrom(callId, large.totalBytes, large.source);

@@ -10,6 +10,7 @@ import { newKeyState } from "../../state/mvcc/types.ts";
 import { keysBelow } from "./key-names.ts";
 import { QueueScan } from "./queue-scan.ts";
 import type { OwnedKey } from "./transactions.ts";
+import { unlessDamaged } from "../../storage/bolt/pages/error.ts";
 
 /** Keys checked inline before a wait queue is created. Most locks have one key. */
 const INLINE_SCAN_KEYS = 16;
@@ -20,7 +21,7 @@ export interface FoundKey {
   readonly createRevision: number;
   readonly modRevision: number;
   /** Returns null if the value is not cached, and calls `retry` once it is. */
-  value(retry: () => void): ByteSpan | null;
+  value(retry: () => void): ByteSpan | "damaged" | null;
 }
 
 /** The oldest key of a prefix. */
@@ -80,9 +81,11 @@ export class LocalLockStore implements LockStore {
     const { currentRevision } = store;
     const state = newKeyState();
     if (!store.find(newSpan(key), currentRevision, state)) return done(null, currentRevision);
-    const value = (retry: () => void): ByteSpan | null => {
+    const value = (retry: () => void): ByteSpan | "damaged" | null => {
       const stored = newSpan();
-      const wait = store.reads.attempt(() => store.readKeyValue(state, stored));
+      const read = () => store.readKeyValue(state, stored);
+      const wait = unlessDamaged(() => store.reads.attempt(read));
+      if (wait === "damaged") return wait;
       if (!(wait instanceof DiskWait)) return valueOf(stored);
       wait.listen(() => this.#clock.defer(retry));
       return null;

@@ -20,6 +20,7 @@ import type { OldestKeyQuery, WaitQueue } from "./wait-queue.ts";
 import type { WaitQueues } from "./wait-queues.ts";
 import { TAG_KV } from "./stored-key-value.ts";
 import type { OldestKey } from "./lock-store.ts";
+import { unlessDamaged } from "../../storage/bolt/pages/error.ts";
 
 /** What observers share. */
 export interface ObserverContext {
@@ -86,8 +87,10 @@ export class Observer implements OldestKeyQuery, WatchOwner {
     }
     const { body, isLive, last } = delivery;
     const revision = isLive ? last : this.#context.store.currentRevision;
-    if (body === null) this.#takeLarge(watcher, delivery, revision);
-    else this.#takeEvents(watcher, new Cursor(body, 0, body.length), revision);
+    if (body !== null) this.#takeEvents(watcher, new Cursor(body, 0, body.length), revision);
+    else if (unlessDamaged(() => this.#takeLarge(watcher, delivery, revision)) === "damaged") {
+      this.#context.onLost(this.callId);
+    }
     return true;
   }
 

@@ -236,7 +236,8 @@ export class Waiters {
     if (kind === "campaign" && value !== null) {
       const stored = found.value(again);
       if (stored === null) return;
-      isOtherValue = compareSpans(stored, newSpan(value)) !== 0;
+      // The candidate has brought its value, so it can replace one that is unreadable.
+      isOtherValue = stored === "damaged" || compareSpans(stored, newSpan(value)) !== 0;
     }
     // An earlier call with this lease may just have been cancelled.
     const owned = { key: keyOf(waiter.prefix, waiter.lease), createRevision };

@@ -7,6 +7,8 @@ export const HASH_PATH = "/members/hashkv";
 export const SNAPSHOT_REQUEST_PATH = "/skein/snapshot";
 /** Marks a hash request of self-repair. Holds the requester's own `compareText`, or `-`. */
 export const COMPARE_FIELD = "x-skein-compare";
+/** In a request of self-repair and in its response: the `gapsText` of the hash. */
+export const GAPS_FIELD = "x-skein-gaps";
 /** The response field with a `Reporter`. etcd never sends it. */
 export const REPORTER_FIELD = "x-skein-reporter";
 /** Ends the REPORTER_FIELD of a member with a damaged page. */

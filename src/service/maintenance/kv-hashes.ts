@@ -6,6 +6,7 @@ import type { Clock } from "../../platform/clock.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import { isPageDamage } from "../../storage/bolt/pages/error.ts";
+import type { HashGap, HashGaps } from "../../state/mvcc/store/hash-gaps.ts";
 
 /** Changes that one step of a hash reads: a fraction of a millisecond. */
 const STEP_CHANGES = 1000;
@@ -19,13 +20,13 @@ export interface KvHashesOptions {
 }
 
 /** HashKV at a revision. Hashes with different `compactRevision` cannot be compared. */
-export type KvHash = CompactedHash;
+export interface KvHash extends CompactedHash {
+  /** What the hash leaves out. Only self-repair asks for a hash with gaps. */
+  readonly gaps?: readonly HashGap[];
+}
 
 /** A hash, or why there is none. */
 export type HashResult = KvHash | RevisionError | "damaged";
-
-/** What a hash does at a damaged value; see `HashTask.skipDamagedValue`. */
-type AtDamage = "fail" | "skip";
 
 /** HashKV for clients, for other members and for corruption checks, computed in slices. */
 export class KvHashes {
@@ -60,7 +61,7 @@ export class KvHashes {
    */
   at(revision: number, done: (result: HashResult) => void): (() => void) | null {
     const known = this.#isStopped ? null : this.#options.store.compactedHash(revision);
-    if (known === null) return this.#read(revision, done, "fail");
+    if (known === null) return this.#read(revision, done);
     done(known);
     return null;
   }
@@ -68,23 +69,27 @@ export class KvHashes {
   /**
    * Like `at`, for self-repair. It always reads the store, because a member that has restarted
    * remembers no hashes. It gets past a damaged large value, so that a member with such damage can
-   * still confirm the data of the others.
+   * still confirm the data of the others. The hash leaves out `gaps`.
    */
-  fresh(revision: number, done: (result: HashResult) => void): (() => void) | null {
-    return this.#read(revision, done, "skip");
+  fresh(
+    revision: number,
+    done: (result: HashResult) => void,
+    gaps: HashGaps = [],
+  ): (() => void) | null {
+    return this.#read(revision, done, gaps);
   }
 
   #read(
     revision: number,
     done: (result: HashResult) => void,
-    atDamage: AtDamage,
+    gaps?: HashGaps,
   ): (() => void) | null {
     if (this.#isStopped) return null;
     const { store, clock } = this.#options;
     const asked = revision === 0 ? store.currentRevision : revision;
     const result = this.#beforeAll(revision) ?? store.checkRevision(asked);
     if (result === null)
-      return this.#compute(store.newHash(asked, clock.monotonicMs()), done, atDamage);
+      return this.#compute(store.newHash(asked, clock.monotonicMs(), gaps), done);
     done(result);
     return null;
   }
@@ -102,7 +107,7 @@ export class KvHashes {
     return { hash: HASH_OF_NOTHING, hashRevision: revision, compactRevision, hasKeys: false };
   }
 
-  #compute(task: HashTask, done: (result: HashResult) => void, atDamage: AtDamage): () => void {
+  #compute(task: HashTask, done: (result: HashResult) => void): () => void {
     const { clock, scheduler, store } = this.#options;
     const startedMs = clock.monotonicMs();
     const step = (): StepOutcome => {
@@ -113,8 +118,8 @@ export class KvHashes {
       this.#running.delete(task);
       task.close();
       this.durations?.observe((clock.monotonicMs() - startedMs) / 1000);
-      const { hash, hashRevision, compactRevision, hasKeys, isCompacted } = task;
-      done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision, hasKeys });
+      const { hash, hashRevision, compactRevision, hasKeys, gaps, isCompacted } = task;
+      done(isCompacted ? "compacted" : { hash, hashRevision, compactRevision, hasKeys, gaps });
       return "done";
     };
     const cancel = (): void => {
@@ -123,7 +128,6 @@ export class KvHashes {
     };
     const onError = (error: unknown): void => {
       if (!isPageDamage(error) || !this.#running.has(task)) throw error;
-      if (atDamage === "skip" && task.skipDamagedValue()) return scheduler.add({ step, onError });
       cancel();
       done("damaged");
     };

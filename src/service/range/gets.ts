@@ -7,7 +7,7 @@ import { createRangeRequest } from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import type { RangeContext, RangeService } from "./range-service.ts";
-import { isPageDamage } from "../../storage/bolt/pages/error.ts";
+import { unlessDamaged } from "../../storage/bolt/pages/error.ts";
 
 /** RangeRequest.key, field 1, and .serializable, field 7. */
 const TAG_KEY = 0x0a;
@@ -131,12 +131,8 @@ export class Gets {
   /** Returns false if an entry is not cached, or is damaged. */
   #readAll(revision: number): boolean {
     const read = (): void => this.#lookup.read(revision, ENTRY_BYTES_MAX);
-    try {
-      return !(this.#context.store.reads.attempt(read) instanceof DiskWait);
-    } catch (error) {
-      if (!isPageDamage(error)) throw error;
-      return false;
-    }
+    const outcome = unlessDamaged(() => this.#context.store.reads.attempt(read));
+    return outcome !== "damaged" && !(outcome instanceof DiskWait);
   }
 
   #sendReplies(): void {

@@ -29,6 +29,7 @@ import {
 } from "./range-source.ts";
 import { withCopier } from "./copier-feed.ts";
 import { endsBytes, rangeTail } from "./range-messages.ts";
+import { DiskWait, retrying } from "../../platform/disk-reads.ts";
 
 /** Keys looked at in one step: a fraction of a millisecond. */
 const STEP_KEYS = 2000;
@@ -82,8 +83,9 @@ export class LargeRange implements Task {
   #table: StateTable | null = null;
   #cursor: RangeCursor | null = null;
   #read = 0;
-  #phase: "measure" | "collect" | "sort" | "prune" | "size" = "measure";
+  #phase: "measure" | "probe" | "collect" | "sort" | "prune" | "size" = "measure";
   #pruning: Sliced<void> | null = null;
+  #probing: Sliced<void> | null = null;
   #isOver = false;
   #takenBytes: number;
   #sizedRows = 0;
@@ -138,6 +140,8 @@ export class LargeRange implements Task {
     switch (this.#phase) {
       case "measure":
         return this.#stepMeasure();
+      case "probe":
+        return this.#stepProbe();
       case "collect":
         return this.#stepCollect();
       case "sort":
@@ -168,15 +172,45 @@ export class LargeRange implements Task {
     this.#cursor = store.newCursor();
     this.#cursor.open(keyRangeOf(request), view.revision);
     if (this.#plan.isPlain) {
-      const bytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
-      const direct = new CursorFeed(this.#cursor, this.#options.reader, request.keysOnly);
-      const feed = withCopier(store, direct, measure.kvs, bytes);
-      return this.#send(feed, measure.kvs, bytes, measure.count > measure.kvs);
+      if (!store.hasDamage || request.keysOnly) return this.#sendPlain();
+      this.#phase = "probe";
+      return "again";
     }
     this.#table = new StateTable(request, this.#plan);
     this.#cursor.skipsLeft = STEP_KEYS;
     this.#phase = "collect";
     return "again";
+  }
+
+  #sendPlain(): "done" {
+    const { request, store, reader } = this.#options;
+    const measure = this.#measure;
+    const bytes = request.keysOnly ? measure.framedKeysBytes : measure.framedBytes;
+    const direct = new CursorFeed(this.#cursor!, reader, request.keysOnly);
+    const feed = withCopier(store, direct, measure.kvs, bytes);
+    return this.#send(feed, measure.kvs, bytes, measure.count > measure.kvs);
+  }
+
+  /** Fails the call for known damage now, because a reply that has begun can only be reset. */
+  #stepProbe(): StepOutcome {
+    const next = this.#options.store.reads.step((this.#probing ??= this.#probeEntries()));
+    if (next instanceof DiskWait) return next;
+    return next.done === true ? this.#sendPlain() : "again";
+  }
+
+  *#probeEntries(): Sliced<void> {
+    const { request, store, view } = this.#options;
+    const cursor = store.newCursor();
+    cursor.open(keyRangeOf(request), view.revision);
+    for (let left = this.#measure.kvs; left > 0;) {
+      cursor.skipsLeft = STEP_KEYS;
+      if (cursor.next()) {
+        const { modRevision, sub } = cursor;
+        yield* retrying(() => store.probeKeyValue({ modRevision, sub }));
+        left -= 1;
+      } else if (!cursor.isPaused) return;
+      yield;
+    }
   }
 
   /**
@@ -267,6 +301,7 @@ export class LargeRange implements Task {
       if (leftOutBytes >= LEFT_OUT_BYTES_MAX) return "again";
       table.read(this.#sizedRows, this.#state);
       if (this.#keysOnly) leftOutBytes += this.#state.sizeBytes;
+      else this.#options.store.probeKeyValue(this.#state);
       const size = this.#options.reader.entryBytes(this.#state, this.#keysOnly);
       this.#sizeBytes += 1 + varintSize(size) + size;
     }

@@ -8,6 +8,7 @@ import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { drainSource } from "../../rpc/pulled-message.ts";
 import type { ByteSource } from "../../rpc/rpc.ts";
 import { EventSource } from "./event-source.ts";
+import { unlessDamaged } from "../../storage/bolt/pages/error.ts";
 
 /** Events sized in one step of a task: 0.2 ms. */
 const EVENTS_PER_STEP = 256;
@@ -143,7 +144,8 @@ export class LargeDelivery implements Task {
 
   #step(next: NextEvent): StepOutcome {
     if (this.#isStopped) return "done";
-    const outcome = this.#isHeld() ? this.#scanAhead(next) : this.#lost();
+    const scanned = unlessDamaged(() => (this.#isHeld() ? this.#scanAhead(next) : this.#lost()));
+    const outcome = scanned === "damaged" ? this.#lost() : scanned;
     if (outcome === "done" || outcome === "asleep") this.#isRunning = false;
     return outcome;
   }

@@ -2,6 +2,7 @@ import { EventScan } from "../../state/mvcc/watch/event-scan.ts";
 import { HELD_EVENT_BYTES_MAX } from "../../state/mvcc/watch/slice.ts";
 import type { Delivery, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
+import { unlessDamaged } from "../../storage/bolt/pages/error.ts";
 
 /**
  * When a full stream refuses events of at least this average size, their position is remembered.
@@ -23,7 +24,7 @@ export function missedEvents(delivery: Delivery): MissedEvents | null {
   return { eventMain, eventSub, last, events, eventBytes };
 }
 
-/** Reads remembered events again; null if they are too large, too far apart, or not cached. */
+/** Reads remembered events again; null if they are too large or far apart, uncached or damaged. */
 export function readMissed(
   store: KvStore,
   spec: WatchSpec,
@@ -35,7 +36,7 @@ export function readMissed(
   const into = new Uint8Array(eventBytes);
   let at = 0;
   for (let left = events; left > 0; left -= 1) {
-    if (store.reads.attempt(() => scan.next()) !== "event") return null;
+    if (unlessDamaged(() => store.reads.attempt(() => scan.next())) !== "event") return null;
     at += scan.copyPart(0, { into, at, maxBytes: eventBytes - at });
   }
   scan.release();

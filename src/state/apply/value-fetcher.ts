@@ -16,6 +16,7 @@ import { Comparer, readsEntry } from "../kv/txn/compare.ts";
 import { readLongTxnEntry } from "../kv/txn/long-entry.ts";
 import type { TxnPlan } from "../kv/txn/plan.ts";
 import type { KvStore, RangeCursor } from "../mvcc/store/store.ts";
+import { unlessDamaged } from "../../storage/bolt/pages/error.ts";
 
 /** The keys of one pass. Reading them takes about a time slice if they are cached. */
 export const FETCH_KEYS_MAX = 256;
@@ -96,7 +97,8 @@ export class ValueFetcher {
     this.#keysLeft = FETCH_KEYS_MAX;
     this.#bytesLeft = FETCH_BYTES_MAX;
     this.#missed = null;
-    this.#options.reads.attempt(visit, "apply");
+    // A pass also reads values that apply will not need, such as those of both branches.
+    unlessDamaged(() => this.#options.reads.attempt(visit, "apply"));
     return this.#missed;
   }
 

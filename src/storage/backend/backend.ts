@@ -53,7 +53,8 @@ export interface ValueHold {
 /** What a backend knows of a value without reading it. */
 export interface ValueDigest {
   readonly bytes: number;
-  readonly crc32c: number;
+  /** Null if the value was already damaged when the file was opened. */
+  readonly crc32c: number | null;
 }
 
 /**
@@ -88,19 +89,30 @@ export interface ChangeCursor {
   /** If this is set, it stands in for `value`. */
   readonly unread?: ValueDigest | null;
   /**
-   * After `next` has thrown for a damaged value, stands at that change without its value. Returns
-   * the digest of the value as it was written, or null if the change itself is unknown.
+   * After `next` has thrown for damage, makes it go on behind the damage. For one large value, the
+   * cursor stands at that change and returns its digest. For a whole leaf it returns "leaf". It
+   * returns null if it cannot go on, as at a branch page.
    */
-  skipDamagedValue?(): ValueDigest | null;
+  skipDamage?(): ValueDigest | "leaf" | null;
+  /** The page of the current change, if that is a long leaf. */
+  readonly longLeafPage?: number | null;
 }
 
-/** The changes of one damaged page. Their revisions and sizes are known without reading it. */
-export interface DamagedChanges {
-  readonly error: Error;
+/** What a backend knows of a change without reading it. */
+export interface UnreadChange extends ChangeId {
+  readonly unread: ValueDigest;
+}
+
+/** A leaf with large values. Deleting only some of its changes makes a commit read all of it. */
+export interface LongLeaf {
+  /** True if a read has found damage in it. */
+  readonly isDamaged: boolean;
   /** The changes that are not deleted yet. */
-  readonly changes: readonly { main: number; sub: number; valueBytes: number }[];
-  /** Deletes all of them in one step. */
+  readonly changes: readonly UnreadChange[];
+  /** Deletes all of them in one step, so that no commit reads the leaf. */
   deleteAll(): void;
+  /** Reads the leaf, and throws if it is damaged. */
+  verify(): void;
 }
 
 /** Read access to a backend's current state, or to a `BackendRoot`. */
@@ -223,11 +235,12 @@ export interface Backend extends BackendReader {
   appendChange(change: ChangeId, valueBytes: number, out: ByteSpan): void;
   /** Deletes a change; false when there was none. A `cursor` that stands at it saves the search. */
   deleteChange(main: number, sub: number, cursor?: ChangeCursor): boolean;
-  /**
-   * If a change lies among large values that are known to be damaged, returns all changes that are
-   * stored with it. Their page cannot be rewritten, so they can only be deleted together.
-   */
-  damagedWith?(main: number, sub: number): DamagedChanges | null;
+  /** The leaf at `ChangeCursor.longLeafPage`. It is valid until the next write. */
+  longLeaf?(page: number): LongLeaf;
+  /** The error of a page that a read has found damaged and that is still in use, or null. */
+  readonly damage?: Error | null;
+  /** Reads a change only if its page is known to be damaged, and throws if that read fails. */
+  probeChange?(main: number, sub: number): void;
 
   /**
    * Closes the open batch and returns its number. Numbers rise by one; an empty batch has one, too.

@@ -1,5 +1,6 @@
 // Damages the files of a simulated member.
 
+import assert from "node:assert/strict";
 import type { Prng } from "../../../src/base/prng.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
@@ -7,9 +8,18 @@ import { HEADER_BYTES } from "../../../src/storage/encryption/header.ts";
 import { listSegments } from "../../../src/storage/wal/segments.ts";
 import { contentOf, DATABASE, DIRECTORIES, WAL } from "./files.ts";
 import type { RepairHost } from "./host.ts";
+import {
+  branchChild,
+  branchKeyStart,
+  elementAt,
+  pageCount,
+  PageFlag,
+  pageFlags,
+} from "../../../src/storage/bolt/pages/format.ts";
 
+const PAGE_BYTES = 4096;
 /** The two meta pages. Their damage is the subject of the suite `bit-flip-sim`. */
-const META_BYTES = 2 * 4096;
+const META_BYTES = 2 * PAGE_BYTES;
 
 /** A key that no client reads, so that its value can be made wrong on one member. */
 export const CANARY = { key: "z", value: "canary-0123456789" } as const;
@@ -30,6 +40,28 @@ export function flipDatabase(host: RepairHost, prng: Prng, path = DATABASE): voi
   const { disk } = host.machine;
   const start = META_BYTES + (host.disk === disk ? 0 : HEADER_BYTES);
   for (let left = prng.between(1, 6); left > 0; left -= 1) flipIn(disk, path, start, prng);
+}
+
+/** Flips a bit in each copy of `text` in the database. All but one are in free pages. */
+export function flipValue({ machine: { disk } }: RepairHost, text: string): void {
+  const bytes = contentOf(disk, DATABASE);
+  assert.ok(bytes.includes(text), "the value is in the file");
+  for (let at = bytes.indexOf(text); at >= 0; at = bytes.indexOf(text, at + 1)) {
+    disk.flip(DATABASE, at, 1);
+  }
+}
+
+/** Flips a bit in each branch page that has a child with `text` in its first page. */
+export function flipBranch({ machine: { disk } }: RepairHost, text: string): void {
+  const bytes = contentOf(disk, DATABASE);
+  for (let start = META_BYTES; start < bytes.length; start += PAGE_BYTES) {
+    if (pageFlags(bytes, start) !== PageFlag.branch) continue;
+    for (let index = 0; index < pageCount(bytes, start); index++) {
+      const child = branchChild(bytes, elementAt(start, index)) * PAGE_BYTES;
+      if (!bytes.subarray(child, child + PAGE_BYTES).includes(text)) continue;
+      disk.flip(DATABASE, branchKeyStart(bytes, elementAt(start, index)), 1);
+    }
+  }
 }
 
 /** Flips a bit of a WAL segment. `isComplete` leaves out the segment that is being written. */

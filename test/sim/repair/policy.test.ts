@@ -16,8 +16,15 @@ const SAMPLE: readonly PolicyCase[] = [
   { finder: "a defragmentation", place: "a current large value", state: "a single member" },
   { finder: "the scrubber", place: LARGE, state: "three members, two damaged" },
   { finder: "Hash", place: "an old small value", state: "five members, two damaged" },
+  { finder: "a get", place: "an old small value", state: "three members, two damaged" },
+  { finder: "a start", place: LARGE, state: "a single member" },
+  { finder: "a start", place: "an old medium value", state: "three members, one down" },
+  { finder: "a start", place: "a current small value", state: "two members" },
+  { finder: "a compaction", place: "a current medium value", state: "a single member" },
+  { finder: "an election", place: "a current large value", state: "a single member" },
+  { finder: "a backup", place: "a branch page", state: "two members" },
 ];
 
-// With ALL_CASES=1, this file runs all combinations, which takes about three minutes.
+// With ALL_CASES=1, this file runs all combinations, which takes about five minutes.
 const cases = process.env["ALL_CASES"] === "1" ? policyCases() : SAMPLE;
 for (const [at, each] of cases.entries()) test(caseName(each), () => runPolicyCase(each, at + 1));

@@ -9,6 +9,10 @@ import type { Outcome } from "../sim-member.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { contentOf, DATABASE } from "./files.ts";
 import type { RepairHost } from "./host.ts";
+import { flipBranch, flipValue } from "./damage.ts";
+import { Remedies } from "./remedies.ts";
+import { explainStartFailure } from "../../../src/cli/server/start-failure.ts";
+import { encodeLeaderRequestToBytes } from "../../../src/proto/gen/v3electionpb.ts";
 
 /** The sizes give a value a leaf of its own, a long leaf with others, and a page with others. */
 const PLACES = {
@@ -18,12 +22,16 @@ const PLACES = {
   "a current medium value": { bytes: 5000, isCurrent: true },
   "an old small value": { bytes: 900, isCurrent: false },
   "a current small value": { bytes: 900, isCurrent: true },
+  "a branch page": { bytes: 900, isCurrent: true },
 } as const;
 const FINDERS = [
   "a get",
   "a list",
   "a transaction",
   "a watch",
+  "an election",
+  "a backup",
+  "a start",
   "HashKV",
   "Hash",
   "a snapshot",
@@ -48,14 +56,19 @@ export interface PolicyCase {
   readonly state: keyof typeof STATES;
 }
 
-const KEY = "victim";
+/** The key is also that of the leader of an election. */
+const ELECTION = "victim";
+const KEY = `${ELECTION}/1`;
 const MARKER = "damaged-here";
 /** The values before and after the damaged one. They keep later writes away from its page. */
 const NEIGHBOURS = 4;
 const REVISION = NEIGHBOURS + 2;
+/** More leaves than one branch page has children, so that writes do not pass the first branch. */
+const BRANCH_LEAVES = 160;
 const SCRUB_MS = 3000;
 /** Longer than two repairs, and shorter than the default interval of the scrubber. */
 const PATIENCE_MS = 60_000;
+const LEADER_REQUEST = encodeLeaderRequestToBytes({ name: Buffer.from(ELECTION) });
 const EMPTY = new Uint8Array(0);
 
 /** All combinations in which the finder reads the damaged bytes. */
@@ -66,7 +79,8 @@ export function policyCases(): PolicyCase[] {
     .flatMap((place) =>
       FINDERS.flatMap((finder) => states.map((state) => ({ place, finder, state }))),
     )
-    .filter(({ place, finder }) => finder !== "a compaction" || place.includes("small"))
+    .filter(({ place, finder }) => finder !== "a compaction" || !/large|old medium/u.test(place))
+    .filter(({ place, finder }) => finder !== "an election" || PLACES[place].isCurrent)
     .filter(({ finder, state }) => finder !== "a Raft snapshot" || state.endsWith("one down"));
 }
 
@@ -85,6 +99,7 @@ class PolicyRun {
   readonly #world: ClusterWorld;
   readonly #cluster: RepairCluster;
   readonly #value: string;
+  readonly #remedies: Remedies;
   #current: string;
 
   constructor(given: PolicyCase, seed: number) {
@@ -97,6 +112,7 @@ class PolicyRun {
     this.#world = new ClusterWorld(seed, STATES[given.state], { config });
     this.#world.hasColdReads = seed % 2 === 0;
     this.#cluster = new RepairCluster(this.#world);
+    this.#remedies = new Remedies(this.#cluster);
     this.#value = MARKER.padStart(PLACES[given.place].bytes, "v");
     this.#current = this.#value;
   }
@@ -109,17 +125,26 @@ class PolicyRun {
     const leader = cluster.leader()!;
     const damaged = [leader];
     if (state.endsWith("two damaged")) damaged.push(cluster.machines.find((it) => it !== leader)!);
-    for (const host of damaged) flip(host);
-    for (const host of damaged) this.#find(host);
-    const isSmall = place.includes("small");
-    if (STATES[state] < 3 || (away !== undefined && finder !== "a Raft snapshot")) {
-      this.#servesAndReports(leader);
+    const snapshot = contentOf(leader.disk, DATABASE);
+    for (const host of damaged) (place === "a branch page" ? flipBranch : flipValue)(host, MARKER);
+    if (finder === "a start") this.#restart(damaged);
+    else for (const host of damaged) this.#find(host);
+    const isLong = /large|medium/u.test(place);
+    const isNeeded = STATES[state] < 3 || (away !== undefined && finder !== "a Raft snapshot");
+    if (finder === "a start" && !isLong) {
+      const isStuck = STATES[state] < 3 || state === "three members, two damaged";
+      if (isNeeded || isStuck) this.#refusesToStart(damaged);
+      away?.start();
+      if (!isStuck) this.#awaitRepairs(damaged, isNeeded);
+      else if (STATES[state] === 1) this.#remedies.restore(leader, snapshot);
+      else this.#remedies.forceWithout(damaged);
+    } else {
+      if (isNeeded) this.#servesAndReports(leader);
+      away?.start();
+      if (STATES[state] >= 3) this.#repairOrReplace(damaged);
+      else this.#compactAway(leader, isLong, snapshot);
     }
-    away?.start();
-    if (STATES[state] < 3) this.#compactAway(leader, !isSmall);
-    // Neither damaged member has a hash, so nothing can confirm the data of the third.
-    else if (isSmall && state === "three members, two damaged") this.#servesAndReports(leader);
-    else this.#awaitRepairs(damaged);
+    for (const host of damaged) this.#assertIntact(host);
     this.#put("last", "write");
     for (const host of cluster.machines) assert.deepEqual(replicaOf(host)!.alarms.list(0), []);
   }
@@ -139,6 +164,12 @@ class PolicyRun {
     for (let at = 1; at < NEIGHBOURS; at += 1) this.#put("other", other);
     this.#put(KEY, this.#value);
     for (let at = 0; at < 3 * NEIGHBOURS; at += 1) this.#put("other", other);
+    if (this.#case.place === "a branch page") {
+      for (let at = 0; at < BRANCH_LEAVES; at += 1) this.#put("wide", "w".repeat(3900));
+      this.#put("other", other);
+      // A replay of these writes would bring the branch into the cache.
+      this.#cluster.run(2000);
+    }
     if (!isCurrent) this.#overwrite();
     this.#cluster.run(500);
     if (isMoved) assert.ok(this.#compact(this.#cluster.leader()!, 3).ok);
@@ -148,10 +179,23 @@ class PolicyRun {
     this.#until("the restart", () => up.every((host) => host.isServing));
   }
 
+  #restart(hosts: readonly RepairHost[]): void {
+    for (const host of hosts) host.crash("kill");
+    for (const host of hosts) host.start();
+  }
+
+  #refusesToStart(damaged: readonly RepairHost[]): void {
+    this.#until("the refusal", () => damaged.every(({ exit }) => exit !== null));
+    for (const { exit } of damaged) {
+      assert.match(explainStartFailure(exit).remedy, /self-repair.*force-new-cluster.*restore/u);
+    }
+  }
+
   #find(host: RepairHost): void {
     const { finder } = this.#case;
     if (finder === "the scrubber" || finder === "a Raft snapshot") return;
     if (finder === "a watch") return this.#watch(host);
+    if (finder === "an election") this.#observe(host);
     const outcome = this.#request(host);
     assert.match(outcome.ok ? "success" : outcome.text, /DAMAGED_PAGE|its checksum/u);
   }
@@ -174,11 +218,20 @@ class PolicyRun {
         return this.#compact(host);
       case "a defragmentation":
         return call("Maintenance/Defragment");
+      case "an election":
+        return call("v3electionpb.Election/Leader", LEADER_REQUEST);
+      case "a backup":
+        return call("skeinpb.Changes/Snapshot");
       case "a snapshot":
         return call("Maintenance/Snapshot");
       default:
         return call(`Maintenance/${this.#case.finder}`);
     }
+  }
+
+  #observe({ machine }: RepairHost): void {
+    const outcome = this.#world.call(machine, "v3electionpb.Election/Observe", LEADER_REQUEST);
+    assert.match(outcome.ok ? "success" : outcome.text, /DAMAGED_PAGE/u);
   }
 
   /** The watcher that needs the damaged event ends without it. One that begins later goes on. */
@@ -188,7 +241,8 @@ class PolicyRun {
     const callId = member.open("Watch/Watch", (bytes) => {
       responses.push(pb.decodeWatchResponse(bytes, 0, bytes.length));
     });
-    const later = REVISION + 3 * NEIGHBOURS;
+    const wide = this.#case.place === "a branch page" ? BRANCH_LEAVES + 1 : 0;
+    const later = REVISION + 3 * NEIGHBOURS + wide;
     for (const [key, startRevision] of [
       [KEY, 2],
       ["other", later],
@@ -215,7 +269,7 @@ class PolicyRun {
   }
 
   /** The remedy of a member that no majority can repair. */
-  #compactAway(host: RepairHost, isCurable: boolean): void {
+  #compactAway(host: RepairHost, isCurable: boolean, snapshot: Uint8Array): void {
     if (PLACES[this.#case.place].isCurrent) {
       this.#compact(host);
       this.#servesAndReports(host);
@@ -224,26 +278,40 @@ class PolicyRun {
     assert.equal(this.#compact(host).ok, isCurable, "the compaction finishes");
     const { store } = replicaOf(host)!;
     assert.equal(store.checkRevision(REVISION), "compacted");
-    if (!isCurable) return this.#servesAndReports(host);
+    if (!isCurable) {
+      this.#servesAndReports(host);
+      if (this.#cluster.machines.length > 1) return this.#remedies.replace(host);
+      if (PLACES[this.#case.place].isCurrent) this.#current = this.#value;
+      return this.#remedies.restore(host, snapshot);
+    }
     assert.equal(store.compactedHash(store.compactRevision), null);
     this.#cluster.run(500);
     this.#assertIntact(host);
     host.crash("kill");
     host.start();
     this.#until("a start on the cured file", () => host.isServing);
-    this.#assertIntact(host);
   }
 
-  #awaitRepairs(damaged: readonly RepairHost[]): void {
+  /** A member with a damaged branch has no hash. Only intact originals can then repair it. */
+  #repairOrReplace(damaged: readonly RepairHost[]): void {
+    const { place, finder, state } = this.#case;
+    const lacksOriginals = finder === "a Raft snapshot" || state === "three members, two damaged";
+    if (place !== "a branch page" || !lacksOriginals) return this.#awaitRepairs(damaged);
+    this.#servesAndReports(damaged[0]!);
+    for (const host of damaged) this.#remedies.replace(host);
+  }
+
+  #awaitRepairs(damaged: readonly RepairHost[], wasRefused = false): void {
     const cluster = this.#cluster;
+    const { finder, place } = this.#case;
+    const canServe = finder !== "a start" || /large|medium/u.test(place);
     this.#until("the repairs", () => {
       const repairing = damaged.filter((host) => host.isRepairing).length;
-      assert.ok(repairing <= 1, "one member goes first");
+      assert.ok(repairing <= 1 || !canServe, "one member goes first");
       const repairs = cluster.tally.counts.get("database replaced");
       return repairs === damaged.length && cluster.machines.every((host) => host.isServing);
     });
-    assert.equal(cluster.tally.counts.get("repair refused"), undefined);
-    for (const host of damaged) this.#assertIntact(host);
+    assert.equal(cluster.tally.counts.has("repair refused"), wasRefused);
   }
 
   #assertIntact(host: RepairHost): void {
@@ -278,13 +346,5 @@ class PolicyRun {
   #until(what: string, isDone: () => boolean): void {
     this.#cluster.run(PATIENCE_MS, isDone);
     assert.ok(isDone(), `waited in vain for ${what}`);
-  }
-}
-
-/** Flips a bit in each copy of the marked value. All but one are in free pages. */
-function flip({ machine: { disk } }: RepairHost): void {
-  const bytes = contentOf(disk, DATABASE);
-  for (let at = bytes.indexOf(MARKER); at >= 0; at = bytes.indexOf(MARKER, at + 1)) {
-    disk.flip(DATABASE, at, 1);
   }
 }

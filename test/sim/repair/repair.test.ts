@@ -13,7 +13,7 @@ import { ClusterWorld, peerUrl } from "../cluster/world.ts";
 import { probe } from "../probe.ts";
 import { Tally } from "../seeds/tally.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
-import { CANARY, deleteDatabase, deleteLog, diverge } from "./damage.ts";
+import { CANARY, deleteDatabase, deleteLog, diverge, flipValue } from "./damage.ts";
 import { contentOf, DATABASE } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
@@ -23,6 +23,8 @@ const SEED = Number(process.env["SEED"] ?? 1);
 const LONG_MS = 40_000;
 /** A few seconds of CPU. Seeds 1 and 2 run with encryption, and 3 and 4 without. */
 const SAMPLE_SEEDS = 4;
+
+const VICTIM = "damaged-here";
 
 /** A cluster with the canary. Returns its leader first. */
 function started(config: Partial<MemberConfig> = {}, size = 3) {
@@ -255,4 +257,65 @@ test("a lone member reports a damaged page for as long as it has one, and goes o
 
   flip();
   assert.match(get("/health"), /^200/u);
+});
+
+/** Gives the cluster a value that shares no page with the canary, or with later writes. */
+function putVictim(world: ClusterWorld, bytes: number): void {
+  for (const value of ["n", VICTIM, "n", "n", "n", "n"]) {
+    assert.ok(world.put(world.newLeader(), "k", value.padStart(bytes, "v")).ok);
+  }
+  world.clock.runFor(1500);
+}
+
+/** Damages the value of `putVictim` in a running member, and lets a hash find it. */
+function damageVictim(world: ClusterWorld, host: RepairHost): void {
+  flipValue(host, VICTIM);
+  assert.ok(!world.call(host.machine, "Maintenance/HashKV", new Uint8Array(0)).ok);
+}
+
+for (const isLeaderWrong of [true, false]) {
+  const outcome = isLeaderWrong ? "keeps its data beside a wrong" : "is repaired by a right";
+  test(`a member with a damaged leaf ${outcome} leader and its copy`, FULL_TIER, () => {
+    const { world, cluster, wait, count, hosts } = started({ selfRepairIntervalMs: 300_000 });
+    const [good, leader, away] = hosts;
+    away.crash("kill");
+    putVictim(world, 3990);
+    for (let i = 0; i < 20; i += 1) assert.ok(world.put(good.machine, "k", `${i}`).ok);
+    restart(leader, isLeaderWrong ? diverge : () => {});
+    restart(good, () => {});
+    assert.ok(wait(() => good.isServing && leader.isServing));
+    damageVictim(world, good);
+    away.start();
+    assert.ok(wait(() => away.isServing));
+    assert.equal(
+      wait(() => count("database replaced") > 0),
+      !isLeaderWrong,
+    );
+    assert.equal(cluster.canaryOf(away), isLeaderWrong ? "wrong" : "right");
+    assert.equal(cluster.canaryOf(good), "right");
+    assert.equal(good.setAside.has("data/member/damaged/db"), !isLeaderWrong);
+  });
+}
+
+test("a member serves again if another one fails before its planned repair", FULL_TIER, () => {
+  const { world, wait, count, hosts } = started({ selfRepairIntervalMs: 300_000 });
+  const [, damaged, away] = hosts;
+  putVictim(world, 70_000);
+  damaged.onRepair = () => world.clock.defer(() => away.crash("kill"));
+  damageVictim(world, damaged);
+  assert.ok(wait(() => damaged.isRepairing));
+  assert.ok(wait(() => damaged.isServing));
+  assert.equal(count("repair refused"), 0, "the process has not exited");
+  assert.ok(world.put(world.newLeader(), "k", "with two of three").ok);
+  damaged.onRepair = () => {};
+  away.start();
+  assert.ok(wait(() => replicaOf(damaged)?.store.hasDamage === false));
+});
+
+test("a single member starts on a damaged value despite the initial check", FULL_TIER, () => {
+  const featureGates = { ...DEFAULT_FEATURE_GATES, InitialCorruptCheck: true };
+  const { world, wait, hosts } = started({ featureGates }, 1);
+  putVictim(world, 70_000);
+  restart(hosts[0], (host) => flipValue(host, VICTIM));
+  assert.ok(wait(() => hosts[0].isServing));
 });

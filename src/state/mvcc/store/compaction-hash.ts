@@ -1,5 +1,5 @@
 import { crc32cCombine, crc32cUpdate } from "../../../base/crc32c.ts";
-import type { ChangeCursor } from "../../../storage/backend/backend.ts";
+import type { ChangeCursor, UnreadChange } from "../../../storage/backend/backend.ts";
 import { encodeRevision, KEY_BUCKET_NAME } from "./revision-key.ts";
 
 /** How many hashes are remembered (as in etcd). */
@@ -35,8 +35,8 @@ export class CompactionHash {
     this.#compactRevision = compactRevision;
   }
 
-  /** Hashes the cursor's current change. `isKept`: the compaction keeps it. */
-  add(change: ChangeCursor, isKept: boolean): void {
+  /** Hashes a change whose value or CRC is known. `isKept`: the compaction keeps it. */
+  add(change: ChangeCursor | UnreadChange, isKept: boolean): void {
     this.#hasKept ||= isKept;
     const { main, sub, isTombstone } = change;
     this.#hasKeys ||= isKept && !isTombstone;
@@ -76,8 +76,10 @@ export class CompactedHashes {
   }
 }
 
-function extend(checksum: number, key: Uint8Array, { value, unread }: ChangeCursor): number {
+function extend(checksum: number, key: Uint8Array, change: ChangeCursor | UnreadChange): number {
+  const { unread } = change;
   const withKey = crc32cUpdate(checksum, key, 0, key.length);
-  if (unread) return crc32cCombine(withKey, unread.crc32c, unread.bytes);
+  if (unread) return crc32cCombine(withKey, unread.crc32c!, unread.bytes);
+  const { value } = change as ChangeCursor;
   return crc32cUpdate(withKey, value.bytes, value.start, value.end);
 }

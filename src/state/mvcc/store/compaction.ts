@@ -4,7 +4,8 @@ import type {
   Backend,
   BackendReader,
   ChangeCursor,
-  DamagedChanges,
+  LongLeaf,
+  UnreadChange,
 } from "../../../storage/backend/backend.ts";
 import type { KeyIndex } from "../index/key-index.ts";
 import { readKeyOf } from "../key-value.ts";
@@ -82,6 +83,8 @@ export class Compaction {
   #record = 0;
   /** True if the change at the cursor is hashed, but its deletion has given up for a read. */
   #isDeletionDue = false;
+  /** The page of the long leaf that the running step has verified last. */
+  #verifiedPage: number | null = null;
   /** The hash that is computed on the way to `#hashedTarget`, if any. */
   #hash: CompactionHash | null = null;
   #hashedTarget = NEVER_COMPACTED;
@@ -204,38 +207,59 @@ export class Compaction {
 
   #deleteStored(changesMax: number): void {
     const changes = this.#changes;
-    this.#deleteDue();
+    this.#verifiedPage = null;
+    if (this.#isDeletionDue) {
+      // A commit may have moved the change to another page since the last step.
+      changes.seek(changes.main, changes.sub);
+      changes.next(UNREAD_BYTES_MIN);
+      this.#deleteDue();
+    }
     for (let left = changesMax; left > 0; left -= workOf(changes)) {
       if (!changes.next(UNREAD_BYTES_MIN) || changes.main > this.#target) {
         this.#finish();
         return;
       }
       const isKept = this.#isKept(changes);
-      this.#hash?.add(changes, isKept);
+      this.#addToHash(changes, isKept);
       this.#isDeletionDue = !isKept;
       this.#deleteDue();
     }
   }
 
-  #deleteDue(): void {
-    if (!this.#isDeletionDue) return;
-    const { main, sub } = this.#changes;
-    const damaged = this.#backend.damagedWith?.(main, sub) ?? null;
-    if (damaged === null) this.#backend.deleteChange(main, sub, this.#changes);
-    else this.#deleteDamaged(damaged);
-    this.#isDeletionDue = false;
-    this.removedChanges += damaged?.changes.length ?? 1;
+  #addToHash(change: ChangeCursor | UnreadChange, isKept: boolean): void {
+    if (change.unread?.crc32c === null) this.#hash = null;
+    this.#hash?.add(change, isKept);
   }
 
-  /** Drops a damaged page if the index proves that none of its changes is kept. */
-  #deleteDamaged(damaged: DamagedChanges): void {
-    const areObsolete = damaged.changes.every(
-      ({ main, sub, valueBytes }) =>
-        main <= this.#target && valueBytes >= UNREAD_BYTES_MIN && !this.#keptLarge.has(main, sub),
-    );
-    if (!areObsolete) throw damaged.error;
-    damaged.deleteAll();
-    this.#hash = null;
+  /**
+   * A commit stops the member if it has to rewrite a damaged leaf. So a long leaf, which the cursor
+   * has not read, is either dropped as a whole or verified here.
+   */
+  #deleteDue(): void {
+    if (!this.#isDeletionDue) return;
+    const { main, sub, longLeafPage: page = null } = this.#changes;
+    const isRead = page === null || page === this.#verifiedPage;
+    const leaf = isRead ? null : this.#backend.longLeaf!(page);
+    if (leaf?.changes.every(this.#isProvenObsolete) === true) {
+      this.#dropLeaf(leaf);
+    } else {
+      leaf?.verify();
+      this.#verifiedPage = page;
+      this.#backend.deleteChange(main, sub, this.#changes);
+      this.removedChanges += 1;
+    }
+    this.#isDeletionDue = false;
+  }
+
+  readonly #isProvenObsolete = ({ main, sub, unread }: UnreadChange): boolean =>
+    main <= this.#target && unread.bytes >= UNREAD_BYTES_MIN && !this.#keptLarge.has(main, sub);
+
+  #dropLeaf(leaf: LongLeaf): void {
+    leaf.deleteAll();
+    this.removedChanges += leaf.changes.length;
+    if (leaf.isDamaged) this.#hash = null;
+    // The cursor stands at the first of these changes, and will skip the others.
+    for (const change of leaf.changes.slice(1)) this.#addToHash(change, false);
   }
 
   #finish(): void {

@@ -5,6 +5,14 @@ import type { KeyIndex } from "../index/key-index.ts";
 import { readKeyOf } from "../key-value.ts";
 import { encodeRevision, KEY_BUCKET_NAME, workOf } from "./revision-key.ts";
 import type { HashTask, RangeCursor, ReadView } from "./store.ts";
+import {
+  type ChangePosition,
+  HASH_GAPS_MAX,
+  type HashGap,
+  type HashGaps,
+  isInGap,
+} from "./hash-gaps.ts";
+import { isPageDamage } from "../../../storage/bolt/pages/error.ts";
 
 /** The inputs of a hash job. The job takes ownership of `root` and `view`. */
 export interface HashJobParts {
@@ -16,6 +24,8 @@ export interface HashJobParts {
   /** A cursor over all keys at `hashRevision`. */
   readonly live: RangeCursor;
   readonly compactRevision: number;
+  /** See `KvStore.newHash`. */
+  readonly gaps: HashGaps | undefined;
 }
 
 /**
@@ -26,6 +36,7 @@ export interface HashJobParts {
 export class RootHashJob implements HashTask {
   readonly compactRevision: number;
   readonly hashRevision: number;
+  readonly gaps: HashGap[];
   readonly #parts: HashJobParts;
   readonly #changes: ChangeCursor;
   #view: ReadView;
@@ -35,11 +46,15 @@ export class RootHashJob implements HashTask {
   /** True while it is unknown whether a compaction at the revision would keep anything. */
   #isKeepSetEmpty = true;
   #isClosed = false;
+  /** The last change that could be read, and whether unreadable changes have followed it. */
+  readonly #last = { main: 0, sub: 0 };
+  #isGapOpen = false;
 
   constructor(parts: HashJobParts) {
     this.#parts = parts;
     this.compactRevision = parts.compactRevision;
     this.hashRevision = parts.hashRevision;
+    this.gaps = typeof parts.gaps === "object" ? [...parts.gaps] : [];
     this.#view = parts.view;
     this.#changes = parts.root.changes();
   }
@@ -65,22 +80,11 @@ export class RootHashJob implements HashTask {
     }
     for (let left = changesMax; left > 0; left -= workOf(this.#changes)) {
       if (this.#next()) continue;
+      this.#reach({ main: this.hashRevision + 1, sub: 0 });
       this.close();
       return true;
     }
     return false;
-  }
-
-  skipDamagedValue(): boolean {
-    const changes = this.#changes;
-    const digest = changes.skipDamagedValue?.() ?? null;
-    // Whether a change from before the last compaction counts depends on its unreadable key.
-    if (digest === null || changes.main <= this.compactRevision) return false;
-    if (changes.main > this.hashRevision) return true;
-    const key = encodeRevision(changes.main, changes.sub, changes.isTombstone);
-    const withKey = crc32cUpdate(this.#hash, key, 0, key.length);
-    this.#hash = crc32cCombine(withKey, digest.crc32c, digest.bytes);
-    return true;
   }
 
   close(): void {
@@ -118,12 +122,51 @@ export class RootHashJob implements HashTask {
 
   #next(): boolean {
     const changes = this.#changes;
-    if (!changes.next() || changes.main > this.hashRevision) return false;
-    if (!this.#isIncluded()) return true;
+    try {
+      if (!changes.next() || changes.main > this.hashRevision) return false;
+    } catch (error) {
+      if (!isPageDamage(error) || !this.#passDamage()) throw error;
+      return true;
+    }
+    this.#reach(changes);
+    if (this.#isLeftOut() || !this.#isIncluded()) return true;
     const key = encodeRevision(changes.main, changes.sub, changes.isTombstone);
     const { bytes, start, end } = changes.value;
     this.#hash = crc32cUpdate(crc32cUpdate(this.#hash, key, 0, key.length), bytes, start, end);
     return true;
+  }
+
+  /** Gets past the damage at the cursor. Returns false if this hash cannot or may not. */
+  #passDamage(): boolean {
+    const changes = this.#changes;
+    const skipped = this.#parts.gaps === undefined ? null : (changes.skipDamage?.() ?? null);
+    if (skipped === null) return false;
+    if (skipped === "leaf") return this.#openGap();
+    if (changes.main > this.hashRevision || this.#isLeftOut()) return true;
+    // Whether a change from before the last compaction counts depends on its unreadable key.
+    if (skipped.crc32c === null || changes.main <= this.compactRevision) return this.#openGap();
+    this.#reach(changes);
+    const key = encodeRevision(changes.main, changes.sub, changes.isTombstone);
+    const withKey = crc32cUpdate(this.#hash, key, 0, key.length);
+    this.#hash = crc32cCombine(withKey, skipped.crc32c, skipped.bytes);
+    return true;
+  }
+
+  #openGap(): boolean {
+    this.#isGapOpen = this.#parts.gaps === "unreadable" && this.gaps.length < HASH_GAPS_MAX;
+    return this.#isGapOpen;
+  }
+
+  /** Notes a change that is known, which ends an open gap. */
+  #reach({ main, sub }: ChangePosition): void {
+    if (this.#isGapOpen) this.gaps.push({ after: { ...this.#last }, before: { main, sub } });
+    this.#isGapOpen = false;
+    this.#last.main = main;
+    this.#last.sub = sub;
+  }
+
+  #isLeftOut(): boolean {
+    return this.gaps.length > 0 && isInGap(this.gaps, this.#changes);
   }
 
   #isIncluded(): boolean {

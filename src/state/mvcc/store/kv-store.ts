@@ -29,6 +29,7 @@ import { rebuildIndex } from "./restore.ts";
 import type { HashTask, KvStore, KvStoreOptions, PutAgain } from "./store.ts";
 import type { RangeCursor, RangeMeasure, ReadView } from "./store.ts";
 import { Views } from "./views.ts";
+import type { HashGaps } from "./hash-gaps.ts";
 
 /**
  * Opens the key space in `options.backend`: rebuilds the index from its `key` bucket in one pass,
@@ -156,6 +157,14 @@ class IndexedStore implements KvStore, StoreData {
     this.index.keyOf(keyId, out);
   }
 
+  get hasDamage(): boolean {
+    return (this.backend.damage ?? null) !== null;
+  }
+
+  probeKeyValue({ modRevision, sub }: Pick<KeyState, "modRevision" | "sub">): void {
+    this.backend.probeChange?.(modRevision, sub);
+  }
+
   newChangeCursor(): ChangeCursor {
     return this.backend.changes();
   }
@@ -271,7 +280,7 @@ class IndexedStore implements KvStore, StoreData {
     return this.#compaction.hashes.all;
   }
 
-  newHash(revision: number, nowMs: number): HashTask {
+  newHash(revision: number, nowMs: number, gaps?: HashGaps): HashTask {
     const error = this.checkRevision(revision);
     assert(error === null, "mvcc: hash of an unreadable revision");
     const root = this.backend.openRoot();
@@ -279,7 +288,15 @@ class IndexedStore implements KvStore, StoreData {
     const view = this.#views.add(compactRevision, nowMs, () => root.close());
     const live = this.newCursor();
     live.open(allKeys(), revision);
-    return new RootHashJob({ index, root, view, hashRevision: revision, live, compactRevision });
+    return new RootHashJob({
+      index,
+      root,
+      view,
+      hashRevision: revision,
+      live,
+      compactRevision,
+      gaps,
+    });
   }
 
   /** Every change of the store begins here. A read that gave up would leave it half done. */

@@ -21,6 +21,7 @@ import { readOutlines, readTable, writeCheckpoint } from "./checkpoint.ts";
 import { openStore } from "./kv-store.ts";
 import { UNREAD_BYTES_MIN } from "./revision-key.ts";
 import type { KvStore } from "./store.ts";
+import { gapsText, type HashGaps, readGaps } from "./hash-gaps.ts";
 
 /** Such a value is alone in its leaf. The cache has room for four. */
 const LONE_BYTES = 70_000;
@@ -42,7 +43,7 @@ class World {
     };
   }
 
-  open(checkpoint: Pick<BoltOptions, "known" | "readOutlines"> = {}) {
+  open(checkpoint: Pick<BoltOptions, "known" | "readOutlines" | "survivesDamage"> = {}) {
     return openBolt({
       ...checkpoint,
       disk: this.disk,
@@ -241,4 +242,67 @@ test("the saved outline of a freed leaf is not taken for that of the page's next
   backend.commit();
   assert.equal(backend.outlines.pages, 11 * Math.ceil(LONE_BYTES / 4096));
   assert.deepEqual(changesOf(backend.changes()), changesOf(world.model.newChangeCursor()));
+});
+
+test("a start survives a flipped bit in a large value, but in no byte that describes it", () => {
+  const world = new World();
+  const { disk, backend } = world;
+  // The first commit writes all checksums, and a later one only those of its pages.
+  world.commit();
+  world.write({ key: "a", bytes: 4100 }, { key: "b", bytes: 4100 });
+  world.commit();
+  const cursor = backend.changes();
+  cursor.next();
+  const outline = backend.outlines.get(cursor.longLeafPage!)!;
+  const leafStart = outline.page * 4096;
+  const ends = [0, 1].map((index) => outline.valueStart(index) + outline.valueBytes(index));
+  backend.close();
+  for (let at = 0; at < ends[1]!; at += 1) {
+    if (ends.some((end) => at > end - 4100 && at < end - 1)) continue;
+    disk.flip("/db", leafStart + at, 1);
+    if (ends.some((end) => at === end - 4100 || at === end - 1)) {
+      const opened = world.open({ survivesDamage: true });
+      assert.notEqual(opened.damage, null);
+      for (const sub of [0, 1])
+        assert.throws(() => opened.getChange(2, sub, newSpan()), /checksum/u);
+      opened.close();
+    } else assert.throws(() => world.open({ survivesDamage: true }), /page/u, `byte ${at}`);
+    disk.flip("/db", leafStart + at, 1);
+  }
+});
+
+for (const [place, before] of [
+  ["root", 0],
+  ["last leaf", 1],
+] as const) {
+  test(`a write does not rewrite a damaged ${place}`, () => {
+    const world = new World();
+    if (before > 0) world.write({ key: "first", bytes: LONE_BYTES });
+    world.write({ key: "a", bytes: 5000 });
+    world.commit();
+    flipValue(world, 2 + before);
+    world.write({ key: "b", bytes: 10 });
+    world.commit();
+    world.backend.close();
+    const backend = world.open({ survivesDamage: true });
+    assert.throws(() => backend.getChange(2 + before, 0, newSpan()), /checksum/u);
+    assert.ok(backend.getChange(3 + before, 0, newSpan()));
+  });
+}
+
+test("a hash with gaps leaves out the unreadable changes, and no others", () => {
+  const world = new World().fill();
+  world.compact(21);
+  for (const revision of [12, 15, 16, 21]) flipValue(world, revision);
+  const hashOf = (store: KvStore, gaps: HashGaps) => {
+    const task = store.newHash(21, 0, gaps);
+    while (!task.step(64, 0));
+    return task;
+  };
+  const own = hashOf(world.store, "unreadable");
+  assert.equal(gapsText(own.gaps), "0.0-13.0,14.0-17.0,20.0-22.0");
+  assert.equal(hashOf(world.model, readGaps(gapsText(own.gaps))!).hash, own.hash);
+  assert.notEqual(hashOf(world.model, readGaps("0.0-13.0,14.0-17.1,20.0-22.0")!).hash, own.hash);
+  assert.throws(() => hashOf(world.store, own.gaps.slice(1)), /checksum/u);
+  assert.equal(readGaps("1.0-2"), null);
 });

@@ -12,6 +12,7 @@ import type { CompactedHash } from "./compaction-hash.ts";
 import type { KeyLookup } from "./key-lookup.ts";
 import type { Prefetch } from "../index/prefetch.ts";
 import type { KeyRange, KeyState, LeaseChange, RevisionError } from "../types.ts";
+import type { HashGap, HashGaps } from "./hash-gaps.ts";
 
 /** A view idle for this long is cancelled, so that it cannot block compaction. */
 export const VIEW_IDLE_MAX_MS = 30_000;
@@ -100,6 +101,11 @@ export interface KvStore {
    */
   newChangeCursor(): ChangeCursor;
 
+  /** True while the backend knows of a damaged page. */
+  readonly hasDamage: boolean;
+  /** Throws if `readKeyValue` would meet damage that is already known. It reads no intact leaf. */
+  probeKeyValue(state: Pick<KeyState, "modRevision" | "sub">): void;
+
   /** A reusable cursor; make few and keep them. */
   newCursor(): RangeCursor;
   newMeasure(): RangeMeasure;
@@ -177,8 +183,11 @@ export interface KvStore {
   /** All remembered hashes of compactions, the oldest first. */
   compactedHashes(): readonly CompactedHash[];
 
-  /** Computes HashKV at `revision` (checked by the caller; > 0) in slices. */
-  newHash(revision: number, nowMs: number): HashTask;
+  /**
+   * Computes HashKV at `revision` (checked by the caller; > 0) in slices. With `gaps`, it leaves
+   * them out, and hashes a damaged large value by the checksum that it had when it was intact.
+   */
+  newHash(revision: number, nowMs: number, gaps?: HashGaps): HashTask;
 
   /**
    * Background work that makes the memory of removed keys usable again; moves about `maxBytes`.
@@ -368,9 +377,6 @@ export interface HashTask {
   readonly isCompacted: boolean;
   /** Idempotent. */
   close(): void;
-  /**
-   * After `step` has thrown for a damaged value, hashes that value by the checksum that it had when
-   * it was intact. Returns false if that is not possible; the task must then be closed.
-   */
-  skipDamagedValue(): boolean;
+  /** The spans that the hash leaves out: those that were given, or those of its own damage. */
+  readonly gaps: readonly HashGap[];
 }

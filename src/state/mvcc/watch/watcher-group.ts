@@ -208,9 +208,11 @@ export class WatcherGroup implements GroupHandle {
     } catch (error) {
       if (!isPageDamage(error)) throw error;
       for (const watcher of this.#dropAtDamage()) {
-        if (watcher.owner.abort === undefined) throw error;
+        const { owner } = watcher;
         this.#options.onRefused(watcher);
-        watcher.owner.abort(watcher, DAMAGE_REASON);
+        // Locks and elections recover from unreadable history as they do from a compaction.
+        if (owner.abort === undefined) owner.compacted(watcher, this.position + 1);
+        else owner.abort(watcher, DAMAGE_REASON);
       }
     }
   }

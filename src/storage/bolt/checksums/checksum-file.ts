@@ -50,7 +50,7 @@ export interface ChecksumFileOptions {
 export interface ChecksummedCommit {
   readonly txid: number;
   readonly endPage: number;
-  /** The numbers of all pages that it writes, ascending; without overflow pages. */
+  /** The pages that it writes, ascending. Of overflow pages, only those with a `keysChecksum`. */
   readonly ids: readonly number[];
 }
 

@@ -136,7 +136,7 @@ class JobCopy implements ValueCopy {
       return;
     }
     const index = outline.indexOf(main, sub);
-    if (index < 0) return;
+    if (index < 0 || !outline.hasChecksums) return;
     job.set(value, Field.offset, id * pages.pageBytes + outline.valueStart(index));
     job.set(value, Field.readBytes, outline.valueBytes(index));
     job.set(value, Field.checksum, outline.checksum(index));

@@ -157,11 +157,12 @@ class Check {
   #read(id: number): Uint8Array | null {
     // Only a checkpoint can have brought this outline. The values are verified when they are read.
     const outline = this.#file.outlines?.get(id) ?? null;
-    if (outline !== null) return outline.keysPage(this.#buffer);
+    if (outline?.hasChecksums === true) return outline.keysPage(this.#buffer);
     try {
       const bytes = this.#file.viewRaw(id, this.#buffer);
       const problem = this.#file.problem(id, bytes);
       if (problem === null) return isPlainLeaf(bytes) ? bytes : bytes.slice();
+      if (this.#file.acceptKeys(id, bytes)) return bytes;
       this.#report(id, problem);
     } catch (error) {
       if (!(error instanceof BoltError)) throw error;

@@ -93,7 +93,8 @@ export class CommitWriter {
     const end = at + pageBytes;
     const meta = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid };
     writeMeta(staging.subarray(at, end), txid % 2, meta);
-    writeMark(staging.subarray(at, end), checksumFile?.commit({ txid, endPage, ids }) ?? 0);
+    const summed = ids.flatMap((id) => (pages.outlines?.has(id) ? [id, id + 1] : id));
+    writeMark(staging.subarray(at, end), checksumFile?.commit({ txid, endPage, ids: summed }) ?? 0);
     const offset = (txid % 2) * pageBytes;
     ops.push({ op: "write", file, bytes: staging, start: at, end, offset }, { op: "sync", file });
     return ops;

@@ -48,6 +48,19 @@ export function isPageDamage(error: unknown): error is BoltError & { readonly co
   return error instanceof BoltError && error.code === "damaged";
 }
 
+/**
+ * Returns the result of `read`, or "damaged" if it has met a damaged page. The file then reports
+ * that page. `read` must change nothing that outlasts its failure.
+ */
+export function unlessDamaged<T>(read: () => T): T | "damaged" {
+  try {
+    return read();
+  } catch (error) {
+    if (!isPageDamage(error)) throw error;
+    return "damaged";
+  }
+}
+
 const RESTORE =
   "Restore the member from a snapshot, or remove it from the cluster and add it again.";
 

@@ -24,9 +24,10 @@ import { META_PAGE_BYTES } from "./meta.ts";
 import type { Meta } from "./meta.ts";
 import { pageProblem, type PageSource } from "./page.ts";
 import { reserved, type ScanBuffer } from "./scan-buffer.ts";
-import type { LeafOutlines } from "../values/leaf-outlines.ts";
+import { type LeafOutlines, holdsChanges } from "../values/leaf-outlines.ts";
 import { ReadAhead } from "./read-ahead.ts";
 import { isRevisionKey } from "./revision-key.ts";
+import { keysChecksum } from "../checksums/keys-checksum.ts";
 
 /**
  * The size of the cache for branch pages and for leaves under cursors, relative to the frames that
@@ -83,6 +84,8 @@ export class PageFile implements PageSource {
   readonly valueBytesMax: number;
   /** If set, it gets the outline of each long leaf that is verified or written. */
   outlines: LeafOutlines | null = null;
+  /** See `BoltOptions.survivesDamage`. */
+  survivesDamage = false;
   readonly #disk: Disk;
   readonly #file: FileId;
   readonly #fileBytes: number;
@@ -263,13 +266,32 @@ export class PageFile implements PageSource {
   }
 
   /**
-   * Updates the leaf index for page `id`. Call it for every written page, right after its
-   * `pageChecksum` and before the page is read from disk.
+   * Updates the leaf index and the keys checksum for page `id`. Call it for every written page,
+   * right after its `pageChecksum` is stored and before the page is read from disk.
    */
   note(id: number, bytes: Uint8Array): void {
     this.outlines?.add(id, bytes);
     if (bytes.length === this.pageBytes) this.#leafIndex.note(id, bytes, 0, this.pageBytes);
     else this.#leafIndex.forget(id);
+    if (bytes.length === this.pageBytes || !holdsChanges(bytes)) return;
+    // An overflow page has no checksum of its own, so its place in the table is free.
+    this.#checksums?.set(id + 1, keysChecksum(bytes, this.#checksums.get(id)));
+  }
+
+  /**
+   * Call with a page that has failed its checksum. Returns true if it is a long leaf in which only
+   * the clients' values can be wrong. Its keys may then be used, and each read of a value fails.
+   */
+  acceptKeys(id: number, bytes: Uint8Array): boolean {
+    const checksums = this.#checksums;
+    if (!this.survivesDamage || checksums === null || this.outlines === null) return false;
+    if (pageProblem(bytes, 0, bytes.length, { id, endPage: this.endPage }) !== null) return false;
+    if (bytes.length === this.pageBytes || !holdsChanges(bytes)) return false;
+    if (keysChecksum(bytes, checksums.get(id)) !== checksums.get(id + 1)) return false;
+    this.outlines.add(id, bytes);
+    this.outlines.get(id)!.forgetChecksums();
+    this.damaged(id, WRONG_CHECKSUM);
+    return true;
   }
 
   /** Drops page `id` from all caches, because it is about to be overwritten. */

@@ -16,7 +16,7 @@ import type {
   ChangeCursor,
   ChangeId,
   CommitGate,
-  DamagedChanges,
+  LongLeaf,
   PlainBucket,
   ValueCopy,
   ValueHold,
@@ -103,6 +103,7 @@ export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
     const saved = isKnown && options.readOutlines ? yield* options.readOutlines() : null;
     const outlines = saved ?? new LeafOutlines();
     pages.outlines = outlines;
+    pages.survivesDamage = options.survivesDamage === true;
     const report = yield* checkingDatabase(pages, visitor);
     // A checkpoint also has the leaves that were freed and not yet reusable.
     for (let id = 0; saved !== null && id < pages.endPage; id++) {
@@ -322,19 +323,27 @@ class FileBackend implements BoltBackend, BatchView {
     return true;
   }
 
-  damagedWith(main: number, sub: number): DamagedChanges | null {
-    if (this.#damage.size === 0) return null;
-    const error = this.#damage.get(this.stored.lookup.leafOf(main, sub));
-    const outline = error && this.outlines.get(error.page);
-    if (!outline || outline.indexOf(main, sub) < 0) return null;
-    const changes = outline.changes().filter((it) => !this.appended.isRemoved(it.main, it.sub));
+  probeChange(main: number, sub: number): void {
+    if (this.#damage.size === 0) return;
+    const leaf = this.stored.lookup.leafOf(main, sub);
+    // A leaf that is the root has no number here.
+    if (leaf < 0 || this.#damage.has(leaf)) this.getChange(main, sub, newSpan());
+  }
+
+  longLeaf(page: number): LongLeaf {
+    const { longLeaves } = this.#store;
+    const all = longLeaves.outline(page)!.changes();
+    const changes = all.filter(({ main, sub }) => !this.appended.isRemoved(main, sub));
     const deleteAll = (): void => {
+      this.#mergeIfDue();
       for (const change of changes) {
         this.appended.removeStored(change.main, change.sub, change.key);
+        this.#workSinceMerge += DELETE_WORK;
         this.#wrote(REVISION_BYTES);
       }
     };
-    return { error, changes, deleteAll };
+    const verify = (): void => longLeaves.verify(longLeaves.outline(page)!);
+    return { isDamaged: this.#damage.has(page), changes, deleteAll, verify };
   }
 
   get awaitsPages(): boolean {

@@ -29,6 +29,8 @@ export interface BoltOptions {
   readonly known?: string | null;
   /** Called if the database has the `known` fingerprint. Leaves with an outline are not read. */
   readonly readOutlines?: () => Sliced<LeafOutlines | null>;
+  /** If true, the file opens despite damage that is proven to lie only in large values. */
+  readonly survivesDamage?: boolean;
   /** The pool of the process. Without it, the backend has a small one of its own. */
   readonly buffers?: BufferPool;
   /** Times commits. */

@@ -13,13 +13,11 @@ import { PlainOverlay } from "./plain-overlay.ts";
 import { RevisionCursor } from "./revision-cursor.ts";
 import { RevisionBranches } from "./revision-branches.ts";
 import { RevisionLookup } from "./revision-lookup.ts";
-import { rootOfBucket, TreeCursor } from "./tree-cursor.ts";
+import { EMPTY_LEAF, rootOfBucket, TreeCursor } from "./tree-cursor.ts";
 import type { TreeRoot } from "./tree-cursor.ts";
 
 /** The buckets that every file gets. */
 export const KNOWN_BUCKETS: readonly string[] = [...PLAIN_BUCKETS, KEY_BUCKET];
-/** An empty leaf (flags 2, no elements), for buckets that do not exist. */
-const EMPTY_LEAF = new Uint8Array([0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
 /** The tree of a bucket that is empty or does not exist. */
 export const NO_TREE: TreeRoot = { bytes: EMPTY_LEAF, start: 0 };
 

@@ -135,6 +135,11 @@ export class MergedChangeCursor implements ChangeCursor {
     return this.#moved();
   }
 
+  get longLeafPage(): number | null {
+    const isCurrent = this.#isAtStored && this.#view.generation === this.#generation;
+    return isCurrent ? this.#stored!.longLeafPage : null;
+  }
+
   /** The change (main, sub), if the cursor stands at it in the present trees of `view`. */
   storedAt(view: BatchView, main: number, sub: number): FoundChange | null {
     const isCurrent =

@@ -40,10 +40,14 @@ export class RevisionCursor implements ChangeCursor {
     return true;
   }
 
-  skipDamagedValue(): ValueDigest | null {
-    const digest = this.#owesValue ? this.digest() : null;
-    if (digest !== null) this.#owesValue = false;
-    return digest;
+  skipDamage(): ValueDigest | "leaf" | null {
+    if (!this.#owesValue) return this.#tree.skipDamagedLeaf() ? "leaf" : null;
+    this.#owesValue = false;
+    return this.digest();
+  }
+
+  get longLeafPage(): number | null {
+    return this.#outline()?.page ?? null;
   }
 
   /** Like `next`, but `value` is valid only after `loadValue`. */

@@ -20,6 +20,7 @@ import {
 } from "../pages/format.ts";
 import type { PageSource } from "../pages/page.ts";
 import type { ScanBuffer } from "../pages/scan-buffer.ts";
+import { unlessDamaged } from "../pages/error.ts";
 
 /** Depth limit that detects cycles. Four levels with 100 children each hold 100 million pages. */
 export const DEPTH_MAX = 32;
@@ -29,6 +30,9 @@ const AHEAD_LEAVES = 32;
 const AHEAD_BYTES = 1024 * 1024;
 /** The error for a tree deeper than DEPTH_MAX. */
 export const ENDLESS = "the tree is endless";
+
+/** A leaf (flags 2) without elements. */
+export const EMPTY_LEAF = new Uint8Array([0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0]);
 
 /** Where a bucket's tree begins: at a page, or at a leaf inside `bytes`. */
 export type TreeRoot =
@@ -127,6 +131,24 @@ export class TreeCursor {
     }
     this.#fill();
     return true;
+  }
+
+  /**
+   * After `next` has thrown for a damaged leaf, makes it go on behind that leaf. Returns false if
+   * the damaged page is not known to be a leaf. @throws DiskWait, and may then be called again.
+   */
+  skipDamagedLeaf(): boolean {
+    if (!this.#isMidway || this.#depth === 0) return false;
+    const { bytes, start, count } = this.#top();
+    // All children of a branch have the same height, so one intact sibling shows the kind.
+    for (let index = 0; index < count; index++) {
+      const sibling = unlessDamaged(() => this.#read(branchChild(bytes, elementAt(start, index))));
+      if (sibling === "damaged") continue;
+      if (pageFlags(sibling, 0) !== PageFlag.leaf) return false;
+      this.#push(EMPTY_LEAF, 0);
+      return true;
+    }
+    return false;
   }
 
   /** Moves to `key`; true, with the fields set, when it exists. */
@@ -243,7 +265,7 @@ export function rootOfBucket(value: ByteSpan): TreeRoot {
 
 /** The last key of a tree; null when it is empty. */
 export function lastKey(source: PageSource, root: TreeRoot, depth = 0): ByteSpan | null {
-  const bytes = "page" in root ? source.page(root.page) : root.bytes;
+  const bytes = "page" in root ? source.pageForScan(root.page, newSpan()) : root.bytes;
   const start = "page" in root ? 0 : root.start;
   // If the last leaf is empty the key is in one before it.
   for (let index = pageCount(bytes, start) - 1; index >= 0; index--) {

@@ -152,10 +152,21 @@ class TreeWriter {
   #merge(root: TreeRoot): void {
     this.#load();
     if ("page" in root) {
+      if (this.#keepsDamagedRoot(root.page)) return;
       this.#node(root.page, this.#height(root.page), null);
     } else {
       this.#mergeLeaf(root.bytes, root.start, null);
     }
+  }
+
+  /** If the root is a damaged long leaf and all changes are appends, puts them into new leaves. */
+  #keepsDamagedRoot(id: number): boolean {
+    if (this.#outlineOf(id) === null || !this.#appendsAfter(id)) return false;
+    if (this.#mayJoin(id, () => true)) return false;
+    const { key } = this.#outlineOf(id)!.changes()[0]!;
+    this.#addChild(1, { bytes: key, start: 0, end: key.length, child: id });
+    while (this.#hasChange(null)) this.#takeChange();
+    return true;
   }
 
   /** Levels of branches above the leaves. It follows the last path, which appends keep cached. */
@@ -209,9 +220,10 @@ class TreeWriter {
     const addedBytes = LeafBuilder.elementBytes(this.#change.end - this.#change.keyStart);
     if (addedBytes > SHARED_BYTES_MAX) return true;
     const { pageBytes } = this.#pages;
-    const leaf = this.#sizeOf(id);
-    if (leaf.sizeBytes > pageBytes && leaf.count >= APPENDED_ELEMENTS_MAX) return true;
-    return !joinsLeaf(leaf, addedBytes, pageBytes);
+    return !this.#mayJoin(id, (leaf) => {
+      if (leaf.sizeBytes > pageBytes && leaf.count >= APPENDED_ELEMENTS_MAX) return false;
+      return joinsLeaf(leaf, addedBytes, pageBytes);
+    });
   }
 
   #outlineOf(id: number): LeafOutline | null {

@@ -34,6 +34,7 @@ import {
   TOMBSTONE_MARK,
   writeRevisionKey,
 } from "../pages/revision-key.ts";
+import type { UnreadChange } from "../../backend/backend.ts";
 
 const Head = { page: 0, pages: 1, count: 2 } as const;
 const HEAD_WORDS = 3;
@@ -41,6 +42,8 @@ const Field = { mainHigh: 0, mainLow: 1, sub: 2, end: 3, checksum: 4, crc32c: 5,
 const RECORD_WORDS = 7;
 /** Added to `mainHigh`, which needs only 21 bits, if the change is a tombstone. */
 const TOMBSTONE_BIT = 1 << 24;
+/** Added to the first `mainHigh` if the outline was made from a leaf with damaged values. */
+const NO_CHECKSUMS_BIT = 1 << 25;
 const WORD_SHIFT = 2;
 /** The table from pages to outlines grows by this many pages: 64 KiB for 64 MiB of the file. */
 const CHUNK_PAGES = 16 * 1024;
@@ -77,8 +80,18 @@ export class LeafOutline {
     return this.#get(this.count - 1, Field.end);
   }
 
+  /** False if `checksum` means nothing, because the leaf was never seen intact. */
+  get hasChecksums(): boolean {
+    return (this.#get(0, Field.mainHigh) & NO_CHECKSUMS_BIT) === 0;
+  }
+
+  /** Makes `hasChecksums` false until the next `describe`. */
+  forgetChecksums(): void {
+    this.#set(0, Field.mainHigh, this.#get(0, Field.mainHigh) | NO_CHECKSUMS_BIT);
+  }
+
   main(index: number): number {
-    const high = this.#get(index, Field.mainHigh) & ~TOMBSTONE_BIT;
+    const high = this.#get(index, Field.mainHigh) & (TOMBSTONE_BIT - 1);
     return high * 2 ** 32 + this.#get(index, Field.mainLow);
   }
 
@@ -101,9 +114,9 @@ export class LeafOutline {
     return this.#get(index, Field.checksum);
   }
 
-  /** The value's CRC-32C, from which etcd's hashes can be computed. */
-  crc32c(index: number): number {
-    return this.#get(index, Field.crc32c);
+  /** The value's CRC-32C, from which etcd's hashes can be computed. See `hasChecksums`. */
+  crc32c(index: number): number | null {
+    return this.hasChecksums ? this.#get(index, Field.crc32c) : null;
   }
 
   /** Where `ValueCache` last had the value. That slot may hold another value by now. */
@@ -129,14 +142,15 @@ export class LeafOutline {
     return -1;
   }
 
-  /** The revision, the stored key and the size of each change. */
-  changes(): { main: number; sub: number; key: Uint8Array; valueBytes: number }[] {
+  /** The revision, the stored key and the digest of each change. */
+  changes(): (UnreadChange & { readonly key: Uint8Array })[] {
     return Array.from({ length: this.count }, (_, index) => {
       const main = this.main(index);
       const sub = this.sub(index);
       const key = new Uint8Array(this.#keyBytes(index)).fill(TOMBSTONE_MARK, REVISION_BYTES);
       writeRevisionKey(key, main, sub);
-      return { main, sub, key, valueBytes: this.valueBytes(index) };
+      const unread = { bytes: this.valueBytes(index), crc32c: this.crc32c(index) };
+      return { main, sub, key, unread, isTombstone: key.length > REVISION_BYTES };
     });
   }
 
@@ -186,7 +200,7 @@ export class LeafOutline {
   }
 
   #keyBytes(index: number): number {
-    const isTombstone = this.#get(index, Field.mainHigh) >= TOMBSTONE_BIT;
+    const isTombstone = (this.#get(index, Field.mainHigh) & TOMBSTONE_BIT) !== 0;
     return isTombstone ? REVISION_BYTES + 1 : REVISION_BYTES;
   }
 
@@ -286,7 +300,7 @@ export class LeafOutlines {
 }
 
 /** True for a leaf that has nothing but changes, and at least one. */
-function holdsChanges(page: Uint8Array): boolean {
+export function holdsChanges(page: Uint8Array): boolean {
   const count = pageCount(page, 0);
   if (pageFlags(page, 0) !== PageFlag.leaf || count === 0) return false;
   for (let index = 0; index < count; index++) {

@@ -91,7 +91,21 @@ export class LongLeaves {
     this.#lent.clear();
   }
 
+  /** Reads a whole leaf against its checksum. @throws BoltError; DiskError; DiskWait. */
+  verify(outline: LeafOutline): void {
+    const { file, unwritten, buffers } = this.#options;
+    if (unwritten.has(outline.page)) return;
+    const leaf = buffers.take(outline.pages * file.pageBytes);
+    try {
+      file.readInto(leaf, outline.page);
+      if (!outline.hasChecksums) outline.describe(outline.page, leaf);
+    } finally {
+      buffers.give(leaf);
+    }
+  }
+
   #load(outline: LeafOutline, index: number): Uint8Array {
+    if (!outline.hasChecksums) this.verify(outline);
     const { file, unwritten, buffers } = this.#options;
     const start = outline.valueStart(index);
     const value = buffers.take(outline.valueBytes(index));
