@@ -49,8 +49,10 @@ class Original {
     const world = this.#flipped(at, mask);
     // Before the start, which writes to the file.
     const found = bucketsOf(world.disk);
-    const outcome = tryStart(world, this.#target, DB_PATH);
-    if (outcome.kind !== "whole") return outcome;
+    const outcome = tryStart(world, this.#target, DB_PATH, () =>
+      world.disk.flip(DB_PATH, at, mask),
+    );
+    if (outcome.kind !== "whole" && outcome.kind !== "reported") return outcome;
     const isOfNewest = Math.floor(at / this.#pageBytes) === this.#newestMetaPage;
     const wanted = isOfNewest && this.regions[at] === "meta" ? this.#older : this.#newest;
     const message = differenceOf(found, wanted);

@@ -4,7 +4,7 @@ import { DamagedStoreError } from "../../../src/state/mvcc/store/restore.ts";
 import { encodeLeaseGrantRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
-import { BoltError } from "../../../src/storage/bolt/pages/error.ts";
+import { BoltError, unlessDamaged } from "../../../src/storage/bolt/pages/error.ts";
 import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
 import { lastMain } from "../../../src/storage/restore/last-revision.ts";
 import { SchemaError } from "../../../src/storage/schema/error.ts";
@@ -20,6 +20,8 @@ import {
   type World,
 } from "../crash/life.ts";
 import { lackOf } from "./explanation.ts";
+import { copyOfSpan, newSpan } from "../../../src/base/span.ts";
+import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
 
 /** Directory of the member's log. */
 export const WAL_DIR = "data/member/wal";
@@ -55,6 +57,8 @@ export interface Target {
 export type Outcome =
   /** All data is right. */
   | { readonly kind: "whole" }
+  /** The start reports the damage. Some reads fail, and all other data is right. */
+  | { readonly kind: "reported" }
   /** The newest entries of the log are lost; everything else is right. */
   | { readonly kind: "shorter"; readonly revision: number }
   /** The start is refused with one of the errors in `TYPED`. */
@@ -118,9 +122,15 @@ export function copyOf({ disk }: Target): World {
 
 /**
  * Starts a member on a damaged copy and compares what it serves with the ledger. A refusal has to
- * name `damaged`, the path of the database or of the log.
+ * name `damaged`, the path of the database or of the log. A member may start with reported damage
+ * only if `undoDamage` is given, and must then prove whole without another start.
  */
-export function tryStart(world: World, target: Target, damaged: string): Outcome {
+export function tryStart(
+  world: World,
+  target: Target,
+  damaged: string,
+  undoDamage?: () => void,
+): Outcome {
   const { ledger, revision, committedRevision } = target;
   let life: Life;
   try {
@@ -128,8 +138,13 @@ export function tryStart(world: World, target: Target, damaged: string): Outcome
   } catch (error) {
     return refusal(error, damaged);
   }
+  const { store } = life.member.replica;
+  const isReported = undoDamage !== undefined && store.hasDamage;
   let found = 0;
   try {
+    if (isReported && !readsRightOrFails(store, undoDamage)) {
+      return { kind: "wrong", message: "a damaged value was served" };
+    }
     life.verify(committedRevision);
     found = life.member.replica.store.currentRevision;
     if (!life.isOver) goOn(life);
@@ -140,7 +155,24 @@ export function tryStart(world: World, target: Target, damaged: string): Outcome
   }
   if (life.fatal !== null && !isTyped(life.fatal)) return crashed(life.fatal);
   if (life.isOver) return { kind: "wrong", message: life.problems.join("; ") };
-  return found === revision ? { kind: "whole" } : { kind: "shorter", revision: found };
+  if (found !== revision) return { kind: "shorter", revision: found };
+  return { kind: isReported ? "reported" : "whole" };
+}
+
+/** True if each change that can be read is the same before and after `undoDamage`. */
+function readsRightOrFails(store: KvStore, undoDamage: () => void): boolean {
+  const read = ({ main, sub }: { main: number; sub: number }): string => {
+    const span = newSpan();
+    store.readChange(main, sub, span);
+    return Buffer.from(copyOfSpan(span)).toString("hex");
+  };
+  const changes = [];
+  // With a limit of 0 bytes, the cursor reads no value of a long leaf.
+  for (const cursor = store.newChangeCursor(); cursor.next(0);) {
+    changes.push({ main: cursor.main, sub: cursor.sub, value: unlessDamaged(() => read(cursor)) });
+  }
+  undoDamage();
+  return changes.every((change) => change.value === "damaged" || change.value === read(change));
 }
 
 function isTyped(error: unknown): error is Error {
