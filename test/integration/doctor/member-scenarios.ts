@@ -36,7 +36,13 @@ export async function failures(maker: Maker): Promise<void> {
   await clinic.paste(`${replacement.split(" && ")[1]} --learner`);
   rmSync(victim.dataDir, { recursive: true });
   cluster.join(victim, cluster.members.slice(0, 2));
-  await clinic.follow(await clinic.expect("two-voters"));
+  // The doctor advises the promotion only once the learner answers.
+  const promotion = await eventually(async () => {
+    const report = await clinic.expect("two-voters");
+    assert.match(report.findings[0]!.commands.join(), /member promote/);
+    return report;
+  });
+  await clinic.follow(promotion);
   await clinic.expect();
   for (const at of [1, 2]) await cluster.end(clinic.member(at), "SIGKILL");
   const minority = await clinic.expect("no-quorum", "member-silent", "member-silent");
