@@ -2,7 +2,6 @@
 // old Node, to say that it is too old. The figures behind the server's options are in
 // docs/decisions/0008-one-process-and-its-memory.md.
 "use strict";
-const modules = require("node:module");
 const path = require("node:path");
 
 const ROOT = path.join(__dirname, "..");
@@ -32,6 +31,7 @@ function requireNode(program, oldest) {
  * in /tmp, where another user could plant code.
  */
 function enableCompileCache() {
+  const modules = require("node:module");
   const { XDG_CACHE_HOME, HOME } = process.env;
   const userCache = XDG_CACHE_HOME || (HOME && path.join(HOME, ".cache"));
   for (const cache of [path.join(ROOT, "node_modules", ".cache"), userCache]) {
@@ -39,6 +39,21 @@ function enableCompileCache() {
     if (directory) return path.join(cache, "skein");
   }
   return undefined;
+}
+
+/** True in the single executable and in the image, which bring their compiled code. */
+function hasCompiledCode() {
+  return "skeinLoader" in globalThis || require("node:fs").existsSync(path.join(ROOT, "compiled"));
+}
+
+/** Runs a file of the package's `dist`, and returns its exports. */
+function loadProgram(name) {
+  if (!hasCompiledCode()) {
+    enableCompileCache();
+    return require(`./${name}`);
+  }
+  if (!("skeinLoader" in globalThis)) require("./loader.cjs");
+  return globalThis.skeinLoader.load(name);
 }
 
 /**
@@ -57,6 +72,7 @@ function memoryLimitMib() {
   );
 }
 
+/** Each set of options needs its own compiled code; see scripts/package/compile.cjs. */
 function heapOptions() {
   const limitMib = memoryLimitMib();
   // Below the advised minimum (docs/reference/memory.md), staying alive matters more than speed.
@@ -129,7 +145,7 @@ function execServer(argumentsFor) {
   if (process.platform === "win32") {
     fail('skein: the server needs Linux or macOS. On Windows, install WSL 2: "wsl --install".');
   }
-  const cache = enableCompileCache();
+  const cache = hasCompiledCode() ? undefined : enableCompileCache();
   const env = {
     // glibc gives blocks of this size and more back when they are freed. By default it keeps what
     // is smaller than the largest one that was ever freed: 100 MiB after a load of large batches.
@@ -147,4 +163,4 @@ function execServer(argumentsFor) {
   process.execve(process.execPath, args, env);
 }
 
-module.exports = { enableCompileCache, execServer, NO_DEBUGGER, requireNode };
+module.exports = { execServer, loadProgram, NO_DEBUGGER, requireNode };

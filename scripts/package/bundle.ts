@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { cpSync, globSync, readFileSync, writeFileSync } from "node:fs";
 import { builtinModules, createRequire } from "node:module";
 import path from "node:path";
-import { build, type OutputBundle, type OutputChunk } from "rolldown";
+import { build, type BuildOptions, type OutputBundle, type OutputChunk } from "rolldown";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { exportedSources, type Manifest, stemOf } from "./manifest.ts";
 import { sharedClasses } from "./shared-classes.ts";
@@ -82,6 +82,7 @@ export async function writeBundle(manifest: Manifest, dist: string): Promise<str
   );
   cpSync(path.join(import.meta.dirname, "bin"), dist, { recursive: true });
   cpSync(path.join(import.meta.dirname, "../launch.cjs"), path.join(dist, "launch.cjs"));
+  await writeProbe(manifest, dist);
   const named = [...namesPassedTo("loadModule"), ...namesPassedTo("startWorker")];
   return writeEntries(manifest, [...PROGRAMS, ...named], dist);
 }
@@ -94,13 +95,10 @@ export async function writeLibraryBundle(manifest: Manifest, dist: string): Prom
   }
 }
 
-/** Bundles the exports and the `others`. Returns the paths of all files that went into them. */
-async function writeEntries(manifest: Manifest, others: string[], dist: string): Promise<string[]> {
+/** The options that all builds into `dist` share. */
+function buildOptions(manifest: Manifest, dist: string) {
   // Libraries with native code, and those that the user's program must share with us.
   const external = Object.keys({ ...manifest.optionalDependencies, ...manifest.peerDependencies });
-  const entries = [...exportedSources(manifest), ...others].filter(
-    (name) => !external.includes(name),
-  );
   const natives = Object.keys(manifest.optionalDependencies ?? {});
   const generateBundle = (_options: unknown, bundle: OutputBundle): void => {
     for (const file of Object.values(bundle)) {
@@ -108,14 +106,13 @@ async function writeEntries(manifest: Manifest, others: string[], dist: string):
         file.code = escapeWideCharacters(allowRebundling(file.code, natives));
     }
   };
-  const { output } = await build({
+  return {
     cwd: PACKAGE_ROOT,
-    input: Object.fromEntries(entries.map((name) => [stemOf(name), fileOf(name)])),
     external: [...external, BY_NAME],
     makeAbsoluteExternalsRelative: false,
     platform: "node",
     transform: { target: "node20" },
-    plugins: [await sharedClasses(), { name: "rewrite", generateBundle }],
+    plugins: [{ name: "rewrite", generateBundle }],
     // A warning, such as an import that cannot be resolved, would be a failure at run time.
     onLog: (level, log, handle) => handle(level === "warn" ? "error" : level, log),
     checks: { pluginTimings: false, ineffectiveDynamicImport: false },
@@ -129,6 +126,43 @@ async function writeEntries(manifest: Manifest, others: string[], dist: string):
       keepNames: true,
       comments: false,
     },
+  } satisfies BuildOptions;
+}
+
+/** True for a dynamic import that no command line reaches if bin/skeinctl.cjs calls it a probe. */
+function isBeyondProbes(source: string, importer = ""): boolean {
+  if (importer.endsWith("ctl/command/root.ts")) return !/^\.\/(endpoint|get)\.ts$/.test(source);
+  return /\/(v2\/run|snapshot\/serve)\.ts$/.test(source);
+}
+
+/**
+ * Builds skeinctl once more, with only the commands that health probes run. Its few files share
+ * nothing with the server, so they contain only the code that these commands can reach.
+ */
+async function writeProbe(manifest: Manifest, dist: string): Promise<void> {
+  const options = buildOptions(manifest, dist);
+  const resolveDynamicImport = (source: string, importer?: string) =>
+    isBeyondProbes(source, importer) ? { id: "./not-in-the-probe.cjs", external: true } : null;
+  await build({
+    ...options,
+    input: { probe: "src/cli/ctl/program.ts" },
+    plugins: [...options.plugins, { name: "only-probes", resolveDynamicImport }],
+    // Our modules change no global state, so those whose exports are unused can be left out.
+    treeshake: { moduleSideEffects: (id) => id.includes("node_modules") },
+    output: { ...options.output, chunkFileNames: "probe-[name].cjs" },
+  });
+}
+
+/** Bundles the exports and the `others`. Returns the paths of all files that went into them. */
+async function writeEntries(manifest: Manifest, others: string[], dist: string): Promise<string[]> {
+  const options = buildOptions(manifest, dist);
+  const entries = [...exportedSources(manifest), ...others].filter(
+    (name) => !options.external.includes(name),
+  );
+  const { output } = await build({
+    ...options,
+    input: Object.fromEntries(entries.map((name) => [stemOf(name), fileOf(name)])),
+    plugins: [await sharedClasses(), ...options.plugins],
   });
   for (const stem of exportedSources(manifest).map(stemOf)) {
     // `import` and `require` share one copy of the code, so `instanceof` works across them.

@@ -1,7 +1,8 @@
 // The entry point of the single executable. The name that it is run by selects the program.
 const name = require("node:path").basename(process.argv0).replace(/^etcd/, "skein");
-const { execServer, NO_DEBUGGER } = load("dist/launch.cjs");
+const { load } = globalThis.skeinLoader;
+const { execServer, NO_DEBUGGER } = load("launch.cjs");
 
-if (name === "skeinctl" || name === "skeinutl") load(`dist/${name}.cjs`);
-else if (process.execArgv.includes(NO_DEBUGGER)) load("dist/cli-server-main.cjs");
+if (name === "skeinctl" || name === "skeinutl") load(`${name}.cjs`);
+else if (process.execArgv.includes(NO_DEBUGGER)) load("cli-server-main.cjs");
 else execServer((options) => [`--node-options=${options.join(" ")}`]);

@@ -17,10 +17,11 @@ export function writeExecutable(folder: string, target: string): void {
   if (parseInt(process.versions.node, 10) < 26) {
     throw new Error(`building the executable needs Node 26, and this is ${process.versions.node}`);
   }
+  run(process.execPath, [path.join(import.meta.dirname, "compile.cjs"), folder]);
   const files = globSync("**/*", { cwd: folder, withFileTypes: true })
     .filter((entry) => entry.isFile() && !/\.(mjs|d\.[cm]?ts)$/.test(entry.name))
     .map((entry) => path.join(entry.parentPath, entry.name));
-  const loader = path.join(import.meta.dirname, "loader.cjs");
+  const loader = path.join(import.meta.dirname, "bin/loader.cjs");
   const main = [loader, path.join(import.meta.dirname, "executable-main.cjs")];
   // A running server keeps its old file, because the new one replaces it by a rename.
   const output = path.join(target, ".skein.new");
@@ -30,10 +31,7 @@ export function writeExecutable(folder: string, target: string): void {
     disableExperimentalSEAWarning: true,
     // The server starts itself again with `--node-options`.
     execArgvExtension: "cli",
-    assets: {
-      ...Object.fromEntries(files.map((file) => [path.relative(folder, file), file])),
-      "loader.cjs": loader,
-    },
+    assets: Object.fromEntries(files.map((file) => [path.relative(folder, file), file])),
   };
   writeFileSync(path.join(folder, "main.cjs"), Buffer.concat(main.map((f) => readFileSync(f))));
   writeFileSync(path.join(folder, "sea.json"), JSON.stringify(config));

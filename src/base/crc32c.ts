@@ -4,18 +4,22 @@ const POLYNOMIAL = 0x82f63b78;
 /** Bytes per step of the main loop; one table of 256 words for each (slicing by 16: 16 KiB). */
 const SLICES = 16;
 
+/** Filled at the first checksum, which takes some milliseconds that most clients need not pay. */
+const TABLES = new Int32Array(SLICES * 256);
 /** Table `TN` is for a byte followed by N more in its step. Separate names avoid offset adds. */
-const [T0, T1, T2, T3, T4, T5, T6, T7, T8, T9, T10, T11, T12, T13, T14, T15] = buildTables();
+const [T0, T1, T2, T3, T4, T5, T6, T7, T8, T9, T10, T11, T12, T13, T14, T15] = Array.from(
+  { length: SLICES },
+  (_, at) => TABLES.subarray(at * 256, (at + 1) * 256),
+);
 
-function buildTables(): Int32Array[] {
-  const t = new Int32Array(SLICES * 256);
+function fillTables(): void {
+  const t = TABLES;
   for (let i = 0; i < 256; i++) {
     let c = i;
     for (let bit = 0; bit < 8; bit++) c = c & 1 ? (c >>> 1) ^ POLYNOMIAL : c >>> 1;
     t[i] = c;
   }
   for (let i = 256; i < t.length; i++) t[i] = (t[i - 256] >>> 8) ^ t[t[i - 256] & 0xff];
-  return Array.from({ length: SLICES }, (_, at) => t.subarray(at * 256, (at + 1) * 256));
 }
 
 /** A call of the native library costs as much as 300 bytes with the tables. */
@@ -48,6 +52,7 @@ export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end:
     if (inHardware !== null) return inHardware(bytes.subarray(start, end), crc >>> 0);
     CRC_BLOCKS.onSoftware?.(end - start);
   }
+  if (T0[1] === 0) fillTables();
   let c = ~crc;
   let i = start;
   // Terms that depend on the previous step come last, so the CPU can start on the others early.
@@ -75,7 +80,7 @@ export function crc32cUpdate(crc: number, bytes: Uint8Array, start: number, end:
 }
 
 /** Element k is x^(8 * 2^k) modulo the polynomial: it moves a checksum past 2^k bytes. */
-const SHIFTS = buildShifts();
+const SHIFTS = /* @__PURE__ */ buildShifts();
 
 function buildShifts(): Int32Array {
   const shifts = new Int32Array(32);
@@ -117,6 +122,7 @@ export function crc32cOfView(crc: number, view: DataView, start: number, end: nu
     const block = new Uint8Array(view.buffer, view.byteOffset + start, end - start);
     return CRC_BLOCKS.inHardware(block, crc >>> 0);
   }
+  if (T0[1] === 0) fillTables();
   let c = ~crc;
   let i = start;
   for (const stop = end - SLICES; i <= stop; i += SLICES) {

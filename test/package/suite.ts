@@ -18,6 +18,7 @@ import {
 } from "../nodes/versions.ts";
 import { DENO_PACKAGE, useTlsInDeno } from "./deno.ts";
 import { lintTarball } from "./lint.ts";
+import { checkCompiledCode, checkProbeLoads } from "./loads.ts";
 import { output, usePrograms } from "./programs.ts";
 import { RUNNER_PACKAGES, useRunner } from "./runners.ts";
 import { walkFirstPages } from "./walk.ts";
@@ -117,6 +118,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
   },
   "the installed programs work": ({ project }) =>
     usePrograms(path.join(project, "node_modules/.bin"), path.join(project, "run"), cleanEnv()),
+  "a probe loads only what it needs": ({ project }) => checkProbeLoads(project),
   "import and require give the same objects": ({ project }) =>
     output(project, [process.execPath, "-e", loadExports(Object.keys(exports))]),
   "a program compiles under strict tsc, and embeds a member": async ({ project }) => {
@@ -173,6 +175,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     await output(project, ["tar", "-xzf", path.join(release, `${name}.tar.gz`)]);
     const env = { PATH: "/nowhere", HOME: project };
     await usePrograms(path.join(project, name), path.join(project, "run-executable"), env);
+    await checkCompiledCode(path.join(project, name));
   },
   "the checksums match, and SBOM and notices name what is bundled": async ({ release }) => {
     const verified = await output(release, ["sha256sum", "--check", "SHA256SUMS"]);

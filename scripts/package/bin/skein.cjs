@@ -2,4 +2,4 @@
 "use strict";
 const { execServer } = require("./launch.cjs");
 
-execServer((options) => [...options, require.resolve("./cli-server-main.cjs")]);
+execServer((options) => [...options, require.resolve("./server.cjs")]);

@@ -1,7 +1,6 @@
 #!/usr/bin/env node
 "use strict";
-const { enableCompileCache, requireNode } = require("./launch.cjs");
+const { loadProgram, requireNode } = require("./launch.cjs");
 
 requireNode("skeinutl", "24.12");
-enableCompileCache();
-require("./cli-utl-program.cjs").main();
+loadProgram("cli-utl-program.cjs").main();

@@ -74,7 +74,9 @@ function runeAt(bytes: string, at: number): Rune {
 }
 
 function isPrintable(code: number): boolean {
-  return code === 0x20 || /[\p{L}\p{M}\p{N}\p{P}\p{S}]/u.test(String.fromCodePoint(code));
+  // Compiling the expression takes over a millisecond, which every skeinctl command would pay.
+  if (code < 0x80) return code >= 0x20 && code < 0x7f;
+  return /[\p{L}\p{M}\p{N}\p{P}\p{S}]/u.test(String.fromCodePoint(code));
 }
 
 function hex(value: number, digits: number): string {

@@ -65,7 +65,8 @@ export function startWorker(name: string, options: WorkerOptions = {}): Worker {
     if (!IS_BUNDLE || existsSync(own)) return new threads.Worker(own, { execArgv: [], ...options });
     return new threads.Worker(loadModule(name) as string, { execArgv: [], ...options, eval: true });
   }
-  const script = `${String(readAsset("loader.cjs"))}\nload(${JSON.stringify(file)});`;
+  const loader = String(readAsset("dist/loader.cjs"));
+  const script = `${loader}\nskeinLoader.load(${JSON.stringify(bundleFileOf(name))});`;
   return new threads.Worker(script, { execArgv: [], ...options, eval: true });
 }
 

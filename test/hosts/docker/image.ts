@@ -58,6 +58,20 @@ export async function imageScenarios(host: DockerHost): Promise<void> {
     );
   });
 
+  await containerScenario(
+    host,
+    "image: any user gets compiled code, and cannot change it",
+    async () => {
+      const asUser = `docker run --rm --user 12345 -e NODE_DEBUG=skein`;
+      for (const command of ["etcd --version", "etcdctl get --help"]) {
+        const loads = await box.run(`${asUser} --read-only ${SKEIN} ${command} 2>&1`);
+        assert.match(loads, /: precompiled$/m);
+        assert.doesNotMatch(loads, /: compiled now$/m);
+      }
+      assert.equal(await box.run(`${asUser} ${SKEIN} find /usr/local -writable`), "");
+    },
+  );
+
   for (const [user, { source, prepare = "" }] of Object.entries(USERS)) {
     const name = `image: it runs as ${user}, read-only and without capabilities`;
     await containerScenario(host, name, async () => {

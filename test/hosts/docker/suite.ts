@@ -13,6 +13,7 @@ import { callerScenarios } from "./callers.ts";
 import { composeScenarios } from "./compose.ts";
 import { type DockerHost, ETCD, SKEIN, containerScenario } from "./host.ts";
 import { imageScenarios } from "./image.ts";
+import { smallContainerScenario } from "./small.ts";
 
 /** With SKEIN_IMAGE_FILE, that image takes the place of every build. */
 export function run(options: LongOptions): Promise<LongResult> {
@@ -40,6 +41,7 @@ export async function onLan(lan: Lan): Promise<void> {
 
   await guideScenarios(host);
   await imageScenarios(host);
+  await smallContainerScenario(host);
   await callerScenarios(host);
   await composeScenarios(host);
   if (lan.runsAll && builds) {

@@ -18,6 +18,7 @@ const IMAGE_SOURCES = [
   "src",
   "console",
   "scripts/package",
+  "scripts/launch.cjs",
   "package-lock.json",
   "deploy/Containerfile",
   ":!*.test.ts",

@@ -53,8 +53,9 @@ function buildTables(): void {
     code *= 2;
     FIRST_CODE[bits] = code;
     FIRST_PLACE[bits] = place;
-    for (let symbol = 0; symbol < SYMBOL_COUNT; symbol++) {
-      if (CODE_BITS[symbol] !== bits) continue;
+    // A loop over all symbols would start V8's optimising compiler in every short-lived client.
+    let symbol = -1;
+    while ((symbol = CODE_BITS.indexOf(bits, symbol + 1)) >= 0) {
       CODES[symbol] = code;
       SYMBOLS_IN_ORDER[place++] = symbol;
       if (bits <= SHORT_BITS) {
