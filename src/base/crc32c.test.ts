@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import type * as Crc from "./crc32c.ts";
 import { crc32c, crc32cCombine, crc32cOfView, crc32cUpdate } from "./crc32c.ts";
 import { utf8 } from "./testing/bytes.ts";
 
@@ -46,4 +47,12 @@ test("a checksum continues over a block of which only the checksum is known", ()
     const combined = crc32cCombine(crc32c(bytes, 0, cut), crc32c(bytes, cut), bytes.length - cut);
     assert.equal(combined, crc32c(bytes), `cut at ${cut}`);
   }
+});
+
+test("each function is right when it computes the first checksum of its thread", async () => {
+  // Another URL gives another instance of the module, whose tables are still empty.
+  const fresh = (name: string) => import(`./crc32c.ts?${name}`) as Promise<typeof Crc>;
+  const bytes = new TextEncoder().encode("123456789");
+  assert.equal((await fresh("bytes")).crc32c(bytes), 0xe3069283);
+  assert.equal((await fresh("view")).crc32cOfView(0, new DataView(bytes.buffer), 0, 9), 0xe3069283);
 });
