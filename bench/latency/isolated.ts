@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { Client } from "../../src/client/index.ts";
 import { chooseDir } from "../compare.ts";
 import { load } from "../loader.ts";
 import { type ClusterOptions, type HostedMember, withCluster } from "../outage/cluster.ts";
@@ -9,6 +10,7 @@ import { rolesOf } from "../outage/faults.ts";
 import { describeErrors, describeWrong, wrongWrites } from "../outage/figures.ts";
 import { underLoad } from "../outage/load.ts";
 import { createNetwork } from "../outage/network.ts";
+import { buildPackage } from "../package.ts";
 import { commitLine, machineLine } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
 import { requireVerified } from "../round.ts";
@@ -26,22 +28,36 @@ const FILL = { workload: "preload", conns: 8, inflight: 4, "timeout-ms": 60_000,
 const [generator, slowSync, ...argv] = process.argv.slice(2) as [string, string, ...string[]];
 const options = parseLatencyOptions(argv);
 const baseDir = options.dir ?? chooseDir();
+const { source } = options;
+const skein = source === undefined ? { packageDir: await buildPackage() } : { sourceDir: source };
 
 function clusterOf(name: ServerName, kind: Row["cluster"]): ClusterOptions {
   const roundTripMs = kind === "distant" ? ROUND_TRIP_MS : undefined;
   const flags = ["--log-level", "info"];
-  const cluster = { name, baseDir, slowSync, roundTripMs, flags, isKept: options.keep };
-  return options.source === undefined ? cluster : { ...cluster, sourceDir: options.source };
+  return { name, baseDir, slowSync, roundTripMs, flags, isKept: options.keep, ...skein };
 }
 
-async function warmAndFill(members: readonly HostedMember[], megabytes: number): Promise<void> {
+async function warmAndFill(members: readonly HostedMember[], kind: Row["cluster"]): Promise<void> {
+  const megabytes = options.megabytes[kind];
   const addr = members.map(({ address }) => address).join();
   for (const workload of ["put", "range"]) await load({ addr, workload, ...BURST });
   if (megabytes === 0) return;
   const { leader } = await rolesOf(members);
   const value = Math.ceil(options.valueKb * 1000);
   const keys = Math.ceil((megabytes * 1e6) / value);
-  requireVerified(await load({ addr: leader.address, keys, value, ...FILL }));
+  const fill = () => load({ addr: leader.address, keys, value, ...FILL }).then(requireVerified);
+  await fill();
+  if (kind === "defrag") {
+    // Skein moves only what lies behind free space, so the first half of the file has to be free.
+    await fill();
+    const { followers } = await rolesOf(members);
+    using client = new Client({
+      endpoints: [followers[0]!.address],
+      timeoutMs: FILL["timeout-ms"],
+    });
+    const { header } = await client.kv.put("last", "write");
+    await client.kv.compact(header.revision, { physical: true });
+  }
   for (const member of members) await member.untilReady();
 }
 
@@ -85,7 +101,7 @@ async function measureTable(): Promise<string[][]> {
     for (const name of options.servers) {
       const server = titleOf(name);
       await withCluster(clusterOf(name, kind), async (members) => {
-        await warmAndFill(members, megabytes);
+        await warmAndFill(members, kind);
         for (const row of rows) {
           const measurement = await measure(row, members);
           const title = megabytes === 0 ? row.title : `${row.title} with ${megabytes} MB`;
@@ -114,6 +130,7 @@ leader, unless the row says otherwise. The figures are the median and the p99.
 A row without a time lasts ${options.seconds} s, and counts the syncs of the member that is called.
 In a row with a time, a follower does the work, and its syncs are counted. Its data has values of
 ${options.valueKb} KB. A restart includes the stop. A restart or a join ends with \`/readyz\`.
+Before the defragmentation, the file has as much free space as data, all of it before the data.
 
 The delay is added to each sync of each member. Syncs of several threads wait at the same time.`;
   writeSection("Slow disks and distant members", body);
