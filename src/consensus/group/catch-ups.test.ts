@@ -49,6 +49,10 @@ class EndlessLog implements LogStorage {
     return this.#ticket;
   }
 
+  pendingBytes(): number {
+    return 0;
+  }
+
   isFull(): boolean {
     return false;
   }

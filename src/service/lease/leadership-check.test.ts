@@ -46,9 +46,9 @@ test("a confirmation from before a process pause does not prove leadership", () 
     const question = leader.tick()!;
     clock.runFor(3000);
     const next = isTickFirst ? leader.tick() : null;
-    rounds.confirm(question, 1);
+    rounds.confirm(question, 1, 0);
     assert.equal(leader.isSure, false, "another one was elected meanwhile");
-    rounds.confirm(next ?? leader.tick()!, 1);
+    rounds.confirm(next ?? leader.tick()!, 1, 0);
     assert.equal(leader.isSure, true);
   }
 });
@@ -58,7 +58,7 @@ test("leadership stays confirmed while followers respond, however far apply lags
   const { clock, rounds } = leader;
   for (let ms = 0; ms < 10_000; ms += TICK_MS) {
     const question = leader.tick();
-    if (question !== null) rounds.confirm(question, ms);
+    if (question !== null) rounds.confirm(question, ms, 0);
     assert.equal(leader.isSure, true);
     clock.runFor(TICK_MS);
   }
