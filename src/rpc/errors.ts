@@ -104,6 +104,12 @@ export const WIRE_ERRORS = {
     "skein: DAMAGED_PAGE: this member cannot read a page of its database; " +
       "skeinctl endpoint status shows the remedy",
   ),
+  /** No client repeats a call with this code, which would apply the write a second time. */
+  replyDamaged: failure(
+    Code.dataLoss,
+    "skein: DAMAGED_PAGE: the request was applied, but this member cannot read a value for its " +
+      "reply; skeinctl endpoint status shows the remedy",
+  ),
   /** etcd's clients repeat a read with this code, at their next endpoint. */
   damagedHere: failure(
     Code.unavailable,

@@ -60,6 +60,7 @@ export function resultAnswer(
   fields: Partial<pb.Answer>,
 ): pb.Answer {
   assert(result !== "compacted", "group: a range has lost its revision");
+  assert(result !== "replyDamaged", "group: damage has not stopped the member");
   if (result === "replyTooLarge") return answerOf({ status: pb.AnswerStatus.TOO_LARGE });
   const out = new ByteWriter();
   out.reserve(result.bytes);

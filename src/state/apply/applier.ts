@@ -35,7 +35,7 @@ import type { Quota } from "./quota.ts";
 import type { ApplyEvents, ApplyHook, ApplyObserver, ApplyResults, RunEntry } from "./results.ts";
 import { STEP_BYTES } from "../kv/steps.ts";
 import { Comparer } from "../kv/txn/compare.ts";
-import { Executor, hasSeveralOperations, readsFirst } from "../kv/txn/execute.ts";
+import { Executor, hasSeveralOperations, readsFirst, type TxnRun } from "../kv/txn/execute.ts";
 import { type LongTxnEntry, readLongTxnEntry } from "../kv/txn/long-entry.ts";
 import { LongTxn } from "../kv/txn/long-txn.ts";
 import { prescanTxn } from "../kv/txn/prescan.ts";
@@ -294,12 +294,21 @@ export class Applier implements StateMachine {
   #put(requestId: number, request: PutRequest, cost: number, wantsPrevKv: boolean): void {
     const hasCapacity = this.#options.quota.hasCapacity(cost);
     this.#store.begin();
-    const prevKv = this.#executor.put(request, wantsPrevKv);
+    const run = wantsPrevKv ? this.#newRun(true) : undefined;
+    const prevKv = this.#executor.put(request, wantsPrevKv, run);
     if (readsFirst(request)) this.#store.counts.txns += 1;
     this.#hasReadValue = prevKv !== null || request.ignoreValue || request.ignoreLease;
     const revision = this.#store.end();
-    if (hasCapacity) this.#results.put(requestId, revision, prevKv);
-    else this.#overQuota(requestId);
+    if (!hasCapacity) this.#overQuota(requestId);
+    else if (run?.failure) this.#fail(requestId, run.failure);
+    else this.#results.put(requestId, revision, prevKv);
+  }
+
+  #newRun(isWanted: boolean): TxnRun {
+    const { replyBytesMax } = this.#options;
+    const run = this.#executor.newRun(isWanted, this.#store.currentRevision, replyBytesMax);
+    run.survivesDamage = true;
+    return run;
   }
 
   /** Resumes a long entry. Returns false if the time slice ends first, or the entry has to wait. */
@@ -331,7 +340,7 @@ export class Applier implements StateMachine {
     }
     const hasCapacity = this.#options.quota.hasCapacity(cost);
     store.begin();
-    const run = this.#executor.newRun(isWanted, store.currentRevision, this.#options.replyBytesMax);
+    const run = this.#newRun(isWanted);
     const result = yield* this.#executor.runInSteps(plan, run);
     const revision = store.end();
     if (hasSeveralOperations(plan)) store.counts.txns += 1;
@@ -359,7 +368,7 @@ export class Applier implements StateMachine {
     if (isWanted)
       yield* this.#values.fetching({ case: "requestDeleteRange", value: request }, true);
     store.begin();
-    const run = this.#executor.newRun(isWanted, store.currentRevision, this.#options.replyBytesMax);
+    const run = this.#newRun(isWanted);
     const { deleted, prevKvs } = yield* this.#executor.delete(request, run);
     const revision = store.end();
     if (request.prevKv) store.counts.txns += 1;

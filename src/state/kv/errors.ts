@@ -26,6 +26,7 @@ export type RequestError =
   | "requestTooLarge"
   | "tooManyRequests"
   | "replyTooLarge"
+  | "replyDamaged"
   | "shardReplyTooLarge"
   | "shardRulePrefix"
   | "shardRuleOverlap"

@@ -69,3 +69,40 @@ test("a watcher of the member itself, as for a lock, learns that its history is 
   assert.ok(world.clock.runUntil(() => isLost, 1000));
   assertServes();
 });
+
+const PUT = { ...pb.createPutRequest(), key: utf8(KEY), value: utf8("new"), prevKv: true };
+const DELETE = { key: utf8(KEY), rangeEnd: utf8("m"), prevKv: true };
+const GET = { ...pb.createRangeRequest(), key: utf8(KEY) };
+
+/** A transaction that runs `request`, and then writes the key `z`. */
+function txnOf(request: NonNullable<pb.RequestOp["request"]>): Uint8Array {
+  const last = { case: "requestPut", value: { ...PUT, key: utf8("z") } } as const;
+  const success = [{ request }, { request: last }];
+  return pb.encodeTxnRequestToBytes({ compare: [], success, failure: [] });
+}
+
+/** Each write whose reply has stored values, with a key and the value that the write leaves it. */
+const REPLIES: Record<string, [method: string, request: Uint8Array, key: string, value?: string]> =
+  {
+    "a put": ["Put", pb.encodePutRequestToBytes(PUT), KEY, "new"],
+    "a deletion": ["DeleteRange", pb.encodeDeleteRangeRequestToBytes(DELETE), "later"],
+    "a transaction's put": ["Txn", txnOf({ case: "requestPut", value: PUT }), KEY, "new"],
+    "a transaction's deletion": ["Txn", txnOf({ case: "requestDeleteRange", value: DELETE }), KEY],
+    "a transaction's get": ["Txn", txnOf({ case: "requestRange", value: GET }), "z", "new"],
+    "a transaction's list": [
+      "Txn",
+      txnOf({ case: "requestRange", value: { ...GET, rangeEnd: utf8("m") } }),
+      "z",
+      "new",
+    ],
+  };
+
+for (const [name, [method, request, key, value]] of Object.entries(REPLIES)) {
+  test(`damage in the reply to ${name} fails the call, and all its writes take effect`, () => {
+    const { world, host, assertServes } = damagedMember();
+    const outcome = world.call(host.machine, method, request);
+    assert.match(outcome.ok ? "" : outcome.text, /DAMAGED_PAGE: the request was applied/u);
+    assertServes();
+    assert.equal(world.get(host.machine, key), value);
+  });
+}

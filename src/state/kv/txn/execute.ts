@@ -10,6 +10,7 @@ import type {
   RangeRequest,
   RequestOp,
 } from "../../../proto/gen/etcdserverpb.ts";
+import { unlessDamaged } from "../../../storage/bolt/pages/error.ts";
 import { keyRangeOf, RangeReader } from "../range/range-reader.ts";
 import { STEP_BYTES, STEP_KEYS } from "../steps.ts";
 import type { TxnPlan, TxnStep } from "./plan.ts";
@@ -28,8 +29,8 @@ const OPS_PER_STEP = 64;
  */
 const TXN_REPLY_BYTES_MAX = 256 * 1024 * 1024;
 
-/** Why a transaction has no response: it is too large, or its read revision was compacted. */
-export type TxnFailure = "replyTooLarge" | "compacted";
+/** Why a transaction has no response: it is too large, or what it reads is compacted or damaged. */
+export type TxnFailure = "replyTooLarge" | "compacted" | "replyDamaged";
 
 /** A transaction in flight. */
 export interface TxnRun {
@@ -44,6 +45,8 @@ export interface TxnRun {
   rangeBytes: number;
   failure: TxnFailure | null;
   ops: number;
+  /** If true, a damaged page that only the reply needs becomes `failure`. Otherwise it throws. */
+  survivesDamage: boolean;
 }
 
 /** The result of a deletion. */
@@ -97,6 +100,7 @@ export class Executor {
       rangeBytes: 0,
       failure: null,
       ops: 0,
+      survivesDamage: false,
     };
   }
 
@@ -139,12 +143,12 @@ export class Executor {
   }
 
   /** Puts one key. Returns the encoded previous KeyValue if it exists and was requested. */
-  put(request: PutRequest, wanted: boolean): Uint8Array | null {
+  put(request: PutRequest, wanted: boolean, run?: TxnRun): Uint8Array | null {
     const key = this.#key;
     key.bytes = request.key;
     key.start = 0;
     key.end = request.key.length;
-    const prev = wanted && request.prevKv ? this.#readPrev() : null;
+    const prev = wanted && request.prevKv ? this.#readPrev(run) : null;
     const value = this.#value;
     value.bytes = request.value;
     value.start = 0;
@@ -175,12 +179,13 @@ export class Executor {
     request: DeleteRangeRequest,
     prevKvs: ByteWriter | null,
     hasCapacity = (): boolean => true,
+    run?: TxnRun,
   ): Sliced<number> {
     this.#store.counts.deletes += 1;
     if (request.prevKv) this.#store.counts.ranges += 1;
     for (let deleted = 0; ;) {
       const out = prevKvs !== null && hasCapacity() ? prevKvs : null;
-      const step = this.deleteRange(request, STEP_KEYS, out);
+      const step = this.deleteRange(request, STEP_KEYS, out, run);
       deleted += step;
       if (step === 0 || (out === null && step < STEP_KEYS)) return deleted;
       yield;
@@ -192,9 +197,14 @@ export class Executor {
    * KeyValues are appended to it and large values may end the call early. Then only a count of 0
    * means that the range is empty.
    */
-  deleteRange(request: DeleteRangeRequest, keysMax: number, prevKvs: ByteWriter | null): number {
-    const keys = prevKvs === null ? keysMax : this.#copyPrevKvs(request, keysMax, prevKvs);
-    return this.#store.deleteRange(keyRangeOf(request), keys);
+  deleteRange(
+    request: DeleteRangeRequest,
+    keysMax: number,
+    prevKvs: ByteWriter | null,
+    run?: TxnRun,
+  ): number {
+    const copied = prevKvs && readForReply(run, () => this.#copyPrevKvs(request, keysMax, prevKvs));
+    return this.#store.deleteRange(keyRangeOf(request), copied ?? keysMax);
   }
 
   /** Runs a put or a single-key range. Returns undefined for operations that need steps. */
@@ -202,7 +212,7 @@ export class Executor {
     switch (request?.case) {
       case "requestPut": {
         const isWanted = run.wanted && request.value.prevKv && this.#fitsInMemory(run);
-        const prevKv = this.put(request.value, isWanted);
+        const prevKv = this.put(request.value, isWanted, run);
         run.replyBytes += prevKv?.length ?? 0;
         return { op: "put", revision: this.#store.readRevision, prevKv };
       }
@@ -230,7 +240,7 @@ export class Executor {
       return { op: "range", revision: 0, body: NO_CHUNKS };
     const out = this.#out;
     out.reset();
-    this.#reader.write(request, this.#rangeRevision(request, run), out);
+    readForReply(run, () => this.#reader.write(request, this.#rangeRevision(request, run), out));
     this.#store.counts.ranges += 1;
     run.replyBytes += out.length;
     const body = { parts: [copyOf(out.bytes, 0, out.length)], bytes: out.length };
@@ -245,8 +255,9 @@ export class Executor {
     const reader = new RangeReader(this.#store);
     const at = this.#rangeRevision(request, run);
     const steps = reader.writeInSteps(request, at, out);
-    let step = steps.next();
-    for (; step.done !== true; step = steps.next()) {
+    const next = () => readForReply(run, () => steps.next());
+    let step = next();
+    for (; step?.done !== true; step = next()) {
       if (!this.#fitsInMemory(run, out.totalBytes)) {
         steps.return(false);
         return { op: "range", revision: 0, body: NO_CHUNKS };
@@ -270,7 +281,7 @@ export class Executor {
     const prevKvs =
       run.wanted && request.prevKv && this.#hasCapacity(run) ? new ChunkWriter() : null;
     const hasCapacity = (): boolean => this.#fitsInMemory(run, prevKvs?.totalBytes);
-    const deleted = yield* this.deleteInSteps(request, prevKvs, hasCapacity);
+    const deleted = yield* this.deleteInSteps(request, prevKvs, hasCapacity, run);
     const chunks = prevKvs === null ? NO_CHUNKS : chunksOf(prevKvs);
     run.replyBytes += chunks.bytes;
     return { op: "deleteRange", revision: this.#revisionSoFar(run), deleted, prevKvs: chunks };
@@ -283,10 +294,10 @@ export class Executor {
     return pendingChanges > 0 ? currentRevision + 1 : currentRevision;
   }
 
-  #readPrev(): Uint8Array | null {
+  #readPrev(run?: TxnRun): Uint8Array | null {
     const prev = this.#prev;
-    if (!this.#reader.readOne(this.#key, this.#store.readRevision, prev)) return null;
-    return copyOfSpan(prev);
+    const read = (): boolean => this.#reader.readOne(this.#key, this.#store.readRevision, prev);
+    return readForReply(run, read) === true ? copyOfSpan(prev) : null;
   }
 
   /** Returns how many were copied. */
@@ -318,6 +329,18 @@ export class Executor {
       copy.limit = out.bytes.length;
     }
   }
+}
+
+/**
+ * Runs a read that only the reply needs. Returns null if damage has failed `run`. The writes go on,
+ * as they do on the members that build no reply.
+ */
+function readForReply<T>(run: TxnRun | undefined, read: () => T): T | null {
+  if (run?.survivesDamage !== true) return read();
+  const result = unlessDamaged(read);
+  if (result !== "damaged") return result;
+  run.failure = "replyDamaged";
+  return null;
 }
 
 /** True if the operation rewrites the key's existing value, which may be large. */
