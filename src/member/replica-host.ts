@@ -151,8 +151,14 @@ export class ReplicaHost {
     // A forced member serves no peers while it is alone, but it must hear of a later history.
     this.#options.peerPort.attach((exchange, connection) => {
       const { group, start, forks } = replica;
-      const refusal = group.readNow() ? refuseFork(exchange, start.clusterId, forks) : null;
-      return refusal ?? UNAVAILABLE(exchange, connection);
+      if (!group.readNow()) return UNAVAILABLE(exchange, connection);
+      const refusal = refuseFork(exchange, start.clusterId, forks);
+      if (refusal !== null) return refusal;
+      // Blank members ask for this list. Without an answer, they would form an empty cluster.
+      const isList = exchange.request.target === "/members";
+      return isList
+        ? this.#newRoutes().serve(exchange, connection)
+        : UNAVAILABLE(exchange, connection);
     });
     beforeRun(replica, () => replica.run());
   }
@@ -255,11 +261,11 @@ export class ReplicaHost {
     this.#options.onFatal(error);
   }
 
-  #servePeers(): void {
-    const { platform, transport, peerPort } = this.#options;
+  #newRoutes(): PeerRoutes {
+    const { platform, transport } = this.#options;
     const { replica } = this;
     const { service, membership } = replica;
-    const routes = new PeerRoutes({
+    return new PeerRoutes({
       clock: platform.clock,
       disk: platform.disk,
       logger: platform.logger,
@@ -280,7 +286,12 @@ export class ReplicaHost {
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),
     });
-    peerPort.attach(
+  }
+
+  #servePeers(): void {
+    const { replica } = this;
+    const routes = this.#newRoutes();
+    this.#options.peerPort.attach(
       (exchange, connection) =>
         refuseFork(exchange, replica.start.clusterId, replica.forks) ??
         this.keySpaces.servePeer(exchange, connection) ??

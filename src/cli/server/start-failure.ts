@@ -28,7 +28,8 @@ function pageRemedy({ file, remedy }: BoltError): string {
     "members. If no member is intact, restore a continuous backup. Without one, start a new " +
     'cluster, and copy the intact keys into it: skeinctl undo "" --prefix --only-create ' +
     `--other-cluster --allow-damaged --from ${file} (keys of the damaged page may be missing ` +
-    "or outdated, and users and leased keys are not copied). A snapshot lacks all later " +
+    "or outdated; users, leased keys and the writes of the last seconds, which only the WAL has, " +
+    "are not copied). A snapshot lacks all later " +
     `writes, so it is the last resort: ${remedy}`
   );
 }

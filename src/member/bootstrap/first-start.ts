@@ -106,9 +106,10 @@ function logOtherCluster(
     error: "cluster ID mismatch",
     remedy:
       "This member has no data, and that peer may have the only copy. To join its cluster, start " +
-      "this member with --rejoin. If that cluster has lost its majority, first " +
-      `${majorityRecovery(config)}. To form an empty cluster instead, stop that peer, or give ` +
-      "all new members the same --initial-cluster without it.",
+      "this member with --rejoin. If that cluster has lost its majority, " +
+      `${majorityRecovery(config)}, and then add this member with skeinctl member add. To form ` +
+      "an empty cluster instead, stop that peer, or give all new members the same " +
+      "--initial-cluster without it.",
   });
 }
 

@@ -6,7 +6,8 @@ import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 const REMEDY =
   "Keep this member running, because it may not start on that page. With self-repair and three " +
   "voters, it repairs itself once all the others are up and agree. Otherwise run skeinctl " +
-  "compaction at the current revision, which removes damage in an old version of a large value. " +
+  "compaction at the current revision, which removes damage in an old version of a large value, " +
+  "unless current values share its page. " +
   "If the damage stays, replace this member. If it is the only one, copy its readable keys to a " +
   "new cluster, or restore a snapshot";
 

@@ -343,3 +343,13 @@ test("a forced start abandons an interrupted install at or near the end of the l
     assert.deepEqual(world.fatal, []);
   }
 });
+
+test("members that have lost their disks form no empty cluster beside a forced member", () => {
+  const { world, left } = survivor(42);
+  force(world, left);
+  assert.ok(isAlone(world, left));
+  for (const machine of world.machines.filter((each) => each !== left)) {
+    world.loseDisk(machine);
+    assert.match(world.join(machine, "new") ?? "it has started", /already been bootstrapped/u);
+  }
+});
