@@ -72,7 +72,7 @@ export class NodeDisk implements Disk {
 
   constructor({ mayBlock = true, startCopier }: NodeDiskOptions = {}) {
     this.copier = startCopier && new NodeCopier(startCopier, this.#descriptorOf);
-    this.#queues = new QueueThreads(new DiskChannel(mayBlock), () => new DiskChannel(false));
+    this.#queues = new QueueThreads(new DiskChannel(mayBlock), startSecondThread);
   }
 
   sharedBuffer(sizeBytes: number): Uint8Array {
@@ -105,7 +105,7 @@ export class NodeDisk implements Disk {
       const error = failure === null ? null : this.#errorOf(failure, ops);
       this.#settleCloses(ops, failure?.step ?? ops.length);
       this.#completedTimes = channel.completedTimes();
-      this.#queues.ended(queue, this.#completedTimes.totalMs);
+      this.#queues.ended(queue, this.#completedTimes.syncMs);
       done(error);
     });
   }
@@ -314,6 +314,20 @@ export class NodeDisk implements Disk {
       default:
         return unreachable(op);
     }
+  }
+}
+
+/** See `StartThread`. */
+function startSecondThread(onRunning: () => void): DiskChannel | null {
+  const warn = (cause: string): void =>
+    process.emitWarning(`Skein goes on with one disk thread, which delays the WAL: ${cause}`);
+  try {
+    const channel = new DiskChannel(false);
+    channel.endList((failure) => (failure === null ? onRunning() : warn("the second has failed")));
+    return channel;
+  } catch (error) {
+    warn(String(error));
+    return null;
   }
 }
 

@@ -89,7 +89,7 @@ export class DiskChannel {
     });
     this.#worker.on("error", (error) => {
       // Callers see only EIO, which would blame the disk.
-      process.emitWarning(`Skein's disk thread failed, so all disk I/O fails: ${String(error)}`);
+      process.emitWarning(`Skein's disk thread failed, so all its I/O fails: ${String(error)}`);
       this.#die();
     });
     this.#worker.on("exit", () => this.#die());

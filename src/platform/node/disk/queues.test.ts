@@ -3,8 +3,11 @@ import { test } from "node:test";
 import { QueueThreads } from "./queues.ts";
 
 /** Threads whose data queue has run one list for each of `timesMs`. */
-function after(timesMs: readonly number[], hasLog = true): QueueThreads<string> {
-  const threads = new QueueThreads<string>("first", () => "second");
+function after(timesMs: readonly number[], hasLog = true, runs = true): QueueThreads<string> {
+  const threads = new QueueThreads<string>("first", (onRunning) => {
+    if (runs) onRunning();
+    return "second";
+  });
   if (hasLog) threads.begin("log");
   for (const ms of timesMs) {
     threads.begin("data");
@@ -21,6 +24,12 @@ test("on a slow disk the data queue gets one further thread, and the log keeps i
   const threads = after([40, 40, 40]);
   assert.equal(threads.begin("data"), "second");
   assert.equal(threads.begin("log"), "first");
+  assert.equal(threads.threads.length, 2);
+});
+
+test("a thread that never runs gets no list, and is not started again", () => {
+  const threads = after([40, 40], true, false);
+  assert.equal(threads.begin("data"), "first");
   assert.equal(threads.threads.length, 2);
 });
 

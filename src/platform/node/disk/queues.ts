@@ -3,27 +3,38 @@
 import type { DiskQueue } from "../../disk.ts";
 
 /**
- * The data queue gets its own thread once its lists take this long on average. Below this time, the
- * WAL loses too little to be worth the megabytes of a thread.
+ * The data queue gets its own thread once the syncs of a list take this long on average. Below this
+ * time, the WAL loses too little to be worth the megabytes of a thread.
  */
 const SLOW_LIST_MS = 2;
 /** The weight of the newest list in that average. So one list of 32 ms is enough. */
 const NEWEST_LIST_WEIGHT = 1 / 16;
 
 /**
- * The threads of a disk's two queues. The queues share the first thread until the disk proves slow.
+ * Starts a thread, and calls `onRunning` later if it works. Returns null if it fails at once. A
+ * start can fail for lack of file descriptors, memory or process ids.
+ */
+export type StartThread<Thread> = (onRunning: () => void) => Thread | null;
+
+/**
+ * The threads of a disk's two queues. The queues share the first thread until the disk proves slow
+ * and a second thread has proven to run.
  *
  * Invariant: the data queue changes its thread only while it has no list, so it keeps its order.
  */
 export class QueueThreads<Thread> {
-  /** One or two threads. The first runs the log queue, and the last runs the data queue. */
+  /** The threads that were started. The first runs the log queue. */
   readonly threads: Thread[];
-  readonly #startSecond: () => Thread;
+  /** Null after the only attempt. */
+  #startSecond: StartThread<Thread> | null;
+  #isSecondRunning = false;
+  #dataThread: Thread;
   #dataLists = 0;
   #meanListMs = 0;
   #hasLog = false;
 
-  constructor(first: Thread, startSecond: () => Thread) {
+  constructor(first: Thread, startSecond: StartThread<Thread>) {
+    this.#dataThread = first;
     this.threads = [first];
     this.#startSecond = startSecond;
   }
@@ -35,16 +46,19 @@ export class QueueThreads<Thread> {
       this.#hasLog = true;
       return threads[0];
     }
-    const delaysLog = threads.length === 1 && this.#hasLog && this.#meanListMs >= SLOW_LIST_MS;
-    if (delaysLog && this.#dataLists === 0) threads.push(this.#startSecond());
+    if (this.#isSecondRunning && this.#dataLists === 0) this.#dataThread = threads[1];
     this.#dataLists += 1;
-    return threads[threads.length - 1];
+    return this.#dataThread;
   }
 
-  /** Records that the disk has worked for `tookMs` on a list of `queue`. */
+  /** Records the end of a list of `queue`, whose syncs have taken `tookMs`. */
   ended(queue: DiskQueue, tookMs: number): void {
     if (queue === "log") return;
     this.#dataLists -= 1;
     this.#meanListMs += (tookMs - this.#meanListMs) * NEWEST_LIST_WEIGHT;
+    if (this.#startSecond === null || !this.#hasLog || this.#meanListMs < SLOW_LIST_MS) return;
+    const second = this.#startSecond(() => (this.#isSecondRunning = true));
+    this.#startSecond = null;
+    if (second !== null) this.threads.push(second);
   }
 }
