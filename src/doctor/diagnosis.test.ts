@@ -111,6 +111,8 @@ table("latency needs enough observations, and the present outweighs the past", [
   ["", third({ vitals: { commit: latency([4, 100]) } })],
   ["slow-disk", third({ vitals: { commit: latency([4, 101]) } })],
   ["", third({ vitals: { peers: { a: latency([4, 50]) } } })],
+  ["", third({ vitals: { diskWaitMs: 200 } })],
+  ["stalled-disk", third({ vitals: { diskWaitMs: 201 } })],
   ["", link(50, 50)],
   ["slow-peer", link(50, 51)],
   ["slow-peer", link(51, 50)],

@@ -29,6 +29,7 @@ const P99_FACTOR = 10;
 const COUNT_MIN = { median: 4, p99: 500, recovery: 20 } as const;
 /** The first syncs of a member create its files, and say little about its disk. */
 const START_SYNCS = 30;
+const SHOW_DISK_LOAD = { program: "vmstat", words: ["1", "5"] };
 const DAY_MS = 86_400_000;
 /** A month leaves time for a planned change, and a week does not. */
 const EXPIRY_MS = { warning: 30 * DAY_MS, critical: 7 * DAY_MS } as const;
@@ -192,14 +193,21 @@ function diskSlowness({ vitals }: ExaminedMember): Durations | null {
   return slowness(vitals.walSync, walSync) ?? slowness(vitals.commit, commit);
 }
 
+/** A very slow disk finishes too few syncs during an examination to show in the histograms. */
+function stalledDisk(member: ExaminedMember): Finding[] {
+  const waited = Math.round(member.vitals?.diskWaitMs ?? 0);
+  if (waited <= P99_FACTOR * MEDIAN_MS_MAX.walSync || refusalsOf(member).length > 0) return [];
+  return [warning("stalled-disk", { name: member.name, waited }, SHOW_DISK_LOAD)];
+}
+
 function slowDisk(member: ExaminedMember, facts: Facts): Finding[] {
   const slow = diskSlowness(member);
-  if (slow === null) return [];
+  if (slow === null) return stalledDisk(member);
   const faster = othersThan(member, facts).find((each) => each.vitals && !diskSlowness(each));
   const step =
     member.state?.leader === member.id && faster !== undefined
       ? at([member], "move-leader", faster.id)
-      : { program: "vmstat", words: ["1", "5"] };
+      : SHOW_DISK_LOAD;
   const values = { name: member.name, median: slow.medianMs, p99: slow.p99Ms };
   return [warning("slow-disk", values, step)];
 }

@@ -109,6 +109,10 @@ keys. Keep its directory, and run the doctor on it before you write here. Otherw
     "The disk of {name} is slow: a sync takes {median} ms, and 1% take over {p99} ms",
     "Give the data directory an SSD that nothing else writes to. A slow member should not lead.",
   ],
+  "stalled-disk": [
+    "The disk of {name} is very slow: one operation has been running for {waited} ms",
+    "Look for other users of the disk, and for errors of the device in the kernel's log.",
+  ],
   "slow-peer": [
     "A round trip from {name} to {peer} takes {median} ms, and 1% take over {p99} ms",
     "Check the network between the two hosts, and the load of their CPUs.",

@@ -36,6 +36,7 @@ test("recent durations are those between the two scrapes", () => {
     compactedAtMs: 7000,
     startedAtMs: 5000,
     runningHashes: 1,
+    diskWaitMs: 0,
     walSync: latency([100, 1500, 1990], [200, 1000, 1980]),
     commit: latency(),
     peers: { b: latency([], [3]), c: latency() },
@@ -54,4 +55,10 @@ test("a leader counts only the peers that have answered between the scrapes", ()
   const after = scrape(1, "etcd_server_is_leader 1");
   assert.deepEqual(Object.keys(vitalsOf(scrape(0), after).peers), ["b"]);
   assert.deepEqual(Object.keys(vitalsOf(null, after).peers), ["b", "c"]);
+});
+
+test("a running disk operation counts only if both scrapes find one", () => {
+  const at = (seconds: number) => scrape(0, `skein_disk_oldest_operation_age_seconds ${seconds}`);
+  assert.equal(vitalsOf(at(2), at(0.5)).diskWaitMs, 2000);
+  assert.equal(vitalsOf(at(0), at(0.5)).diskWaitMs, 0);
 });

@@ -28,6 +28,8 @@ export interface Vitals {
   readonly startedAtMs: number;
   /** The calls of HashKV that it has begun, and not ended. */
   readonly runningHashes: number;
+  /** If both scrapes found a disk operation running: the greater age, in ms. Otherwise 0. */
+  readonly diskWaitMs: number;
   readonly walSync: Latency;
   readonly commit: Latency;
   /** The round trips to the members that this one is connected to, by their ids. */
@@ -62,6 +64,9 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
   const peers = labelsOf(after, /^etcd_network_active_peers\{.*Remote="(\w+)"/)
     .filter((id) => !expectsAnswers || heard.includes(id))
     .map((id) => [id, latency("etcd_network_peer_round_trip_time", `To="${id}"`)] as const);
+  const ages = [before, after].map(
+    (each) => each?.get("skein_disk_oldest_operation_age_seconds") ?? 0,
+  );
   return {
     isSkein: [...after.keys()].some((series) => series.startsWith("skein_")),
     hasLeader: after.get("etcd_server_has_leader") === 1,
@@ -72,6 +77,7 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
     runningHashes:
       total(after, /^grpc_server_started_total\{.*"HashKV"/) -
       total(after, /^grpc_server_handled_total\{.*"HashKV"/),
+    diskWaitMs: ages.includes(0) ? 0 : 1000 * Math.max(...ages),
     walSync: latency("etcd_disk_wal_fsync_duration"),
     commit: latency("etcd_disk_backend_commit_duration"),
     peers: Object.fromEntries(peers),

@@ -34,6 +34,7 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
     compactedAtMs: 0,
     startedAtMs: NOW_MS - UPTIME_MS,
     runningHashes: 0,
+    diskWaitMs: 0,
   };
   const latencies = {
     walSync: latency([], [30]),
