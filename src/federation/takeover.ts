@@ -142,6 +142,20 @@ export class Takeover {
     });
   }
 
+  /**
+   * Calls `done` when the `witnessError` of a standby is up to date. If this member cannot read the
+   * witness, it leaves the standby the time for an attempt of its own.
+   */
+  afterWitnessCheck(done: () => void): void {
+    const witness = this.#witness.get();
+    if (witness === null) return done();
+    witness.read((seen) => {
+      if (seen instanceof CallError)
+        this.#context.platform.clock.startTimer(2 * READ_INTERVAL_MS, done);
+      else done();
+    });
+  }
+
   /** `done` gets null once this cluster is in the new epoch, or else the reason for the failure. */
   carryOut(plan: Plan, done: (failure: string | null) => void): void {
     const { platform, state, config, propose } = this.#context;

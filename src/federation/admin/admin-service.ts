@@ -234,11 +234,13 @@ export class AdminService {
       if (state.epoch!.number === epoch) propose({ case: "end", value: { successor: site.id } });
       settle();
     };
-    obstacles.ask(site, (refusal) => {
+    const decide = (refusal: string | null): void => {
       if (refusal !== null) return reply(`${refusal}; nothing was changed`);
       // Another standby that is behind may need a new seed afterwards.
       this.#until(() => standbys.every(({ id }) => duties.isCaughtUp(id)), CATCH_UP_MS, stepDown);
-    });
+    };
+    // Without the witness, the standby could not take over from a primary that has stepped down.
+    this.#options.takeover.afterWitnessCheck(() => obstacles.ask(site, decide));
   }
 
   #promote({ dryRun, force }: pb.PromoteRequest, reply: Reply): void {

@@ -108,3 +108,12 @@ test("a switch-over is refused if the standby cannot reach the witness", () => {
   assert.match(errorOf(calls.switchover(e)), /cannot take over: witness .*nothing was changed/u);
   calls.put(e, "after", "1");
 });
+
+test("a switch-over is refused if the witness has only just fallen silent", () => {
+  const { world, calls, east, witness, e } = started();
+  calls.useWitness(east, witness);
+  world.clock.runFor(2000);
+  world.stall(witness.hosts);
+  assert.match(errorOf(calls.switchover(e)), /cannot take over: witness .*nothing was changed/u);
+  calls.put(e, "after", "1");
+});
