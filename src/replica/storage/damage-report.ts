@@ -5,11 +5,10 @@ import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 /** The remedies for a damaged page of a running member. The one that loses least comes first. */
 const REMEDY =
   "Keep this member running, because it may not start on that page. With self-repair and three " +
-  "voters, it repairs itself once all the others are up and agree. Otherwise run skeinctl " +
-  "compaction at the current revision, which removes damage in an old version of a large value, " +
-  "unless current values share its page. " +
-  "If the damage stays, replace this member. If it is the only one, copy its readable keys to a " +
-  "new cluster, or restore a snapshot";
+  "voters, it repairs itself once all the others are up and agree. Otherwise write each " +
+  "unreadable key again, and run skeinctl compaction at the current revision. That removes a " +
+  "page that has only values above 4 KiB. If the damage stays, replace this member. If it is the " +
+  "only one, copy its readable keys to a new cluster, or restore a snapshot";
 
 const DAMAGED_PAGE: Refusal = {
   name: "DAMAGED_PAGE",

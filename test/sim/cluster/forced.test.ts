@@ -348,6 +348,7 @@ test("members that have lost their disks form no empty cluster beside a forced m
   const { world, left } = survivor(42);
   force(world, left);
   assert.ok(isAlone(world, left));
+  world.publish(left);
   for (const machine of world.machines.filter((each) => each !== left)) {
     world.loseDisk(machine);
     assert.match(world.join(machine, "new") ?? "it has started", /already been bootstrapped/u);
