@@ -141,11 +141,6 @@ export class Replica implements Stores {
   #isKeySpaceRunning = false;
   /** Null until the log is applied, or if auto-compaction is off. */
   #autoCompactor: AutoCompactor | null = null;
-  /**
-   * As of the last tick. A member with a hung disk refuses writes. It also stops applying, so that
-   * it fails `/readyz`, and a load balancer sends its clients elsewhere.
-   */
-  #isDiskHung = false;
   #isClosed = false;
   /** `due`: `run` was called and waits for a WAL sync. */
   #phase: "opened" | "due" | "running" = "opened";
@@ -281,7 +276,9 @@ export class Replica implements Stores {
     if (group.isLeader && !storage.wal.isFull()) {
       this.lateHeartbeats.sent(nowMs, Math.max(0, this.membership.list().length - 1));
     }
-    this.#isDiskHung = this.#platform.disk.operationAgeMs() >= DISK_HUNG_MS;
+    // A member with a hung disk refuses writes. It also stops applying, so that it fails `/readyz`,
+    // and a load balancer sends its clients elsewhere.
+    group.isApplyPaused = this.#platform.disk.operationAgeMs() >= DISK_HUNG_MS;
     this.storage.expireFreeSpace();
     this.#peers.tick();
     this.service.tick();
@@ -480,7 +477,7 @@ export class Replica implements Stores {
       log: this.storage.wal,
       history: this.history,
       stateMachine,
-      appliesUnsynced: () => this.#keySpace.appliesUnsynced && !this.#isDiskHung,
+      appliesUnsynced: () => this.#keySpace.appliesUnsynced,
       owner: proposer,
       tickMs: heartbeatIntervalMs,
       electionTicks: Math.floor(electionTimeoutMs / heartbeatIntervalMs),

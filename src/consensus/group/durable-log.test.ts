@@ -54,3 +54,15 @@ test("a change of membership waits for the disk", () => {
   cluster.clock.runFor(SLOW_MS);
   assert.equal(slow.group.appliedIndex, slow.group.commitIndex);
 });
+
+test("a slow former leader goes on applying before it can answer its successor", () => {
+  const { cluster, slow } = withSlowDisk(1);
+  slow.syncMs = 10 * SLOW_MS;
+  cluster.handOver(1, 2);
+  for (const id of [1, 2, 3]) {
+    slow.propose(id);
+    cluster.clock.runFor(SLOW_MS);
+    assert.equal(slow.applied.at(-1), id);
+  }
+  assert.equal(cluster.member(2).group.matchOf(1n), 0);
+});

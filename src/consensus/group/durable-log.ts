@@ -82,12 +82,12 @@ export class DurableLog {
   }
 
   /** Whether a committed entry may be applied now, or has to wait for this disk (ADR 0088). */
-  readonly mayApply = ({ type, index }: Entry): boolean => {
+  mayApply({ type, index }: Entry): boolean {
     const leadEntries = index - this.#node.core.log.stableIndex;
     if (leadEntries <= 0) return true;
     if (type !== EntryType.normal || !this.#appliesUnsynced()) return false;
     return this.#log.pendingBytes() + leadEntries * UNSYNCED_ENTRY_BYTES <= this.#leadBytesMax;
-  };
+  }
 
   /** Records up to which ticket the WAL has synced. */
   synced(): void {

@@ -21,11 +21,11 @@ import { ApplyQueue } from "./apply-queue.ts";
 import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog, needsDurability } from "./durable-log.ts";
 import { EarlyElection, type LeaderLoss } from "./early-election.ts";
-import { announceFirstCommit } from "./first-commit.ts";
 import { tickLearner } from "./learner-tick.ts";
 import { newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
 import { DiskLag } from "./disk-lag.ts";
+import { announceFirstCommit, dropCommittedPrefix } from "./probes.ts";
 import { Proposals, type Refusal } from "./proposals.ts";
 import { ReadRounds } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
@@ -44,6 +44,8 @@ export class Group {
   readonly recent: RecentLog;
   /** How often this member has learnt of a new leader. */
   leaderChanges = 0;
+  /** While this is true, no entry is applied. The owner sets it in `onTick`. */
+  isApplyPaused = false;
   readonly #options: GroupOptions;
   readonly #node: RawNode;
   readonly #proposals: Proposals;
@@ -94,7 +96,7 @@ export class Group {
       scheduler,
       clock,
       stateMachine,
-      mayApply: this.#disk.mayApply,
+      mayApply: (entry) => !this.isApplyPaused && this.#disk.mayApply(entry),
       onApplied: (entry) => {
         options.history?.add(entry);
         this.#proposals.applied(entry);
@@ -337,6 +339,7 @@ export class Group {
     if (type === MessageType.timeoutNow) this.#proposals.handedOver(term + 1);
     if (type === MessageType.vote && isTransfer(message)) this.#proposals.handedOver(term);
     if (type === MessageType.app && entries.length > 0 && this.#isFarBehind()) return;
+    if (this.commitIndex > this.durableIndex) dropCommittedPrefix(message, this.commitIndex);
     this.#catchUps.heard(message.from, this.#node.core.log.applied);
     if (type === MessageType.prop) this.#proposals.addForwarded(message);
     else if (this.#election.admits(message)) this.#node.step(message);

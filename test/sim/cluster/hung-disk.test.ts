@@ -76,6 +76,18 @@ for (const [name, newWorld] of Object.entries(WORLDS)) {
   }
 }
 
+test("a leader whose database hangs beside a working WAL hands over, and is not ready", () => {
+  const world = WORLDS["three members"]!(5);
+  world.start();
+  const hung = world.newLeader();
+  writeFor(world, 1000);
+  hung.disk.faults.syncDelayMs.data = 60_000;
+  writeFor(world, 9000);
+  assert.notEqual(world.leader, hung);
+  assert.match(answerOf(world, hung, "/readyz"), /^503/u);
+  assert.ok(acceptsWrites(world, world.leader!));
+});
+
 test("a new term makes no blocking call on an idle disk that has just begun to hang", () => {
   const world = WORLDS["three members"]!(5);
   world.start();
