@@ -31,9 +31,12 @@ test("only a Chinese page links to the Chinese site's copy of an untranslated pa
   assert.equal(routeFrom("/zh/index.md", "docs/concepts/raft.md"), "/concepts/raft.md");
 });
 
-test("the index of decisions has every record once, in order", () => {
-  const links = readFileSync(path.join(ROOT, DECISIONS), "utf8").match(/(?<=\]\().+(?=\))/g);
-  assert.deepEqual(links, globSync("0*.md", { cwd: path.join(ROOT, DECISIONS, "..") }).sort());
+test("the index of decisions has every record once, in order within its topic", () => {
+  const topics = readFileSync(path.join(ROOT, DECISIONS), "utf8").split(/^## /m);
+  const links = topics.map((topic): string[] => topic.match(/(?<=\]\().+(?=\))/g) ?? []);
+  for (const ofTopic of links) assert.deepEqual(ofTopic, ofTopic.toSorted());
+  const records = globSync("0*.md", { cwd: path.join(ROOT, DECISIONS, "..") });
+  assert.deepEqual(links.flat().toSorted(), records.toSorted());
 });
 
 test("no two English pages have the same name", () => {
