@@ -34,7 +34,9 @@ const skein = source === undefined ? { packageDir: await buildPackage() } : { so
 function clusterOf(name: ServerName, kind: Row["cluster"]): ClusterOptions {
   const roundTripMs = kind === "distant" ? ROUND_TRIP_MS : undefined;
   const flags = ["--log-level", "info"];
-  return { name, baseDir, slowSync, roundTripMs, flags, isKept: options.keep, ...skein };
+  const cluster = { name, baseDir, slowSync, roundTripMs, flags, isKept: options.keep };
+  // With `packageDir`, a member runs Skein whatever its name says.
+  return name === "skein" ? { ...cluster, ...skein } : cluster;
 }
 
 async function warmAndFill(members: readonly HostedMember[], kind: Row["cluster"]): Promise<void> {
