@@ -5,6 +5,7 @@ import { CORES_USAGE, runCores } from "./cores/compare.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { runFederation } from "./cluster/federation.ts";
+import { runReads } from "./cluster/reads.ts";
 import { runShards } from "./shards/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
@@ -13,7 +14,8 @@ import { measureRestart } from "./disk/restart.ts";
 import { measureSize } from "./disk/size.ts";
 import { measureMaintenance, measureMaintenancePinned } from "./disk/maintenance.ts";
 import { EVERYDAY_USAGE, runEveryday } from "./everyday/compare.ts";
-import { writeSummary } from "./headline/record.ts";
+import { HEADLINE_USAGE, runHeadline } from "./headline/compare.ts";
+import { writeLosses } from "./headline/losses.ts";
 import { KUBERNETES_USAGE, runKubernetes } from "./kubernetes/compare.ts";
 import { LARGE_USAGE, runLarge } from "./large/compare.ts";
 import { ONE_MEMBER } from "./large/one-member.ts";
@@ -39,7 +41,7 @@ const LOSS_MAX = 0.1;
 /** Workloads that build on each other, and cannot be repeated on one server. */
 const ONCE_ONLY: ReadonlySet<string> = new Set(["insert", "query", "delete"]);
 
-const USAGE = `npm run bench -- [options]
+const USAGE = `npm run bench -- OPTIONS: one saturated member. Without arguments, it runs headline.
   --rounds N         interleaved rounds (${FULL_ROUNDS}; --short: ${SHORT_ROUNDS})
   --workloads A,B    only these: a workload (put), a shape (16x8) or a row ("put 16x8")
   --servers A,B      of ${SERVER_NAMES.join(", ")} (all)
@@ -52,7 +54,10 @@ const USAGE = `npm run bench -- [options]
   --dir D            where data directories are made
   --seed N
 
-npm run bench -- summary: measures nothing; writes the summary and the chart from what is recorded
+${HEADLINE_USAGE}
+
+npm run bench -- losses: measures nothing; lists the largest losses of RESULTS.md again
+npm run bench -- reads [--record]: the capacity for gets of 3, 5 and 9 members
 
 ${KUBERNETES_USAGE}
 
@@ -182,14 +187,12 @@ async function runAgainst(commit: string, options: ReturnType<typeof parse>): Pr
 }
 
 async function main(argv: readonly string[]): Promise<number> {
-  if (argv.length === 0) {
-    const everyday = await runEveryday(["everyday", "--record"]);
-    return Math.max(everyday, await runFull(parse(argv), "npm run bench"));
-  }
-  if (argv[0] === "summary") {
-    writeSummary();
+  if (argv.length === 0 || argv[0] === "headline") return runHeadline(argv.slice(1));
+  if (argv[0] === "losses") {
+    writeLosses();
     return 0;
   }
+  if (argv[0] === "reads") return runReads(argv);
   if (argv[0] === "kubernetes") return runKubernetes(argv);
   if (argv[0] === "outage") return runOutage(argv.slice(1));
   if (argv[0] === "latency") return runLatency(argv.slice(1));
@@ -231,6 +234,7 @@ async function main(argv: readonly string[]): Promise<number> {
 
 try {
   process.exitCode = await main(process.argv.slice(2));
+  if (process.argv.includes("--record")) writeLosses();
 } catch (error) {
   console.error(`${error instanceof Error ? error.message : String(error)}\n\n${USAGE}`);
   process.exitCode = 2;

@@ -1,13 +1,17 @@
 /** Writes results as tables, for the terminal and for `bench/RESULTS.md`. */
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { checkTargets, cpu, TARGETS, speed } from "./targets.ts";
+import { commitLine, machineLine } from "./proc.ts";
 import { ratio } from "./results.ts";
 import type { Medians, Recorded } from "./results.ts";
 import { SERVER_NAMES } from "./servers.ts";
 import type { ServerName } from "./servers.ts";
 
-const FILE = path.join(import.meta.dirname, "RESULTS.md");
+/** The page in this folder that has the current figures. */
+export const RESULTS_PAGE = "RESULTS.md";
+/** The page in this folder that has the figures which were not measured again for this version. */
+export const EARLIER_PAGE = "EARLIER.md";
 
 const HEADINGS = [
   "workload",
@@ -153,35 +157,31 @@ ${figureTable(recorded.medians)}`;
   writeSection("One member, saturated", text);
 }
 
-const TITLE = "# Skein and etcd, measured\n\nWritten by `npm run bench`; do not edit.\n";
-
-/** Replaces the headline results, with which `bench/RESULTS.md` opens. */
-export function writeFirstSection(section: string): void {
-  writeFileSync(FILE, `${TITLE}\n${section}\n${ownSections()}`);
+/** The text of a page, whose path starts at this folder. */
+export function readPage(page: string): string {
+  return readFileSync(path.join(import.meta.dirname, page), "utf8");
 }
 
-/** Separates the headline results from the sections that other commands write, one each. */
-const OWN_SECTIONS = "\n<!-- The sections below are written by commands of their own. -->\n";
-
-/** The part of `bench/RESULTS.md` that follows the headline results. */
-export function ownSections(): string {
-  const text = existsSync(FILE) ? readFileSync(FILE, "utf8") : "";
-  const at = text.indexOf(OWN_SECTIONS);
-  return at < 0 ? "" : text.slice(at);
+/** Puts `section` in place of the section of `page` that has `title`, or else at the end. */
+function replaceSection(page: string, title: string, section: string): void {
+  const sections = readPage(page).split(/(?=\n## )/);
+  const at = sections.findIndex((each) => each.startsWith(`\n## ${title}\n`));
+  sections[at < 0 ? sections.length : at] = section;
+  writeFileSync(path.join(import.meta.dirname, page), sections.join(""));
 }
 
-/** Writes a section of `bench/RESULTS.md`, in place of the one with the same title. */
+/** Writes a section of the results, and removes any earlier result that has the same title. */
 export function writeSection(title: string, body: string): void {
-  const text = existsSync(FILE) ? readFileSync(FILE, "utf8") : "";
-  const own = ownSections();
-  const heading = `\n## ${title}\n`;
-  const others = own
-    .slice(OWN_SECTIONS.length)
-    .split(/(?=\n## )/)
-    .filter((section) => section !== "" && !section.startsWith(heading));
-  const section = `${heading}\n${body}\n`;
-  const report = text.slice(0, text.length - own.length);
-  writeFileSync(FILE, report + OWN_SECTIONS + others.join("") + section);
+  replaceSection(RESULTS_PAGE, title, `\n## ${title}\n\n${body}\n`);
+  replaceSection(EARLIER_PAGE, title, "");
+}
+
+/** The command, the date, the commit and the machine of a run whose data was in `dir`. */
+export function originOf(argv: readonly string[], dir: string): string {
+  const date = new Date().toISOString().slice(0, 10);
+  const commit = commitLine(path.join(import.meta.dirname, ".."));
+  return `\`npm run bench -- ${argv.join(" ")}\`, ${date}, commit ${commit}.
+Machine: ${machineLine(dir)}.`;
 }
 
 /** The targets as text with aligned columns. */

@@ -106,7 +106,7 @@ export interface StartOptions {
   readonly nodeArgs?: readonly string[];
   /** Runs the sources of the Skein checkout in this folder. */
   readonly sourceDir?: string;
-  /** Runs the Skein package in this folder instead of the sources. */
+  /** Runs the Skein package in this folder instead of the sources; for Skein only. */
   readonly packageDir?: string;
   /** Additional flags, which override the usual ones. */
   readonly flags?: readonly string[];
@@ -207,7 +207,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
   const { name } = options;
   const { nodeArgs = [], packageDir } = options;
   const command =
-    packageDir === undefined
+    packageDir === undefined || name !== "skein"
       ? program(name, nodeArgs, options.sourceDir)
       : [NODE, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
   if (command === undefined) throw new Error(`${name} is not installed here`);

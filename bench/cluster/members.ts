@@ -1,6 +1,7 @@
 /** Starts clusters of several members on this machine, as targets for the load generator. */
 import { Client } from "../../src/client/index.ts";
 import { freePorts } from "../../test/integration/server-process.ts";
+import { waitFor } from "../../test/until.ts";
 import { spawnMember, untilHealthy } from "../servers.ts";
 import type { Server, StartOptions, Target } from "../servers.ts";
 
@@ -66,6 +67,29 @@ export async function addMember(
   return {
     ...spawnMember(options, { ...urls, cluster: all, joins: true }),
     address: place.address,
+  };
+}
+
+/** Adds a learner and starts its process. Returns the larger cluster, in which it comes last. */
+export async function addLearner(
+  options: StartOptions,
+  target: ClusterTarget,
+): Promise<ClusterTarget> {
+  const { member, address, peer } = await newPlace(`m${target.members.length + 1}`);
+  using leader = new Client({ endpoints: [target.address.split(",")[0]!] });
+  // A cluster refuses a new member until its members have been connected for some seconds.
+  await waitFor("the addition", () => leader.cluster.memberAdd([peer], { isLearner: true }));
+  const cluster = `${target.cluster},${member}=${peer}`;
+  const urls = { member, client: `http://${address}`, peer, cluster, joins: true };
+  const learner = spawnMember(options, urls);
+  return {
+    name: target.name,
+    cluster,
+    members: [...target.members, learner],
+    address: `${target.address},${address}`,
+    pids: [...target.pids, learner.pid],
+    alive: () => target.alive() && learner.alive(),
+    stop: async () => void (await Promise.all([target.stop(), learner.stop()])),
   };
 }
 

@@ -6,10 +6,8 @@ import { startCluster } from "../cluster/members.ts";
 import { chooseDir } from "../compare.ts";
 import { buildLoader, buildStreams } from "../loader.ts";
 import { machineLine, median } from "../proc.ts";
-import { aligned } from "../report.ts";
+import { aligned, originOf, writeSection } from "../report.ts";
 import { createCertificates, type StartOptions } from "../servers.ts";
-import { recordHeadline } from "../headline/record.ts";
-import { isMet, type Measured, tableOf } from "../headline/table.ts";
 import { buildPackage } from "../package.ts";
 import {
   ABOUT,
@@ -21,6 +19,7 @@ import {
   type Subject,
   type Values,
 } from "./rows.ts";
+import { isMet, type Measured, recordedTable, tableOf } from "./table.ts";
 
 const QUICK_SCALE = 1 / 5;
 
@@ -42,7 +41,7 @@ export const EVERYDAY_USAGE = `npm run bench -- everyday [options]: idle and lig
   --setups A,B       only these numbers of members (1,3): ${Object.keys(SETUPS).join(", ")}
   --quick            each row a fifth as long
   --against DIR      compare with the Skein package in DIR instead of etcd
-  --record           write RESULTS.md and the README's chart
+  --record           write RESULTS.md
   --rounds N --dir D as above (one round)`;
 
 function choose(flag: string, given: string | undefined, names: readonly string[]) {
@@ -134,7 +133,8 @@ async function measureAll(options: ReturnType<typeof parse>, baseDir: string) {
       const { label, unit, targets }: Figure = FIGURES[figure];
       const members = `${setup.members}${setup.isTls ? ", mutual TLS" : ""}`;
       const target = targets[setup.members === 1 ? 0 : 1];
-      const row = { label, unit, members, target, skein: of(0), etcd: of(1) };
+      const isOverloaded = against === undefined && ["refused", "peakRss"].includes(figure);
+      const row = { label, unit, members, target, isOverloaded, skein: of(0), etcd: of(1) };
       return Number.isNaN(row.skein) ? [] : [row];
     }),
   );
@@ -154,12 +154,9 @@ export async function runEveryday(argv: readonly string[]): Promise<number> {
   );
   const machine = machineLine(options.dir);
   console.log(`\n${machine}\n\n${aligned(tableOf(medians, options.against && "other"))}`);
-  if (options.record)
-    recordHeadline("everyday", {
-      argv,
-      dir: options.dir,
-      about: ABOUT,
-      rows: medians,
-    });
+  if (options.record) {
+    const parts = [originOf(argv, options.dir), recordedTable(medians), ABOUT];
+    writeSection("Everyday load", parts.join("\n\n"));
+  }
   return options.against !== undefined || medians.every(isMet) ? 0 : 1;
 }

@@ -99,7 +99,8 @@ function send({ cluster, tls }: Subject, flags: LoadFlags) {
   return load({ ...puts, ...limits, ...flags, ...tls?.loadFlags });
 }
 
-async function light(subject: Subject): Promise<Values> {
+/** Runs the light load, and returns `coldCpu`, `warmCpu` and `rss`. */
+export async function light(subject: Subject): Promise<Values> {
   const { cluster, scale } = subject;
   const seconds = PERIOD_SECONDS * scale;
   const period = async (count: number) =>

@@ -1,14 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { comparisonsOf, extremesOf, verdictOf } from "./comparisons.ts";
+import { tableOf } from "../everyday/table.ts";
+import { markdownTable } from "../report.ts";
+import { comparisonsOf, largestLosses, verdictOf } from "./comparisons.ts";
 
-function barsOf(page: string): string[] {
-  return extremesOf(comparisonsOf(page)).map(
+function lossesOf(page: string): string[] {
+  return largestLosses(comparisonsOf(page)).map(
     ({ label, ratio }) => `${label} = ${verdictOf(ratio)}`,
   );
 }
 
-test("a topic shows its best and its worst measurement, and a cold delay with the warm one", () => {
+test("a topic shows its largest measured loss, and a cold delay with the warm one", () => {
   const page = `## Everyday load
 | figure | members | ratio |
 | --- | --- | --- |
@@ -23,10 +25,7 @@ test("a topic shows its best and its worst measurement, and a cold delay with th
 | figure | members | ratio |
 | --- | --- | --- |
 | Delay, ms | 3 | 17 |`;
-  assert.deepEqual(barsOf(page), [
-    "Replacing a member: put p99 = 20× better",
-    "3 members: delay, cold (warm: 1.2× worse) = 4.0× worse",
-  ]);
+  assert.deepEqual(lossesOf(page), ["3 members: delay, cold (warm: 1.2× worse) = 4.0× worse"]);
 });
 
 test("every size gives its medians, and large values have a topic of their own", () => {
@@ -34,11 +33,9 @@ test("every size gives its medians, and large values have a topic of their own",
 | skein ÷ etcd-3.7 | row | 9,000 × 256 B | 5,000 × 20 KB | 100 × 1 MB |
 | --- | --- | --- | --- | --- |
 | CPU of all threads, ms | create | 0.10 | 0.99 (0.20 to 9) | NaN |
-|  | list | 0.10 | 1.50 | 3 |`;
-  assert.deepEqual(barsOf(page), [
-    "Values of 256 B: CPU to create keys = 10× better",
-    "Values of 256 B: CPU to list keys = 10× better",
-    "Values of 20 KB: CPU to create keys = the same",
+|  | list | 2.00 | 1.50 | 3 |`;
+  assert.deepEqual(lossesOf(page), [
+    "Values of 256 B: CPU to list keys = 2.0× worse",
     "Values of 1 MB: CPU to list keys = 3.0× worse",
   ]);
 });
@@ -48,14 +45,22 @@ test("a table that has lost a column is an error", () => {
   assert.throws(() => comparisonsOf(page), /no column "ratio"/);
 });
 
-test("a tiny ratio is not rounded, and a delay says if etcd's requests failed", () => {
-  const page = (failures: number) => `## A large Kubernetes cluster
-| figure | Skein | etcd 3.7.4 | ratio |
-| --- | --- | --- | --- |
-| Write, ms | 10 | 3,000 | 0.00 |
-| Failed and repeated, requests | 0 | ${failures} | |`;
-  assert.deepEqual(barsOf(page(0)), ["Simulated Kubernetes: write = 300× better"]);
-  assert.deepEqual(barsOf(page(5)), [
-    "Simulated Kubernetes: write (etcd overloaded) = 300× better",
-  ]);
+test("an overloaded etcd gives no ratio", () => {
+  const page = (isOverloaded: boolean) => {
+    const row = { label: "List", unit: "s", members: "3", skein: 4, etcd: 2, isOverloaded };
+    const [headings, ...lines] = tableOf([row], "etcd 3.7.4");
+    return `## A large Kubernetes cluster\n${markdownTable(headings!, lines)}`;
+  };
+  assert.deepEqual(lossesOf(page(false)), ["Simulated Kubernetes: list = 2.0× worse"]);
+  assert.deepEqual(lossesOf(page(true)), []);
+});
+
+test("times are compared across their units, and a win is not listed", () => {
+  const page = (skein: string) => `## Slow disks
+| situation | server | time |
+| --- | --- | --- |
+| Join | Skein | ${skein} |
+| Join | etcd 3.7.4 | 500 ms |`;
+  assert.deepEqual(lossesOf(page("1.5 s")), ["Join = 3.0× worse"]);
+  assert.deepEqual(lossesOf(page("400 ms")), []);
 });

@@ -1,7 +1,7 @@
-/** Collects the measured comparisons with etcd from the results, and selects those of the chart. */
+/** Collects the measured comparisons with etcd from the results, and selects the largest losses. */
 import { type Section, sectionsOf, type TableRow } from "./sections.ts";
 
-/** The chart has two bars for each topic. */
+/** The kinds of figures. The results list the largest loss of each. */
 const TOPICS = [
   "Small requests",
   "CPU time",
@@ -73,14 +73,18 @@ function everyday(row: TableRow, { rows }: Section): Figure[] {
   return byUnit(load, row, row.number("ratio"), note);
 }
 
-/** The delays of an overloaded server grow without bound, so their label names the overload. */
-function kubernetes(row: TableRow, { rows }: Section): Figure[] {
-  const isOverloaded = rows.some(
-    (each) => each.name.startsWith("Failed") && each.number("etcd") > 0,
-  );
-  const note = isOverloaded && row.name.endsWith(", ms") ? " (etcd overloaded)" : "";
-  // The column of ratios has only two decimals.
-  return byUnit("Simulated Kubernetes", row, row.number("Skein") / row.number("etcd"), note);
+/** A row of a run in which etcd was overloaded has no ratio, and so is left out. */
+function kubernetes(row: TableRow): Figure[] {
+  return byUnit("Simulated Kubernetes", row, row.number("ratio"));
+}
+
+/** This table has a row for each situation and server. Only maintenance has a time. */
+function slowDisks(row: TableRow, { rows }: Section): Figure[] {
+  const etcd = rows.find(({ name, cells }) => name === row.name && cells[1]!.startsWith("etcd"));
+  if (row.cells[1] !== "Skein" || etcd === undefined) return [];
+  const msOf = (each: TableRow) =>
+    each.number("time") * (each.cells[each.headings.indexOf("time")]!.endsWith(" s") ? 1000 : 1);
+  return [{ topic: "Duration", label: row.name, ratio: msOf(row) / msOf(etcd) }];
 }
 
 function restart(row: TableRow, { title }: Section): Figure[] {
@@ -150,6 +154,7 @@ function sizes(row: TableRow, { title }: Section): Figure[] {
 const READERS: Readonly<Record<string, (row: TableRow, section: Section) => Figure[]>> = {
   "A large Kubernetes cluster": kubernetes,
   "Everyday load": everyday,
+  "Slow disks": slowDisks,
   "Restart,": restart,
   "Memory,": memory,
   "TLS, tokens and the gateway": saturated,
@@ -172,13 +177,10 @@ export function comparisonsOf(page: string): Comparison[] {
   });
 }
 
-/** Skein's best and then its worst comparison in each topic. */
-export function extremesOf(comparisons: readonly Comparison[]): Comparison[] {
-  const sorted = comparisons.toSorted((a, b) => a.ratio - b.ratio);
-  return TOPICS.flatMap((topic) => {
-    const own = sorted.filter((each) => each.topic === topic);
-    return own.filter((_, at) => at === 0 || at === own.length - 1);
-  });
+/** Skein's worst comparison in each topic in which etcd wins one. */
+export function largestLosses(comparisons: readonly Comparison[]): Comparison[] {
+  const losses = comparisons.filter(({ ratio }) => ratio > 1).sort((a, b) => b.ratio - a.ratio);
+  return TOPICS.flatMap((topic) => losses.find((each) => each.topic === topic) ?? []);
 }
 
 /** A ratio of costs in words: 0.25 is "4.0× better", and 4 is "4.0× worse". */

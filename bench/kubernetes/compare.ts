@@ -6,11 +6,10 @@ import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { startCluster } from "../cluster/members.ts";
 import { chooseDir } from "../compare.ts";
-import { recordHeadline } from "../headline/record.ts";
-import { type Measured, tableOf, isMet } from "../headline/table.ts";
+import { isMet, type Measured, recordedTable, tableOf } from "../everyday/table.ts";
 import { buildPackage } from "../package.ts";
 import { cpuSeconds, memoryOf } from "../proc.ts";
-import { aligned } from "../report.ts";
+import { aligned, originOf, writeSection } from "../report.ts";
 import {
   createCertificates,
   SERVER_NAMES,
@@ -153,9 +152,13 @@ export async function runKubernetes(argv: readonly string[]): Promise<number> {
       members: "3",
       skein: skein[id],
       etcd: etcd?.[id] ?? NaN,
+      isOverloaded: etcd !== null && etcd.failures > 0,
     }));
     console.log(`\n${aligned(tableOf(rows))}`);
-    if (record) recordHeadline("kubernetes", { argv, dir, about: about(size), rows });
+    if (record) {
+      const parts = [originOf(argv, dir), recordedTable(rows), about(size)];
+      writeSection("A large Kubernetes cluster", parts.join("\n\n"));
+    }
     return alone || rows.every(isMet) ? 0 : 1;
   } finally {
     rmSync(baseDir, { recursive: true, force: true });

@@ -10,6 +10,7 @@ import { rolesOf } from "../outage/faults.ts";
 import { describeErrors, describeWrong, wrongWrites } from "../outage/figures.ts";
 import { underLoad } from "../outage/load.ts";
 import { createNetwork } from "../outage/network.ts";
+import { warmUp } from "../outage/observe.ts";
 import { buildPackage } from "../package.ts";
 import { commitLine, machineLine } from "../proc.ts";
 import { aligned, markdownTable, writeSection } from "../report.ts";
@@ -20,8 +21,6 @@ import { cellsOf, HEADINGS, type Measurement } from "./figures.ts";
 import { ROUND_TRIP_MS, type Row } from "./rows.ts";
 
 const VALUE_BYTES = 1024;
-/** A burst of requests that makes V8 compile their code. The light load would need a minute. */
-const BURST = { count: 4000, keys: 1000, shared: 1, conns: 6, inflight: 48, verify: 0 };
 /** The time limits only guard against a hang. */
 const FILL = { workload: "preload", conns: 8, inflight: 4, "timeout-ms": 60_000, seconds: 900 };
 
@@ -34,15 +33,12 @@ const skein = source === undefined ? { packageDir: await buildPackage() } : { so
 function clusterOf(name: ServerName, kind: Row["cluster"]): ClusterOptions {
   const roundTripMs = kind === "distant" ? ROUND_TRIP_MS : undefined;
   const flags = ["--log-level", "info"];
-  const cluster = { name, baseDir, slowSync, roundTripMs, flags, isKept: options.keep };
-  // With `packageDir`, a member runs Skein whatever its name says.
-  return name === "skein" ? { ...cluster, ...skein } : cluster;
+  return { name, baseDir, slowSync, roundTripMs, flags, isKept: options.keep, ...skein };
 }
 
 async function warmAndFill(members: readonly HostedMember[], kind: Row["cluster"]): Promise<void> {
   const megabytes = options.megabytes[kind];
-  const addr = members.map(({ address }) => address).join();
-  for (const workload of ["put", "range"]) await load({ addr, workload, ...BURST });
+  await warmUp(members);
   if (megabytes === 0) return;
   const { leader } = await rolesOf(members);
   const value = Math.ceil(options.valueKb * 1000);

@@ -78,7 +78,7 @@ export function meanMs(requests: readonly Request[]): number {
 }
 
 /** The requests that had not ended when the fault began. */
-export function duringFault({ requests }: Outcome): Request[] {
+export function duringFault({ requests }: Observations): Request[] {
   return requests.filter(({ dueMs, waitMs }) => dueMs + waitMs >= 0);
 }
 

@@ -2,62 +2,33 @@
  * The part of the outage benchmark that runs in namespaces. Its arguments are the programs built
  * from clients.go and slow-sync.c, and then the user's options.
  */
-import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
 import { chooseDir } from "../compare.ts";
+import { buildPackage } from "../package.ts";
 import { aligned } from "../report.ts";
 import { type ServerName, titleOf } from "../servers.ts";
 import { type ClusterOptions, withCluster } from "./cluster.ts";
 import { repeatFailovers, starve, STARVED_CORE } from "./endurance.ts";
-import { type Fault, FAULT_MS, PLACEMENTS, rolesOf } from "./faults.ts";
-import {
-  describeErrors,
-  describeWrong,
-  HEADINGS,
-  type Outcome,
-  tableRow,
-  wrongWrites,
-} from "./figures.ts";
-import { underLoad } from "./load.ts";
+import type { Fault } from "./faults.ts";
+import { describeErrors, describeWrong, HEADINGS, type Outcome, tableRow } from "./figures.ts";
 import { createNetwork } from "./network.ts";
+import { observeFault } from "./observe.ts";
 import { parseOutageOptions } from "./options.ts";
 import { recordOutage, writeChart } from "./record.ts";
-
-/** The load runs this long before a fault, so that connections are open and code is compiled. */
-const WARM_UP_MS = 4000;
 
 const [generator, slowSync, ...argv] = process.argv.slice(2) as [string, string, ...string[]];
 const options = parseOutageOptions(argv);
 const baseDir = options.dir ?? chooseDir();
+const { source } = options;
+const skein = source === undefined ? { packageDir: await buildPackage() } : { sourceDir: source };
 
 function clusterOf(name: ServerName): ClusterOptions {
-  const cluster = { name, baseDir, isKept: options.keep, flags: ["--log-level", "info"] };
-  return options.source === undefined ? cluster : { ...cluster, sourceDir: options.source };
+  return { name, baseDir, isKept: options.keep, flags: ["--log-level", "info"], ...skein };
 }
 
-function measure(fault: Fault, name: ServerName): Promise<Outcome> {
+async function measure(fault: Fault, name: ServerName): Promise<Outcome> {
   const cluster = { ...clusterOf(name), slowSync: fault.slowsDisk === true ? slowSync : undefined };
-  return withCluster(cluster, async (members) => {
-    const roles = await rolesOf(members);
-    let beganMs = 0;
-    const seen = await underLoad(generator, PLACEMENTS[fault.clients](roles), async () => {
-      await sleep(WARM_UP_MS);
-      const { isLeader } = await roles.leader.status();
-      assert(isLeader, "the leader has changed before the fault: use a quieter machine");
-      beganMs = Date.now();
-      await Promise.all([fault.inject(roles), sleep(FAULT_MS)]);
-    });
-    await fault.heal?.(roles);
-    const stores = await Promise.all(members.map((member) => member.keys()));
-    return {
-      fault: fault.title,
-      clients: fault.clients,
-      server: titleOf(name),
-      requests: seen.requests.map((request) => ({ ...request, dueMs: request.dueMs - beganMs })),
-      lostSessions: seen.lostSessions,
-      wrong: wrongWrites(seen.requests, stores),
-    };
-  });
+  const seen = await withCluster(cluster, (members) => observeFault(generator, members, fault));
+  return { ...seen, server: titleOf(name) };
 }
 
 async function measureTable(): Promise<boolean> {

@@ -36,11 +36,11 @@ export interface RunOptions {
   readonly valueBytes: number;
   readonly objects: number;
   /** The cycles of a compaction and updates after the rows. 0 also omits the defragmentation. */
-  readonly cycles: number;
+  readonly cycles?: number;
   /** The beginning of the path of each row's profile. */
-  readonly profilePrefix: string | undefined;
+  readonly profilePrefix?: string | undefined;
   /** The number of call sites to print for each count. */
-  readonly sites: number;
+  readonly sites?: number;
 }
 
 /** Returns a function that gives the CPU time of a process since this call, in ms. */
@@ -67,19 +67,25 @@ class SizeRun {
     this.#driver = driver;
   }
 
-  async measure(): Promise<Sample[]> {
-    const { cycles, members } = this.#options;
+  /** Measures the rows up to the first update of each object. */
+  async measureWrites(): Promise<Sample[]> {
     await this.#driver.run("warm-up");
     await this.#untilIdle();
     await this.#measureRow("create");
     await this.#measureDatabase("fresh");
     await this.#measureRow("update");
     this.#add("after the updates", { memory: memoryOf(this.#target.pids[0]!).anonMib });
+    return this.#samples;
+  }
+
+  async measure(): Promise<Sample[]> {
+    const { cycles = 0, members } = this.#options;
+    await this.measureWrites();
     await this.#measureRow("list");
     await this.#measureRow("catch-up");
     await this.#measureRow("compact");
     await this.#measureRow("update", "update again");
-    if (cycles > 0) await this.#measureSteadyState();
+    if (cycles > 0) await this.#measureSteadyState(cycles);
     if (members > 1) {
       const { before, during, seconds } = await this.#driver.run("compact-under-load");
       this.#add("without a compaction", { rate: before });
@@ -93,8 +99,8 @@ class SizeRun {
     return this.#samples;
   }
 
-  async #measureSteadyState(): Promise<void> {
-    for (let cycle = 0; cycle < this.#options.cycles; cycle += 1) {
+  async #measureSteadyState(cycles: number): Promise<void> {
+    for (let cycle = 0; cycle < cycles; cycle += 1) {
       await this.#driver.run("compact");
       await this.#driver.run("update-unwatched");
     }
@@ -107,7 +113,7 @@ class SizeRun {
   }
 
   async #measureRow(step: Step, row: string = step): Promise<void> {
-    const { server, members, objects, valueBytes, profilePrefix, sites } = this.#options;
+    const { server, members, objects, valueBytes, profilePrefix, sites = 0 } = this.#options;
     const { pids } = this.#target;
     const profile = `${profilePrefix}-${row.replace(" ", "-")}.data`;
     await using perf = profilePrefix === undefined ? null : startPerf(pids[0]!, profile);
@@ -174,7 +180,19 @@ class SizeRun {
 }
 
 /** Prints each row when it is measured. @throws Error if a server fails or answers wrongly. */
-export async function measureRun(options: RunOptions): Promise<Sample[]> {
+export function measureRun(options: RunOptions): Promise<Sample[]> {
+  return withRun(options, (run) => run.measure());
+}
+
+/** The CPU time of all members for one update of each object. @throws Error if an update fails. */
+export async function measureUpdateCpuMs(options: RunOptions): Promise<number> {
+  const samples = await withRun(options, (run) => run.measureWrites());
+  const updates = samples.filter(({ row }) => row === "update");
+  if (updates.some(({ figure }) => figure === "failures")) throw new Error("updates have failed");
+  return updates.find(({ figure }) => figure === "cpu")!.value;
+}
+
+async function withRun<T>(options: RunOptions, work: (run: SizeRun) => Promise<T>): Promise<T> {
   const target = await startCluster(options.server, options.members);
   try {
     using driver = startDriver(options.program, {
@@ -184,7 +202,7 @@ export async function measureRun(options: RunOptions): Promise<Sample[]> {
       watchers: WATCHERS,
       ...options.server.tls?.loadFlags,
     });
-    return await new SizeRun(options, target, driver).measure();
+    return await work(new SizeRun(options, target, driver));
   } finally {
     await target.stop();
   }

@@ -1,6 +1,6 @@
-/** The tables with which bench/RESULTS.md opens. */
-import { readFileSync } from "node:fs";
-import path from "node:path";
+/** The tables of the everyday benchmark and of the Kubernetes benchmark. */
+import { markdownTable } from "../report.ts";
+import { titleOf } from "../servers.ts";
 
 /** One figure of both servers. Lower is better. */
 export interface Measured {
@@ -12,28 +12,16 @@ export interface Measured {
   readonly etcd: number;
   /** The highest acceptable Skein ÷ etcd, if there is one. */
   readonly target?: number | undefined;
+  /** etcd failed requests in this run. Its figure then has no bound, so the row has no ratio. */
+  readonly isOverloaded?: boolean;
 }
 
-/** The record of one run. */
-export interface Run {
-  /** Command, date, commit and machine. */
-  readonly origin: string;
-  /** The release of etcd that Skein was compared with, such as "3.7.4". */
-  readonly etcdVersion: string;
-  /** The load and the method, in Markdown. */
-  readonly about: string;
-  readonly rows: readonly Measured[];
-}
-
-export const TITLES = {
-  kubernetes: "A large Kubernetes cluster",
-  everyday: "Everyday load",
-};
-export type Benchmark = keyof typeof TITLES;
-export const HEADLINE_FILE = path.join(import.meta.dirname, "runs.json");
-
-export function readRuns(): Record<Benchmark, Run> {
-  return JSON.parse(readFileSync(HEADLINE_FILE, "utf8")) as Record<Benchmark, Run>;
+/** The table for bench/RESULTS.md. */
+export function recordedTable(rows: readonly Measured[]): string {
+  const [headings, ...lines] = tableOf(rows, titleOf("etcd-3.7"));
+  const table = markdownTable(headings!, lines);
+  if (!rows.some(({ isOverloaded }) => isOverloaded)) return table;
+  return `${table}\n\nWhere etcd was overloaded and failed requests, a row has no ratio.`;
 }
 
 export function isMet({ skein, etcd, target }: Measured): boolean {
@@ -51,7 +39,7 @@ export function tableOf(rows: readonly Measured[], other = "etcd"): string[][] {
     row.members,
     digits(row.skein),
     digits(row.etcd),
-    row.etcd > 0 ? (row.skein / row.etcd).toFixed(2) : "",
+    row.etcd > 0 && !row.isOverloaded ? (row.skein / row.etcd).toFixed(2) : "",
     ...(row.target === undefined ? ["", ""] : [`≤ ${row.target}`, isMet(row) ? "met" : "NOT MET"]),
   ]);
   const table = [["figure", "members", "Skein", other, "ratio", "target", ""], ...lines];

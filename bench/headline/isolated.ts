@@ -1,0 +1,42 @@
+/** The part of the headline benchmark that runs in namespaces; see `runIsolated`. */
+import { createNetwork } from "../outage/network.ts";
+import { buildPackage } from "../package.ts";
+import { aligned, markdownTable, originOf, writeSection } from "../report.ts";
+import { titleOf } from "../servers.ts";
+import { parseHeadlineOptions } from "./compare.ts";
+import { linesOf, type Sample } from "./figures.ts";
+import { ABOUT, type Load } from "./loads.ts";
+
+const SERVERS = ["skein", "etcd-3.7"] as const;
+type Server = (typeof SERVERS)[number];
+
+const [generator, slowSync, driver, ...argv] = process.argv.slice(2);
+const tools = { generator: generator!, slowSync: slowSync!, driver: driver! };
+const { loads, rounds, dir, record } = parseHeadlineOptions(argv);
+const origin = originOf(["headline", ...argv], dir);
+const packageDir = await buildPackage();
+const samples: Record<Server, Sample[]> = { skein: [], "etcd-3.7": [] };
+
+async function measure(load: Load, name: Server): Promise<void> {
+  const sample = await load.measure({ name, baseDir: dir, packageDir }, tools);
+  samples[name].push(sample);
+  console.log(`  ${name}: ${JSON.stringify(sample)}`);
+}
+
+createNetwork();
+for (let round = 1; round <= rounds; round += 1) {
+  const order = round % 2 === 1 ? SERVERS : SERVERS.toReversed();
+  for (const load of loads) {
+    console.log(`${load.name}, round ${round} of ${rounds}`);
+    if (load.isLight) await Promise.all(order.map((name) => measure(load, name)));
+    else for (const name of order) await measure(load, name);
+  }
+}
+const headings = ["", ...SERVERS.map(titleOf), "Skein's runs", "etcd's runs"];
+const lines = linesOf(samples.skein, samples["etcd-3.7"]);
+console.log(`\n${aligned([headings, ...lines])}`);
+if (record) {
+  const caption = `Medians of ${rounds} runs, in which the servers took turns.\n${origin}`;
+  writeSection("Summary", [markdownTable(headings, lines), caption, ABOUT].join("\n\n"));
+  console.log("\nwritten: bench/RESULTS.md. Copy its first three columns into both READMEs.");
+}

@@ -1,0 +1,122 @@
+/** The loads behind the front page's table. Each runs on fresh members. */
+import assert from "node:assert/strict";
+import { startCluster } from "../cluster/members.ts";
+import { light } from "../everyday/rows.ts";
+import { load } from "../loader.ts";
+import { withCluster } from "../outage/cluster.ts";
+import { type Fault, FAULTS } from "../outage/faults.ts";
+import { describeWrong, duringFault, failedOf, longestMs, meanMs } from "../outage/figures.ts";
+import type { Request } from "../outage/load.ts";
+import { observeFault } from "../outage/observe.ts";
+import { median } from "../proc.ts";
+import { requireVerified } from "../round.ts";
+import type { StartOptions, Target } from "../servers.ts";
+import { measureUpdateCpuMs } from "../sizes/run.ts";
+import type { Sample } from "./figures.ts";
+
+const MEMBERS = 3;
+/** 600 MB. A smaller run would mostly measure V8's compiler. */
+const LARGE_VALUES = { valueBytes: 20_000, objects: 30_000 };
+const SATURATION = { keys: 100_000, conns: 18, inflight: 8, warmup: 5, seconds: 8 };
+
+/** The paths of the compiled programs that the loads use. */
+export interface Tools {
+  /** Built from outage/clients.go. */
+  readonly generator: string;
+  /** Built from outage/slow-sync.c. */
+  readonly slowSync: string;
+  /** Built from sizes/steps.go. */
+  readonly driver: string;
+}
+
+/** One load, which gives one or two rows of the table. */
+export interface Load {
+  /** The name for `--loads`. */
+  readonly name: string;
+  /** A light load runs on both servers at once, so that both meet the same disturbances. */
+  readonly isLight?: true;
+  measure(server: StartOptions, tools: Tools): Promise<Sample>;
+}
+
+const CLOUD_DISKS: Fault = {
+  name: "cloud-disks",
+  title: "All syncs take 10 ms",
+  clients: "all",
+  slowsDisk: true,
+  inject: ({ members }) => members.forEach((member) => member.delaySyncs(10)),
+};
+
+const isPut = ({ key }: Request) => key !== undefined;
+
+/** A load whose figure comes from the requests during a fault. It throws if a write was wrong. */
+function underFault(name: string, figureOf: (requests: readonly Request[]) => Sample): Load {
+  const fault = [...FAULTS, CLOUD_DISKS].find((each) => each.name === name)!;
+  return {
+    name,
+    measure: (server, { generator, slowSync }) =>
+      withCluster(fault.slowsDisk ? { ...server, slowSync } : server, async (members) => {
+        const outcome = await observeFault(generator, members, fault);
+        assert.deepEqual(describeWrong(outcome.wrong), []);
+        return figureOf(duringFault(outcome));
+      }),
+  };
+}
+
+function onCluster(measure: (cluster: Target) => Promise<Sample>): Load["measure"] {
+  return async (server) => {
+    const cluster = await startCluster(server, MEMBERS);
+    return measure(cluster).finally(() => cluster.stop());
+  };
+}
+
+/** @throws Error if a request fails, so no rate comes from an overloaded server. */
+async function saturate({ address: addr }: Target): Promise<Sample> {
+  const { keys } = SATURATION;
+  requireVerified(await load({ addr, workload: "preload", keys, conns: 3, inflight: 1 }));
+  const puts = requireVerified(await load({ addr, workload: "put", ...SATURATION }));
+  const gets = requireVerified(await load({ addr, workload: "range", ...SATURATION }));
+  return { putRate: puts.throughput, getRate: gets.throughput };
+}
+
+/** All loads, in the order of the table. */
+export const LOADS: readonly Load[] = [
+  underFault("kill", (requests) => ({ killedWaitMs: longestMs(requests, "waitMs") })),
+  underFault("freeze", (requests) => ({ frozenFailures: failedOf(requests).filter(isPut).length })),
+  underFault("follower-disk", (requests) => ({ slowDiskPutMs: meanMs(requests.filter(isPut)) })),
+  underFault("cloud-disks", (requests) => ({
+    cloudGetMs: median(requests.filter((each) => !isPut(each)).map(({ waitMs }) => waitMs)),
+  })),
+  { name: "saturated", measure: onCluster(saturate) },
+  {
+    name: "large-values",
+    async measure(server, { driver }) {
+      const run = { server, members: 1, program: driver, ...LARGE_VALUES };
+      return { updateCpuUs: (1000 * (await measureUpdateCpuMs(run))) / run.objects };
+    },
+  },
+  {
+    name: "light",
+    isLight: true,
+    measure: onCluster(async (cluster) => {
+      const { warmCpu, rss } = await light({ cluster, tls: undefined, scale: 1 });
+      return { lightCpuPercent: (100 * warmCpu!) / 1000 / MEMBERS, lightMemoryMib: rss! };
+    }),
+  },
+];
+
+/** The method, for bench/RESULTS.md. */
+export const ABOUT = `Skein is the bundled server of the npm package. Each run has fresh members,
+with default time-outs and without TLS. There are three, unless the row says otherwise. They share
+the machine and its disk with the load generator. All gets are linearizable.
+
+- **Faults and slow disks** last 12 s, after a warm-up. Each client is etcd's Go client, and sends
+  40 puts and 40 gets a second, whether or not earlier ones have ended. When the leader fails, each
+  follower has one client; a request that is sent to the failed member itself fails on both
+  servers. With one slow disk, which is a follower's, one client uses all members. With three slow
+  disks, each member has one client.
+- **Full load** is 144 requests at a time to all members, over 100,000 keys with values of 256 B.
+  It is measured for 8 s, after 5 s of warm-up. No request failed.
+- **Updates** are Kubernetes' transaction on each object of 600 MB, 32 at a time, with three
+  watchers that also get the previous value.
+- **Light load** is 100 puts of 1 KiB and 100 gets a second, measured after two minutes. Both
+  clusters run at once. Memory is the RSS, which for etcd includes its mapped database file.`;

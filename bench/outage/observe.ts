@@ -1,0 +1,46 @@
+/** Warms a cluster up, and records what its clients notice of one fault. */
+import assert from "node:assert/strict";
+import { setTimeout as sleep } from "node:timers/promises";
+import { load } from "../loader.ts";
+import type { HostedMember } from "./cluster.ts";
+import { type Fault, FAULT_MS, PLACEMENTS, rolesOf } from "./faults.ts";
+import { type Outcome, wrongWrites } from "./figures.ts";
+import { underLoad } from "./load.ts";
+
+/** A burst of requests that makes V8 compile their code. The light load would need a minute. */
+const BURST = { count: 4000, keys: 1000, shared: 1, conns: 6, inflight: 48, verify: 0 };
+/** The load runs this long before a fault, so that its connections are open. */
+const LEAD_IN_MS = 4000;
+
+/** Sends a burst of puts and one of gets to all members. */
+export async function warmUp(members: readonly HostedMember[]): Promise<void> {
+  const addr = members.map(({ address }) => address).join();
+  for (const workload of ["put", "range"]) await load({ addr, workload, ...BURST });
+}
+
+/** Causes `fault` under the load of `generator`, heals it, and checks each member's keys. */
+export async function observeFault(
+  generator: string,
+  members: readonly HostedMember[],
+  fault: Fault,
+): Promise<Omit<Outcome, "server">> {
+  await warmUp(members);
+  const roles = await rolesOf(members);
+  let beganMs = 0;
+  const seen = await underLoad(generator, PLACEMENTS[fault.clients](roles), async () => {
+    await sleep(LEAD_IN_MS);
+    const { isLeader } = await roles.leader.status();
+    assert(isLeader, "the leader has changed before the fault: use a quieter machine");
+    beganMs = Date.now();
+    await Promise.all([fault.inject(roles), sleep(FAULT_MS)]);
+  });
+  await fault.heal?.(roles);
+  const stores = await Promise.all(members.map((member) => member.keys()));
+  return {
+    fault: fault.title,
+    clients: fault.clients,
+    requests: seen.requests.map((request) => ({ ...request, dueMs: request.dueMs - beganMs })),
+    lostSessions: seen.lostSessions,
+    wrong: wrongWrites(seen.requests, stores),
+  };
+}
