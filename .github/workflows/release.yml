@@ -1,4 +1,5 @@
-# Publishes the npm package, the executables and the image for a tag. See RELEASING.md.
+# Publishes the npm package, the executables and the image for a tag.
+# See docs/internals/releasing.md.
 # A manual run builds and tests everything, and publishes nothing.
 name: release
 

@@ -1,6 +1,7 @@
 /**
  * `npm run qualify`: runs the long suites that have no row in test/RESULTS.md yet, and adds their
- * rows. `npm run qualify -- SUITE...` runs these suites, also if they have a row. See RELEASING.md.
+ * rows. `npm run qualify -- SUITE...` runs these suites, also if they have a row.
+ * See docs/internals/releasing.md.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
