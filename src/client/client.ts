@@ -77,17 +77,21 @@ export interface ClientOptions {
   /** A fixed auth token, such as a JWT. It takes precedence over `auth` and is never refreshed. */
   readonly token?: string;
   /**
-   * Default timeout of calls, in ms; `Infinity` for none. Without it, a call fails after
-   * `connectTimeoutMs` if no endpoint can be reached, and after 30 s if no member responds.
-   * Streams, compaction, defragmentation, hashes and `call` are exempt from the second limit.
+   * Default timeout of all calls except watches, in ms; `Infinity` for none. Without it, a call
+   * fails after `connectTimeoutMs` if no endpoint can be reached, and after 30 s if no member
+   * responds. The 30 s do not apply to streams, `compact`, `defragment`, `hash`, `hashKv` and
+   * `call`.
    */
   readonly timeoutMs?: number;
   /** How long a connection may take to open, in ms. Default: 5000. */
   readonly connectTimeoutMs?: number;
   /**
-   * By default, the client checks a connection with calls after 2 s of silence, in a way that no
-   * server limits. Null turns that off. An object adds HTTP/2 pings; servers allow one per 5 s.
-   * With pings, their timeout decides when a write to a silent member fails.
+   * How the client detects a dead connection. By default, it checks a connection that has calls in
+   * flight and has been silent for 2 s. That check is not a ping, so servers do not limit it. Null
+   * turns the check off.
+   *
+   * An object adds HTTP/2 pings, of which servers allow one per 5 s. The timeout of the pings then
+   * decides when a write to a silent member fails.
    */
   readonly keepalive?: Keepalive | null;
   readonly maxSendBytes?: number;

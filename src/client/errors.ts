@@ -46,7 +46,7 @@ export class EtcdError extends Error {
   readonly code: ErrorCode;
   /** The gRPC status number on the wire. */
   readonly grpcCode: number;
-  /** True when the text is one that etcd defines. */
+  /** True if `grpcMessage` is one of the error texts that etcd defines. */
   readonly isEtcd: boolean;
   /** The text of the gRPC status: `message` without the details that the client adds. */
   readonly grpcMessage: string;
@@ -73,14 +73,20 @@ export class EtcdError extends Error {
 }
 
 /**
- * A client with `clusters` refuses its cluster, which lacks history that the client knows, and no
- * other cluster can take over. The client has not sent the call to the refused member.
+ * The cluster lacks history that this client has already seen, and no other cluster can take over.
+ * Only a client with the option `clusters` reports this error. The client has not sent the call to
+ * the member that it refused.
  */
 export class ClusterHistoryError extends EtcdError {
   override readonly code = "ClusterHistory";
   /** The member that was refused. */
   override readonly endpoint: string;
-  /** The cluster has another lineage or none, a lower epoch or revision, or has fenced itself. */
+  /**
+   * Why the client refused the cluster:
+   * - `lineage`: the cluster has the data of another federation, or of no federation.
+   * - `epoch`, `revision`: the cluster's epoch or revision is lower than the client has seen.
+   * - `fenced`: the cluster has fenced itself.
+   */
   readonly reason: "lineage" | "epoch" | "revision" | "fenced";
 
   constructor(endpoint: string, reason: ClusterHistoryError["reason"], finding: string) {
@@ -112,7 +118,10 @@ export interface ErrorContext {
   readonly origin?: Error | undefined;
 }
 
-/** A copy of `error` that describes one call. The original may end many, as a failed login does. */
+/**
+ * A copy of `error` that describes one call. The original is not changed, because one error can end
+ * many calls, as a failed login does.
+ */
 export function withContext(error: EtcdError, context: ErrorContext): EtcdError {
   const { call = error.call, key = error.key, origin = error } = context;
   const blank = Object.setPrototypeOf(new Error(error.message), Object.getPrototypeOf(error));

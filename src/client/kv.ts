@@ -107,7 +107,10 @@ export class TxnBuilder {
     return this;
   }
 
-  /** Runs the transaction. Rejects with EtcdError; a refused transaction changes nothing. */
+  /**
+   * Runs the transaction. Rejects with an EtcdError, whose `mayHaveApplied` tells whether the
+   * transaction may have taken effect.
+   */
   commit(options: CallOptions = {}): Promise<TxnResult> {
     const { success, failure } = this.parts();
     return this.#kv.runTxn({ compare: this.#compare, success, failure }, options);

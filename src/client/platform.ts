@@ -27,7 +27,7 @@ export interface TlsOptions {
 export interface SocketHandler {
   /** Connected, and with TLS the handshake is done. */
   onOpen(): void;
-  /** `chunk` is valid only during the call. */
+  /** Data has arrived. `chunk` is valid only during the call. */
   onData(chunk: Uint8Array): void;
   /** After a `write` that returned false: the queue is empty again. */
   onDrain(): void;
@@ -49,15 +49,15 @@ export interface ClientSocket {
 export interface ClientPlatform {
   /** Milliseconds since an arbitrary origin, never going back. */
   monotonicMs(): number;
-  /** Any delay, Infinity included. */
+  /** Calls `callback` once after `delayMs`, which may have any size, even Infinity. */
   startTimer(delayMs: number, callback: () => void): TimerHandle;
   cancelTimer(handle: TimerHandle): void;
   /** Calls back once, at the end of the current event-loop iteration. */
   defer(callback: () => void): void;
-  /** Shows a mistake for which the program has set no listener. */
+  /** Reports a background error of a recipe that has no `onError` callback. */
   warn?(message: string): void;
-  /** Uniform over [0, 1). */
+  /** Returns a random number, uniform over [0, 1). */
   random(): number;
-  /** Returns at once; `tls` null means plain text. */
+  /** Begins to connect, and returns at once. If `tls` is null, the connection is plain text. */
   connect(target: Target, tls: TlsOptions | null, handler: SocketHandler): ClientSocket;
 }

@@ -97,7 +97,8 @@ function readRoots(tls: TlsOptions): Certificate[] | undefined {
 
 /**
  * Reads and validates the certificates that `tls` names, and returns them as PEM texts.
- * @throws TlsConfigError, whose message begins like Go's where Go has one.
+ * @throws TlsConfigError. If Go has an error for the same problem, the message begins with Go's
+ * text.
  */
 export function loadCertificates(
   tls: TlsOptions,

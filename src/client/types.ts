@@ -27,14 +27,17 @@ export interface ResponseHeader {
   readonly raftTerm: number;
 }
 
-/** `none` leaves the order to the server: ascending by key. */
+/**
+ * The direction of the sort by `sortTarget`. `none` sorts ascending too, but with a `limit` it may
+ * sort only the first keys of the range, as etcd does.
+ */
 export type SortOrder = "none" | "ascend" | "descend";
 /** What to sort by. */
 export type SortTarget = "key" | "version" | "create" | "mod" | "value";
 
 /** A set of keys: one key, a half-open range, a prefix, or all from a key on. */
 export interface KeySelector {
-  /** Exclusive; `\0` alone means: to the end of the key space. */
+  /** The exclusive end of the range. `\0` alone means the end of the key space. */
   readonly rangeEnd?: Bytes;
   /** All keys that begin with the key; the empty key selects everything. */
   readonly prefix?: boolean;
@@ -45,7 +48,7 @@ export interface KeySelector {
 /** What to read, in which order, and at which revision. */
 export interface RangeOptions extends KeySelector {
   readonly limit?: number;
-  /** 0 or absent: the newest. */
+  /** The revision to read at. With 0 or none, the newest revision is read. */
   readonly revision?: number;
   readonly sortOrder?: SortOrder;
   readonly sortTarget?: SortTarget;
@@ -88,7 +91,7 @@ export interface PutOptions {
 /** The response to a write. */
 export interface PutResult {
   readonly header: ResponseHeader;
-  /** Set when asked for and the key existed. */
+  /** The key before the put, if the key existed and the option `prevKv` was set. */
   readonly prevKv: KeyValue | undefined;
 }
 
@@ -168,18 +171,18 @@ export interface SnapshotPiece {
 export interface HashKvResult {
   readonly header: ResponseHeader;
   readonly hash: number;
-  /** -1 when the store was never compacted. */
+  /** The revision of the last compaction; -1 if the store was never compacted. */
   readonly compactRevision: number;
   readonly hashRevision: number;
 }
 
 /** The response to a change of the leader. */
 export interface MoveLeaderResult {
-  /** Undefined from etcd, which sends none. */
+  /** The response header. Undefined if the server is etcd, which sends none. */
   readonly header: ResponseHeader | undefined;
 }
 
-/** `alarm` is 1 for NOSPACE and 2 for CORRUPT; 0 means any, in requests. */
+/** An alarm of one member. `alarm` is 1 for NOSPACE and 2 for CORRUPT; 0 in a request means any. */
 export interface AlarmMember {
   readonly memberID: bigint;
   readonly alarm: number;
@@ -187,7 +190,7 @@ export interface AlarmMember {
 
 /** Alarms that are raised, or were cleared. */
 export interface AlarmResult {
-  /** Undefined when several calls cleared the alarms. */
+  /** The response header. Undefined if `alarmDisarm` was asked to clear all alarms. */
   readonly header: ResponseHeader | undefined;
   readonly alarms: readonly AlarmMember[];
 }

@@ -7,13 +7,13 @@ import type { Rpc } from "./transport/rpc.ts";
 import type { Bytes } from "./types.ts";
 import type { WatchBatch, Watches, WatchOptions } from "./watch.ts";
 
-/** A client, or its view of the keys below a prefix. Sessions, locks and elections take both. */
+/** A client, or its view of the keys below a prefix. Sessions, locks and elections take either. */
 export interface ClientView {
   readonly kv: Kv;
   readonly lease: Lease;
-  /** The prefix of all its keys in the cluster; empty for the client itself. */
+  /** The prefix that this view adds to all keys; empty for the client itself. */
   readonly prefix: Uint8Array;
-  /** Sockets and timers it runs on. */
+  /** The sockets and timers that the client uses. */
   readonly platform: ClientPlatform;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;

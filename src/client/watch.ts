@@ -53,8 +53,9 @@ export interface WatchOptions extends KeySelector {
   /** Yield an empty batch as soon as the server has created the watch. */
   readonly createdNotify?: boolean;
   /**
-   * Ends the watch with `ResourceExhausted` if one batch needs more memory, in bytes. The client's
-   * `maxReceiveBytes` does not apply to watches, which cannot ask for less at a time.
+   * The most memory that one batch may need. A larger batch ends the watch with
+   * `ResourceExhausted`. Default: no limit. The client's `maxReceiveBytes` does not apply, because
+   * a watch cannot request smaller batches.
    */
   readonly maxBatchBytes?: number;
   /** Ends the watch with `Canceled` when it fires. */

@@ -30,7 +30,7 @@ export interface CommittedEntry {
 /** What an entry of a sharded cluster did to keys and leases, or a part of that. */
 export interface EntryEffect {
   readonly index: number;
-  /** Counted from 0. The last part is in the same batch as the entry. */
+  /** The number of this part, from 0. The last part is in the same batch as the entry. */
   readonly part: number;
   /** The revision after the entry. */
   readonly revision: number;
@@ -40,11 +40,17 @@ export interface EntryEffect {
 
 /** One message of a change stream. Times are the member's, in ms since the Unix epoch. */
 export interface ChangeBatch {
-  /** Its revision is the one at `appliedIndex`, or 0 while the next entry is half applied. */
+  /**
+   * The response header, with the revision at `appliedIndex`. The revision is 0 if the member may
+   * already have applied a part of the next entry.
+   */
   readonly header: ResponseHeader;
-  /** They follow those of the previous batch without a gap. Empty in a progress message. */
+  /** The entries that follow the previous batch, without a gap. Empty in a progress message. */
   readonly entries: readonly CommittedEntry[];
-  /** Empty unless the cluster is sharded. A replay applies them instead of their entries. */
+  /**
+   * What the entries did to keys and leases; empty unless the cluster is sharded. To replay an
+   * entry that has effects, apply the effects instead of the entry.
+   */
   readonly effects: readonly EntryEffect[];
   /** Where to continue after this batch. */
   readonly position: ChangePosition;
@@ -52,19 +58,22 @@ export interface ChangeBatch {
   readonly appliedIndex: number;
   /** The entries were committed before this time. */
   readonly timeMs: number;
-  /** A quorum has confirmed that everything committed before this time was delivered; or 0. */
+  /**
+   * The stream has delivered all entries that were committed before this time, as a quorum has
+   * confirmed. It is 0 if this batch has no new confirmation.
+   */
   readonly completeMs: number;
 }
 
 /** A database snapshot that is being sent, and its exact place in the log. */
 export interface PositionedSnapshot {
-  /** Its revision is the snapshot's. */
+  /** The response header, with the revision of the snapshot. */
   readonly header: ResponseHeader;
   readonly position: ChangePosition;
   /** The member's clock when it opened the snapshot, in ms since the Unix epoch. */
   readonly timeMs: number;
   readonly isSharded: boolean;
-  /** The size of the database. Its SHA-256 follows it. */
+  /** The size of the database, without the SHA-256 that `chunks` yields after it. */
   readonly totalBytes: number;
   /** The same bytes as from `maintenance.snapshot`. Read them, or abort the call's signal. */
   readonly chunks: AsyncIterable<Uint8Array>;

@@ -7,11 +7,12 @@ import type { Rpc } from "../transport/rpc.ts";
 import type { ResponseHeader } from "../types.ts";
 import { callOptionsOf } from "../transport/options.ts";
 
-/** By the numbers of skeinpb.FederationRole and skeinpb.SynchronousState. */
+/** The names of the roles, indexed by their numbers in skeinpb.FederationRole. */
 const ROLES = ["none", "primary", "standby"] as const;
+/** The names of the states, indexed by their numbers in skeinpb.SynchronousState. */
 const SYNCHRONOUS_STATES = ["off", "joining", "active", "leaving", "unconfirmed"] as const;
 
-/** `none`: the cluster is in no federation. A former primary is a standby. */
+/** The role of a cluster; `none` if it is in no federation. A former primary is a standby. */
 export type FederationRole = (typeof ROLES)[number];
 
 /** One cluster, as the answering member sees it. */
@@ -19,8 +20,12 @@ export interface FederationCluster {
   readonly name: string;
   readonly role: FederationRole;
   readonly clientUrls: readonly string[];
-  /** Of a standby. Both keep growing while it is silent. */
+  /**
+   * The number of revisions that this standby lacks. New writes raise it while the standby is
+   * silent.
+   */
   readonly lagRevisions: number;
+  /** How far this standby is behind the primary. It keeps growing while the standby is silent. */
   readonly lagMs: number;
   /** The answering member has had news of this cluster in the last five seconds. */
   readonly connected: boolean;
@@ -31,14 +36,14 @@ export interface DivergenceReport {
   readonly epoch: number;
   readonly afterRevision: number;
   readonly lastRevision: number;
-  /** On the answering member's disk. */
+  /** The path of the report on the answering member's disk. */
   readonly path: string;
 }
 
 /** What one member knows about its federation. With the role `none`, the rest is empty. */
 export interface FederationStatus {
   readonly header: ResponseHeader;
-  /** The name and the role of the answering cluster. */
+  /** The name of the answering cluster. */
   readonly name: string;
   readonly role: FederationRole;
   /** Rises with each promotion. 0 on a standby that has no data yet. */
@@ -53,11 +58,14 @@ export interface FederationStatus {
   /** Why the member does not follow or serve, or cannot reach the witness; else empty. */
   readonly problem: string;
   readonly clusters: readonly FederationCluster[];
-  /** The ids of these clusters and of the former primaries, in hexadecimal. */
+  /** The ids of all `clusters` and of the former primaries, in hexadecimal. */
   readonly clusterIds: readonly string[];
   /** The name of the synchronous standby; empty in asynchronous mode. */
   readonly synchronous: string;
-  /** Only while it is `active` does a fail-over to that standby lose nothing. */
+  /**
+   * The state of synchronous replication. A fail-over to the synchronous standby is certain to lose
+   * no write only while the state is `active`.
+   */
   readonly synchronousState: (typeof SYNCHRONOUS_STATES)[number];
   readonly dropAfterMs: number;
   readonly witness:
@@ -71,15 +79,15 @@ export interface Promotion {
   readonly header: ResponseHeader;
   /** The new epoch. */
   readonly epoch: number;
-  /** The cluster certainly has every acknowledged write. Otherwise the revision jumps. */
+  /** True if the cluster certainly has every acknowledged write. If not, the revision jumps. */
   readonly lossless: boolean;
-  /** The old primary cannot serve any more. Otherwise you must stop it. */
+  /** True if the old primary cannot serve any more. If false, you must stop the old primary. */
   readonly fenced: boolean;
   /** Writes after this revision may be lost. */
   readonly revision: number;
   /** How long ago the member last had all of the primary's writes; -1 if it does not know. */
   readonly behindMs: number;
-  /** The above in sentences. */
+  /** The risks of this promotion, as sentences for the operator. */
   readonly warnings: readonly string[];
 }
 
@@ -100,8 +108,8 @@ export class Federation {
   }
 
   /**
-   * Makes writes wait for the standby `name`, or with null for none. With `dropAfterMs`, they stop
-   * waiting once it has been silent for that long, until it has caught up again.
+   * Makes writes wait for the standby `name`. With null, writes wait for no standby. If the standby
+   * is silent for `dropAfterMs`, writes stop waiting until the standby has caught up again.
    */
   async setSynchronous(
     name: string | null,
@@ -113,8 +121,9 @@ export class Federation {
   }
 
   /**
-   * Turns on automatic fail-over. `endpoints` are the URLs of an etcd-compatible cluster in a third
-   * place. The primary stops when it cannot reach that cluster for `ttlSeconds` (default: 8).
+   * Turns on automatic fail-over. `endpoints` are the URLs of the witness, an etcd-compatible
+   * cluster in a third place. A primary that cannot reach the witness for `ttlSeconds` (default: 8)
+   * stops serving, unless all standbys promise not to take over.
    */
   async setWitness(
     endpoints: readonly string[],
@@ -136,14 +145,15 @@ export class Federation {
     return this.#configure({ change, force: options.force ?? false }, call);
   }
 
-  /** Forgets a standby that is gone for good. One that still runs registers again. */
+  /** Forgets a standby that is gone permanently. A standby that still runs registers again. */
   remove(name: string, options: CallOptions = {}): Promise<FederationStatus> {
     return this.#change("Remove", pb.encodeClusterNameToBytes({ name }), options);
   }
 
   /**
-   * Makes the standby `name` the primary without loss, and resolves when it is. The default is the
-   * answering cluster, or at the primary its only standby.
+   * Makes the standby `name` the primary without losing writes, and resolves when that is done.
+   * Without `name`, a standby that gets the call chooses itself, and a primary chooses its only
+   * standby.
    */
   switchover(name = "", options: CallOptions = {}): Promise<FederationStatus> {
     return this.#change("Switchover", pb.encodeClusterNameToBytes({ name }), options);

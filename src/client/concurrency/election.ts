@@ -22,7 +22,10 @@ import { checkCallOptions, checkLimitOptions, checkOptions } from "../transport/
 /** The pause before `run` campaigns again, so that a lasting fault does not flood the cluster. */
 const CAMPAIGN_PAUSE_MS = 500;
 
-/** `onError` receives the reason of each loss, and of each campaign that is repeated. */
+/**
+ * How `Election.run` campaigns and stops. `onError` receives the reason for each lost leadership,
+ * and for each failed campaign that is repeated.
+ */
 export interface ElectionRunOptions extends TtlOptions, BackgroundOptions {
   /** Stops the campaign or the work. */
   readonly signal?: AbortSignal;
@@ -265,7 +268,10 @@ export class Leadership implements AsyncDisposable {
     return this.#ownership.session.lease;
   }
 
-  /** Aborts when the session ends, and in `run` also on a stop or when the key is deleted. */
+  /**
+   * Aborts when the session ends. In `Election.run`, it also aborts when `options.signal` aborts,
+   * or when the leader's key is deleted.
+   */
   get signal(): AbortSignal {
     // This read lets a session notice that it has expired while the process was suspended.
     const { signal } = this.#ownership.session;

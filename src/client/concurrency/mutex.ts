@@ -101,7 +101,10 @@ export async function holding<T>(lock: Lock, work: (lock: Lock) => T | Promise<T
 
 /** A lock or permit that is held until it is unlocked or its session is over. */
 export class Lock implements AsyncDisposable {
-  /** The header of the response that confirmed the ownership. */
+  /**
+   * For a `Mutex`, the header of the response that confirmed the ownership. For a `Semaphore` or
+   * `ReadWriteLock`, the header of the put that joined the wait queue.
+   */
   readonly header: ResponseHeader;
   readonly #ownership: Ownership;
 
@@ -116,8 +119,10 @@ export class Lock implements AsyncDisposable {
   }
 
   /**
-   * The fencing token: larger than that of every earlier owner. An external store can reject stale
-   * owners by remembering the largest token it has seen.
+   * The fencing token, which is the create revision of `key`. For an exclusive lock, it is larger
+   * than the token of every earlier owner. An external store can then reject stale owners by
+   * remembering the largest token it has seen. That does not work for permits and read locks, which
+   * have several owners at a time.
    */
   get revision(): number {
     return this.#ownership.revision;
@@ -128,7 +133,7 @@ export class Lock implements AsyncDisposable {
     return this.#ownership.session.lease;
   }
 
-  /** Aborts when the session ends, which also releases the lock. */
+  /** Aborts when the session ends. Work that relies on the lock must then stop. */
   get signal(): AbortSignal {
     return this.#ownership.session.signal;
   }

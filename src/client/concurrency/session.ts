@@ -19,7 +19,7 @@ const MS_PER_S = 1000;
  */
 const CLEANUP_MS = 1000;
 
-/** For an acquisition that opens a session of its own. */
+/** The TTL of the lease that a lock, election or other recipe grants for itself. */
 export interface TtlOptions {
   /** Seconds after which others take over when this process has died. Default: 60. */
   readonly ttl?: number;
@@ -163,7 +163,7 @@ export async function closeOwnSession(session: Session): Promise<void> {
 /** Tries to revoke the session's lease until the cluster answers or the client closes. */
 async function revokeWhenReachable(session: Session): Promise<void> {
   const { lease, platform, closed } = session.client;
-  // If the cluster refuses, the lease is gone already, or it expires.
+  // A refusal is ignored: the lease is either gone already, or will expire by itself.
   await retry(platform, closed, (signal) => lease.revoke(session, { signal })).catch(() => {});
 }
 

@@ -68,9 +68,9 @@ export class KeptLease implements AsyncDisposable {
   }
 
   /**
-   * Calls `listener` once when the lease is lost: the server no longer has it, or no renewal
-   * succeeded within the TTL. If the lease is already lost, `listener` is called immediately. An
-   * exception in a listener becomes an uncaught exception.
+   * Calls `listener` once when the lease is lost: the server no longer has it, no renewal succeeded
+   * within the TTL, or the client was closed. If the lease is already lost, `listener` is called
+   * immediately. An exception in a listener becomes an uncaught exception.
    */
   on(event: "lost", listener: (reason: EtcdError) => void): this {
     const listeners = oneOf({ lost: this.#listeners }, event, "event");

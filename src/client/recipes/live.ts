@@ -38,7 +38,7 @@ export function reporter(
 export interface LiveStart<T> {
   readonly source: Source<Keys>;
   readonly first: Snapshot<Keys>;
-  /** Its result must have a JSON form, by which changes are detected. */
+  /** Computes the value from the keys. Changes are detected by comparing the results as JSON. */
   readonly view: (keys: Keys) => T;
 }
 

@@ -13,7 +13,7 @@ const PAGE_BYTES = 1024 * 1024;
 const PAGE_KEYS = 10_000;
 /** The first page is short, because the size of the values is not known yet. */
 const FIRST_PAGE_KEYS = 256;
-/** The same without values. */
+/** The number of keys in the first page of a `keysOnly` scan. */
 const FIRST_PAGE_KEYS_ONLY = 1000;
 /** The factor by which pages grow, and by which they shrink after a refusal. */
 const PAGE_FACTOR = 8;
@@ -23,7 +23,10 @@ export interface ScanOptions
   extends KeySelector, Pick<RangeOptions, "revision" | "keysOnly" | "serializable">, CallOptions {
   /** The most keys in a page. Default: 10,000. */
   readonly pageKeys?: number;
-  /** The size to aim at. Only a page of one key has more than twice as much. Default: 1 MiB. */
+  /**
+   * The target size of a page. A page is at most twice as large, unless it has only one key.
+   * Default: 1 MiB.
+   */
   readonly pageBytes?: number;
 }
 
@@ -67,7 +70,10 @@ export class KeyScan implements AsyncIterable<KeyValue> {
     this.#revision = options.revision ?? 0;
   }
 
-  /** The revision of all keys, known from the first page on. Watch from the next one. */
+  /**
+   * The revision at which the scan reads, known once the first page has arrived. To see all later
+   * changes, watch from `revision + 1`.
+   */
   get revision(): number {
     return this.#revision;
   }

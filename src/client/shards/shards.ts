@@ -19,12 +19,12 @@ export interface ShardMember {
   readonly replicas: number;
   readonly leaders: number;
   readonly keys: number;
-  /** Of the file with all its shards, in bytes. */
+  /** The size of the database file that holds all shards of this member, in bytes. */
   readonly dbSize: number;
   readonly dbSizeInUse: number;
-  /** It gives up its replicas, and gets no new ones. */
+  /** True if the member gives up its replicas, and gets no new ones. */
   readonly drained: boolean;
-  /** Its `--shard-zone`. */
+  /** The member's `--shard-zone`. */
   readonly zone: string;
 }
 
@@ -32,40 +32,43 @@ export interface ShardMember {
 export interface DrainStatus {
   readonly header: ResponseHeader;
   readonly drained: boolean;
-  /** The shards that the member may still hold. At 0 it can be removed. */
+  /** The number of shards that the member may still hold. At 0, the member can be removed. */
   readonly replicas: number;
   /** How many replicas each shard has on the members that are not drained. */
   readonly replicaCount: number;
-  /** That is less than `--shard-replicas`. */
+  /** True if `replicaCount` is less than `--shard-replicas`. */
   readonly reduced: boolean;
 }
 
 /** One shard. Members are given by their ids. */
 export interface ShardInfo {
   readonly shard: number;
-  /** 0n if no reachable member leads the shard. Writes to it then wait. */
+  /** The member that leads the shard. 0n if no reachable member does; writes then wait. */
   readonly leader: bigint;
   /** The members that should hold the shard. */
   readonly members: readonly bigint[];
   /** The reachable members that have a voting replica. */
   readonly available: readonly bigint[];
-  /** Its replicas are changing to `members`. */
+  /** True while the shard's replicas are moving to `members`. */
   readonly moving: boolean;
-  /** The Raft group that has the shard. The fields above are the same for all its shards. */
+  /**
+   * The Raft group that holds the shard. All shards of a group have the same `leader`, `members`,
+   * `available` and `moving`.
+   */
   readonly group: number;
-  /** The keys of all shards of that group. */
+  /** The number of keys in all shards of this shard's Raft group. */
   readonly groupKeys: number;
 }
 
-/** The shards, as far as the answering member can reach the others. */
+/** The state of the shards, as reported by the members that the answering member can reach. */
 export interface ShardStatus {
   readonly header: ResponseHeader;
-  /** 0 if the cluster is not sharded. */
+  /** The number of shards; 0 if the cluster is not sharded. */
   readonly shardCount: number;
   /** How many replicas each shard should have. */
   readonly replicaCount: number;
   readonly members: readonly ShardMember[];
-  /** Those that move, or lack a leader or replicas; or all, if that was requested. */
+  /** The shards that are moving, or lack a leader or a replica. With `all`, every shard. */
   readonly shards: readonly ShardInfo[];
 }
 
@@ -81,7 +84,10 @@ export interface ShardRules {
   readonly rules: readonly ShardRule[];
 }
 
-/** Operates a sharded cluster. `status` needs a user, the rest the root role. etcd lacks it. */
+/**
+ * Operates a sharded cluster. With authentication on, any user may call `status`. The other methods
+ * require the root role. etcd does not have this API.
+ */
 export class Shards {
   readonly #rpc: Rpc;
 
@@ -108,9 +114,12 @@ export class Shards {
   }
 
   /**
-   * Keeps the keys with `prefix` in one shard for each value of their first `segments` path
-   * segments, counted from the start of the key. 0 removes the rule. Fails while the prefix has
-   * keys or uncompacted history, or overlaps that of another rule.
+   * Sets a routing rule: keys with `prefix` are in the same shard if their first `segments` path
+   * segments are equal. Segments count from the start of the key. For example,
+   * `setRule("/pods/", 2)` keeps all keys under `/pods/a/` together. With 0 segments, the rule is
+   * removed.
+   *
+   * Fails if the prefix has keys or uncompacted history, or overlaps the prefix of another rule.
    */
   async setRule(prefix: Bytes, segments: number, options: CallOptions = {}): Promise<ShardRules> {
     if (segments !== segments >>> 0) throw new RangeError("segments must be an integer from 0 up");
@@ -118,7 +127,7 @@ export class Shards {
     return rulesOf(await this.#call("SetRule", "write", request, options));
   }
 
-  /** A hash of all current keys, with their values, revisions and leases. It checks a backup. */
+  /** Hashes all current keys with their values, revisions and leases, to verify a backup. */
   async keyHash(options: CallOptions = {}): Promise<HashKvResult> {
     const reply = await this.#call("KeyHash", "read", new Uint8Array(0), options);
     const response = decodeHashKVResponse(reply, 0, reply.length);

@@ -9,13 +9,19 @@ import type { Pool } from "./pool.ts";
 import type { StartingWatches } from "./starting-watches.ts";
 import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
 
-/** Options that every call takes. */
+/**
+ * The options of a call. Streams, and recipes such as locks, take only `timeoutMs` and `signal`.
+ * They refuse the other options with a TypeError.
+ */
 export interface CallOptions {
-  /** Time limit in ms, retries included; `Infinity` for none. Then: `DeadlineExceeded`. */
+  /** Ends the call with `DeadlineExceeded` after this time, retries included. Can be `Infinity`. */
   readonly timeoutMs?: number;
   /** Ends the call with `Canceled` when it fires. */
   readonly signal?: AbortSignal;
-  /** For a proxy: the auth token of this unary call, on a client without credentials of its own. */
+  /**
+   * The auth token to send with this unary call. A proxy uses it to pass on its caller's token,
+   * through a client that has no credentials of its own.
+   */
   readonly token?: string | undefined;
   /** For a proxy: the `host:port` of the client of this unary call; see `--trusted-proxies`. */
   readonly forwardedFor?: string;
@@ -71,7 +77,7 @@ export interface ChannelOptions {
   readonly maxSendBytes: number;
   readonly retriesMax: number;
   readonly onRetry: ((notice: RetryNotice) => void) | undefined;
-  /** null: calls carry none. */
+  /** The credentials that calls carry, or null for none. */
   readonly credentials: Credentials | null;
 }
 

@@ -12,11 +12,14 @@ export interface Method {
   /** `/package.Service/Name`. */
   readonly path: string;
   readonly policy: Policy;
-  /** The options that it takes besides those of every call. `Rpc` refuses all others. */
+  /** The options that the method takes besides `CallOptions`. `Rpc` refuses all others. */
   readonly options?: OptionTypes | undefined;
-  /** It can cause watch events, so it waits for `StartingWatches`. */
+  /** True if the method can cause watch events. Its calls then wait for `StartingWatches`. */
   readonly changesKeys?: boolean;
-  /** Its duration grows with the database, so it has no default time limit, and moves late. */
+  /**
+   * True if a call takes longer with a larger database. Such a call has no default time limit, and
+   * `Watchdog` waits longer before it repeats the call on another member.
+   */
   readonly isSlow?: boolean;
   /** The largest response, instead of the client's `maxReceiveBytes`. */
   readonly maxReceiveBytes?: number;

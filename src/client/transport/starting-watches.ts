@@ -26,7 +26,10 @@ export class StartingWatches {
     };
   }
 
-  /** Calls back after the current watches, of which there must be one. The result cancels this. */
+  /**
+   * Calls `callback` when all watches that were added so far are confirmed or have ended. Must not
+   * be called while `isEmpty`. Returns a function that cancels the callback.
+   */
   whenStarted(callback: (error: null) => void): () => void {
     this.#queue.add(callback);
     return () => this.#queue.delete(callback);

@@ -90,7 +90,10 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     this.#live?.send(message);
   }
 
-  /** Sets `LiveCall.expectedDelayMs` of the current attempt. */
+  /**
+   * Sets how long the current attempt may keep its member busy. During that time, a slow answer
+   * does not make `Watchdog` move the call to another member.
+   */
   expectDelay(delayMs: number): void {
     if (this.#live !== null) this.#live.expectedDelayMs = delayMs;
   }

@@ -22,7 +22,7 @@ const NAMES = [
 /** The name of a status code. */
 export type CodeName = (typeof NAMES)[number];
 
-/** The names, for looking up any number or text. */
+/** The names of the gRPC status codes, indexed by code: `CODE_NAMES[14]` is "Unavailable". */
 export const CODE_NAMES: readonly string[] = NAMES;
 
 /** The number of status codes. */
