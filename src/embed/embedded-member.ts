@@ -29,8 +29,9 @@ export interface EmbeddedMember extends AsyncDisposable {
   /** Ids, leader, term, indexes, revision and number of keys, as this member knows them now. */
   status(): MemberStatus;
   /**
-   * Loads the encryption keys again, and resolves when all files need only the first one. Rejects
-   * if the keys cannot be loaded or do not open the files. The member keeps running either way.
+   * Loads the list of encryption keys again, and rotates to its first key. Resolves when no file
+   * needs any of the other keys. Rejects if the keys cannot be loaded or do not open the files. The
+   * member keeps running either way.
    */
   reloadEncryptionKeys(): Promise<void>;
   /** Shuts down gracefully, and releases ports and files. Idempotent. */

@@ -23,7 +23,7 @@ export interface SystemPlatform extends Omit<MultiRaftOptions<never>["platform"]
   close(): Promise<void>;
 }
 
-/** A platform for one node with a transport of your own. `startNode` makes its own. */
+/** Creates the platform for one `new MultiRaft` with your own transport. `startNode` needs none. */
 export function systemPlatform(): SystemPlatform {
   const disk = new NodeDisk();
   let closed: Promise<void> | undefined;
@@ -42,7 +42,10 @@ export interface NodeOptions<Machine extends StateMachine> extends Omit<
   readonly logger?: Logger;
 }
 
-/** A node on TCP and the file system. */
+/**
+ * A `MultiRaft` node that reaches its peers over TCP and keeps its log on disk. Create it with
+ * `startNode`.
+ */
 export class TcpNode<Machine extends StateMachine> extends MultiRaft<Machine> {
   /** The `host:port` that it listens on. */
   readonly address: string;
@@ -55,7 +58,7 @@ export class TcpNode<Machine extends StateMachine> extends MultiRaft<Machine> {
     this.#release = release;
   }
 
-  /** Also stops listening. Call it after `onFailure` too. */
+  /** Stops the node like `MultiRaft.close`, and stops listening. Call it even after `onFailure`. */
   override close(): Promise<void>;
   override close(done: Done): void;
   override close(done?: Done): Promise<void> | void {

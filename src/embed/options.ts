@@ -23,9 +23,9 @@ export interface LogEntry {
 export interface MemberOptions {
   /** The directory for the member's files. It is created if it is missing. */
   readonly dataDir?: string;
-  /** Keeps all data in memory instead. The data is lost when the member closes. */
+  /** Keeps all data in memory instead of in `dataDir`. The data is lost when the member closes. */
   readonly inMemory?: boolean;
-  /** Unique in the cluster. Default: `default`. */
+  /** The member's name, which must be unique in the cluster. Default: `default`. */
   readonly name?: string;
   /**
    * Where to listen for clients, such as `["http://127.0.0.1:2379"]`. Port 0 selects a free port.
@@ -36,7 +36,10 @@ export interface MemberOptions {
   readonly advertiseClientUrls?: readonly string[];
   /** Where to listen for other members. By default the member has no such listener. */
   readonly listenPeerUrls?: readonly string[];
-  /** Where other members reach this one. Default: `listenPeerUrls`. */
+  /**
+   * Where other members reach this one. Default: this member's URL in `initialCluster`, or else
+   * `listenPeerUrls`.
+   */
   readonly initialAdvertisePeerUrls?: readonly string[];
   /** The peer URL of each member, by name. Default: this member alone. */
   readonly initialCluster?: Readonly<Record<string, string>>;

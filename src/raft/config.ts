@@ -7,7 +7,7 @@ export type ReadOnlyOption = (typeof ReadOnlyOption)[keyof typeof ReadOnlyOption
 
 /** The configuration of one Raft node. Sizes are in bytes, times in ticks. */
 export interface RaftConfig {
-  /** Neither 0 nor one of the storage threads (`isLocalThread`). */
+  /** This member's id. It must be neither 0 nor the id of a storage thread (`isLocalThread`). */
   readonly id: bigint;
   readonly electionTicks: number;
   readonly heartbeatTicks: number;
@@ -62,11 +62,12 @@ export interface RaftConfig {
    * etcd's library. Without `preVote` that makes some elections much longer. Default false.
    */
   readonly refusalRestartsTimer?: boolean;
-  /** `leaseBased` needs `checkQuorum`. */
+  /** How the leader confirms reads. `leaseBased` needs `checkQuorum`. Default `safe`. */
   readonly readOnly?: ReadOnlyOption;
   /**
-   * In a single-voter group, answer every read at once as etcd-io/raft does, even if the index may
-   * be stale. By default the leader drops such reads, and the application retries them.
+   * In a single-voter group, answer every read at once as etcd-io/raft does, even if the commit
+   * index may be stale. By default the leader drops a read while its commit index may be stale, and
+   * the application retries the read.
    */
   readonly hastySingleVoter?: boolean;
   readonly disableProposalForwarding?: boolean;

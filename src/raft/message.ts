@@ -55,7 +55,10 @@ export class Message {
   type: MessageType;
   to: bigint;
   from = NONE;
-  /** 0 for local and forwarded messages. */
+  /**
+   * The sender's term; 0 in proposals, read requests and local messages such as MsgHup.
+   * MsgStorageAppend and its response are local too, but can have a term.
+   */
   term = 0;
   logTerm = 0;
   index = 0;

@@ -85,7 +85,7 @@ export interface Snapshot {
   readonly metadata: SnapshotMetadata;
 }
 
-/** The role of a member, with the library's numbers. */
+/** The role of a member, with the numbers of etcd's raft library. */
 export const StateType = { follower: 0, candidate: 1, leader: 2, preCandidate: 3 } as const;
 export type StateType = (typeof StateType)[keyof typeof StateType];
 
@@ -98,7 +98,7 @@ export function stateName(state: StateType): string {
 
 /** Volatile state: the current leader and this member's role. */
 export interface SoftState {
-  /** `NONE` when it is not known. */
+  /** The leader's id; `NONE` if it is not known. */
   readonly lead: bigint;
   readonly state: StateType;
 }

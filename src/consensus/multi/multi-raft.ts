@@ -51,7 +51,10 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
     return log.liveBytes + usage.pendingBytes;
   }
 
-  /** See `ReplicaInfo.directory`. Null while the directory has never had a replica. */
+  /**
+   * The random id of this node's directory, as in `ReplicaInfo.directory`. Null if the directory
+   * has never had a replica.
+   */
   get usedDirectory(): number | null {
     return this.#host.context.log.states().length === 0 ? null : this.#host.directory;
   }
@@ -66,7 +69,7 @@ export class MultiRaft<Machine extends StateMachine = StateMachine> {
     return this.#host.replicas.get(group)?.machine as Machine | undefined;
   }
 
-  /** Undefined if this node has no replica of the group. */
+  /** The group as the local replica knows it; undefined if this node has no replica of it. */
   status(group: number): GroupStatus | undefined {
     return this.#host.replicas.get(group)?.status();
   }

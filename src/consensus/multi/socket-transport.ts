@@ -13,7 +13,7 @@ const LENGTH_BYTES = 4;
 const FRAME_BYTES_MAX = 2 * PAYLOAD_BYTES_MAX;
 /** Frames for a node that does not read are dropped beyond this. Raft sends them again. */
 const QUEUED_BYTES_MAX = 32 * 1024 * 1024;
-/** What may wait for a connection to open. */
+/** Frames that wait for a connection to open are dropped beyond this size. */
 const DIALING_BYTES_MAX = 1024 * 1024;
 
 export interface SocketTransportOptions {
@@ -33,7 +33,10 @@ interface Outgoing {
   backlog: ByteWriter | null;
 }
 
-/** Neither authenticates nor encrypts: that is up to `dial` and to the caller of `accept`. */
+/**
+ * A `Transport` over byte streams, such as TCP connections. It neither authenticates nor encrypts:
+ * `dial` and the caller of `accept` must do that if it is needed.
+ */
 export class SocketTransport implements Transport {
   readonly #options: SocketTransportOptions;
   readonly #outgoing = new Map<bigint, Outgoing>();

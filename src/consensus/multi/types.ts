@@ -27,7 +27,7 @@ export interface StateMachine<Result = unknown> {
   accepts?(command: Uint8Array): boolean;
   /** Returning false pauses this group's apply before `command`, until `MultiRaft.resume`. */
   canApply?(command: Uint8Array, index: number): boolean;
-  /** The node stops, or the replica was removed. No other call follows. */
+  /** Called when the node stops, or the replica was removed. No other call follows. */
   close?(): void;
   /** For a state machine with files of its own. Without it, the library stores snapshots. */
   readonly storage?: OwnStorage;
@@ -35,7 +35,7 @@ export interface StateMachine<Result = unknown> {
 
 /** Receives the chunks of a snapshot, as `StateMachine.snapshot` gave them. */
 export interface SnapshotSink {
-  /** `chunk` may be kept. */
+  /** Receives the next chunk. The sink may keep `chunk` without copying it. */
   write(chunk: Uint8Array): void;
   /** Optional long work after the last chunk, in steps. It is called until it returns true. */
   prepare?(): boolean;
@@ -63,9 +63,9 @@ export interface OwnStorage {
 export interface ReplicaInfo {
   /** A positive random number that identifies this node's directory. */
   readonly directory: number;
-  /** False if the replica has existed before this call. */
+  /** False if the replica existed before this call of `createStateMachine`. */
   readonly isNew: boolean;
-  /** The log continues only a state whose `appliedIndex` is at least this. */
+  /** The lowest `OwnStorage.appliedIndex` from which the log can bring the state up to date. */
   readonly neededIndex: number;
   /** The log begins with a snapshot, which is restored unless `appliedIndex` covers it. */
   readonly hasSnapshot: boolean;
@@ -75,9 +75,15 @@ export interface ReplicaInfo {
 
 /** Carries frames between nodes. It decides who may connect: the library trusts every frame. */
 export interface Transport {
-  /** Called once. `frame` must be valid only during `receive`; it names its sender. */
+  /**
+   * Called once. The transport then passes each incoming frame to `receive`, and may reuse the
+   * frame's memory when `receive` returns. The frame itself names its sender.
+   */
   start(receive: (frame: Uint8Array) => void): void;
-  /** Never blocks. It may keep, lose, delay or reorder frames, but must not duplicate them. */
+  /**
+   * Sends `frame` to node `to` without blocking. The transport may keep `frame` without copying it.
+   * It may lose, delay or reorder frames, but must not duplicate them.
+   */
   send(to: bigint, frame: Uint8Array): void;
   /** The node is silent or no longer needed. The next `send` should use a new connection. */
   disconnect?(to: bigint): void;
@@ -146,7 +152,7 @@ export interface Target {
   readonly epoch: number;
 }
 
-/** A group as the local replica knows it. Nodes are ascending. */
+/** A group as the local replica knows it. All lists of nodes are in ascending order. */
 export interface GroupStatus {
   /** The leader's node; null if none is known, or if the leader is among `lost`. */
   readonly leader: bigint | null;

@@ -74,8 +74,9 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Stores a snapshot of the application's state at `index`. `confState` null: that of the last
-   * snapshot. Null when there is a newer snapshot.
+   * Stores and returns a snapshot of the application's state at `index`. If `confState` is null,
+   * the configuration of the last snapshot is kept. Returns null if there is already a snapshot at
+   * `index` or later.
    */
   createSnapshot(index: number, confState: ConfState | null, data: Uint8Array): Snapshot | null {
     if (index <= this.#snapshot.metadata.index) return null;

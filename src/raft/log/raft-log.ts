@@ -66,7 +66,7 @@ export class RaftLog {
     return this.#storage.term(index);
   }
 
-  /** Like `term`, but 0 when it is unknown, formatted for logs. */
+  /** Like `term`, but returns 0 if the term is unknown. */
   termOrZero(index: number): number {
     return Math.max(this.term(index), 0);
   }
