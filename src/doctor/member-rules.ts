@@ -16,7 +16,7 @@ import { at, othersThan, statusTable } from "./steps.ts";
 import { critical, type Finding, warning } from "./texts.ts";
 import type { Durations, Latency } from "./vitals.ts";
 
-/** A member that pauses for a moment under a light load stays below this. */
+/** The lag from which a member is reported. A short pause under a light load stays below it. */
 const LAG_ENTRIES_MIN = 100;
 /**
  * The highest good medians. Those of the disk are a multiple of what etcd recommends, which many
@@ -31,7 +31,7 @@ const COUNT_MIN = { median: 4, p99: 500, recovery: 20 } as const;
 const START_SYNCS = 30;
 const SHOW_DISK_LOAD = { program: "vmstat", words: ["1", "5"] };
 const DAY_MS = 86_400_000;
-/** A month leaves time for a planned change, and a week does not. */
+/** How long before its expiry a certificate is reported. A month allows for a planned change. */
 const EXPIRY_MS = { warning: 30 * DAY_MS, critical: 7 * DAY_MS } as const;
 /** kubeadm's names for certificates, by their use or, for a client, by their subject. */
 const KUBEADM_NAMES: ReadonlyMap<string, string> = new Map([
@@ -178,7 +178,7 @@ function composition(facts: Facts): Finding[] {
   return findings;
 }
 
-/** The durations that are too long, or null. What happens now outweighs the past. */
+/** The durations that are too long, or null. Recent durations take precedence over older ones. */
 function slowness({ recent, overall }: Latency, medianMsMax: number): Durations | null {
   const isSlow = ({ count, medianMs, p99Ms }: Durations): boolean =>
     (count >= COUNT_MIN.median && medianMs > medianMsMax) ||
@@ -193,7 +193,10 @@ function diskSlowness({ vitals }: ExaminedMember): Durations | null {
   return slowness(vitals.walSync, walSync) ?? slowness(vitals.commit, commit);
 }
 
-/** A very slow disk finishes too few syncs during an examination to show in the histograms. */
+/**
+ * Warns of a member that has been waiting long for its disk. The histograms miss a very slow disk,
+ * because it finishes too few syncs during an examination.
+ */
 function stalledDisk(member: ExaminedMember): Finding[] {
   const waited = Math.round(member.vitals?.diskWaitMs ?? 0);
   if (waited <= P99_FACTOR * MEDIAN_MS_MAX.walSync || refusalsOf(member).length > 0) return [];

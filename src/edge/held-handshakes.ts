@@ -5,7 +5,9 @@ import type { Takeover } from "./sniffer.ts";
 const PREFACE_BYTES = 24;
 const FRAME_HEADER_BYTES = 9;
 const FRAME_TYPE_HEADERS = 1;
-/** A handshake has about 100 bytes. A connection that sends more goes to the server's limits. */
+/**
+ * A connection that sends more is passed to the server at once. A handshake has about 100 bytes.
+ */
 const HELD_BYTES_MAX = 512;
 
 /**
@@ -15,7 +17,7 @@ const HELD_BYTES_MAX = 512;
  */
 export class HeldHandshakes {
   readonly #serve: Takeover;
-  /** Null once the member is ready or stops. */
+  /** The connections whose handshake is delayed. Null once the member is ready or stops. */
   #held: Set<HeldConnection> | null = new Set();
 
   constructor(serve: Takeover) {

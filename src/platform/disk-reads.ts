@@ -93,7 +93,7 @@ interface Fetch extends Block {
  * Invariant: no bytes come back from the thread, so a fetch can never return stale data.
  */
 export class DiskReads {
-  /** The blocks that were fetched in the background. */
+  /** The number of blocks that were fetched in the background. */
   fetchedBlocks = 0;
   readonly #device: ReadDevice | null;
   /** The queued and the running fetches, by `#keyOf`. */
@@ -125,12 +125,12 @@ export class DiskReads {
     return oldest === undefined ? 0 : this.#device!.monotonicMs() - oldest.startMs;
   }
 
-  /** True inside `attempt`. A write or a commit cannot be repeated, and asserts the opposite. */
+  /** True inside `attempt`. Writes and commits cannot be repeated, so they assert it is false. */
   get isAttempting(): boolean {
     return this.#owner !== null;
   }
 
-  /** The blocks that are queued or being fetched. */
+  /** The number of blocks that are queued or being fetched. */
   get pendingBlocks(): number {
     return this.#fetches.size;
   }
@@ -255,7 +255,10 @@ export class DiskReads {
     this.#assumed.set(this.#keyOf(block), this.#device!.monotonicMs());
   }
 
-  /** Two blocks with one key would only share a wait. That takes 2^20 files opened in between. */
+  /**
+   * The key of a block in the maps. Two blocks have the same key only if their file ids differ by a
+   * multiple of 2^20, and then they only share a wait.
+   */
   #keyOf({ file, offset }: Block): number {
     return (offset / this.#device!.blockBytes) * 2 ** 20 + (file % 2 ** 20);
   }

@@ -4,7 +4,7 @@ import { parentOf } from "../base/parent-of.ts";
 /** The id of an open file. Ids are never reused. */
 export type FileId = number;
 
-/** `code` is the POSIX name of the error: ENOSPC, EIO, EROFS, ENOENT, EACCES, EEXIST … */
+/** A failed file operation. `code` is the POSIX name of the error, such as ENOSPC or EIO. */
 export class DiskError extends Error {
   override readonly name = "DiskError";
   readonly code: string;
@@ -52,21 +52,22 @@ export type LockKind = "flock" | "record";
 export type DiskDone = (error: DiskError | null) => void;
 
 /**
- * Lists of one queue run in order, and nothing orders the two queues (ADR 0087). The WAL uses
- * "log", and all other files use "data". One open file must be used in only one queue.
+ * The queue in which `Disk.submit` runs a list of operations. The lists of one queue run in order,
+ * but the two queues are independent (ADR 0087). The WAL uses "log", and all other files use
+ * "data". One open file must be used in only one queue.
  */
 export type DiskQueue = "log" | "data";
 
 /**
- * How long the disk worked on one list, in ms. No time includes the wait for earlier lists, or for
- * the event loop to run the callback.
+ * How long the disk worked on one list of operations, in ms. The times exclude the wait for earlier
+ * lists, and the wait for the event loop to run the callback.
  */
 export interface DiskTimes {
-  /** All operations of the list. */
+  /** The time of all operations of the list. */
   readonly totalMs: number;
-  /** Its `sync` and `syncDir` operations. */
+  /** The time of the list's `sync` and `syncDir` operations. */
   readonly syncMs: number;
-  /** The last of those operations alone. */
+  /** The time of the list's last `sync` or `syncDir` operation. */
   readonly lastSyncMs: number;
 }
 
@@ -103,7 +104,7 @@ export interface FileScan {
   close(): void;
 }
 
-/** A thread that reads the values of long lists. `storage/bolt/copy` defines its jobs. */
+/** A thread that reads the values for large Range replies. `storage/bolt/copy` defines its jobs. */
 export interface Copier {
   /** Runs the job in a `sharedBuffer`. Calls `done` later, or never if the device hangs. */
   run(file: FileId, memory: ArrayBufferLike, done: () => void): void;
@@ -119,7 +120,7 @@ export interface Copier {
 export interface Disk {
   /** Lets `readSync` give up instead of waiting for the device. */
   readonly reads: DiskReads;
-  /** Only with I/O threads, and not for encrypted files. */
+  /** The copier thread. It exists only with I/O threads, and only if files are not encrypted. */
   readonly copier?: Copier | undefined;
   /** The bytes before each file's contents, which `reads` counts in its offsets. Default: 0. */
   readonly headerBytes?: number;
@@ -128,7 +129,7 @@ export interface Disk {
    * that it writes must not change.
    */
   sharedBuffer(sizeBytes: number): Uint8Array;
-  /** `queue` defaults to "data". */
+  /** Runs `ops` in order on a disk thread, and then calls `done`. `queue` defaults to "data". */
   submit(ops: readonly DiskOp[], done: DiskDone, queue?: DiskQueue): void;
   /** Inside a callback of `submit`: the times of that list. */
   completedTimes(): DiskTimes;
@@ -150,8 +151,9 @@ export interface Disk {
   readSync(file: FileId, target: Uint8Array, offset: number, start?: number, end?: number): number;
   writeSync(file: FileId, bytes: Uint8Array, offset: number): void;
   /**
-   * Makes the blocking reads now that appends from `offset` on would make otherwise. Any bytes
-   * after `offset` must be zero, or be truncated before the next write.
+   * Prepares for appends from `offset` on. It reads now what those appends need from the file, so
+   * that they do not block later. Any bytes after `offset` must be zero, or be truncated before the
+   * next write.
    */
   prepareAppendSync?(file: FileId, offset: number): void;
   syncSync(file: FileId): void;

@@ -27,7 +27,7 @@ export interface TlsSession {
    * `clientCertAuth` is on, because only then does etcd take the name for a user.
    */
   readonly commonName: string | null;
-  /** The whole subject of that certificate, as in `CN=ann,O=Example` (RFC 2253). */
+  /** The whole subject of the remote certificate, as in `CN=ann,O=Example` (RFC 2253). */
   readonly subject?: string;
 }
 
@@ -60,7 +60,10 @@ export interface ByteSocket {
   readonly copiesOnWrite?: boolean;
   /** If this returns true, written buffers may be reused even though bytes are still queued. */
   hasCopiedAll?(): boolean;
-  /** True if the queued bytes are on their way to the system, and do not wait for the reader. */
+  /**
+   * True if the queued bytes wait only to be passed to the operating system, and not for the peer
+   * to read.
+   */
   isKeepingUp?(): boolean;
   /** Sets the handler. Must be called in the event-loop iteration that delivered the socket. */
   attach(handler: SocketHandler): void;
@@ -71,13 +74,13 @@ export interface ByteSocket {
   write(bytes: Uint8Array): boolean;
   /** Bytes that are queued, and not passed to the operating system yet. */
   queuedBytes(): number;
-  /** Stops and restarts delivery of data. */
+  /** Stops the calls of `onData` until `resume`. */
   pause(): void;
   resume(): void;
   /** Sends what is queued, then closes. */
   end(): void;
   /**
-   * Like `end`, but does not wait for the peer to close too. Only a socket needs this whose
+   * Like `end`, but does not wait for the peer to close too. A socket must implement this if its
    * `queuedBytes()` can be 0 before the operating system has all output; see `closeWhenSent`.
    */
   destroyWhenSent?(): void;

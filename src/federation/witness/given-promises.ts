@@ -33,7 +33,7 @@ export class GivenPromises {
     this.problem = new Problem(context, "the primary has no lease at the witness");
   }
 
-  /** True while a promise in this standby's log binds it. */
+  /** True while this standby's last promise not to take over has not expired. */
   get isPromised(): boolean {
     const { state, now } = this.#context;
     if (state.shared === undefined || state.isPrimary) return false;
@@ -52,7 +52,7 @@ export class GivenPromises {
     if (isServing) this.#servedMs = this.#promisedMs;
   }
 
-  /** Answers the primary's request for a promise. A text refuses it. */
+  /** Answers the primary's request for a promise. A string as the result is a refusal's reason. */
   give(
     claim: Claim | undefined,
     { site, isServing }: PromiseRequest,
@@ -100,8 +100,9 @@ export class GivenPromises {
   }
 
   /**
-   * When this member started, or saw the present term begin. It may not know the promises before
-   * that time, because they are in a snapshot, or the members that had them were rolled back.
+   * When this member first saw the current Raft term since its start. The member must assume that a
+   * promise was given at that time. It may not know of earlier promises: they may be in a snapshot,
+   * or the members that had them may have been rolled back.
    */
   #termSinceMs(): number {
     const { host, now } = this.#context;

@@ -49,7 +49,10 @@ export class HeldPromises {
   readonly #lease: WitnessLease;
   readonly #verification: Verification;
   readonly #fencing: Fencing;
-  /** The verification for which the promises count. Null while this member does not ask. */
+  /**
+   * The `Verification.proof` that this member had when it began to ask for promises. The promises
+   * count only while that proof is still current. Null while this member does not ask.
+   */
   #proof: object | null = null;
   #promises: readonly SitePromise[] = [];
 

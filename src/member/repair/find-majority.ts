@@ -160,8 +160,8 @@ function* compare(
   const gaps = isPlanned ? "unreadable" : [];
   const query = { clusterId: reporter.clusterId, revision, gaps, timeoutMs } as const;
   const others = members.filter((member) => member !== own);
-  // A member without data has nothing that copies could outvote. And without this member, the
-  // others may be too few ever to confirm a copy.
+  // Unconfirmed copies of a database count towards the majority if this member has no data that
+  // they could overrule. Without this member, the others may be too few ever to confirm a copy.
   const countsCopies = isRequested || isPlanned;
   // etcd refuses a revision that it has not applied yet.
   yield* routine.sleep(config.heartbeatIntervalMs);
@@ -180,7 +180,10 @@ function* compare(
   return majority === null ? whyNoMajority(members, hashes) : { ...view, own, majority };
 }
 
-/** The confirmation of a copy can need this member's hash, so waiting may never help. */
+/**
+ * Explains why there is no healthy majority. If an unconfirmed copy is the cause, it names a
+ * remedy: the confirmation can need this member's hash, so waiting may never help.
+ */
 function whyNoMajority(members: readonly ClusterMember[], hashes: readonly MemberHash[]): string {
   const agreeing = healthyMajority(members, hashes, { countsCopies: true });
   const copy = agreeing?.find(({ reporter }) => reporter?.isCopy === true);

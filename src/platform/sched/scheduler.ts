@@ -47,8 +47,8 @@ export const WATCH_SLICE_MS_MAX = 10;
 const NO_GROWTH: Growth = { shareOfWait: 0, sliceMsMax: 0 };
 
 /**
- * Under load an iteration is long, and a fixed slice would be a twentieth of it: lists would crawl,
- * and a watcher that is behind would never catch up.
+ * The priorities whose slices grow. Under load an iteration is long, and a fixed slice would be a
+ * twentieth of it. Lists would be very slow, and a watcher that is behind would never catch up.
  */
 const GROWTH: Partial<Record<Priority, Growth>> = {
   bulk: { shareOfWait: 1 / 3, sliceMsMax: GROWN_SLICE_MS_MAX },
@@ -152,7 +152,10 @@ export class Scheduler {
   #parent: Scheduler | null = null;
   #isStopped = false;
 
-  /** See `Platform.isNetworkBehind`. While it returns true, most slices begin later. */
+  /**
+   * While `isNetworkBehind` returns true, each slice is delayed by up to `PACE_MS_MAX`, except the
+   * slices of "apply" and "liveness". See `Platform.isNetworkBehind`.
+   */
   constructor(clock: Clock, isNetworkBehind?: () => boolean) {
     this.#clock = clock;
     const paced = isNetworkBehind && pacedDefer(clock, isNetworkBehind);
@@ -211,7 +214,7 @@ export class Scheduler {
     this.add({ step });
   }
 
-  /** A scheduler on the same time budget that can be stopped by itself, as for one replica. */
+  /** Creates a scheduler that shares this time budget, but can be stopped separately. */
   scope(): Scheduler {
     const child = new Scheduler(this.#clock);
     child.#lanes = this.#lanes;

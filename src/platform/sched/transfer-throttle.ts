@@ -3,7 +3,7 @@ import { POLL_MS } from "./retry.ts";
 
 /** The part of the time that a transfer gets at least, while the member has other work. */
 const SHARE = 0.3;
-/** Beyond that, a transfer takes the event loop's idle time, and leaves this part for bursts. */
+/** The fraction of the time that stays idle for bursts when a transfer takes more than SHARE. */
 const IDLE_RESERVE = 0.15;
 /** The idle time is measured over this many ms, which span many slices and requests. */
 const IDLE_WINDOW_MS = 50;
@@ -12,7 +12,10 @@ const IDLE_WINDOW_MS = 50;
  * runs alongside fast writes, and pauses while they queue behind a slow sync or garbage collection.
  */
 const WRITE_AGE_FACTOR = 10;
-/** The longest such delay. Writes may be waiting for the very member that receives the transfer. */
+/**
+ * The longest delay of a slice for pending writes. Those writes may be waiting for the member that
+ * receives the transfer.
+ */
 const LATE_MS_MAX = 250;
 /** The longest pause after a slow slice, as on a stuck disk. Receivers time out after 30 s. */
 const REST_MS_MAX = 250;
@@ -23,13 +26,13 @@ const ALONE_MS = 0.05;
 /** A member counts as busy for this long after a request, so also in the gaps between them. */
 const BUSY_MS = 20;
 
-/** A member's progress. The entries between the two indexes are pending writes. */
+/** A member's progress. The entries after `appliedIndex`, up to `lastIndex`, are pending writes. */
 export interface Writes {
   readonly appliedIndex: number;
   readonly lastIndex: number;
   /**
-   * Counts the member's reads. Without it, any other work in the event loop is taken for reads,
-   * also the sending of the transfer's own bytes.
+   * The number of reads that the member has had so far. If it is absent, the throttle treats all
+   * other work in the event loop as reads, even the sending of the transfer's own bytes.
    */
   readonly reads?: number;
 }
@@ -53,7 +56,7 @@ export class TransferThrottle {
   /** The count of reads, and when it was last seen to change. */
   #reads: number | undefined;
   #readMs = 0;
-  /** The present part of the time for the transfer, from SHARE to 1. */
+  /** The fraction of the event loop's time that the transfer may use now, from SHARE to 1. */
   #share = SHARE;
   /** When the current window of `#adjustShare` began, and the clock's idle time then. */
   #window: { readonly atMs: number; readonly idleMs: number } | null = null;

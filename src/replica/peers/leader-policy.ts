@@ -172,8 +172,9 @@ export class LeaderPolicy {
   }
 
   /**
-   * A leader with a stuck disk applies nothing and expires no lease, so any voter is better, an
-   * etcd member too. The back-off therefore only orders the voters that have the longest log.
+   * Transfers the leadership to the best of `successors`. A leader with a stuck disk applies
+   * nothing and expires no lease, so any voter is better, an etcd member too. The back-off
+   * therefore only orders the voters that have the longest log.
    */
   #leaveStuckDisk(successors: readonly bigint[]): void {
     const nowMs = this.#nowMs;
@@ -257,7 +258,7 @@ export class LeaderPolicy {
     });
   }
 
-  /** A reason against member `id` that needs no request, or null. */
+  /** Why member `id` cannot lead, as far as this member knows without asking it; or null. */
   #knownProblem(id: bigint, nowMs: number): string | null {
     const pauseMs = this.#backoff.remainingMs(id, nowMs);
     if (pauseMs > 0) {
@@ -272,7 +273,10 @@ export class LeaderPolicy {
     return (group().matchOf(id) ?? 0) < this.#earlierCommitIndex ? "its log is behind" : null;
   }
 
-  /** A problem that the leader has too, such as a third member that is down, does not count. */
+  /**
+   * Why a voter cannot lead according to its own response, or null. A problem that the leader has
+   * too, such as a third member that is down, does not count.
+   */
   #reportedProblem({ status, body }: PeerResponse): string | null {
     // etcd lacks the route, so only Raft's progress speaks for an etcd member.
     if (status === 404) return null;
@@ -280,7 +284,10 @@ export class LeaderPolicy {
     return firstExcept(readProblems(body), this.#options.check().problems());
   }
 
-  /** Health comes before priority: a voter must not lead if it would have to give way again. */
+  /**
+   * Why a voter is too slow to lead, or null. Health comes before priority: a voter must not lead
+   * if it would have to give way again.
+   */
   #delayProblem(delayMs: number | null, leaderDelayMs: number): string | null {
     if (delayMs === null || !this.#isMuchSlower(delayMs, leaderDelayMs)) return null;
     return `it is slow, with delays of up to ${Math.round(delayMs)} ms`;

@@ -37,7 +37,7 @@ export interface RemoteLeasesOptions {
   readonly isPrimary: () => boolean;
   /** The pool in which the transport keeps a connection to member `id` open. */
   readonly poolOf: (id: bigint) => IdleConnections | undefined;
-  /** Lets the leader refuse a member with another history. */
+  /** The header fields by which the leader can refuse a member with another history. */
   readonly historyFields: () => readonly HeadField[];
   readonly timeoutMs: number;
   readonly electionTimeoutMs: number;
@@ -53,7 +53,7 @@ interface Sending {
 /** Forwards renewals and TTL queries to the leader's peer URLs, retrying until the timeout. */
 export class RemoteLeases implements LeaseKeeper {
   readonly #options: RemoteLeasesOptions;
-  /** For the URLs to which the transport has no open connection. */
+  /** This object's own connections, for peer URLs to which the transport has no open connection. */
   readonly #pool: IdleConnections;
   readonly #answerMs: number;
   #tries = 0;

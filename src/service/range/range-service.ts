@@ -167,7 +167,7 @@ export class RangeService {
     return true;
   }
 
-  /** Answers a RangeStream, chunk by chunk as the reader takes them. Borrows as `range` does. */
+  /** Answers a RangeStream as fast as the client reads. Keeps nothing of `request`'s bytes. */
   rangeStream(callId: CallId, request: RangeRequest, maxRequestBytes: number): void {
     const revision = this.#revisionOf(callId, request);
     if (typeof revision !== "number") {
@@ -447,7 +447,10 @@ export class RangeService {
     return null;
   }
 
-  /** Returns a function that queues the call until so many bytes are free, or refuses the call. */
+  /**
+   * Returns the `onMemoryShort` callback of a call. The callback queues the call until the given
+   * number of bytes is free, and `retry` then runs. A call that cannot be queued is refused.
+   */
   #waiter(callId: CallId, request: RangeRequest, retry: Retry, earlier?: MemoryWait) {
     return (bytes: number): void => {
       const requestBytes = request.key.length + request.rangeEnd.length;

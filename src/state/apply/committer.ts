@@ -16,16 +16,18 @@ import type { Wal } from "../../storage/wal/types.ts";
 export const MAINTAIN_BYTES = 256 * 1024;
 
 /**
- * On a slow disk, commits are at least this many syncs apart, so that their three syncs take a
- * tenth of the disk's time. The upper bound keeps the replay after a crash short.
+ * On a slow disk, the default interval between commits is the duration of this many syncs. The
+ * three syncs of a commit then take a tenth of the disk's time.
  */
 const INTERVAL_SYNCS = 30;
+/** The longest default interval between commits. It keeps the replay after a crash short. */
 const INTERVAL_MS_MAX = 5000;
 /** Writes have paused after the time of this many syncs. A write itself may wait for two. */
 const PAUSE_SYNCS = 4;
 /**
- * The commits of maintenance grow by their usual size for each `syncMs` that a sync costs. Each
- * such step needs `bytes` of the batch's memory account.
+ * How the commits of compaction and defragmentation grow on a slow disk. Their size is multiplied
+ * by the duration of a sync divided by `syncMs`. The factor is at most `max`, and at most
+ * `CommitLimits.openBytesMax` divided by `bytes`.
  */
 const BACKGROUND_SCALE = { syncMs: 2, bytes: 16 * 1024 * 1024, max: 4 } as const;
 
@@ -34,8 +36,9 @@ const NOTHING_APPLIED: ConsistentIndex = { index: 0, term: 0 };
 /** Thresholds for committing a batch, set by the operator. COMMIT_BYTES_MAX applies as well. */
 export interface CommitLimits {
   /**
-   * Age of the oldest change in the batch, ms. With 0 it is COMMIT_INTERVAL_MS, and the batch is
-   * also committed as soon as nothing was written between two ticks. Slow syncs lengthen both.
+   * The batch is committed when its oldest change has this age. 0 selects COMMIT_INTERVAL_MS, and
+   * also commits the batch when writes pause for a tick. With 0, a slow disk lengthens both the
+   * interval and the required pause.
    */
   readonly intervalMs: number;
   readonly ops: number;
@@ -82,7 +85,10 @@ export class Committer {
   isSealed = false;
   /** Set by the applier when a time slice ends with part of an entry's changes in the batch. */
   hasPartialEntry = false;
-  /** Also true between two requests of one entry of a federation, where a commit is allowed. */
+  /**
+   * True while an entry is partly applied. Unlike `hasPartialEntry`, it is also true between two
+   * requests of one entry of a federation, where a commit is allowed.
+   */
   isMidEntry = false;
   /** Writes state that changes with most entries into the batch, just before each commit. */
   beforeCommit: (() => void) | null = null;

@@ -35,8 +35,9 @@ export function confirmationValidMs(electionTimeoutMs: number): number {
 }
 
 /**
- * The time that a new leader adds to each lease. It was elected after the old leader's last
- * confirmed round began, so this covers all renewals of that leader, even after an early election.
+ * The time that a new leader adds to each lease. The old leader may renew leases for
+ * `confirmationValidMs` after its last confirmed read round began. The new leader was elected after
+ * that round began, even in an early election, so the extension covers all those renewals.
  */
 export function promotionExtensionMs(electionTimeoutMs: number): number {
   return Math.max(electionTimeoutMs, LEADER_OVERLAP_MS);

@@ -43,7 +43,7 @@ export class FloodGuard {
   readonly #nowMs: () => number;
   /** The resets that silence has earned; see `BACKLOG_SILENCE_MS`. */
   #backlogResets = 0;
-  /** How many streams have ended without a reset by the peer, which may still be on its way. */
+  /** The number of closed streams for which a reset by the peer may still arrive. */
   #crossingResets = 0;
 
   constructor(nowMs: () => number, trustsPeer = false) {
@@ -75,14 +75,22 @@ export class FloodGuard {
     this.#backlogResets = Math.min(this.#backlogResets + earned, limits.STREAMS_HARD_MAX);
   }
 
-  /** True if the peer's reset of a young stream is free, because it may come from a backlog. */
+  /**
+   * Call when the peer resets a stream soon after opening it. Returns true if the reset does not
+   * count as part of a flood, because it may have been delayed by an outage. That uses up one of
+   * the resets that `received` has allowed.
+   */
   excusesEarlyReset(): boolean {
     if (this.#backlogResets === 0) return false;
     this.#backlogResets -= 1;
     return true;
   }
 
-  /** True if the peer's reset of a closed stream is free, because it may have crossed the end. */
+  /**
+   * Call when the peer resets a closed stream. Returns true if the reset does not count as part of
+   * a flood, because the peer may have sent it before it saw the stream end. That uses up one of
+   * the resets that `expectLateReset` has allowed.
+   */
   excusesLateReset(): boolean {
     if (this.#crossingResets === 0) return false;
     this.#crossingResets -= 1;

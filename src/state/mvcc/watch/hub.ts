@@ -20,7 +20,7 @@ export interface WatchHubOptions {
   readonly hashSeed: number;
   /** Called whenever there is work for `stepLive` or `stepOthers`. */
   readonly onWork: () => void;
-  /** Without it, live watchers share a wait for the disk to its end. */
+  /** The clock for `SHARED_WAIT_MS`. Without it, live watchers share a wait until it ends. */
   readonly clock?: Pick<Clock, "startTimer">;
 }
 
@@ -204,7 +204,10 @@ export class WatchHub {
     return isBusy || this.#stepResuming() || this.#catchUp.stepNear(nowMs);
   }
 
-  /** Resumes a batch of parked watchers, and assigns a batch. Returns false if none is resumed. */
+  /**
+   * Resumes some parked watchers, and then assigns some arrivals to the live group or to catch-up.
+   * Returns false if nothing was queued for resumption.
+   */
   #stepResuming(): boolean {
     if (!this.#stepQueue(this.#resuming, this.#resumeOne)) return false;
     this.#assignArrivals();
