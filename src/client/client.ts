@@ -79,8 +79,7 @@ export interface ClientOptions {
   /**
    * Default timeout of all calls except watches, in ms; `Infinity` for none. Without it, a call
    * fails after `connectTimeoutMs` if no endpoint can be reached, and after 30 s if no member
-   * responds. The 30 s do not apply to streams, `compact`, `defragment`, `hash`, `hashKv` and
-   * `call`.
+   * responds. The 30 s do not apply to streams, `compact`, `defragment`, hashes and `call`.
    */
   readonly timeoutMs?: number;
   /** How long a connection may take to open, in ms. Default: 5000. */

@@ -58,6 +58,7 @@ const resuming = (client: Client) =>
 
 for (const [what, start, workMs, attempts] of [
   ["a hash", hash, 25_000, 1],
+  ["a hash of shards", (client: Client) => client.shards.keyHash(), 25_000, 1],
   ["a hash", hash, 100_000, 3],
   ["a watch from the past", history, 25_000, 1],
   ["a watch from the past", history, 100_000, 3],

@@ -161,7 +161,9 @@ export class Kv {
     try {
       return await this.#put(keyBytes, bytes, { ...others, lease: id });
     } catch (error) {
-      // After a timeout or cancellation, revoke the lease in the background.
+      // If the put was applied, a revocation would delete the key before its time.
+      if (error instanceof EtcdError && error.mayHaveApplied) throw error;
+      // If the put never reached a member, the lease is revoked in the background.
       const isRefused = error instanceof EtcdError && error.isEtcd;
       const limits = isRefused ? call : { timeoutMs: ttl * MS_PER_S };
       // If the revocation fails too, the lease expires.

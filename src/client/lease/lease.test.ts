@@ -137,12 +137,13 @@ test("put with a ttl has a lease of its own, which goes when the put is refused"
   const seen = cluster.seen.find(({ path }) => path.endsWith("/Put"))!.message;
   assert.equal(decodePutRequest(seen, 0, seen.length).lease, ID);
   cluster.servers[0]!.behaviour = (call) => {
-    if (call.path.endsWith("/Put")) call.connection.fail(call.streamId, 8, "etcdserver: no");
+    if (call.path.endsWith("/Put"))
+      call.connection.fail(call.streamId, 8, "etcdserver: too many requests");
     else grants(call);
   };
   const refused = outcome(client.kv.put("k", "v", { ttl: 5 }));
   await cluster.run();
-  assert.match(refused.state!, /etcdserver: no/);
+  assert.match(refused.state!, /etcdserver: too many requests/);
   assert.equal(cluster.seen.at(-1)!.path, `${LEASE}LeaseRevoke`);
   const both = outcome(client.kv.put("k", "v", { ttl: 5, lease: 3n }));
   await cluster.run();
@@ -150,7 +151,7 @@ test("put with a ttl has a lease of its own, which goes when the put is refused"
   client.close();
 });
 
-test("a put with a ttl that times out fails without waiting for the revocation", async () => {
+test("a put with a ttl keeps its lease if it may have been applied", async () => {
   const { cluster, client } = await rig();
   const [server] = cluster.servers;
   const grants = member(() => 6);
@@ -164,8 +165,7 @@ test("a put with a ttl that times out fails without waiting for the revocation",
   assert.match(inDoubt.state!, /^Unavailable/);
   server!.up = true;
   await cluster.advance(4000);
-  assert.equal(cluster.seen.at(-1)!.path, `${LEASE}LeaseRevoke`);
-  // Nor does it stay when the caller has enough of it.
+  assert.equal(cluster.seen.at(-1)!.path, "/etcdserverpb.KV/Put", "after a lost connection");
   server!.behaviour = (call) => (call.path.endsWith("/Put") ? silent() : grants(call));
   const ending = new AbortController();
   const ended = outcome(client.kv.put("k", "v", { ttl: 5, signal: ending.signal }));
@@ -173,7 +173,7 @@ test("a put with a ttl that times out fails without waiting for the revocation",
   ending.abort();
   await cluster.run();
   assert.match(ended.state!, /^Canceled/);
-  assert.equal(cluster.seen.at(-1)!.path, `${LEASE}LeaseRevoke`);
+  assert.equal(cluster.seen.at(-1)!.path, "/etcdserverpb.KV/Put", "after a cancellation");
   client.close();
 });
 
@@ -182,8 +182,7 @@ test("a refused put with a ttl waits for the revocation only until its timeout",
   const grants = member(() => 6);
   cluster.servers[0]!.behaviour = (call) => {
     const { connection, streamId, path } = call;
-    if (path.endsWith("/Put"))
-      connection.fail(streamId, 8, "etcdserver: mvcc: database space exceeded");
+    if (path.endsWith("/Put")) connection.fail(streamId, 7, "etcdserver: permission denied");
     else if (!path.endsWith("/LeaseRevoke")) grants(call);
   };
   const ending = new AbortController();
@@ -193,8 +192,8 @@ test("a refused put with a ttl waits for the revocation only until its timeout",
   await cluster.run();
   ending.abort();
   await cluster.advance(2000);
-  assert.match(ended.state!, /^NoSpace/);
-  assert.match(limited.state!, /^NoSpace/);
+  assert.match(ended.state!, /^PermissionDenied/);
+  assert.match(limited.state!, /^PermissionDenied/);
   client.close();
 });
 

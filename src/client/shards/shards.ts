@@ -129,7 +129,8 @@ export class Shards {
 
   /** Hashes all current keys with their values, revisions and leases, to verify a backup. */
   async keyHash(options: CallOptions = {}): Promise<HashKvResult> {
-    const reply = await this.#call("KeyHash", "read", new Uint8Array(0), options);
+    const method = { path: "/skeinpb.Shards/KeyHash", policy: "read", isSlow: true } as const;
+    const reply = await this.#rpc.unary(method, new Uint8Array(0), options);
     const response = decodeHashKVResponse(reply, 0, reply.length);
     return withJson({ ...response, header: headerOf(response) });
   }
