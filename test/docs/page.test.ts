@@ -48,6 +48,12 @@ test("every tested page has steps", () => {
   for (const page of testedPages()) assert.notEqual(stepsOf(read(page)).length, 0, page);
 });
 
+test("the front page's test has each command that the README names in a sentence", () => {
+  const script = read("test/docs/front-page.md").replaceAll("$", "");
+  const commands = read("README.md").match(/(?<=`)(npm|node_modules\/[^ `]+) [^`]+(?=`)/g)!;
+  for (const command of commands) assert.ok(script.includes(command), command);
+});
+
 test("an up-to-date translation has the same steps as its original", () => {
   const steps = (page: string) => stepsOf(read(page)).map((step) => ({ ...step, line: 0 }));
   for (const { page, isStale } of translations(ROOT)) {

@@ -18,7 +18,7 @@ const OPTIONS = { only: { type: "string" }, package: { type: "string" } } as con
 
 /** The pages that have the marker, as paths from the root. */
 export function testedPages(): string[] {
-  const pages = globSync(["*.md", "docs/**/*.md", REMEDIES], { cwd: ROOT }).sort();
+  const pages = globSync(["*.md", "docs/**/*.md", "test/docs/*.md"], { cwd: ROOT }).sort();
   return pages.filter((page) => MARKER.test(readFileSync(path.join(ROOT, page), "utf8")));
 }
 

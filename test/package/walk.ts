@@ -7,7 +7,11 @@ import { cleanEnv, ROOT } from "../integration/program.ts";
 import { runInNamespaces, whyNoNamespaces } from "../namespaces.ts";
 import { output } from "./programs.ts";
 
-const PAGES = ["README.md", "docs/tutorial/install.md", "docs/tutorial/first-service.md"];
+const PAGES = [
+  "test/docs/front-page.md",
+  "docs/tutorial/install.md",
+  "docs/tutorial/first-service.md",
+];
 /** A command by which a page installs a package from the registry. */
 const DOWNLOAD = /(?<=^npm install )\w[\w-]*$/gm;
 
