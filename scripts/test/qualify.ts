@@ -1,11 +1,12 @@
 /**
  * `npm run qualify`: runs the long suites that have no row in test/RESULTS.md yet, and adds their
  * rows. `npm run qualify -- SUITE...` runs these suites, also if they have a row.
- * See docs/internals/releasing.md.
+ * With `--smallest`, they run at the size `ci`. See docs/internals/releasing.md.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
 import path from "node:path";
+import { parseArgs } from "node:util";
 import { ORACLE_MODULES } from "../../test/compat/oracles/oracles.ts";
 import { install, PACKAGES } from "../../test/compat/programs/install.ts";
 import { mapConcurrently, runJob } from "./job.ts";
@@ -23,7 +24,7 @@ const TIMEOUT_MINUTES: Readonly<Record<Lane, number>> = {
   simulation: 10,
   deterministic: 60,
   shared: 45,
-  alone: 60,
+  alone: 90,
 };
 
 /** Without names, the runs that have no row. @throws Error for an unknown name. */
@@ -108,8 +109,12 @@ function installPrograms(): void {
   for (const packages of Object.values(PACKAGES)) install(packages);
 }
 
-async function main(names: readonly string[]): Promise<number> {
-  const runs = selectRuns(names, readResults(ROOT));
+async function main(args: string[]): Promise<number> {
+  const options = { smallest: { type: "boolean" } } as const;
+  const { values, positionals: names } = parseArgs({ args, options, allowPositionals: true });
+  const runs = selectRuns(names, readResults(ROOT)).map((run): Run =>
+    values.smallest ? { ...run, size: "ci", amount: "" } : run,
+  );
   const commit = cleanCommit(ROOT);
   mkdirSync(path.join(ROOT, LOG_DIR), { recursive: true });
   if (names.length === 0) installPrograms();

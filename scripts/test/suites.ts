@@ -90,7 +90,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     options: "--only REGEX, --jobs N, --etcd, --record",
     needs: ["oracles", "namespaces"],
     ci: "always",
-    release: { size: "full", lane: "alone", minutes: 32 },
+    release: { size: "full", lane: "alone", minutes: 50 },
   },
   package: {
     proves: "a release is built; its tarball and its executable are installed and used",

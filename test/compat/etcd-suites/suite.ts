@@ -1,6 +1,5 @@
 /** Runs etcd's own black-box tests against this checkout. README.md explains the options. */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { mapConcurrently } from "../../../scripts/test/job.ts";
@@ -21,11 +20,8 @@ const FLAKY_TESTS = path.join(import.meta.dirname, "flaky-tests.txt");
 const CI_TESTS = path.join(import.meta.dirname, "ci-tests.txt");
 const LOG_DIR = path.join(import.meta.dirname, "../../../.cache/etcd-suites");
 
-/**
- * Tests at a time. Each needs a core: many have a time limit of their own, and use half of it as
- * CPU time. In CI, other suites run beside them.
- */
-const JOBS = { ci: 1, full: availableParallelism() } as const;
+/** Tests at a time. Many have a time limit of their own, and can miss it beside another test. */
+const JOBS = 1;
 /** Time limit of a test. The slowest need 200 s; a wait for a missing log line never ends. */
 const TIMEOUT_SECONDS = { ci: 120, full: 400 } as const;
 /** Sum of the recorded durations in CI's sample. */
@@ -35,11 +31,6 @@ const CI_TEST_SECONDS_MAX = 30;
 /** Tests that assert a latency, or race against a sleep, a TTL or an election. Never in CI. */
 const TIMING_SENSITIVE =
   /Delay|Timeout|Expire|Lease|MaxStreams|Graceful|Failover|Corrupt|Recover|Leader|Concurrent|Consisten|NoQuorum|NoErrorLogs|Issue|Reproduce|V3Elect|V3Lock|Campaign|Reconfig|MemberRe|MemberDown|Upgrade|common\/Test(Watch|MemberAdd)/;
-/**
- * Tests that allow a watch 150 ms, or a proxy about 2.5 s for its start. A test of a cluster can
- * occupy all cores, so these run after the others, one at a time.
- */
-const RUNS_ALONE = /TestWatchDelay|TestGrpcProxyAutoSync/;
 /** Lines from the end of a failed test's log that CI prints, as its files are not kept. */
 const CI_LOG_LINES = 60;
 
@@ -64,7 +55,7 @@ interface Result {
 /** Counts the tests that passed, and as failures those that contradict expected-failures.txt. */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const { values } = parseArgs({ args: [...args], options: OPTIONS });
-  const jobs = positiveInteger("--jobs", values.jobs ?? JOBS[size]);
+  const jobs = positiveInteger("--jobs", values.jobs ?? JOBS);
   const timeoutMs = 1000 * positiveInteger("--timeout", values.timeout ?? TIMEOUT_SECONDS[size]);
   if (values.etcd && values.record) throw new Error("--record is for Skein; leave out --etcd");
   const all = listTests();
@@ -80,10 +71,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   try {
     const runOne = (test: string): Promise<Result> =>
       runTest(sandbox, test, timeoutMs, races.get(test));
-    const shared = tests.filter((test) => !RUNS_ALONE.test(test));
-    const alone = tests.filter((test) => RUNS_ALONE.test(test));
-    const results = await mapConcurrently(shared, jobs, runOne);
-    results.push(...(await mapConcurrently(alone, 1, runOne)));
+    const results = await mapConcurrently(tests, jobs, runOne);
     // Before the retries, so that a test which needs one stays out of CI.
     if (values.record) record(readDurations(all), results);
     let repeats = 0;
