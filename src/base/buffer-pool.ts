@@ -38,7 +38,10 @@ export class BufferPool {
   readonly #freeBytesMax: number;
   /** By the capacity of their buffers. */
   readonly #classes = new Map<number, SizeClass>();
-  /** The free buffers of all classes. One that was free twice would get two owners. */
+  /**
+   * The free buffers of all size classes. The set detects a buffer that is returned twice, which
+   * would later get two owners.
+   */
   readonly #allFree = new Set<ArrayBufferLike>();
   #trimmedMs = 0;
   /** The bytes that found the pool full since the last trim. */

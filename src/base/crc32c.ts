@@ -4,7 +4,10 @@ const POLYNOMIAL = 0x82f63b78;
 /** Bytes per step of the main loop; one table of 256 words for each (slicing by 16: 16 KiB). */
 const SLICES = 16;
 
-/** Filled at the first checksum, which takes some milliseconds that most clients need not pay. */
+/**
+ * The CRC lookup tables. They are filled only when the first checksum is computed, because filling
+ * takes some milliseconds and most clients compute none.
+ */
 const TABLES = new Int32Array(SLICES * 256);
 /** Table `TN` is for a byte followed by N more in its step. Separate names avoid offset adds. */
 const [T0, T1, T2, T3, T4, T5, T6, T7, T8, T9, T10, T11, T12, T13, T14, T15] = Array.from(

@@ -31,7 +31,7 @@ const COUNT_MIN = { median: 4, p99: 500, recovery: 20 } as const;
 const START_SYNCS = 30;
 const SHOW_DISK_LOAD = { program: "vmstat", words: ["1", "5"] };
 const DAY_MS = 86_400_000;
-/** How long before its expiry a certificate is reported. A month allows for a planned change. */
+/** The doctor reports a certificate this long before it expires. A month is time to renew it. */
 const EXPIRY_MS = { warning: 30 * DAY_MS, critical: 7 * DAY_MS } as const;
 /** kubeadm's names for certificates, by their use or, for a client, by their subject. */
 const KUBEADM_NAMES: ReadonlyMap<string, string> = new Map([

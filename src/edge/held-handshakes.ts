@@ -6,7 +6,8 @@ const PREFACE_BYTES = 24;
 const FRAME_HEADER_BYTES = 9;
 const FRAME_TYPE_HEADERS = 1;
 /**
- * A connection that sends more is passed to the server at once. A handshake has about 100 bytes.
+ * The most input that is buffered for a held connection. A connection that sends more is passed to
+ * the server at once. A handshake has about 100 bytes.
  */
 const HELD_BYTES_MAX = 512;
 

@@ -128,7 +128,8 @@ export class LessorDuty {
     if (state.appliedSequence < this.#barrier.sequence) return;
     this.#barrier = null;
     assert(state.stored === null || state.isPrimary, "federation: a standby would expire leases");
-    // A deposed leader of the previous primary renews for at most its own election timeout.
+    // Extend the leases for the previous primary too. Its deposed leader may have gone on renewing
+    // them, for at most its own election timeout.
     const previousMs = 1000 * (state.shared?.epochs.at(-2)?.ttlMinSeconds ?? 0);
     lessor.promote(Math.max(promotionExtensionMs(config.electionTimeoutMs), previousMs), now());
   }

@@ -16,7 +16,10 @@ const REMOVED_MAX = 32;
  */
 export const VACANT = 2 ** 32;
 
-/** A standby waits for a whole promise after each start, so a long TTL must not prolong that. */
+/**
+ * The longest duration of a standby's promise not to take over. A standby cannot take over for one
+ * such duration after each start, so it must stay short even if the witness's TTL is long.
+ */
 const PROMISE_MAX_MS = 10_000;
 
 /** The fields that tell a cluster from other clusters, and from its own copies. */

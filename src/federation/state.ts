@@ -49,9 +49,12 @@ export interface StateHost {
   /** A request reached this cluster's log while it was not the primary. It has no effect. */
   refused(data: Uint8Array): void;
   progressed(progress: pb.Progress): void;
-  /** This cluster's log has a promise not to take over. `isServing` is that of its request. */
+  /**
+   * Called when a promise not to take over is applied. `isServing` is true if the primary was
+   * serving when it asked for the promise.
+   */
   promised(isServing: boolean): void;
-  /** This cluster's log has the intent to swap the witness's record. */
+  /** Called when an intent is applied: the entry that announces a swap of the witness's record. */
   intended(): void;
   /** A control entry of this cluster's log was applied. */
   changed(data: Uint8Array): void;
@@ -151,7 +154,7 @@ export class FederatedState {
     // The standbys accept every control entry of the primary, even one that has no effect there.
     if (isPrimary) yield* this.#accept({ ...position, data }, run);
     if (change.case === "init") return yield* this.#init(position, change.value);
-    // These two count in any epoch, because their proposer acts as soon as they are applied.
+    // Promises and intents count in any epoch, because their proposer acts once they are applied.
     if (change.case === "promise") return this.#host.promised(change.value);
     if (change.case === "intent") return this.#host.intended();
     if (stored === null || epoch !== (this.epoch?.number ?? 0)) return;

@@ -34,7 +34,10 @@ export interface Plan {
    * this cluster as the primary.
    */
   readonly swap: { readonly witness: Witness; readonly seen: WitnessState } | null;
-  /** True if the old primary has stepped down for this cluster, and so relies on no promise. */
+  /**
+   * True if the old primary has stepped down for this cluster. The takeover then need not wait for
+   * this cluster's promises to expire.
+   */
   readonly isSwitchover?: boolean;
 }
 
@@ -279,10 +282,14 @@ export class Takeover {
     return objection ?? this.#rosterObjection(record) ?? plan;
   }
 
-  /** The primary asks only the standbys of the roster for promises, so no other may take over. */
+  /**
+   * Why the witness's roster forbids this cluster to take over, or null. Only the standbys in the
+   * roster may take over, because the primary asks no others for promises.
+   */
   #rosterObjection({ roster, epoch, primary }: WitnessRecord): string | null {
     const own = this.#context.ownSite();
-    // This cluster is the record's primary, and has stepped down. So no member relies on promises.
+    // The record's own primary may take over again: it has stepped down, so it relies on no
+    // promise.
     if (primary === own.id && epoch === this.#context.state.epoch!.number) return null;
     if (roster === undefined || roster.standbys.some((site) => isSameCluster(site, own)))
       return null;

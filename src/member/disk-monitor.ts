@@ -113,7 +113,8 @@ export class DiskMonitor {
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
     this.#checkReads();
     const ageMs = this.#ageMs();
-    // `LeaderPolicy` acts sooner, but only on writes of the Raft log.
+    // Give up the leadership on a hung disk. `LeaderPolicy` does so sooner, but it watches only the
+    // writes of the Raft log.
     if (this.#isHung() && !this.#isHandingOver) {
       this.#isHandingOver = true;
       this.#replica.handOver(() => (this.#isHandingOver = false));

@@ -128,8 +128,8 @@ export class StartSequence {
   }
 
   /**
-   * Repairs the damage that an earlier run has marked. Returns true if a planned repair has to
-   * wait, as when another member has failed since. The quorum may then need this member.
+   * Repairs the damage that an earlier run has marked. Returns true if a planned repair is
+   * postponed, for example because another member has failed and the quorum may need this one.
    */
   *#repairPending(): Steps<boolean> {
     const { platform, config } = this.#options;

@@ -5,7 +5,7 @@ import type { ByteSocket, TlsUse } from "./network.ts";
 /** The client and metrics listeners share one set of certificates; peers have another. */
 export type TlsRole = "client" | "peer";
 
-/** Is told that a limit on handshakes or records has slowed or closed a connection. */
+/** Called when a limit on TLS handshakes or TLS records has slowed or closed a connection. */
 export type OnTlsLimit = (limit: string, remoteAddress: string) => void;
 
 /** The certificates and checks of one role (etcd's `TLSInfo`). An absent or empty field is off. */

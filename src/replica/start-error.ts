@@ -24,8 +24,9 @@ export class DamageError extends StartError {
 }
 
 /**
- * A running member stops for a page that fails its checksum. It has seen that the other members
- * agree with all that it can still read, so their copies count for its repair.
+ * Stops a running member for the repair of a page that fails its checksum. The member has checked
+ * that the others agree with all data that it can still read. So members with a copied database
+ * count towards the majority for this repair.
  */
 export class PlannedRepairError extends DamageError {
   constructor(message: string) {

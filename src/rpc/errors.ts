@@ -104,13 +104,19 @@ export const WIRE_ERRORS = {
     "skein: DAMAGED_PAGE: this member cannot read a page of its database; " +
       "skeinctl endpoint status shows the remedy",
   ),
-  /** No client repeats a call with this code, which would apply the write a second time. */
+  /**
+   * The write was applied, but its reply needs a damaged page. The code is DataLoss because clients
+   * do not retry it. A retry would apply the write twice.
+   */
   replyDamaged: failure(
     Code.dataLoss,
     "skein: DAMAGED_PAGE: the request was applied, but this member cannot read a value for its " +
       "reply; skeinctl endpoint status shows the remedy",
   ),
-  /** etcd's clients repeat a read with this code, at their next endpoint. */
+  /**
+   * This member has met a damaged page, and another member may be able to answer. The code is
+   * Unavailable, so that etcd's clients retry the read at their next endpoint.
+   */
   damagedHere: failure(
     Code.unavailable,
     "skein: DAMAGED_PAGE: this member cannot read a page of its database; try another member",

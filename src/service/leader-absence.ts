@@ -6,8 +6,9 @@ import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
 /** Consecutive checks without a leader after which streams are ended (as in etcd). */
 const MISSES_MAX = 3;
 /**
- * New calls wait for this many election timeouts. An early election fails if it needs the vote of
- * an etcd member, and Raft's random timer then takes up to this long.
+ * After the leader is lost, new calls wait for a new one for up to this many election timeouts.
+ * Raft's random timer can take that long. It decides if an early election fails because it needs
+ * the vote of an etcd member.
  */
 const WAIT_TIMEOUTS = 2;
 

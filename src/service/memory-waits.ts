@@ -6,9 +6,12 @@ import type { CallId, ReplySink } from "../rpc/rpc.ts";
 
 /** The longest wait of a call whose deadline is not earlier. It equals etcd's request timeout. */
 export const MEMORY_WAIT_MS = 7000;
-/** The least memory of a waiting call. It includes a short request. */
+/** Each waiting call counts as at least this many bytes, which covers a short request. */
 const WAIT_BYTES_MIN = 1024;
-/** The waiting calls together hold at most this fraction of their account's cap, outside it. */
+/**
+ * The memory limit of all waiting calls together, as a fraction of their account's cap. That memory
+ * is not charged to the account.
+ */
 const QUEUE_FRACTION = 1 / 4;
 /** The interval at which the queue looks for free memory. An account does not report releases. */
 const POLL_MS = 10;
@@ -93,7 +96,10 @@ export class MemoryWaits implements Task {
     return "again";
   }
 
-  /** Only `step` starts the timer again, so the polling ends when the scheduler stops. */
+  /**
+   * Starts a timer for the next check for free memory. The timer does not restart itself, so the
+   * polling ends when the scheduler stops calling `step`.
+   */
   #pollLater(): void {
     if (this.#isPollDue) return;
     this.#isPollDue = true;

@@ -44,7 +44,7 @@ class BufferedSource implements ByteSource, Task {
   #pieces: Queue<Uint8Array> | null = null;
   #pieceAt = 0;
   #reservedBytes = 0;
-  /** The damage at which buffering has ended. The client's next read fails with it. */
+  /** The error of a damaged page that has stopped the buffering. The next `read` throws it. */
   #damage: Error | null = null;
 
   constructor(buffers: ReplyBuffers, source: ByteSource, totalBytes: number, view: ReadView) {

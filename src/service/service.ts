@@ -157,7 +157,10 @@ export class Service implements RpcService {
     return this.shared.access.authenticator.userOf(token, tlsIdentity);
   }
 
-  /** A damaged page fails only the call that reads it. The file of a shard stops the member. */
+  /**
+   * The client's error for a damaged page of the member's database, so that only this call fails.
+   * Returns null for any other error. Damage in a shard's file therefore stops the member.
+   */
   failureOf(error: unknown): WireError | null {
     const { database, stores } = this.#options;
     if (!isPageDamage(error) || error.file !== database.backend.damage?.file) return null;
@@ -165,8 +168,9 @@ export class Service implements RpcService {
   }
 
   /**
-   * Handlers call into Raft and storage. Those report broken invariants and disk faults with error
-   * classes of their own, all of which must reach the code that stops or repairs the member.
+   * True if a handler's `error` must reach the code that stops or repairs the member. That holds
+   * for all classes but the built-in ones, because Raft and storage report broken invariants and
+   * disk faults with their own classes.
    */
   isFatal(error: unknown): boolean {
     return error instanceof Error && !BUILT_IN_ERRORS.some((kind) => error.constructor === kind);
@@ -209,7 +213,7 @@ export class Service implements RpcService {
     this.locks.tick();
   }
 
-  /** Call when all compaction work is done, or has ended at `damage`. */
+  /** Answers the calls that wait for a compaction, or fails them if `damage` has stopped it. */
   compactionFinished(damage?: Error): void {
     const { compactions } = this.shared;
     if (damage === undefined) return compactions.finished();

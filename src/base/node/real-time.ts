@@ -31,7 +31,7 @@ function isReal<Handle>(
   return isListed;
 }
 
-/** Node's timers, or null while fakes hide them. */
+/** Returns Node's real timer functions, or null while a test's fake timers hide them. */
 function findTimers(): Timers | null {
   const timers = {
     setTimeout: original(nodeTimers, "setTimeout"),
@@ -57,7 +57,10 @@ function findWallClock(): () => number {
 /** All members and clients of a thread share its timers. */
 const FOUND = { timers: findTimers() };
 
-/** The real timers. While they are hidden, each call looks again, and returns the fakes. */
+/**
+ * Returns Node's real timer functions. While fake timers hide them, it returns the fakes, and
+ * searches again at the next call.
+ */
 function timers(): Timers {
   FOUND.timers ??= findTimers();
   return FOUND.timers ?? nodeTimers;

@@ -14,14 +14,19 @@ export function isReadByPerson(own: "skein" | "skeinctl" | "skeinutl"): boolean 
   return process.getBuiltinModule("node:tty").isatty(STDERR);
 }
 
-/** What a user of a clone types instead of each program, which is not on the PATH there. */
+/**
+ * The npm command that runs each program in a git clone, where the programs are not on the PATH.
+ */
 const NPM_COMMANDS: Readonly<Record<string, string>> = {
   skein: "npm start",
   skeinctl: "npm run skeinctl",
   skeinutl: "npm run skeinutl",
 };
 
-/** A command line in quotes, in the form for npm if one of our npm scripts runs this process. */
+/**
+ * Returns `command` in quotes, as the user should type it. If one of our npm scripts has started
+ * this process, that is the npm form, such as `npm run skeinctl -- get`.
+ */
 export function typed(command: string, env = process.env): string {
   const isScript = /^(start|skeinctl|skeinutl)$/.test(env["npm_lifecycle_event"] ?? "");
   if (!isScript || env["npm_package_name"] !== "skeindb") return `'${command}'`;
@@ -34,7 +39,7 @@ export function helpLine(command: string): string {
   return `Run ${typed(`${command} --help`)} for usage.\n`;
 }
 
-/** What to type, by the text of an error. The first match applies. */
+/** Pairs of a pattern for an error's text and the advice to print. The first match applies. */
 export type Remedies = readonly (readonly [cause: RegExp, remedy: string])[];
 
 /** The last line after `command` has failed with `error`. By default it refers to the help. */

@@ -6,7 +6,7 @@ import { loadModule } from "../../platform/node/assets.ts";
 
 const PRINTABLE_ASCII = /^[ -~]*$/;
 
-/** The bundle turns a lone default export into the module itself. */
+/** The loaded `string-width` module. In the bundle, the module is the function itself. */
 type Library = typeof stringWidth | { default: typeof stringWidth };
 
 /** The number of columns that `text` takes. */

@@ -9,7 +9,10 @@ export interface Io {
   readonly isTerminal: boolean;
   /** True if errors and the log are plain text; see `isReadByPerson` in terminal-errors.ts. */
   readonly isReadByPerson?: boolean;
-  /** Present if a person reads the errors. It keeps a cause of the failure for the last lines. */
+  /**
+   * Records a cause of the failure, to be printed with the final error. It is set only if a person
+   * reads the errors.
+   */
   readonly onCause?: (cause: string) => void;
   /** Reads the rest of standard input. */
   readAll(): Promise<string>;

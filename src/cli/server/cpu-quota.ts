@@ -6,11 +6,14 @@ import { readFileSync } from "node:fs";
 import path from "node:path";
 import type { Logger } from "../../platform/logger.ts";
 
-/** Long enough that one probe or one garbage collection does not decide the result. */
+/**
+ * The interval between checks for throttling. It is long enough that one probe or one garbage
+ * collection does not decide the result.
+ */
 const CHECK_INTERVAL_MS = 20_000;
 /** From this share of throttled periods on, the pauses show in the latency of ordinary requests. */
 const THROTTLED_SHARE_MIN = 0.1;
-/** A quota that stays too low must not fill the log. */
+/** The shortest time between two warnings, so that a quota that stays low does not fill the log. */
 const WARNING_INTERVAL_MS = 10 * 60_000;
 const REMEDY =
   "Raise or remove the CPU limit. If probes run etcdctl in this container, " +
@@ -45,7 +48,7 @@ function cgroupFolders(read: ReadText): string[] {
   return [];
 }
 
-/** Null if the cgroup has no quota. */
+/** Reads the CPU quota of the cgroup in `folder`. Returns null if the cgroup has none. */
 function quotaOf(read: ReadText, folder: string): Quota | null {
   const text = (name: string): string => read(`${folder}/cpu.${name}`);
   const limit = text("max") || `${text("cfs_quota_us")} ${text("cfs_period_us")}`;
@@ -70,7 +73,10 @@ export class CpuQuotaMonitor {
     this.#quotas = new Map(cgroupFolders(read).map((folder) => [folder, null]));
   }
 
-  /** Judges the time since the previous call. The first call only reads the counters. */
+  /**
+   * Warns if a cgroup was throttled often since the previous call. The first call only reads the
+   * counters.
+   */
   check(nowMs: number): void {
     const elapsedMs = nowMs - this.#checkedMs;
     this.#checkedMs = nowMs;

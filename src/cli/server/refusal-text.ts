@@ -26,7 +26,10 @@ const CLIENT_COMMANDS = [
   "top",
 ];
 
-/** The cause in etcd's words, for which etcd's tests look on a terminal, and then what to type. */
+/**
+ * The terminal message for a refused command line: the cause, and then what to type. The cause uses
+ * etcd's words, because etcd's tests search for them.
+ */
 export function refusalText(refusal: Refusal, argv: readonly string[]): string {
   if (refusal.kind === "conflict") {
     const { variable } = refusal;

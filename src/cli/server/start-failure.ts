@@ -19,7 +19,10 @@ export function explainStartFailure(error: unknown): StartFailure {
   return { message: error instanceof Error ? error.message : String(error), remedy: "" };
 }
 
-/** The ways out for a member that has stopped at a damaged page. The first one loses least. */
+/**
+ * The recovery advice for a member that has stopped at a damaged page. It begins with the option
+ * that loses the least data.
+ */
 function pageRemedy({ file, remedy }: BoltError): string {
   return (
     "Keep this data directory. If the other members can be a majority, bring them up, and start " +

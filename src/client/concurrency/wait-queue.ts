@@ -176,7 +176,8 @@ export class WaitQueue {
    */
   async #sweep(): Promise<void> {
     const { signal, localMutexes } = this.#session;
-    // An attempt at a frozen member fails before its time is over, and that member may wake up.
+    // Check twice. An attempt at a frozen member can fail before its timeout, and that member may
+    // still wake up and apply the write.
     for (const delayMs of [LATE_WRITE_MS, ATTEMPT_MS]) {
       await pause(this.#client.platform, delayMs, signal);
       if (!signal.aborted && localMutexes.tryAcquire(this.#mutexKey)) await this.#withdraw();

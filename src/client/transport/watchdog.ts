@@ -28,13 +28,14 @@ const IDLE_STREAM_TICKS = 1600 / TICK_MS;
 /** Silence before a keepalive. It bounds how long an idle watch stays on a frozen member. */
 const KEEPALIVE_TICKS = 2000 / TICK_MS;
 /**
- * Silence before writes fail, if another member answers. By then the cluster has usually replaced a
- * frozen leader. Without another member, the writes wait for `REDIAL_TICKS`.
+ * Writes fail after their member has been silent for this many ticks, if another member answers. By
+ * then the cluster has usually replaced a frozen leader. If no other member answers, the writes
+ * wait for `REDIAL_TICKS`.
  */
 const FAIL_WRITES_TICKS = 3000 / TICK_MS;
 /**
- * The slowest upload that is not taken for silence: 0.5 Mbit/s. A keepalive travels behind the
- * requests, so the member cannot answer it before they have arrived.
+ * The lowest upload speed that the watchdog allows for: 0.5 Mbit/s. The time to upload the pending
+ * requests does not count as silence, because a keepalive reaches the member only after them.
  */
 const UPLOAD_BYTES_PER_TICK = 64 * TICK_MS;
 /** Silence before the endpoint is dialled again. A load balancer may then choose another member. */

@@ -20,7 +20,10 @@ export interface ApplyQueueOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly stateMachine: StateMachine;
-  /** False while an entry has to wait for the disk. The owner then calls `run` after each sync. */
+  /**
+   * Returns false while `entry` must wait for the disk before it is applied. The queue's owner then
+   * calls `run` after each sync.
+   */
   readonly mayApply: (entry: Entry) => boolean;
   /** Gets each entry after the state machine has applied it. */
   readonly onApplied: (entry: Entry) => void;

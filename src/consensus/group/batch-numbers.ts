@@ -14,8 +14,9 @@ import type { Batch, ProposalOwner, SentProposals } from "./sent-proposals.ts";
 
 const RUN_ID_BYTES = 8;
 /**
- * The runs of one member that a leader remembers, so that a member in a crash loop cannot fill its
- * memory. No message stays in the network while its sender restarts so often.
+ * The most runs (starts) of one member that a leader remembers, so that a crash loop cannot fill
+ * the leader's memory. Older runs are safe to forget: no message stays in the network for so many
+ * restarts.
  */
 export const RUNS_MAX = 256;
 /**
@@ -38,7 +39,7 @@ export class BatchSender {
   #lastNumber = 0;
   /** The batches that must be sent again before any new one, newest first. */
   #due: Batch[] = [];
-  /** The oldest unapplied number at the last tick, and for how many ticks it has been so. */
+  /** The number of the oldest batch that was not applied at the last tick. */
   #stuckNumber = 0;
   #stuckTicks = 0;
   #resendTicks = RESEND_TICKS;
@@ -81,8 +82,9 @@ export class BatchSender {
   }
 
   /**
-   * The message for the oldest due batch. It leaves out the proposals whose calls have ended, and
-   * may so be empty. The leader takes only one of the messages that have the same number.
+   * Takes the oldest batch that must be sent again, and returns its message. The message omits
+   * proposals whose calls have ended, so it can be empty. The leader accepts only one message for
+   * each batch number.
    */
   takeDue(): Message {
     const { sent, owner } = this.#options;
@@ -91,7 +93,10 @@ export class BatchSender {
     return this.messageOf(batch, wanted);
   }
 
-  /** Call once a tick, unless earlier messages to the leader of `term` are still queued. */
+  /**
+   * Marks the batches of `term` for resending if the oldest stays unapplied for too long. Call it
+   * once per tick, unless earlier messages to the leader are still queued.
+   */
   tick(term: number): void {
     const oldest = this.#oldestNumber();
     if (oldest !== this.#stuckNumber) {

@@ -127,8 +127,8 @@ export class CatchUps {
   }
 
   /**
-   * Evicts entries that no follower needs, and all up to `barrier`. Of the others, the last `usual`
-   * entries stay, if memory allows.
+   * Evicts from memory the entries that no follower needs, and all entries up to index `barrier`.
+   * Of the remaining entries, the last `usual` stay if memory allows.
    *
    * Invariant: only durable entries leave memory, so nobody reads the WAL beyond its durable index.
    */
@@ -150,8 +150,8 @@ export class CatchUps {
     const keptBytesMax = Math.max(0, memory.capBytes - memory.usedBytes + memory.heldBytes);
     recent.forget(evictable, Math.max(usual, wanted, recent.entriesForReaders), keptBytesMax);
     this.#forgetReplicated(raft, evictable);
-    // Anything beyond that is not applied or not durable yet. The caps of `proposals` and `wal`
-    // bound it.
+    // Entries beyond `keptBytesMax` are not applied or not durable yet. The memory accounts
+    // `proposals` and `wal` limit those.
     memory.set(Math.min(recent.payloadBytes, keptBytesMax));
     const isLeader = raft.state === StateType.leader;
     const needed = Math.min(afterSnapshots, this.#neededByLaggards(raft, usual));

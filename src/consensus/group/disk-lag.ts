@@ -18,8 +18,8 @@ export class DiskLag {
   /** Ticks since the current write began. */
   waitTicks = 0;
   /**
-   * The active voters that can replace this leader because its disk is stuck. Empty unless they are
-   * a quorum and no transfer is in progress.
+   * The active voters that can replace this leader because its disk is stuck. The list is empty if
+   * they do not form a quorum, or while a leadership transfer is in progress.
    */
   successors = NOBODY;
   #oldest: Acknowledgement | undefined;

@@ -10,8 +10,8 @@ import { RepeatedAcks } from "./repeated-acks.ts";
 /** The memory of an unsynced entry besides its WAL record: the entry, and its responses. */
 const UNSYNCED_ENTRY_BYTES = 256;
 /**
- * The part of the WAL's memory that a member may use for its lead over the disk. The rest stays
- * free, because a member with a full WAL sends no heartbeats and cannot hand over its leadership.
+ * A member applies unsynced entries only while they use at most this fraction of the WAL's memory.
+ * A member with a full WAL would send no heartbeats, and could not hand over its leadership.
  */
 const LEAD_FRACTION = 1 / 2;
 

@@ -13,11 +13,15 @@ import { NONE, StateType } from "../../raft/types.ts";
 /** The time between the turns of two voters, as a part of a tick: a few local round trips. */
 const TURN_TICKS = 1 / 5;
 /**
- * The pause after each of a voter's pre-votes, in ticks. The first pre-vote may reach the others
- * before they have missed the leader. After the last pause, the random timer decides.
+ * The pause after each of a voter's pre-votes, in ticks. A voter tries several times, because the
+ * others may not have noticed the leader's loss yet. After the last pause, Raft's random election
+ * timer takes over.
  */
 const PAUSES_TICKS = [1 / 2, 1, 2, 2] as const;
-/** A voter that gives way to a rival waits this long: for a round trip and the rival's sync. */
+/**
+ * The ticks that a voter waits to let another candidate win. They cover a round trip and that
+ * candidate's disk sync.
+ */
 const GIVE_WAY_TICKS = 3;
 
 /** Why a follower gives up its leader: its port refuses connections, or it has sent nothing. */
@@ -39,11 +43,11 @@ export interface EarlyElectionOptions {
   readonly leaderSupportsFailover: () => boolean;
   /** True while answers of this member wait for its disk, as those to pre-votes do. */
   readonly awaitsDisk: () => boolean;
-  /** A timer has begun a pre-vote, so the Raft core has messages. */
+  /** Called after a timer has begun a pre-vote, so that the owner sends Raft's new messages. */
   readonly onCampaign: () => void;
 }
 
-/** This member's part in one early election. */
+/** This member's state during one early election. */
 interface Round {
   /** The term of the lost leader. */
   readonly term: number;
@@ -64,10 +68,10 @@ export class EarlyElection {
   readonly #options: EarlyElectionOptions;
   #round: Round | null = null;
   #timer: TimerHandle | null = null;
-  /** The leaders that this member has given up for a refusal, until they are connected again. */
+  /** The leaders that count as lost because they refused a connection, until they reconnect. */
   readonly #suspects = new Set<bigint>();
   #falseAlarms = 0;
-  /** Refusals are ignored until this time, in monotonic ms. */
+  /** Until this time, in monotonic ms, a refused connection starts no early election. */
   #trustedFromMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: EarlyElectionOptions) {
@@ -81,11 +85,15 @@ export class EarlyElection {
     const mayBegin = this.#mayBegin();
     if (!mayBegin && this.#current() === null) return node.tick();
     core.electionElapsed += 1;
-    // The voters tick at different moments. One tick later, all of them grant pre-votes.
+    // Wait one tick beyond the election timeout. The voters tick at different moments, and only
+    // then do all of them grant pre-votes.
     if (mayBegin && core.electionElapsed > core.settings.electionTicks) this.#begin("silent");
   }
 
-  /** Call when member `id` has closed its streams, and has refused a new one. */
+  /**
+   * Call when member `id` has closed its streams, and has refused a new one. If that member is the
+   * leader, this may begin an early election.
+   */
   refused(id: bigint): void {
     const { node, clock } = this.#options;
     if (id !== node.core.lead || !this.#mayBegin()) return;
@@ -95,9 +103,9 @@ export class EarlyElection {
   }
 
   /**
-   * Call when member `id` serves a stream again. If it has not restarted, its refusal came from a
-   * proxy or a firewall. Refusals then count for nothing for a while, because each election extends
-   * all leases.
+   * Call when member `id` serves a stream again. If it caused an early election and has not
+   * restarted, a proxy or a firewall refused the connection. Refused connections are then ignored
+   * for a while, because each needless election extends all leases.
    */
   returned(id: bigint, hasRestarted: boolean): void {
     if (!this.#suspects.delete(id) || hasRestarted) return;
@@ -116,7 +124,7 @@ export class EarlyElection {
     const round = this.#current();
     if (round === null) return true;
     if (message.type === MessageType.preVote) return this.#meetRival(round, message);
-    // If both rivals won their pre-votes, they would split the vote.
+    // Drop granted pre-votes while giving way. If both candidates won theirs, the vote would split.
     return !(round.isGivingWay && message.type === MessageType.preVoteResp && !message.reject);
   }
 
@@ -154,8 +162,9 @@ export class EarlyElection {
   }
 
   /**
-   * Gives way to a rival that gets this member's pre-vote. Returns false if this member has
-   * precedence instead: the rival must then get no pre-vote, which it might count much later.
+   * Handles the pre-vote request of another candidate, and delays this member's campaign if that
+   * candidate should win. Returns false if this member has precedence. The request must then be
+   * dropped, because the candidate might count a granted pre-vote much later.
    */
   #meetRival(round: Round, { from, term, index, logTerm }: Message): boolean {
     const { node } = this.#options;
@@ -163,7 +172,7 @@ export class EarlyElection {
     if (term <= round.term || !log.isUpToDate(index, logTerm)) return true;
     const hasSameLog = index === log.lastIndex() && logTerm === log.lastTerm();
     if (state === StateType.preCandidate && !round.isGivingWay && hasSameLog && id < from) {
-      // The rival may have ignored an earlier request, when it still had the leader.
+      // Ask again: the rival may have ignored an earlier request while it still had a leader.
       node.campaign();
       return false;
     }
@@ -179,7 +188,7 @@ export class EarlyElection {
     if (this.#timer !== null) clock.cancelTimer(this.#timer);
     this.#timer = clock.startTimer(ticks * tickMs, () => {
       this.#timer = null;
-      // The others cannot react to an answer before it has left, so the pause begins again.
+      // Repeat the pause while answers wait for this disk: the other voters have not seen them yet.
       if (awaitsDisk() && ticks > 0 && this.#current() !== null) this.#campaignAfter(ticks);
       else this.#campaign();
     });

@@ -478,7 +478,7 @@ export class Group {
     const context = this.#reads.begin(clock.monotonicMs());
     if (context === null) return;
     this.#node.readIndex(context);
-    // Reads that arrive during the gap begin their round at its end.
+    // Run again after `gapMs`, to begin a round for the reads that have arrived meanwhile.
     const { gapMs } = this.#reads;
     if (gapMs !== null) clock.startTimer(gapMs, () => this.#schedule());
   }

@@ -5,8 +5,8 @@ import type { RecentLog } from "./recent-log.ts";
 /** Bytes of entries in one message to a peer: etcd's limit. */
 const MESSAGE_BYTES_MAX = 1024 * 1024;
 /**
- * Messages of entries that a peer has not acknowledged yet. With etcd's 512, a follower whose syncs
- * take 400 ms would get its entries late from 640 writes a second on.
+ * The most unacknowledged append messages to one peer. With etcd's 512, a follower whose syncs take
+ * 400 ms would get its entries late at 640 or more writes per second.
  */
 const INFLIGHT_MESSAGES_MAX = 4096;
 /**

@@ -84,7 +84,7 @@ export class Proposals {
   readonly #sent: SentProposals;
   readonly #sender: BatchSender;
   readonly #receiver = new BatchReceiver();
-  /** The term of the last applied entry, and when its first entry was applied, in monotonic ms. */
+  /** The term of the last applied entry. `#appliedTermMs` is when apply reached that term. */
   #appliedTerm = 0;
   #appliedTermMs = 0;
   /** The last term that began with a leadership transfer (MsgTimeoutNow). */
@@ -162,8 +162,8 @@ export class Proposals {
   }
 
   /**
-   * The leader has chosen its successor for `term`, and will pass on to it the unbound proposals
-   * that it has not put into its log.
+   * Records that `term` begins with a leadership transfer. The old leader will then forward to its
+   * successor the unbound proposals that it has not appended.
    */
   handedOver(term: number): void {
     this.#handedOverTerm = term;
@@ -174,7 +174,10 @@ export class Proposals {
     this.#sender.rewind(this.#options.node.core.term);
   }
 
-  /** Call for each entry once the state machine has taken it, whether or not a call is answered. */
+  /**
+   * Stops tracking the proposal in `entry`. Call it for every entry that the state machine has
+   * applied, even if no call is answered.
+   */
   applied(entry: Entry): void {
     if (!this.#sent.isEmpty) this.#sent.applied(this.#options.owner.idOf(entry));
   }
@@ -188,7 +191,7 @@ export class Proposals {
     this.#settleOldTerms();
   }
 
-  /** Call once a tick. */
+  /** Forgets the batches that have timed out, and handles lost ones. Call it once per tick. */
   tick(): void {
     const { clock, node, timeoutMs, queuedBytes } = this.#options;
     for (const batch of this.#sent.batches()) {
@@ -282,8 +285,8 @@ export class Proposals {
   }
 
   /**
-   * Nobody repeats a change of membership, or a proposal that an etcd member has sent here. They
-   * stay unbound, so that a replaced leader can pass them on.
+   * True if the proposal may be bound to the current term. Membership changes and proposals from
+   * etcd members are never repeated. They stay unbound, so that a replaced leader can forward them.
    */
   #canBind({ id, type }: Proposal): boolean {
     return id !== 0 && type === EntryType.normal && this.#options.leaderSupportsFailover();

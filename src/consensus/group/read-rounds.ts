@@ -2,15 +2,21 @@
  * After this time without an answer a round counts as lost, and another one begins (etcd: 500 ms).
  */
 const ROUND_MS = 500;
-/** Rounds overlap if they take this long. On a local network, one at a time batches more reads. */
+/**
+ * Read rounds may overlap if one round takes at least this long. On a faster network they run one
+ * at a time, which batches more reads.
+ */
 const DISTANT_MS = 10;
-/** So many rounds begin in the time of one. A read then waits a 16th of that time for its round. */
+/**
+ * The number of overlapping read rounds that may begin within the duration of one round. On
+ * average, a read then waits 1/16 of that duration for its round to begin.
+ */
 const OVERLAPPING_ROUNDS = 8;
-/** No further round overlaps so many unanswered ones, because the leader may be gone. */
+/** Read rounds stop overlapping when this many are unanswered, because the leader may be gone. */
 const UNANSWERED_MAX = 2 * OVERLAPPING_ROUNDS;
 /**
- * The estimate of a round's time falls at once, but rises only by this part of the difference. So a
- * busy event loop is not taken for distance.
+ * The weight of a slower read round in the estimate of a round's duration. A faster round replaces
+ * the estimate at once. So a busy event loop is not mistaken for a distant leader.
  */
 const RISE_WEIGHT = 1 / 8;
 const CONTEXT_BYTES = 8;

@@ -38,7 +38,7 @@ export type Dial = (
 interface Wait {
   readonly url: string;
   readonly dial: Dial;
-  /** False while the borrower relies on the return of a connection that is in use. */
+  /** True while a new connection is being opened for this borrower. */
   isDialling: boolean;
 }
 
@@ -72,8 +72,8 @@ export class IdleConnections {
   }
 
   /**
-   * Gives `borrower` a connection to `url`, which it must pass to `keep` or `discard`. Idle
-   * connections to another URL are closed.
+   * Lends `borrower` a connection to `url`. The borrower must return the connection with `keep` or
+   * `discard`. Idle connections to another URL are closed.
    */
   borrow(url: string, dial: Dial, borrower: Borrower): void {
     if (url !== this.#url) this.clear();
@@ -128,7 +128,7 @@ export class IdleConnections {
     borrower.connected(connection);
   }
 
-  /** No connection will be returned, so each borrower needs one of its own. */
+  /** Dials for each waiting borrower that has no dial yet. Call it when no connection is lent. */
   #dialForAll(): void {
     for (const [borrower, wait] of this.#waiting) if (!wait.isDialling) this.#dial(borrower, wait);
   }

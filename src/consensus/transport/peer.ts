@@ -172,7 +172,10 @@ export class Peer {
     return this.#message?.body.queuedBytes() ?? 0;
   }
 
-  /** The bytes ahead of a new proposal. Infinity while a POST has proposals: one goes at a time. */
+  /**
+   * The queued bytes that a new proposal would wait behind. Without a stream, it is Infinity while
+   * a POST with proposals is pending, because only one such POST is sent at a time.
+   */
   get bytesBeforeProposal(): number {
     const mustWait = this.#message === null && this.#pipeline.hasProposals;
     return mustWait ? Number.POSITIVE_INFINITY : this.queuedBytes;

@@ -41,7 +41,10 @@ export interface StreamDialerOptions {
   readonly peerId: bigint;
   readonly kind: StreamKind;
   readonly urls: PeerUrls;
-  /** `supportsFailover` is true if the peer has sent FAILOVER_FIELD on this connection. */
+  /**
+   * Receives each message. `supportsFailover` is true if the peer has sent FAILOVER_FIELD on this
+   * connection.
+   */
   readonly onMessage: (message: Message, supportsFailover: boolean) => void;
   /** The stream has ended, and the next connection was refused or closed without an answer. */
   readonly onRefused: () => void;

@@ -172,7 +172,10 @@ export class Transport {
     return this.#peers.get(id)?.canReach ?? false;
   }
 
-  /** See `Peer.bytesBeforeProposal`; 0 for an unknown `id`. */
+  /**
+   * The queued bytes ahead of a new proposal to member `id`, or 0 if that member is unknown. See
+   * `Peer.bytesBeforeProposal`.
+   */
   queuedBytes(id: bigint): number {
     return this.#peers.get(id)?.bytesBeforeProposal ?? 0;
   }

@@ -37,7 +37,7 @@ export interface CallConnection {
   readonly share: FairShare;
   memoryUsedBytes: number;
   livenessCalls: number;
-  /** See `Flushable.fullWatches`. Only `GrpcCall.setFull` changes it. */
+  /** The number of watch streams with a full output queue. Only `GrpcCall.setFull` changes it. */
   fullWatches: number;
   scheduleFlush(): void;
   makeRoom(bytes: number): void;
@@ -103,7 +103,10 @@ export class GrpcCall {
     this.fieldCount = 0;
   }
 
-  /** Records whether the service waits until this live call's queued output is sent. */
+  /**
+   * Records whether this watch stream's output queue is full, and updates the connection's
+   * `fullWatches`. It does nothing for other calls. The call must still be live.
+   */
   setFull(isFull: boolean): void {
     if (!this.isWatch || isFull === this.#isFullWatch) return;
     this.#isFullWatch = isFull;

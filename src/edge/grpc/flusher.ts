@@ -8,7 +8,7 @@ export interface Flushable {
   flushDue: boolean;
   /** True if the last flush left output unsent. */
   readonly backlogged: boolean;
-  /** How many of its watch streams can take no event until their output is sent. */
+  /** The number of this connection's watch streams that take no event until output is sent. */
   readonly fullWatches: number;
   /**
    * Sends output until `untilMs` (monotonic), or up to FLUSH_SLICE_BYTES if that is 0. Returns true

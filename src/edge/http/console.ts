@@ -62,7 +62,10 @@ const HEADERS: HttpHeaders = [
   ["Vary", "Accept-Encoding"],
 ];
 
-/** The link is relative, so that it also works behind a proxy that adds a prefix. */
+/**
+ * The page at `/`, which links to the console. The link is relative, so that it also works behind a
+ * proxy that adds a prefix.
+ */
 const FRONT_PAGE = `<!doctype html>
 <html lang="en">
 <meta name="viewport" content="width=device-width">

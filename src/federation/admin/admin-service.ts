@@ -239,7 +239,8 @@ export class AdminService {
       // Another standby that is behind may need a new seed afterwards.
       this.#until(() => standbys.every(({ id }) => duties.isCaughtUp(id)), CATCH_UP_MS, stepDown);
     };
-    // Without the witness, the standby could not take over from a primary that has stepped down.
+    // Check the witness first. The standby needs it to take over once this primary has stepped
+    // down.
     this.#options.takeover.afterWitnessCheck(() => obstacles.ask(site, decide));
   }
 

@@ -40,13 +40,16 @@ export class GivenPromises {
     return now() < this.#promisedMs + promiseMsOf(state.shared);
   }
 
-  /** Call on each tick. */
+  /** Notes a new Raft term, and reports whether a promise blocks fail-over. Call it each tick. */
   tick(): void {
     this.#termSinceMs();
     this.problem.set(this.isPromised ? PROMISED : "");
   }
 
-  /** Call when a promise is applied. */
+  /**
+   * Records the time of a promise not to take over. Call it when the promise is applied.
+   * `isServing` is true if the primary was serving when it asked.
+   */
   promised(isServing: boolean): void {
     this.#promisedMs = this.#context.now();
     if (isServing) this.#servedMs = this.#promisedMs;
@@ -62,7 +65,7 @@ export class GivenPromises {
     if (site === undefined || !isSameCluster(site, ownSite()))
       return reply("another cluster answers at its URLs");
     if (state.isPrimary) return reply("it has taken over");
-    // The primary could not use this promise, which would only delay a fail-over.
+    // Refuse a promise that the primary could not use, because it would only delay a fail-over.
     if (!isServing && !this.#verification.covers(claim))
       return reply("it has restarted or tried to take over since it last saw the primary's lease");
     propose({ case: "promise", value: isServing }, (isApplied) => {
@@ -71,16 +74,20 @@ export class GivenPromises {
   }
 
   /**
-   * Why this standby must not plan a takeover now, or null. Promises to a primary that does not
-   * serve are no reason: that primary may lack another standby's promise, and ask for ever.
+   * Why this standby must not plan a takeover now, or null. It ignores promises to a primary that
+   * was not serving. That primary may lack another standby's promise, and keep asking for ever.
    */
   objection(roster: Roster): string | null {
     return this.#objectionSince(this.#servedMs, roster, this.#context.now());
   }
 
-  /** Commits the intent to swap. `done` gets null if the swap may be sent, or else the reason. */
+  /**
+   * Commits an intent: the entry that announces a swap of the witness's record. `done` gets null if
+   * the swap may be sent, or else the reason why not.
+   */
   intend(roster: Roster, done: (objection: string | null) => void): void {
-    // A primary that still serves when the intent is committed would accept later promises too.
+    // The promises must have ended before the intent is proposed. A primary that still serves when
+    // the intent is committed would accept later promises too.
     const proposedMs = this.#context.now();
     this.#context.propose({ case: "intent", value: true }, (isApplied) => {
       done(isApplied ? this.#objectionSince(this.#promisedMs, roster, proposedMs) : NO_QUORUM);

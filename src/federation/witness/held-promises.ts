@@ -10,8 +10,9 @@ import type { Verification } from "./verification.ts";
 import { RENEWALS_PER_TTL, TRUSTED_FRACTION, type WitnessLease } from "./witness-lease.ts";
 
 /**
- * A member asks once its lease has less than this part of a promise left. By then it has missed two
- * renewals, so a healthy primary never asks, and its sudden loss finds no standby bound.
+ * A member asks the standbys for promises when its lease has less time left than this fraction of a
+ * promise's duration. By then it has missed two renewals. So a healthy primary never asks, and no
+ * promise delays the fail-over if it dies suddenly.
  */
 const ASK_FRACTION = 0.5;
 
@@ -22,7 +23,10 @@ const UNVERIFIED =
   "promises of the standbys cannot replace the lease, because this cluster has not had the lease " +
   "since it started or its standbys changed";
 
-/** The promise of one cluster. For this member's own cluster, it only shows a recent quorum. */
+/**
+ * One cluster's promise not to take over. The entry for this member's own cluster only proves that
+ * the cluster has recently had a quorum.
+ */
 interface SitePromise {
   readonly site: Site;
   readonly remote: Remote;
@@ -35,15 +39,19 @@ interface SitePromise {
 }
 
 /**
- * Each member of the primary asks for itself, as it renews the lease by itself. See ADR 0086.
+ * Requests and renews the standbys' promises not to take over, which let the primary serve without
+ * its lease (ADR 0086). Each member of the primary holds its own promises.
  *
- * Invariant: while `areHeld`, no standby has swapped the record, and none can. The exception is a
- * switch-over, which the primary's own log has fenced before.
+ * Invariant: while `areHeld`, no standby has swapped the witness's record, and none can. The
+ * exception is a switch-over, in which the primary has first fenced itself in its own log.
  */
 export class HeldPromises {
   /** Why this member lacks a promise. */
   readonly problem: Problem;
-  /** Says that no fail-over is possible. An earlier `problem` must not keep it out of the log. */
+  /**
+   * The warning that no fail-over is possible while the promises are held. It is separate from
+   * `problem`, so that an earlier problem cannot keep it out of the log.
+   */
   readonly suspension: Problem;
   readonly #context: Context;
   readonly #lease: WitnessLease;
@@ -72,7 +80,7 @@ export class HeldPromises {
     return this.#promises.every(({ validMs }) => nowMs < validMs);
   }
 
-  /** Call on each tick. */
+  /** Renews the promises while they are needed, and drops them afterwards. Call it each tick. */
   tick(): void {
     const { platform, config, state, now } = this.#context;
     const areNeeded = this.#areNeeded();
@@ -106,7 +114,7 @@ export class HeldPromises {
     // A fenced primary must let a standby take over. A lost record waits for the operator.
     if (this.#fencing.fence !== undefined || this.#lease.isRecordLost) return false;
     const { leftMs, problem } = this.#lease;
-    // A member that has just started is about to get the lease.
+    // A member that has just started needs no promises, because it is about to get the lease.
     if (!Number.isFinite(leftMs) && problem.text === "" && this.#proof === null) return false;
     return leftMs < ASK_FRACTION * promiseMsOf(shared!);
   }
@@ -141,7 +149,8 @@ export class HeldPromises {
     const request = { case: "promise", value: { site, isServing: mayServe() } } as const;
     callPeer(this.#context, { remote, timeoutMs: HELLO_TIMEOUT_MS }, request, (result) => {
       if (result instanceof CallError) return fail(explain(result));
-      // While this member may still serve, it knows by itself that the standby has sent no swap.
+      // Accept an unverified promise only while this member may still serve, which proves that the
+      // standby has not tried to swap the record.
       if (!result.isVerified && !mayServe()) return fail("its answer came too late");
       promise.failure = "";
       done(true);

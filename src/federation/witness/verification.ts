@@ -10,12 +10,18 @@ import { type CurrentWitness, hasRosterOf, type WitnessState } from "./witness.t
 /** How often a member that is not verified tries again. A verified member sends nothing. */
 const ATTEMPT_INTERVAL_MS = 500;
 
-/** The state that is being verified. An answer counts only for the object that it was asked for. */
+/**
+ * One verification of an epoch and a roster. A late answer changes only the `Subject` for which it
+ * was requested, never a newer one.
+ */
 interface Subject {
   readonly epochId: number;
   readonly rosterSequence: number;
   isVerified: boolean;
-  /** When the next call to the witness, and to another member, begins. Infinity during a call. */
+  /**
+   * When the witness is read next. `askDueMs` is when another member is asked next. Each is
+   * Infinity during its call.
+   */
   readDueMs: number;
   askDueMs: number;
 }
@@ -54,7 +60,10 @@ export class Verification {
     return isInEpoch(this.#context.state.shared!, claim.point);
   }
 
-  /** Call when an intent is applied. It also voids the answers that are on their way. */
+  /**
+   * Makes this member unverified, and ignores the answers still in flight. Call it when an intent
+   * to take over is applied.
+   */
   reset(): void {
     this.#subject = null;
   }
@@ -67,14 +76,14 @@ export class Verification {
   ): void {
     const { afterLocalRead, ownSite } = this.#context;
     const { site, rosterSequence } = request;
-    // The other member may have applied an intent that this member still lacks.
+    // Catch up first: the other member may have applied an intent that this member still lacks.
     afterLocalRead((isCurrent) => {
       if (!isCurrent || site === undefined || !isSameCluster(site, ownSite())) return done(false);
       done(this.covers(claim) && rosterSequence === this.#subject!.rosterSequence);
     });
   }
 
-  /** Call on each tick. */
+  /** Asks the witness and the other members until this member is verified. Call it each tick. */
   tick(): void {
     const { state, now } = this.#context;
     const witness = this.#witness.get();
@@ -115,7 +124,8 @@ export class Verification {
     const { state } = this.#context;
     const shared = state.shared!;
     if (lease === 0n || record === null || !hasRosterOf(shared, record)) return false;
-    // A standby may lag. A primary that lacks the record's position may not know its roster.
+    // A standby may lag, so it need only be in the record's epoch. A primary must have reached the
+    // record's position, or it may not know the record's roster.
     return state.isPrimary ? contains(shared, record.point!) : isInEpoch(shared, record.point!);
   }
 

@@ -30,16 +30,16 @@ interface Round {
   readonly epoch: number;
   /** The time before the round's first request was sent. */
   readonly beganMs: number;
-  /** `Shared.rosterSequence` at that time. */
+  /** The value of `Shared.rosterSequence` when the round began. */
   readonly rosterSequence: number;
 }
 
 /**
- * Each member of the primary renews the primary's lease by itself, while its cluster has a quorum.
- * It also brings the witness's record up to date.
+ * Renews the primary's lease at the witness, and keeps the witness's record up to date. Each member
+ * of the primary does this by itself, while its cluster has a quorum.
  *
  * Invariant: while `isHeld`, the lease key exists, so no standby can take the record. The exception
- * is a switch-over, which the primary's own log has fenced before.
+ * is a switch-over, in which the primary has first fenced itself in its own log.
  * Invariant: the pair of epoch and generation in the record never decreases.
  * Invariant: a roster is written only with a lease that was renewed after the roster had changed.
  * That lease outlasts the promises on which a member with the previous roster relies.

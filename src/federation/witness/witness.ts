@@ -33,7 +33,10 @@ export interface WitnessRecord {
   readonly lossless: boolean;
   /** The history of the cluster that wrote the record. An older version wrote none. */
   readonly point?: Point;
-  /** Absent until the primary of this epoch has written the record, and in an older version. */
+  /**
+   * The standbys that may take over, and the duration of their promises. It is absent until the
+   * primary of this epoch has written the record. An older version wrote none.
+   */
   readonly roster?: Roster;
 }
 

@@ -3,9 +3,12 @@ import { clientOf, type Party } from "./fair-share.ts";
 
 /** A client that stays at a limit is logged again after this time. */
 export const LIMIT_LOG_PERIOD_MS = 60_000;
-/** The clients that one limit names in a period, so that a flood at it hides no other limit. */
+/**
+ * The most clients that are logged for one limit in one period. Each limit counts separately, so
+ * that a flood at one limit does not hide the others.
+ */
 const CLIENTS_MAX = 4;
-/** The limits that are named in a period. It is more than any overload reaches. */
+/** The most different limits that are logged in one period. No overload reaches so many. */
 const LIMITS_MAX = 32;
 
 /** Logs which client has reached which limit, at a bounded rate. A process has one. */
@@ -16,7 +19,7 @@ export class LimitLog {
   #periodEndMs = -Infinity;
   #omitted = 0;
 
-  /** Nothing is logged before this call. */
+  /** Sets the logger and the clock. Nothing is logged before this call. */
   writeTo(platform: Pick<Platform, "clock" | "logger">): void {
     this.#platform = platform;
   }

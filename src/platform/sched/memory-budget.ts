@@ -97,7 +97,7 @@ export type AccountName = keyof typeof ACCOUNTS;
 
 /** The counter of an account, or of the whole budget. */
 export interface Balance {
-  /** The name of its limit in the log. */
+  /** The name under which the log reports that `capBytes` was reached. */
   readonly name: string;
   readonly capBytes: number;
   usedBytes: number;

@@ -37,7 +37,10 @@ const BACKOFF = {
   snapshot: { firstMs: 250, maxMs: 60_000 },
   background: { firstMs: RETRY_MS.background, maxMs: 8000 },
   configuration: { firstMs: RETRY_MS.configuration, maxMs: 30_000 },
-  /** After a needless election. The first pause lets the usual leases of dead clients expire. */
+  /**
+   * How long refused connections are ignored after they have caused a needless election. The first
+   * pause is long enough for the usual leases of dead clients to expire.
+   */
   earlyElection: { firstMs: 60_000, maxMs: 3_600_000 },
   /** The discovery service. The values are etcd's. */
   discovery: { firstMs: 1000, maxMs: 256_000 },

@@ -32,23 +32,27 @@ export const SLICE_MS = {
   background: 0.5,
 } as const;
 
-/** How a slice grows after the previous one has left work to do. */
+/** How much longer a priority's time slice becomes when its previous slice has left work undone. */
 interface Growth {
-  /** The slice lasts this multiple of the time for which its tasks have waited. */
+  /** The length of a grown time slice, divided by the time for which its tasks have waited. */
   readonly shareOfWait: number;
   readonly sliceMsMax: number;
 }
 
-/** Bulk and background slices grow to this at most: their share when all other slices are full. */
+/**
+ * The longest time slice of bulk or background work. It is their share of the time when all other
+ * priorities use their whole slices.
+ */
 export const GROWN_SLICE_MS_MAX = 3;
-/** The watch slice grows to this at most: a tenth of the default heartbeat interval. */
+/** The longest time slice for watches. It is a tenth of the default heartbeat interval. */
 export const WATCH_SLICE_MS_MAX = 10;
 
 const NO_GROWTH: Growth = { shareOfWait: 0, sliceMsMax: 0 };
 
 /**
- * The priorities whose slices grow. Under load an iteration is long, and a fixed slice would be a
- * twentieth of it. Lists would be very slow, and a watcher that is behind would never catch up.
+ * The priorities whose time slices grow under load. A fixed slice would be only a twentieth of a
+ * busy event-loop iteration. Large ranges would then be very slow, and a watcher that is behind
+ * would never catch up.
  */
 const GROWTH: Partial<Record<Priority, Growth>> = {
   bulk: { shareOfWait: 1 / 3, sliceMsMax: GROWN_SLICE_MS_MAX },

@@ -128,7 +128,10 @@ export class TransferThrottle {
     }
   }
 
-  /** Adds the last window's spare time to the share, or takes back what the reserve has lacked. */
+  /**
+   * Raises the transfer's share of the time if the event loop was idle for more than `IDLE_RESERVE`
+   * of the last window. Lowers the share if it was idle for less.
+   */
   #adjustShare(): void {
     const idleMs = this.#clock.idleMs?.();
     if (idleMs === undefined) return;

@@ -43,7 +43,7 @@ export interface CompactionDriverOptions {
   readonly batchRevisions: number;
   /** Pause between batches (etcd: --compaction-sleep-interval). */
   readonly sleepMs: number;
-  /** The work is done and durable, or has ended at `damage`. */
+  /** Called when the compaction is done and durable, or with the `damage` that has stopped it. */
   readonly onFinished: (damage?: Error) => void;
   readonly observer: CompactionObserver;
 }
@@ -133,7 +133,10 @@ export class CompactionDriver implements Task {
     }
   };
 
-  /** Damage ends the removal until the next compaction. For reads, this one stays in effect. */
+  /**
+   * Runs one time slice of the compaction. A damaged page stops the removal of old revisions until
+   * the next compaction. Reads still treat those revisions as compacted.
+   */
   #sliceUpToDamage(deadlineMs: number): "idle" | "working" | "waiting" | "damaged" | DiskWait {
     try {
       return this.#slice(deadlineMs);

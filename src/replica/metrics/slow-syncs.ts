@@ -1,8 +1,8 @@
 import type { Logger } from "../../platform/logger.ts";
 
-/** A sync is slow from ten times the 10 ms on that etcd recommends as the 99th percentile. */
+/** A sync of at least this duration is slow. etcd recommends 10 ms as the 99th percentile. */
 const SLOW_MS = 100;
-/** So many slow syncs in a row are a slow disk, and not a moment's delay. */
+/** The disk counts as slow after this many slow syncs in a row. Fewer may be a brief delay. */
 const SYNCS_IN_A_ROW = 5;
 /** The warning is repeated after the disk has spent this much time in further slow syncs. */
 const REPEAT_MS = 60_000;

@@ -1,15 +1,22 @@
 import type { MemberConfig } from "../config.ts";
 
 /**
- * A pause or a wait for the disk is slow from this length on. It exceeds the 100 ms for which a CPU
- * limit throttles a container: a leader that is slow for its load would only pass that load on.
+ * A process pause or a disk wait of at least this length counts as slow. The value exceeds the 100
+ * ms for which a CPU limit throttles a container. A leader that is slow only because of its load
+ * should stay, since the next leader would get the same load.
  */
 const SLOW_MS = 150;
-/** A window ends at the first tick after this time. So one pause of any length is in one window. */
+/**
+ * The length of one measuring window. A window ends at the first tick after this time, so even a
+ * very long pause counts in only one window.
+ */
 const WINDOW_MS = 800;
-/** A member remembers this many windows, and is slow if most of them are: after about 3 s. */
+/**
+ * The number of measuring windows that a member remembers. The member is slow if most of them have
+ * a long delay, which takes about 3 s.
+ */
 const WINDOWS = 5;
-/** The times above hold up to this election timeout, and grow in proportion to a longer one. */
+/** With a longer election timeout than this, `SLOW_MS` and `WINDOW_MS` grow in proportion. */
 const BASE_TIMEOUT_MS = 1000;
 
 /** What delays a member: pauses of its process, or the disk of its log. */
@@ -25,7 +32,7 @@ const NO_DELAY: Delay = { cause: "pauses", ms: 0 };
 
 /** Measures this member's pauses and its waits for the disk over the last seconds. */
 export class DelayMeter {
-  /** A delay is slow from this many ms on. */
+  /** The shortest delay that counts as slow, in ms. */
   readonly slowMs: number;
   readonly #windowMs: number;
   readonly #tickMs: number;
@@ -43,7 +50,10 @@ export class DelayMeter {
     this.#tickMs = config.heartbeatIntervalMs;
   }
 
-  /** To be called once a tick. The log's current write has been waiting for `diskWaitTicks`. */
+  /**
+   * Records the delays since the previous tick. Call it once per tick. `diskWaitTicks` is how long
+   * the current write of the log has been waiting.
+   */
   tick(nowMs: number, diskWaitTicks: number): void {
     this.#observe("pauses", nowMs - (this.#lastTickMs ?? nowMs) - this.#tickMs);
     this.#observe("slow-disk", diskWaitTicks * this.#tickMs);

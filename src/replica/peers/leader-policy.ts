@@ -30,7 +30,10 @@ export const CHECKS_NEEDED = 5;
 export const ETCD_LEADER_WAIT_MS = 30_000;
 /** The reason why a member is not chosen is logged at most this often. */
 const LOG_INTERVAL_MS = 60_000;
-/** A member is much slower than another from this factor on. Equal machines differ by less. */
+/**
+ * A member is much slower than another if its delay is at least this many times as long. Equal
+ * machines differ by less.
+ */
 const MUCH_SLOWER = 4;
 /**
  * The time limit of a check, in election timeouts. The transferee's read may take one. A slow
@@ -137,7 +140,9 @@ export class LeaderPolicy {
     this.#announce(to, "request", {});
   }
 
-  /** To be called once a tick. */
+  /**
+   * Measures delays, and begins any check or leadership transfer that is due. Call it each tick.
+   */
   tick(): void {
     const { leader, term, diskLag } = this.#options.group();
     const nowMs = this.#nowMs;
@@ -149,7 +154,7 @@ export class LeaderPolicy {
     this.#term = term;
     if (leader === this.#transfer?.to) this.#transfer = null;
     const isStuck = diskLag.successors.length > 0;
-    // There are successors only when Raft has given the last transfer up.
+    // `successors` is empty during a transfer, so `isStuck` means that Raft has aborted ours.
     if (this.#transfer !== null && (isStuck || nowMs >= this.#transfer.endMs)) this.#failTransfer();
     if (isStuck) this.#leaveStuckDisk(diskLag.successors);
     else if (this.#transfer === null && nowMs >= this.#nextRoundMs) this.#beginRound(nowMs);
@@ -172,9 +177,9 @@ export class LeaderPolicy {
   }
 
   /**
-   * Transfers the leadership to the best of `successors`. A leader with a stuck disk applies
-   * nothing and expires no lease, so any voter is better, an etcd member too. The back-off
-   * therefore only orders the voters that have the longest log.
+   * Transfers the leadership to the voter in `successors` that has the longest log. Back-off and
+   * priority only break ties. A leader with a stuck disk applies nothing and expires no lease, so
+   * any voter is better, even an etcd member.
    */
   #leaveStuckDisk(successors: readonly bigint[]): void {
     const nowMs = this.#nowMs;
@@ -202,7 +207,7 @@ export class LeaderPolicy {
     const { leader, isLeader } = group();
     const hasEtcdLeader = transport.leaderPriorityOf(leader) === null;
     const mayAsk = hasEtcdLeader && this.#nowMs - this.#startedMs >= ETCD_LEADER_WAIT_MS;
-    // A leader that is held back has been asked for a transfer, which must not be redirected.
+    // A held-back leader chooses no voter, so that it does not redirect a requested transfer.
     if (isLeader ? check().isHeldBack : !mayAsk) return [];
     const isSlow = this.#slowness !== null;
     return membership
@@ -242,7 +247,7 @@ export class LeaderPolicy {
     }
     for (const finding of findings) finding.problem = "it does not answer";
     pollPeers({
-      // A read through a slow leader would be late through no fault of the voter.
+      // A slow leader checks the voter's applied index, because it would itself delay a read.
       path: transfereeTarget(isSlow ? this.#earlierCommitIndex : null),
       members: findings.map(({ voter }) => voter),
       ownId: memberId,
@@ -313,7 +318,8 @@ export class LeaderPolicy {
     const healthy = findings.filter(({ voter, delayMs }) => {
       return this.#replicationProblem(voter.id) === null && (delayMs ?? 0) < this.delays.slowMs;
     });
-    // A quorum that needs a slow member stays slow, and its election might fail.
+    // The healthy voters must form a quorum. Otherwise the cluster would stay slow under a new
+    // leader, and the election might fail.
     const hasQuorum = 2 * healthy.length > findings.length + 1;
     const better = healthy.find(({ problem, delayMs }) => {
       return problem === null && delayMs !== null && this.#isMuchSlower(ms, delayMs);

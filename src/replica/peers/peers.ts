@@ -338,8 +338,8 @@ export class Peers {
   }
 
   /**
-   * A peer may apply this member's removal first. The member then runs on for a moment, so that it
-   * can answer the client that has asked for the removal.
+   * Stops this member when a peer says that it was removed. If a membership change is not applied
+   * here yet, it waits a moment, so that it can answer the client that asked for the removal.
    */
   #toldRemoved(): void {
     const { platform, group } = this.#options;

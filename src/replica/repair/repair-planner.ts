@@ -18,11 +18,14 @@ const RETRY_ELECTIONS = 2;
 export interface RepairFacts {
   readonly ownId: bigint;
   readonly members: readonly ClusterMember[];
-  /** The other members that are in touch with a leader. Their hashes mean nothing. */
+  /** The answers of the other members that have a leader. Do not use the hashes in them. */
   readonly present: readonly MemberHash[];
   /** The hashes at one revision, after `completeHashes`. This member's hash may be among them. */
   readonly hashes: readonly MemberHash[];
-  /** Whether members with an unconfirmed copy of a database may count towards the majority. */
+  /**
+   * Whether a member may count towards the majority if it has copied its database from another
+   * member, and no comparison has confirmed that copy yet.
+   */
   readonly countsCopies: boolean;
 }
 
@@ -30,7 +33,8 @@ export interface RepairFacts {
 function whyNeeded(facts: Pick<RepairFacts, "ownId" | "members" | "present">): string | null {
   const { ownId, members, present } = facts;
   if (!hasMajorityWithout(members, ownId)) return "the other members are too few for a majority";
-  // An absent voter may be in a repair of its own, and repairs take turns.
+  // All voters must be present. An absent one may be in repair, and only one repair may run at
+  // once.
   const ids = new Set([ownId, ...present.map(({ member }) => member.id)]);
   const absent = members.find(({ id, isLearner }) => !isLearner && !ids.has(id));
   if (absent !== undefined) return `member ${absent.name} is down or has no leader`;
@@ -38,8 +42,9 @@ function whyNeeded(facts: Pick<RepairFacts, "ownId" | "members" | "present">): s
 }
 
 /**
- * True if member `id` shares its hash with a majority of the others, which includes a donor. The
- * repair then changes nothing that the member can still read, so copies may count.
+ * True if a repair would change nothing that member `id` can still read. Other members that form a
+ * majority must have its hash, and one of them must be able to send its database. Members with a
+ * copied database count here; without `countsCopies` the result is false.
  */
 function losesNothing(
   id: bigint,
@@ -95,7 +100,10 @@ export class RepairPlanner {
   readonly #options: RepairPlannerOptions;
   readonly #routine: Routine;
   #isRunning = false;
-  /** Each attempt that has cost the cluster a hash doubles the pause after the next such one. */
+  /**
+   * The number of attempts that made the cluster compute hashes. Each one doubles the pause after
+   * the next such attempt.
+   */
   #hashedAttempts = 0;
   #loggedObstacle = "";
 
@@ -137,7 +145,10 @@ export class RepairPlanner {
     }
   }
 
-  /** Throws the error that stops this member, or returns the obstacle. */
+  /**
+   * Compares hashes, and throws the error that stops this member for its repair. If the member must
+   * not stop yet, it returns the reason instead.
+   */
   *#tryToLeave(damage: Error, present: readonly MemberHash[]): Steps<string> {
     const { ownId, members, isDisputed, askPresent, askHashes, handOver } = this.#options;
     const hashes = yield* askHashes(this.#routine);

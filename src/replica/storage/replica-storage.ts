@@ -53,7 +53,7 @@ export interface ReplicaStorageOptions {
   readonly onLeaseChange: NonNullable<KvStoreOptions["onLeaseChange"]>;
   /** A new revision can be read. */
   readonly onPublish: () => void;
-  /** All compactions so far are carried out, and durable, or have ended at `damage`. */
+  /** Called when all compactions are done and durable, or with the `damage` that stopped them. */
   readonly onCompacted: (damage?: Error) => void;
 }
 

@@ -43,7 +43,10 @@ export class TransfereeCheck {
     this.#options = options;
   }
 
-  /** Call when this member leads, and a transfer is requested, as by `move-leader`. */
+  /**
+   * Makes this member decline the leadership for `HELD_BACK_MS`. Call it on the leader when a
+   * transfer is requested, as by `move-leader`.
+   */
   holdBack(): void {
     this.#heldBackUntilMs = this.#options.clock.monotonicMs() + HELD_BACK_MS;
   }

@@ -169,7 +169,10 @@ function firstWrittenKey({ success, failure }: TxnRequest): Uint8Array | undefin
   return undefined;
 }
 
-/** A transaction counts for the first key that it writes, or else for the first that it reads. */
+/**
+ * Returns the key of an encoded request, and whether the request writes. For a transaction, that is
+ * the first key that it writes, or else the first key that it reads.
+ */
 function describe(method: RpcMethod, bytes: Uint8Array, start: number, end: number): Request {
   const isWrite = method.effect !== "read";
   try {

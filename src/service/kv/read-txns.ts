@@ -129,8 +129,8 @@ export class ReadTxns {
   }
 
   /**
-   * Without `restart`, the transaction is short and must end within this call. If it would have to
-   * wait for the disk or for memory, it gets no answer, and the result is false.
+   * Runs a read-only transaction. Without `restart`, it must finish within this call. If it would
+   * then have to wait for the disk or for memory, this method sends no answer and returns false.
    */
   #run(
     callId: CallId,
@@ -280,9 +280,12 @@ interface ReadTxnOptions {
   readonly memory: MemoryAccount;
   /** Bytes that it holds besides its reply. */
   readonly heldBytes: number;
-  /** The least memory that it takes, from its first step on. */
+  /** The bytes that the transaction reserves in its first step, even if it needs fewer. */
   readonly reservedBytes: number;
-  /** The transaction has released all its memory, and should start again with `bytes`. */
+  /**
+   * Called when the transaction has given up for lack of memory, and has released all that it held.
+   * It should start again when `bytes` are free.
+   */
   readonly onMemoryShort: (bytes: number) => void;
   readonly steps: (txn: ReadTxn) => Sliced<TxnResult | RequestError>;
   /** Not called after `cancel`. */

@@ -131,7 +131,10 @@ export class RemoteLeases implements LeaseKeeper {
     attempt();
   }
 
-  /** Prefers a URL that is known to work. An unreachable one could delay renewals past expiry. */
+  /**
+   * Chooses a peer URL of member `id`, preferably one that is known to work. An unreachable URL
+   * could delay a renewal until the lease has expired.
+   */
   #urlOf(id: bigint): string | undefined {
     const { membership, memberId, poolOf } = this.#options;
     const urls = id === memberId ? [] : (membership.get(id)?.peerUrls ?? []);

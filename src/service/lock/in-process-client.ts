@@ -15,7 +15,10 @@ const LEASE_TTL_S = 60;
 /** Receives whether the comparison of a transaction succeeded, and the revision after it. */
 export type TxnDone = (succeeded: boolean, revision: number) => void;
 
-/** For whom an in-process call is made. The clean-up after a cancelled call has no `callId`. */
+/**
+ * The caller and the client's call on whose behalf an in-process call is made. The clean-up after a
+ * cancelled call has no `callId`.
+ */
 interface Origin {
   readonly caller: Caller;
   readonly callId?: CallId;

@@ -76,7 +76,10 @@ export class LeaderResponses {
     return this.#send(callId, null);
   }
 
-  /** One task answers many calls, so damage that `write` meets must fail only `callId`. */
+  /**
+   * Runs `write`. If that meets a damaged page, it fails only the call `callId` and returns
+   * "failed", because the same task answers many other calls.
+   */
   #tryWrite(callId: CallId, write: () => LargeResponse | null): LargeResponse | null | "failed" {
     const { sink, clock } = this.#options;
     try {

@@ -20,7 +20,7 @@ export interface Reporter {
   readonly clusterId: bigint;
   /** Its database came from another member, and no comparison has confirmed it since. */
   readonly isCopy: boolean;
-  /** It knows of a damaged page in its database, so it cannot send a snapshot. */
+  /** True if the member knows of a damaged page in its database, and so cannot send a snapshot. */
   readonly isDamaged?: boolean;
   readonly isLeader: boolean;
   readonly databaseBytes: number;

@@ -213,7 +213,8 @@ export class Proposer implements ProposalOwner {
     const requestId = this.#table.addUnwaited();
     const high = BigInt(requestIdHigh(memberId, requestId));
     const id = (high << 32n) | BigInt(requestIdLow(requestId));
-    // A change that the leader refuses becomes an empty entry, and so looks like a lost one.
+    // A change is never repeated. If the leader refuses it, it becomes an empty entry, and that
+    // looks the same as a lost change.
     const startedMs = clock.monotonicMs();
     this.#internal.set(requestId, { startedMs, term: null, mayRepeat: NEVER, done });
     proposeChange(encodeConfChange({ ...change, id }));

@@ -3,7 +3,10 @@ import { Cursor, ProtoError, readLength, readPair, readTag, skipField } from "..
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 
 const TWO_32 = 4294967296;
-/** InternalRaftRequest.header, and the id that is the first field of it and of a ConfChange. */
+/**
+ * The protobuf tag of InternalRaftRequest.header. `TAG_ID` is the tag of the id in that header, and
+ * in a ConfChange.
+ */
 const TAG_HEADER = 100 * 8 + 2;
 const TAG_ID = 1 * 8;
 

@@ -110,7 +110,7 @@ export class Gets {
     const entry = this.#span;
     const out = this.#replies;
     if (!this.#readAll(revision)) {
-      // Each get is answered by itself, so that only those wait or fail that need the page.
+      // Answer each get separately, so that only the gets that need the page wait or fail.
       this.#bounds.fill(0);
       return;
     }
@@ -128,7 +128,7 @@ export class Gets {
     }
   }
 
-  /** Returns false if an entry is not cached, or is damaged. */
+  /** Reads the entries of all gets in the batch. Returns false if one is not cached, or damaged. */
   #readAll(revision: number): boolean {
     const read = (): void => this.#lookup.read(revision, ENTRY_BYTES_MAX);
     const outcome = unlessDamaged(() => this.#context.store.reads.attempt(read));

@@ -59,15 +59,18 @@ export interface LargeRangeOptions {
   /** The encoded response header. */
   readonly head: Uint8Array;
   readonly sink: ReplySink;
-  /** Already charged with `reservedBytes`, which the range releases. */
+  /** The range's memory account. The caller has taken `reservedBytes`; the range releases them. */
   readonly memory: MemoryAccount;
-  /** At least `largeRangeBytes`. */
+  /** The bytes that the caller has already taken from `memory`: at least `largeRangeBytes`. */
   readonly reservedBytes: number;
   readonly unread: UnreadReplies;
   readonly keptEntries: MemoryAccount;
   /** The reply is made or on its way; not called after `cancel`. */
   readonly onEnd: () => void;
-  /** Follows `onEnd` if the range has given up without an answer, and needs up to `bytes`. */
+  /**
+   * Called after `onEnd` if the range has given up for lack of memory, without an answer. Another
+   * attempt needs up to `bytes`.
+   */
   readonly onMemoryShort: (bytes: number) => void;
 }
 
@@ -122,7 +125,8 @@ export class LargeRange implements Task {
     if (view.isCancelled) return this.#fail(WIRE_ERRORS.timeout);
     view.touch(clock.monotonicMs());
     if (this.#cursor !== null) this.#cursor.skipsLeft = STEP_KEYS;
-    // A table with a small limit is full after a few keys, so one step prunes it many times.
+    // Run several short phases in one step, because a table with a small limit must be sorted and
+    // pruned after every few keys.
     const readEnd = this.#read + STEP_KEYS;
     let outcome = this.#stepPhase();
     while (outcome === "again" && this.#read < readEnd && this.#hasShortPhases()) {
@@ -191,7 +195,10 @@ export class LargeRange implements Task {
     return this.#send(feed, measure.kvs, bytes, measure.count > measure.kvs);
   }
 
-  /** Fails the call for known damage now, because a reply that has begun can only be reset. */
+  /**
+   * Checks the range for known damage before the reply begins, so that the call can fail with a
+   * clear error. Once the reply has begun, the member could only reset the stream.
+   */
   #stepProbe(): StepOutcome {
     const next = this.#options.store.reads.step((this.#probing ??= this.#probeEntries()));
     if (next instanceof DiskWait) return next;
@@ -263,7 +270,7 @@ export class LargeRange implements Task {
     const more = this.#bytesWith(rowsBytes) - this.#takenBytes;
     if (more <= 0) return "again";
     if (!this.#options.memory.tryTakeFor(this.#options.callId, more, this.#takenBytes)) {
-      // Ranges that kept their memory while they waited would wait for each other.
+      // Release all memory first. Ranges that kept theirs while waiting could deadlock.
       this.cancel();
       this.#end();
       this.#options.onMemoryShort(this.#bytesWith(this.#rowsMax() * EXPECTED_ROW_BYTES));

@@ -2,9 +2,12 @@ import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { StreamWatcher } from "./stream-watcher.ts";
 
-/** etcd tells watchers of a compaction at this interval. */
+/** The interval between batches of compaction notices. etcd uses the same interval. */
 const BATCH_INTERVAL_MS = 100;
-/** So many notices in a row are sent at once, which is enough for clients that do not loop. */
+/**
+ * The most compaction notices in a row that are sent without delay. That is enough for clients that
+ * do not retry in a loop.
+ */
 export const PROMPT_NOTICES_MAX = 32;
 /** After this time without a notice, no client is looping any more. */
 const QUIET_MS = 1000;

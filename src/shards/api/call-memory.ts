@@ -94,7 +94,7 @@ export class CallMemories {
     this.#answers = host.platform.memory.account("ranges");
   }
 
-  /** Counts a request that waits, and its `bytes`. @throws MemoryShort */
+  /** Reserves memory for a waiting request: `bytes` and a fixed overhead. @throws MemoryShort */
   forRequest(callId: CallId, bytes = 0): CallMemory {
     const memory = this.#openIn(this.#requests, callId);
     if (memory.tryTake(FLOW_BYTES + bytes)) return memory;

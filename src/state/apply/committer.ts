@@ -22,7 +22,10 @@ export const MAINTAIN_BYTES = 256 * 1024;
 const INTERVAL_SYNCS = 30;
 /** The longest default interval between commits. It keeps the replay after a crash short. */
 const INTERVAL_MS_MAX = 5000;
-/** Writes have paused after the time of this many syncs. A write itself may wait for two. */
+/**
+ * Writes count as paused when none has come for the duration of this many syncs. A single write may
+ * itself wait for two syncs.
+ */
 const PAUSE_SYNCS = 4;
 /**
  * How the commits of compaction and defragmentation grow on a slow disk. Their size is multiplied

@@ -97,7 +97,8 @@ export class ValueFetcher {
     this.#keysLeft = FETCH_KEYS_MAX;
     this.#bytesLeft = FETCH_BYTES_MAX;
     this.#missed = null;
-    // A pass also reads values that apply will not need, such as those of both branches.
+    // Ignore damage here. A pass also reads values that apply will not need, such as those of both
+    // branches of a transaction.
     unlessDamaged(() => this.#options.reads.attempt(visit, "apply"));
     return this.#missed;
   }

@@ -431,7 +431,10 @@ export class Lessor {
     return remaining > 0 ? remaining : Math.max(this.#keptSeconds(slot), COMMON_TTL_MIN_S);
   }
 
-  /** An etcd member with the same flags promises the minimum, whatever TTL its entry has. */
+  /**
+   * The seconds for which this member keeps a lease: its TTL, but at least `ttlMinSeconds`. An etcd
+   * member with the same flags promises clients that minimum, even if the log entry has less.
+   */
   #keptSeconds(slot: number): number {
     return Math.max(this.#table.ttl[slot]!, this.ttlMinSeconds);
   }

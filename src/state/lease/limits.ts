@@ -16,14 +16,15 @@ export function ttlMinSeconds(electionTimeoutMs: number, heartbeatMs: number): n
 }
 
 /**
- * The minimum TTL at the default election timeout. No member promises more than this or the TTL in
- * the log, whichever is longer, and every new leader gives a lease at least that much.
+ * The minimum TTL at the default election timeout. No member promises a client more than
+ * `max(COMMON_TTL_MIN_S, the TTL in the log)`. Every new leader gives a lease at least that much.
  */
 export const COMMON_TTL_MIN_S = 2;
 
 /**
- * The default election timeout. Members do not know each other's timeouts, so this constant
- * separates what an old leader may promise from what a new leader must allow for.
+ * The longest time for which a replaced leader may still renew leases, and the shortest time by
+ * which a new leader extends them. It equals the default election timeout. It is a constant because
+ * members do not know each other's timeouts.
  *
  * Invariant: confirmationValidMs(a) <= promotionExtensionMs(b), for any timeouts a and b.
  */

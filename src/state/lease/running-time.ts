@@ -3,9 +3,12 @@
  * third of the TTL, so the shortest lease of 2 s outlasts a pause that is too short to be noticed.
  */
 const PAUSE_MS_MIN = 500;
-/** With each pause of a series, at most this much more counts. The shortest lease outlasts it. */
+/**
+ * The most by which one pause raises the usual pause length, which counts as running time. The
+ * value is below the shortest TTL of a lease.
+ */
 const USUAL_STEP_MS = 1000;
-/** A series of pauses ends when the process has run for this long: a typical session's TTL. */
+/** Earlier pauses are forgotten after this long without a pause. It is a typical session's TTL. */
 const CALM_MS = 10_000;
 
 /**
@@ -20,7 +23,10 @@ export class RunningTime {
   pausedMs = 0;
   readonly #tickMs: number;
   #lastMs: number | null = null;
-  /** The usual length of a pause. It approaches the longest pause of the current series. */
+  /**
+   * How much of a pause counts as running time. While pauses keep coming, it grows towards the
+   * length of the longest one.
+   */
   #usualMs = 0;
   #pauseEndedMs = Number.NEGATIVE_INFINITY;
 

@@ -105,11 +105,11 @@ export interface UnreadChange extends ChangeId {
 
 /** A leaf with large values. Deleting only some of its changes makes a commit read all of it. */
 export interface LongLeaf {
-  /** True if a read has found damage in it. */
+  /** True if a read has found damage in this leaf. */
   readonly isDamaged: boolean;
-  /** The changes that are not deleted yet. */
+  /** The changes in this leaf that are not deleted yet. */
   readonly changes: readonly UnreadChange[];
-  /** Deletes all of them in one step, so that no commit reads the leaf. */
+  /** Deletes all changes of this leaf in one step, so that no commit has to read the leaf. */
   deleteAll(): void;
   /** Reads the leaf, and throws if it is damaged. */
   verify(): void;

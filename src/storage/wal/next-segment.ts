@@ -10,8 +10,8 @@ import { WalError } from "./types.ts";
 export const GROW_BYTES = 512 * 1024;
 
 /**
- * If a sync takes longer than this, the zeros go to the disk with the next batch. A sync of their
- * own would delay that batch by more than they do.
+ * Preallocated zeros get their own sync only if the last sync took at most this long. On a slower
+ * disk they are synced with the next WAL batch, which delays that batch less than an extra sync.
  */
 const OWN_SYNC_MS_MAX = 2;
 

@@ -10,7 +10,7 @@ interface Waiter {
  * an earlier leader's entry at that index.
  */
 export class UnsyncedEntries {
-  /** The lowest index in the batch that is being gathered, and in the batch in flight. */
+  /** The lowest entry index in the batch that is being gathered; Infinity if it has no entry. */
   #gatheredFrom = Number.POSITIVE_INFINITY;
   #inFlightFrom = Number.POSITIVE_INFINITY;
   readonly #waiters: Waiter[] = [];

@@ -41,7 +41,10 @@ export class FloodGuard {
   readonly #control: TokenBucket;
   readonly #resets: TokenBucket;
   readonly #nowMs: () => number;
-  /** The resets that silence has earned; see `BACKLOG_SILENCE_MS`. */
+  /**
+   * The number of stream resets that do not count as a flood, because they may have piled up while
+   * the connection was silent. See `BACKLOG_SILENCE_MS`.
+   */
   #backlogResets = 0;
   /** The number of closed streams for which a reset by the peer may still arrive. */
   #crossingResets = 0;
@@ -68,7 +71,10 @@ export class FloodGuard {
     return this.trustsPeer || this.#resets.spend(1, this.#nowMs);
   }
 
-  /** To be called for each input, with the time since the previous input. */
+  /**
+   * Allows extra stream resets after a long silence. Call it for each input, with the time since
+   * the previous input.
+   */
   received(silentMs: number): void {
     if (silentMs < limits.BACKLOG_SILENCE_MS) return;
     const earned = Math.floor(silentMs * limits.RESETS_PER_SILENT_MS);
@@ -97,7 +103,10 @@ export class FloodGuard {
     return true;
   }
 
-  /** To be called when a stream is closed, unless the peer has reset it. */
+  /**
+   * Allows one more reset of a closed stream, because that reset may already be on its way. Call it
+   * when a stream closes, unless the peer has reset it.
+   */
   expectLateReset(): void {
     if (this.#crossingResets < limits.STREAMS_HARD_MAX) this.#crossingResets += 1;
   }

@@ -98,8 +98,9 @@ export const RESETS_BURST = 2000;
 /** Tokens that time adds to that budget. */
 export const RESETS_PER_SECOND = 200;
 /**
- * A client may reset a stream of this age without a token, in ms. It has waited for an answer and
- * given up, as all clients do in an outage. Ordinary calls end sooner, so a flood gains nothing.
+ * The reset of a stream that is at least this old, in ms, does not count as part of a flood. Its
+ * client has waited and given up, as all clients do in an outage. Ordinary calls end sooner, so an
+ * attacker gains nothing by waiting.
  */
 export const FREE_RESET_AGE_MS = 25;
 /**
@@ -108,8 +109,9 @@ export const FREE_RESET_AGE_MS = 25;
  */
 export const BACKLOG_SILENCE_MS = 100;
 /**
- * Each millisecond of such a silence earns this many resets, up to `STREAMS_HARD_MAX`. A flood
- * gains nothing by pausing, because it could reset as many streams after `FREE_RESET_AGE_MS`.
+ * The extra stream resets that a peer may send for each ms of a silence of `BACKLOG_SILENCE_MS` or
+ * more, up to `STREAMS_HARD_MAX`. An attacker gains nothing by pausing, because it could reset as
+ * many streams after `FREE_RESET_AGE_MS`.
  */
 export const RESETS_PER_SILENT_MS = 20;
 

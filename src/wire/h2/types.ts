@@ -149,7 +149,7 @@ export interface H2Handler {
    * further calls for live streams, and their sources are released. Called at most once.
    */
   onConnectionError(code: ErrorCode, text: string): void;
-  /** Server: the engine has refused a request, of which the handler hears nothing else. */
+  /** Called on a server when `limit` has refused a request. No other callback reports that. */
   onLimit?(limit: string): void;
 }
 

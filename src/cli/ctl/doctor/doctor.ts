@@ -90,7 +90,10 @@ async function examineCluster(
   return await conclude(await measure(session, client, options, progress));
 }
 
-/** Whether a read may have failed for damage. A reply that has begun can only be reset. */
+/**
+ * True if `outcome` is an error text that a damaged page can cause. That includes a stream reset,
+ * which is the only way for a member to fail a reply that it has begun.
+ */
 function suggestsDamage(outcome: unknown): boolean {
   return typeof outcome === "string" && /DAMAGED_PAGE|RST_STREAM/u.test(outcome);
 }

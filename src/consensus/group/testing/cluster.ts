@@ -26,7 +26,7 @@ export class TestMember {
   /** See `GroupOptions.appliesUnsynced`. */
   appliesUnsynced = true;
   readonly log = new ManualLog();
-  /** The duration of a sync. It may only grow. */
+  /** The duration of a sync of this member's log. A test may raise it, but must not lower it. */
   syncMs = 0;
 
   constructor(cluster: TestCluster, id: bigint, { size = 3, preVote = true }: TestClusterOptions) {
@@ -92,9 +92,9 @@ export class TestMember {
 }
 
 export interface TestClusterOptions {
-  /** Default: 3. */
+  /** The number of members. Default: 3. */
   readonly size?: number;
-  /** Default: true. */
+  /** Whether the members use Raft's pre-vote. Default: true. */
   readonly preVote?: boolean;
 }
 

@@ -3,11 +3,14 @@
 import type { DiskQueue } from "../../disk.ts";
 
 /**
- * The data queue gets its own thread once the syncs of a list take this long on average. Below this
- * time, the WAL loses too little to be worth the megabytes of a thread.
+ * The data queue gets its own thread once the syncs of one list of operations take this long on
+ * average. Shorter syncs delay the WAL too little to justify the memory of another thread.
  */
 const SLOW_LIST_MS = 2;
-/** The weight of the newest list in that average. So one list of 32 ms is enough. */
+/**
+ * The weight of the newest list in the moving average of sync times. With this weight, a single
+ * list of 32 ms raises the average to `SLOW_LIST_MS`.
+ */
 const NEWEST_LIST_WEIGHT = 1 / 16;
 
 /**
@@ -25,7 +28,7 @@ export type StartThread<Thread> = (onRunning: () => void) => Thread | null;
 export class QueueThreads<Thread> {
   /** The threads that were started. The first runs the log queue. */
   readonly threads: Thread[];
-  /** Null after the only attempt. */
+  /** Starts the second disk thread. It is tried only once, and is null afterwards. */
   #startSecond: StartThread<Thread> | null;
   #isSecondRunning = false;
   #dataThread: Thread;

@@ -84,7 +84,7 @@ export class StateTable {
     return this.#count >= this.#rowsMax;
   }
 
-  /** True if the sort reads values, so that even a few rows can take a whole step. */
+  /** True if the range is sorted by value. Sorting even a few rows can then take a whole step. */
   get comparesValues(): boolean {
     return this.#request.sortTarget === SortTarget.value;
   }

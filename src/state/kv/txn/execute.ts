@@ -45,7 +45,10 @@ export interface TxnRun {
   rangeBytes: number;
   failure: TxnFailure | null;
   ops: number;
-  /** If true, a damaged page that only the reply needs becomes `failure`. Otherwise it throws. */
+  /**
+   * If true, a damaged page that only the reply needs sets `failure`, and the transaction goes on.
+   * If false, the read of that page throws.
+   */
   survivesDamage: boolean;
 }
 

@@ -191,7 +191,10 @@ export class Compaction {
     return this.#index.has(this.#key, main, sub);
   }
 
-  /** After damage, the next step begins again, because a later target may drop the damaged page. */
+  /**
+   * Deletes obsolete changes. At a damaged page it resets the compaction and throws. The next step
+   * then starts again, because a compaction to a later revision may drop that whole page.
+   */
   #deleteUpToDamage(changesMax: number): void {
     try {
       this.#deleteStored(changesMax);
@@ -232,8 +235,9 @@ export class Compaction {
   }
 
   /**
-   * A commit stops the member if it has to rewrite a damaged leaf. So a long leaf, which the cursor
-   * has not read, is either dropped as a whole or verified here.
+   * Deletes the change at the cursor if its deletion is due. A long leaf, which the cursor has not
+   * read, is either dropped as a whole or verified first. Otherwise a commit might have to rewrite
+   * a damaged leaf, which stops the member.
    */
   #deleteDue(): void {
     if (!this.#isDeletionDue) return;

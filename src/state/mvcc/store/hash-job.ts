@@ -46,7 +46,7 @@ export class RootHashJob implements HashTask {
   /** True while it is unknown whether a compaction at the revision would keep anything. */
   #isKeepSetEmpty = true;
   #isClosed = false;
-  /** The last change that could be read, and whether unreadable changes have followed it. */
+  /** The position of the last readable change. `#isGapOpen` is true if unreadable ones follow. */
   readonly #last = { main: 0, sub: 0 };
   #isGapOpen = false;
 

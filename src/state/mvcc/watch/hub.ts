@@ -20,7 +20,10 @@ export interface WatchHubOptions {
   readonly hashSeed: number;
   /** Called whenever there is work for `stepLive` or `stepOthers`. */
   readonly onWork: () => void;
-  /** The clock for `SHARED_WAIT_MS`. Without it, live watchers share a wait until it ends. */
+  /**
+   * The clock that limits to `SHARED_WAIT_MS` how long one disk read delays all live watchers.
+   * Without it, they all wait until the read ends.
+   */
   readonly clock?: Pick<Clock, "startTimer">;
 }
 

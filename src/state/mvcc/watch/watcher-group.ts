@@ -17,9 +17,9 @@ const REVISIONS_PER_SLICE = 1000;
 /** Bytes of events after which a slice ends with its revision: half of what a stream queues. */
 const SLICE_BYTES = 32 * 1024;
 /**
- * From this mean size of a revision's events on, a watcher that catches up gets longer slices. They
- * are streamed, which saves two copies, and the watcher is not parked after every event. But each
- * watcher then reads the events by itself, so events that fit into a stream's queue stay shared.
+ * A watcher that catches up gets longer slices if the events of a revision average at least this
+ * size. Such slices are streamed, which saves two copies, and the watcher is not parked after every
+ * event. But watchers cannot share streamed slices, so smaller events are not streamed.
  */
 const LARGE_REVISION_BYTES = 64 * 1024;
 /** With the largest event added, such a slice stays below the 4 MiB that gRPC clients accept. */

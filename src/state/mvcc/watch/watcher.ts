@@ -75,7 +75,7 @@ export interface WatchOwner {
    * The history that the watcher needs was compacted at `compactRevision`: it gets nothing more.
    */
   compacted(watcher: Watcher, compactRevision: number): void;
-  /** The hub cannot serve the watcher, and the owner must remove it. */
+  /** Called when the hub cannot serve `watcher` any more. The owner must then remove it. */
   abort?(watcher: Watcher, reason: string): void;
 }
 

@@ -50,7 +50,10 @@ export interface ChecksumFileOptions {
 export interface ChecksummedCommit {
   readonly txid: number;
   readonly endPage: number;
-  /** The pages that it writes, ascending. Of overflow pages, only those with a `keysChecksum`. */
+  /**
+   * The ids of the pages that the commit writes, in ascending order. An overflow page is listed
+   * only if it has a `keysChecksum`.
+   */
   readonly ids: readonly number[];
 }
 

@@ -44,8 +44,8 @@ export class FileLength {
   }
 
   /**
-   * To be called when the meta page of transaction `txid`, with `endPage`, is on the disk. `syncMs`
-   * is the present cost of a sync.
+   * Records that transaction `txid` needs the file up to `endPage`. Call it when its meta page is
+   * on the disk. `syncMs` is the current duration of a sync; a slower disk gets larger truncates.
    */
   committed(txid: number, endPage: number, syncMs = 0): void {
     this.#cutBytes = CUT_BYTES_MAX * Math.max(1, Math.floor(syncMs / 2));

@@ -159,7 +159,10 @@ class TreeWriter {
     }
   }
 
-  /** If the root is a damaged long leaf and all changes are appends, puts them into new leaves. */
+  /**
+   * Avoids rewriting a root that is a damaged long leaf. If all changes are appends, it keeps that
+   * leaf, puts the changes into new leaves, and returns true.
+   */
   #keepsDamagedRoot(id: number): boolean {
     if (this.#outlineOf(id) === null || !this.#appendsAfter(id)) return false;
     if (this.#mayJoin(id, () => true)) return false;

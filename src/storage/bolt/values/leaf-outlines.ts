@@ -42,7 +42,10 @@ const Field = { mainHigh: 0, mainLow: 1, sub: 2, end: 3, checksum: 4, crc32c: 5,
 const RECORD_WORDS = 7;
 /** Added to `mainHigh`, which needs only 21 bits, if the change is a tombstone. */
 const TOMBSTONE_BIT = 1 << 24;
-/** Added to the first `mainHigh` if the outline was made from a leaf with damaged values. */
+/**
+ * The flag for an outline that was made from a leaf with damaged values, and so has no valid
+ * checksums. It is stored in `mainHigh` of the first record.
+ */
 const NO_CHECKSUMS_BIT = 1 << 25;
 const WORD_SHIFT = 2;
 /** The table from pages to outlines grows by this many pages: 64 KiB for 64 MiB of the file. */

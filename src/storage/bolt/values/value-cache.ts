@@ -40,8 +40,9 @@ export class ValueCache {
   readonly #recent: Set<Entry> | null;
 
   /**
-   * The cache keeps up to `bytesMax`, and always the newest value. For tests, a strict cache takes
-   * back the bytes of each read as early as it may, so that a later use shows without an eviction.
+   * The cache keeps up to `bytesMax`, and always the newest value. `isStrict` is for tests: the
+   * cache then recycles the buffer of each read as early as allowed. That exposes a reader that
+   * keeps the bytes for too long, even if nothing is evicted.
    */
   constructor(buffers: BufferPool, bytesMax: number, isStrict = buffers.overwrites) {
     this.#recent = isStrict ? new Set() : null;
