@@ -44,3 +44,57 @@ test("a cut keeps what was flushed, and leaves any version of each other sector"
     }
     assert.deepEqual([...outcomes].sort(), ["111", "112", "113", "121", "122", "123"]);
   }));
+
+const UUID = Buffer.from("0123456789abcdef");
+const BLOCK = 8 * SECTOR;
+
+/** A block of `fill`, with the file system's UUID at `uuidAt` if that is given. */
+function block(fill: number, uuidAt?: number): Buffer {
+  const data = Buffer.alloc(BLOCK, fill);
+  if (uuidAt !== undefined) UUID.copy(data, uuidAt);
+  return data;
+}
+
+function writeSuperblock(disk: VolatileDisk, magic: string): void {
+  const superblock = block(0, 32);
+  superblock.write(magic);
+  disk.write(0, superblock);
+}
+
+/** What cuts leave of `writes` over a block of ones. Each digit is the fill of one sector. */
+function outcomesOf(disk: VolatileDisk, ...writes: Buffer[]): string[] {
+  const random = new Prng(1);
+  const outcomes = new Set<string>();
+  for (let cut = 0; cut < 200; cut += 1) {
+    disk.write(BLOCK, block(1));
+    disk.flush();
+    for (const data of writes) disk.write(BLOCK, data);
+    disk.cutPower(random);
+    const fills = disk.read(BLOCK, BLOCK).filter((_, at) => at % SECTOR === 0);
+    outcomes.add(fills.join(""));
+  }
+  return [...outcomes].sort();
+}
+
+test("a cut leaves any version of a metadata block of xfs, but never a mixture", () =>
+  withDisk((disk) => {
+    writeSuperblock(disk, "XFSB");
+    for (const uuidAt of [16, 24, 32, 40]) {
+      const outcomes = outcomesOf(disk, block(2, uuidAt), block(3, uuidAt));
+      assert.deepEqual(outcomes, ["11111111", "22222222", "33333333"]);
+    }
+  }));
+
+test("a cut tears every other block", () =>
+  withDisk((disk) => {
+    const tears = (...writes: Buffer[]) =>
+      outcomesOf(disk, ...writes).some((fills) => new Set(fills).size > 1);
+    writeSuperblock(disk, "XFSB");
+    assert.ok(tears(block(2)), "file data");
+    assert.ok(tears(block(2, 32), block(3)), "file data in a block that was metadata");
+    assert.ok(tears(block(2, 160)), "inodes");
+    assert.ok(tears(block(2, 304)), "the journal");
+    assert.ok(tears(block(2, 32).subarray(0, 2 * SECTOR)), "a part of a block");
+    writeSuperblock(disk, "none");
+    assert.ok(tears(block(2, 32)), "another file system");
+  }));

@@ -4,6 +4,9 @@
  * Killing a virtual machine loses only the guest's page cache, because the host keeps what the
  * guest has written but not flushed. A disk without a battery loses that too, and in any order.
  * The NetworkBlockDevice project publishes the protocol.
+ *
+ * A cut tears writes between any two sectors, except in a metadata block of xfs. xfs may refuse to
+ * mount after such a block was torn; see "Power cuts" in test/hosts/README.md.
  */
 import assert from "node:assert/strict";
 import { fstatSync, readSync, writeSync } from "node:fs";
@@ -13,6 +16,13 @@ import type { Prng } from "../../../src/base/prng.ts";
 const SECTOR_BYTES = 512;
 /** A cut keeps each unflushed sector with one of these probabilities. */
 const SURVIVAL_CHANCES = [0, 0.2, 0.5, 0.9];
+
+const XFS_MAGIC = "XFSB";
+const XFS_BLOCK_BYTES = 4096;
+/** Where the superblock has the UUID of the file system. */
+const XFS_UUID = { start: 32, end: 48 };
+/** A block of a directory or a B-tree repeats that UUID within this many bytes of its start. */
+const XFS_HEADER_BYTES = 56;
 
 /** The sectors of an image file, and those that are only in the cache. */
 export class VolatileDisk {
@@ -57,15 +67,44 @@ export class VolatileDisk {
   cutPower(random: Prng): { readonly kept: number; readonly unflushed: number } {
     const chance = random.pick(SURVIVAL_CHANCES);
     const unflushed = this.#cache.size;
-    const survivors = [...this.#cache].filter(() => random.chance(chance));
-    for (const [offset, versions] of survivors) this.#store(offset, random.pick(versions));
+    const survivors = this.#atomicUnits().filter(() => random.chance(chance));
+    for (const unit of survivors) {
+      const version = random.below(this.#cache.get(unit[0]!)!.length);
+      for (const offset of unit) this.#store(offset, this.#cache.get(offset)![version]!);
+    }
     this.#cache.clear();
-    return { kept: survivors.length, unflushed };
+    return { kept: survivors.flat().length, unflushed };
+  }
+
+  /** The offsets of the unflushed sectors, in groups that a cut keeps or loses together. */
+  #atomicUnits(): number[][] {
+    const uuid = xfsUuidOf(this.read(0, SECTOR_BYTES));
+    const units = Map.groupBy(this.#cache.keys(), (offset) => {
+      const block = offset - (offset % XFS_BLOCK_BYTES);
+      return uuid !== undefined && this.#isXfsMetadata(block, uuid) ? block : offset;
+    });
+    return [...units.values()];
+  }
+
+  /** Whether every unflushed write to the block at this offset was a whole metadata block. */
+  #isXfsMetadata(block: number, uuid: Buffer): boolean {
+    const headers = this.#cache.get(block);
+    if (headers === undefined) return false;
+    if (!headers.every((data) => data.subarray(0, XFS_HEADER_BYTES).includes(uuid))) return false;
+    return [...sectorsOf(block, XFS_BLOCK_BYTES)].every(
+      (at) => this.#cache.get(block + at)?.length === headers.length,
+    );
   }
 
   #store(offset: number, sector: Buffer): void {
     writeSync(this.#image, sector, 0, SECTOR_BYTES, offset);
   }
+}
+
+/** The UUID of the file system on a disk, if that file system is xfs. */
+function xfsUuidOf(firstSector: Buffer): Buffer | undefined {
+  if (firstSector.toString("latin1", 0, XFS_MAGIC.length) !== XFS_MAGIC) return undefined;
+  return firstSector.subarray(XFS_UUID.start, XFS_UUID.end);
 }
 
 /** The offsets of the sectors of a request, from the request's start. */
