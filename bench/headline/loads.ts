@@ -65,7 +65,11 @@ function underFault(name: string, figureOf: (requests: readonly Request[]) => Sa
 function onCluster(measure: (cluster: Target) => Promise<Sample>): Load["measure"] {
   return async (server) => {
     const cluster = await startCluster(server, MEMBERS);
-    return measure(cluster).finally(() => cluster.stop());
+    try {
+      return await measure(cluster);
+    } finally {
+      await cluster.stop();
+    }
   };
 }
 
