@@ -40,7 +40,7 @@ export interface PeerEvents {
   /** A message to `id` was lost. */
   onUnreachable(id: bigint): void;
   /** This member was removed from the cluster. */
-  onRemoved(): void;
+  onRemoved(teller: bigint): void;
   /** The transfer of a Raft snapshot to `id` has ended. */
   onSnapshotDone(id: bigint, isDelivered: boolean): void;
   /** Peer `id` has become reachable or unreachable. */
@@ -114,7 +114,7 @@ export class Peer {
     this.log = new StreamLog(options.logger, options.identity, id);
     this.#options = options;
     const { urls } = this;
-    const onRemoved = (): void => events.onRemoved();
+    const onRemoved = (): void => events.onRemoved(this.id);
     const onChange = (kind: StreamKind, isUp: boolean, reason: string, runId?: string): void => {
       this.failure = reason;
       if (isUp) this.log.established("reader", kind);

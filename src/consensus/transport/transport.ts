@@ -48,8 +48,8 @@ export interface TransportGroup {
   readonly openSnapshot: () => OutgoingSnapshot | null;
   /** The progress of local writes, by which snapshot transfers are throttled. */
   readonly writes: () => Writes;
-  /** A peer reports that this member was removed from the cluster. */
-  readonly onRemoved: () => void;
+  /** Peer `teller` reports that this member was removed from the cluster. */
+  readonly onRemoved: (teller: bigint) => void;
 }
 
 /**

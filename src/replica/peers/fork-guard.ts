@@ -4,6 +4,7 @@
 //   a member                           one of us has voted in its history   our side raises CORRUPT
 //   a member                           none of us has                       we go on without it
 //   unknown, but it knows this member  this member is the only voter        this member stops
+//   one that answers "removed"         this member is the only voter        this member stops
 //   unknown                            there are other voters               we go on without it
 //   removed                                                                 we go on without it
 //
@@ -171,6 +172,17 @@ export class ForkGuard {
     const term = this.#formerTerm();
     if (term === null || this.#options.history.sharesTermAfter(term, theirs))
       this.#actions.stop(id);
+  }
+
+  /**
+   * Call when peer `id` says that this member was removed. An only voter cannot have been removed
+   * in its own history, and would serve alone after its next start. So it is stopped for good, and
+   * the result is true.
+   */
+  stopsIfRemovedBy(id: bigint): boolean {
+    if (!this.#decidesAlone()) return false;
+    this.#actions.stop(id);
+    return true;
   }
 
   /** Read at the first use, because the start writes the file after this guard is built. */

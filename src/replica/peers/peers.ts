@@ -219,7 +219,7 @@ export class Peers {
       onSnapshotDone: (id, isDelivered) => group().reportSnapshot(id, isDelivered),
       openSnapshot,
       writes: group,
-      onRemoved: () => this.#toldRemoved(),
+      onRemoved: (teller) => this.#toldRemoved(teller),
     });
     this.changed();
   }
@@ -341,7 +341,8 @@ export class Peers {
    * Stops this member when a peer says that it was removed. If a membership change is not applied
    * here yet, it waits a moment, so that it can answer the client that asked for the removal.
    */
-  #toldRemoved(): void {
+  #toldRemoved(teller: bigint): void {
+    if (this.forks.stopsIfRemovedBy(teller)) return;
     const { platform, group } = this.#options;
     const isApplying = group()
       .unapplied()

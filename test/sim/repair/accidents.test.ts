@@ -127,3 +127,11 @@ test("a rolled-back majority denies no write, also after a restart, until it is 
   }
   assert.ok(world.call(machine, "Range", range).ok);
 });
+
+test("an only voter that a learner calls removed takes no writes after its next start", () => {
+  const { accidents, hosts } = founded("grown");
+  accidents.rejoin(hosts[0]);
+  // The second copy has the member's former id, and one learner.
+  accidents.strike(hosts[0], "roll back", 1, 1);
+  assert.match(hosts[0].exit?.message ?? "runs", /another history/u);
+});
