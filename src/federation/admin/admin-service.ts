@@ -336,7 +336,10 @@ export class AdminService {
       (isFound) => {
         if (isFound) this.#replyStatus(reply);
         else if (state.shared === undefined)
-          reply(`this cluster now waits for a primary: ${links.errors()}`);
+          reply(
+            `this cluster now waits for a primary: ${links.errors()}. If the primary has other ` +
+              "URLs, move this cluster's data directories aside, and start it with --standby-of",
+          );
         else
           reply(
             `found no primary of a later epoch: ${links.errors() || "no other cluster is known"}`,

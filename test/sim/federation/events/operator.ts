@@ -37,6 +37,18 @@ export function freeName(faultTarget: EventField): void {
   }
 }
 
+/**
+ * True if a namesake has fenced a wiped cluster, so that `rejoin` has sent that cluster to the
+ * namesake's dead URL. The answer to `rejoin` then advises a start with `--standby-of`.
+ */
+export function awaitsNamesake({ clusters }: EventField): boolean {
+  return clusters.some(({ hosts }) => {
+    const stored = stateOf(hosts[0]!)?.stored;
+    if (!stored || stored.shared !== undefined || stored.hints.length === 0) return false;
+    return stored.hints.every((url) => url.includes("namesake"));
+  });
+}
+
 /** Gives the commands that are due. It does not wait for seeds. */
 export function recover(faultTarget: EventField): void {
   const { world, clusters, checker, tally, usesWitness, witness } = faultTarget;

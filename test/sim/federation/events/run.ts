@@ -14,7 +14,7 @@ import { FAULTS, pick, primaryOf, WITNESS_TTL_S } from "../faults.ts";
 import { FederationWorld, type Host, serves, stateOf, statusOf } from "../world.ts";
 import { appliedKeys, Checker, wrong } from "./checker.ts";
 import { type EventField, EVENTS } from "./events.ts";
-import { freeName, isSettled, recover } from "./operator.ts";
+import { awaitsNamesake, freeName, isSettled, recover } from "./operator.ts";
 
 /** How long events happen in each round, in virtual ms. */
 export const TROUBLE_MS = 7000;
@@ -107,7 +107,8 @@ class EventSimulation {
     if (
       clusters.some(({ hosts }) =>
         /the witness (knows|remembers)/u.test(statusOf(hosts[0]!)?.problem ?? ""),
-      )
+      ) ||
+      awaitsNamesake(faultTarget)
     )
       recover(faultTarget);
     this.#settle(STEADY_MS, () => this.#freeName());
