@@ -72,9 +72,11 @@ serve such gets. Each member has ${SHAPE.conns * SHAPE.inflight} gets of 256 B i
 TLS and without writes. The CPU time of the busiest member is divided by the gets of the whole
 cluster. The figures are medians of ${RUNS} runs after a warm-up.
 
-**A million gets a second would need about ${needed} members. That is a calculation,** from the last
-column: it gives each member one fully used core, and assumes that capacity is proportional to the
-members. Here all members shared one machine, which makes their batches larger and a get cheaper.
+**A million gets a second would need at least ${needed} members. That is a calculation,**
+from the last column.
+It gives each member one fully used core, and assumes that capacity is proportional to the
+members. That is optimistic: on this one machine, three times the members had only
+${significant(costs[0]! / costs.at(-1)!, 2)} times the capacity.
 A real cluster needs more members, also for TLS, for writes and as a reserve.`;
   console.log(body);
   if (record) writeSection("Read capacity with learners", body);
