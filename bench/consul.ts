@@ -7,9 +7,8 @@ import { parseArgs } from "node:util";
 import * as dns from "dns-packet";
 import { testMember } from "../src/embed/testing.ts";
 import { type ConsulServer, startConsul, startOracle } from "../test/compat/consul/servers.ts";
-import { ROOT } from "../test/integration/program.ts";
-import { commitLine, exactCpuMs, machineLine, memoryOf } from "./proc.ts";
-import { aligned, markdownTable, writeSection } from "./report.ts";
+import { exactCpuMs, machineLine, memoryOf } from "./proc.ts";
+import { aligned, markdownTable, originOf, writeSection } from "./report.ts";
 
 const INSTANCES = 10_000;
 /** Each has ten instances and one blocking query. */
@@ -113,13 +112,12 @@ export async function runConsul(argv: readonly string[]): Promise<number> {
   const machine = machineLine(tmpdir());
   console.log(`${machine}\n\n${aligned([HEADINGS, ...rows])}`);
   if (record) {
-    const about = `\`npm run bench -- consul\`, commit ${commitLine(ROOT)}:
+    const about = `${originOf(["consul", ...argv], tmpdir())}
+
 ${INSTANCES} instances of ${SERVICES} services, each with a stored check that is not run. One
 blocking query waits for each service. A DNS answer has ten records, by UDP. The figures of
 \`skein consul\` leave out its cluster, which DNS does not use. Those of Consul include its store,
-in development mode.
-
-- Machine: ${machine}`;
+in development mode.`;
     writeSection("Consul's API", `${about}\n\n${markdownTable(HEADINGS, rows)}`);
   }
   const missed = [

@@ -10,8 +10,7 @@ import { type Client, ops } from "../src/client/index.ts";
 import { Clinic, eventually } from "../test/integration/doctor/clinic.ts";
 import { cleanEnv, Program, ROOT } from "../test/integration/program.ts";
 import { buildPackage } from "./package.ts";
-import { commitLine, machineLine } from "./proc.ts";
-import { aligned, markdownTable, writeSection } from "./report.ts";
+import { aligned, markdownTable, originOf, writeSection } from "./report.ts";
 
 const TARGET = { firstSeconds: 5, seconds: 30, fileSeconds: 60, mib: 300 } as const;
 /** The file has this share of the quota, so that there is a finding to wait for. */
@@ -144,14 +143,13 @@ export async function runDoctor(argv: readonly string[]): Promise<number> {
     doctor: cluster,
     "doctor --snapshot": file,
   }).map(([name, figures]) => [name, ...figures.map(figureText)]);
-  const about = `\`npm run bench -- doctor\`, commit ${commitLine(ROOT)}:
-one member of etcd ${version} with ${keys} keys in ${Math.round(dbSize / 2 ** 20)} MiB. One key has
+  const about = `${originOf(["doctor", ...argv], tmpdir())}
+
+One member of etcd ${version} has ${keys} keys in ${Math.round(dbSize / 2 ** 20)} MiB. One key has
 ${CULPRIT.puts} versions of ${CULPRIT.bytes} bytes. A client puts a key every ${PUT_PAUSE_MS} ms.
 The file has ${100 * QUOTA_SHARE}% of the quota, which is the first finding.
 The doctor is that of the npm package. All programs share the machine.
-Memory figures are peaks; etcd's RSS includes its mapped file.
-
-- Machine: ${machineLine(tmpdir())}`;
+Memory figures are peaks; etcd's RSS includes its mapped file.`;
   console.log(`${about}\n\n${aligned([HEADINGS, ...rows])}`);
   if (values.record) writeSection("The doctor", `${about}\n\n${markdownTable(HEADINGS, rows)}`);
   const [firstSeconds, seconds, mib] = cluster as [number, number, number];

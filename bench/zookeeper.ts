@@ -6,9 +6,9 @@ import { skeinProgram, startServer } from "../test/compat/ctl/servers.ts";
 import { WireClient } from "../test/compat/zookeeper/client.ts";
 import { startInstance, startOracle } from "../test/compat/zookeeper/servers.ts";
 import type { Request } from "../test/compat/zookeeper/wire.ts";
-import { ROOT, withTempDir } from "../test/integration/program.ts";
-import { commitLine, cpuSeconds, machineLine, memoryOf } from "./proc.ts";
-import { aligned, markdownTable, writeSection } from "./report.ts";
+import { withTempDir } from "../test/integration/program.ts";
+import { cpuSeconds, machineLine, memoryOf } from "./proc.ts";
+import { aligned, markdownTable, originOf, writeSection } from "./report.ts";
 
 const NODES = 100_000;
 const CONNECTIONS = 4;
@@ -106,14 +106,13 @@ export async function runZooKeeper(argv: readonly string[]): Promise<number> {
   const machine = machineLine(tmpdir());
   console.log(`${machine}\n\n${aligned([HEADINGS, ...rows])}`);
   if (values.record) {
-    const about = `\`npm run bench -- zookeeper\`, commit ${commitLine(ROOT)}, one run.
+    const about = `${originOf(["zookeeper", ...argv], tmpdir())} One run.
+
 One ZooKeeper server is compared with one instance and one member. Both sync their logs. A
 pipelined row has ${nodes} requests, each for another node of ${DATA.length} bytes, with
 ${IN_FLIGHT} in flight on ${CONNECTIONS} connections. All rows first run once as a warm-up. The CPU
 time includes the ${SETTLE_MS / 1000} seconds after a row, and no compaction. The client shares the
-machine, and can limit the rates.
-
-- Machine: ${machine}`;
+machine, and can limit the rates.`;
     writeSection("ZooKeeper's protocol", `${about}\n\n${markdownTable(HEADINGS, rows)}`);
   }
   for (const name of missed) console.log(`NOT MET: ${name} is above ZooKeeper's`);

@@ -3,20 +3,18 @@
  * much longer puts to the leader take meanwhile. Measures Skein and etcd in turn.
  */
 import { mkdirSync } from "node:fs";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client } from "../../src/client/index.ts";
 import { chooseDir } from "../compare.ts";
 import { pinTo } from "../pinning.ts";
 import { load, type LoadFlags, startLoad } from "../loader.ts";
-import { commitLine, machineLine, median } from "../proc.ts";
-import { aligned, markdownTable, writeSection } from "../report.ts";
+import { machineLine, median } from "../proc.ts";
+import { aligned, markdownTable, originOf, writeSection } from "../report.ts";
 import { requireVerified } from "../round.ts";
 import { isListening, type Server, type ServerName } from "../servers.ts";
 import { addMember, type ClusterTarget, startCluster } from "./members.ts";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
 const SERVERS: readonly ServerName[] = ["skein", "etcd-3.7"];
 const VALUE_BYTES = 1024;
 /** Number of preloaded keys; with their values they make 1 GiB. */
@@ -206,13 +204,12 @@ export async function runCatchUp(argv: readonly string[]): Promise<number> {
   const machine = machineLine(values.dir);
   console.log(`${machine}\n\n${aligned([HEADINGS, ...rows])}`);
   if (values.record) {
-    const command = ["npm run bench -- catch-up", ...argv].join(" ");
-    const about = `\`${command}\`, commit ${commitLine(ROOT)}: two members with a database
+    const about = `${originOf(["catch-up", ...argv], values.dir)}
+
+Two members with a database
 of 1 GiB get a third one, while 500 puts a second go to the leader. The two members and the load
 share a core. The third has the other core and writes to a RAM disk. Both cores are kept busy
-(\`bench/pinning.ts\`). Rounds: ${values.rounds}.
-
-- Machine: ${machine}`;
+(\`bench/pinning.ts\`). Rounds: ${values.rounds}.`;
     writeSection("A fresh member", `${about}\n\n${markdownTable(HEADINGS, rows)}`);
   }
   const short = shortfalls(joins.get("skein") ?? [], joins.get("etcd-3.7") ?? []);

@@ -3,7 +3,6 @@
  * CPU time it costs the primary. Each cluster has one member, so that no other shares that cost.
  */
 import { mkdirSync } from "node:fs";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { Client } from "../../src/client/index.ts";
@@ -12,12 +11,11 @@ import { waitFor } from "../../test/until.ts";
 import { chooseDir } from "../compare.ts";
 import { pinTo } from "../pinning.ts";
 import { load } from "../loader.ts";
-import { commitLine, machineLine, median } from "../proc.ts";
-import { aligned, markdownTable, writeSection } from "../report.ts";
+import { machineLine, median } from "../proc.ts";
+import { aligned, markdownTable, originOf, writeSection } from "../report.ts";
 import { requireVerified } from "../round.ts";
 import { startServer } from "../servers.ts";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
 /** The primary has a core of its own. The standby, the link and the load share the other. */
 const PRIMARY_CORE = 0;
 const OTHER_CORE = 1;
@@ -154,13 +152,12 @@ export async function runFederation(argv: readonly string[]): Promise<number> {
   const machine = machineLine(values.dir);
   console.log(`${machine}\n\n${aligned([HEADINGS, ...rows])}\n\n${costText}`);
   if (values.record) {
-    const command = ["npm run bench -- federation", ...argv].join(" ");
-    const about = `\`${command}\`, commit ${commitLine(ROOT)}: a primary and an asynchronous
-standby of one member each, joined by a link that takes ${delayMs} ms in each direction. The
-primary has one core; the standby, the link and the load share the other. The lag is the time from
-a put's acknowledgement to its event at the standby. Rounds: ${values.rounds}.
+    const about = `${originOf(["federation", ...argv], values.dir)}
 
-- Machine: ${machine}`;
+A primary and an asynchronous
+standby of one member each are joined by a link that takes ${delayMs} ms in each direction.
+The primary has one core; the standby, the link and the load share the other. The lag is the time from
+a put's acknowledgement to its event at the standby. Rounds: ${values.rounds}.`;
     writeSection(
       "A standby cluster",
       `${about}\n\n${markdownTable(HEADINGS, rows)}\n\n${costText}`,

@@ -8,9 +8,9 @@ import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
 import { buildGenerator } from "../kubernetes/generator.ts";
 import { PERF_ARGS } from "../perf.ts";
-import { commitLine, machineLine, median } from "../proc.ts";
+import { median } from "../proc.ts";
 import { checkOut } from "../recorded.ts";
-import { aligned, significant, markdownTable, writeSection } from "../report.ts";
+import { aligned, significant, markdownTable, originOf, writeSection } from "../report.ts";
 import { createCertificates, RECORDED_SKEIN, type StartOptions, versionOf } from "../servers.ts";
 import { startSubject, type Subject } from "./subject.ts";
 import {
@@ -22,7 +22,6 @@ import {
   ROWS,
 } from "./table.ts";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
 const FULL_SIZE = { pods: 50_000, nodes: 10_000, connections: 1000 };
 const ETCD = "etcd";
 
@@ -166,9 +165,7 @@ export async function runCores(argv: readonly string[]): Promise<number> {
   const lines = options.rows.flatMap((row) => linesOf(results, row).map(({ cells }) => cells));
   console.log(`\n${aligned([headings, ...lines])}\n\n${nodesOf(results)}`);
   if (options.record) {
-    const date = new Date().toISOString().slice(0, 10);
-    const origin = `\`npm run bench -- ${argv.join(" ")}\`, ${date}, commit ${commitLine(ROOT)}.
-Machine: ${machineLine(options.dir)}.`;
+    const origin = originOf(argv, options.dir);
     const parts = [origin, markdownTable(headings, lines), about(options), NODE_MODEL];
     recordEightCores(results, options, origin);
     writeSection("CPU time by thread", [...parts, nodesOf(results)].join("\n\n"));

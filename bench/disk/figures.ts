@@ -1,13 +1,10 @@
 /** What the benchmarks of the disk have in common: their options, and how they report. */
 import { mkdirSync } from "node:fs";
-import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
-import { commitLine, machineLine, median } from "../proc.ts";
-import { aligned, markdownTable, writeSection } from "../report.ts";
-import { type ServerName, versionOf } from "../servers.ts";
-
-const ROOT = path.join(import.meta.dirname, "..", "..");
+import { machineLine, median } from "../proc.ts";
+import { aligned, markdownTable, originOf, writeSection } from "../report.ts";
+import { type ServerName, titleOf } from "../servers.ts";
 
 /** Options of a benchmark. */
 export interface DiskOptions {
@@ -65,13 +62,11 @@ export function reportFigures(
   const machine = machineLine(baseDir);
   console.log(`\n${machine}\n\n${aligned([headings, ...rows])}`);
   if (isRecording) {
-    const day = new Date().toISOString().slice(0, 10);
     const parts = [
-      `\`npm run bench -- ${argv.join(" ")}\`, ${day}, commit ${commitLine(ROOT)}.`,
+      originOf(argv, baseDir),
       `${figures.about} ${rounds === 1 ? "One run." : `Medians of ${rounds} rounds.`}`,
-      `- Machine: ${machine}`,
       ...(figures.headings.some((heading) => heading.includes("etcd"))
-        ? [`- ${versionOf("etcd-3.7")}`]
+        ? [`The other server is ${titleOf("etcd-3.7")}.`]
         : []),
       markdownTable(
         figures.headings,

@@ -1,6 +1,5 @@
 /** The part of the latency benchmark that runs in namespaces; see `runIsolated`. */
 import assert from "node:assert/strict";
-import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../src/client/index.ts";
 import { chooseDir } from "../compare.ts";
@@ -12,8 +11,7 @@ import { underLoad } from "../outage/load.ts";
 import { createNetwork } from "../outage/network.ts";
 import { warmUp } from "../outage/observe.ts";
 import { buildPackage } from "../package.ts";
-import { commitLine, machineLine } from "../proc.ts";
-import { aligned, markdownTable, writeSection } from "../report.ts";
+import { aligned, markdownTable, originOf, writeSection } from "../report.ts";
 import { requireVerified } from "../round.ts";
 import { type ServerName, titleOf } from "../servers.ts";
 import { parseLatencyOptions } from "./compare.ts";
@@ -114,10 +112,7 @@ async function measureTable(): Promise<string[][]> {
 }
 
 function record(table: readonly string[][]): void {
-  const date = new Date().toISOString().slice(0, 10);
-  const commit = commitLine(path.join(import.meta.dirname, "..", ".."));
-  const body = `\`npm run bench -- latency ${argv.join(" ")}\`, ${date}, commit ${commit}, one run.
-Machine: ${machineLine(baseDir)}.
+  const body = `${originOf(["latency", ...argv], baseDir)} One run.
 
 ${markdownTable(HEADINGS, table)}
 

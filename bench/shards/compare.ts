@@ -1,15 +1,13 @@
 /** `npm run bench -- shards`: the capacity of sharded clusters, against ordinary ones. */
 import { mkdirSync } from "node:fs";
-import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
 import { buildPackage } from "../package.ts";
-import { commitLine, machineLine } from "../proc.ts";
-import { aligned, markdownTable, writeSection } from "../report.ts";
+import { machineLine } from "../proc.ts";
+import { aligned, markdownTable, originOf, writeSection } from "../report.ts";
 import { Figures, nameOf, ROWS } from "./figures.ts";
 import { type Settings, type Shape, Subject, type Workload } from "./subject.ts";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
 const METHOD = `All members share one machine, so CPU time is measured, with 512 requests
 in flight for each member.
 A member uses one core. With a machine for each, the capacity is therefore one second divided by the
@@ -75,7 +73,7 @@ export async function runShards(argv: readonly string[]): Promise<number> {
     ...shapesOf(values.sharded, Number(values.shards)),
   ];
   mkdirSync(values.dir, { recursive: true });
-  const commit = commitLine(ROOT);
+  const origin = originOf(["shards", ...argv], values.dir);
   const packageDir = await buildPackage();
   const settings = {
     baseDir: values.dir,
@@ -94,14 +92,13 @@ export async function runShards(argv: readonly string[]): Promise<number> {
   );
   console.log([machine, ...shown].join("\n\n"));
   if (values.record) {
-    const command = ["npm run bench -- shards", ...argv].join(" ");
-    const basis = runs === 1 ? "one run" : `medians of ${runs} runs`;
-    const about = `\`${command}\`, commit ${commit}: ${basis},
+    const basis = runs === 1 ? "from one run" : `medians of ${runs} runs`;
+    const about = `The figures are ${basis},
 with ${requests} requests in each row, after a warm-up of ${warmup} puts for each member.`;
     const parts = tables.map(
       (each) => `${each.caption}\n\n${markdownTable(each.headings, each.rows)}`,
     );
-    writeSection("Shards", [about, `${METHOD}\n- Machine: ${machine}`, ...parts].join("\n\n"));
+    writeSection("Shards", [origin, about, METHOD, ...parts].join("\n\n"));
   }
   return figures.meetsAims ? 0 : 1;
 }

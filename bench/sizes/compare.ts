@@ -4,22 +4,20 @@ import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
 import { PERF_ARGS } from "../perf.ts";
-import { commitLine, machineLine } from "../proc.ts";
 import { checkOut } from "../recorded.ts";
-import { aligned, significant, markdownTable, writeSection } from "../report.ts";
+import { aligned, significant, markdownTable, originOf, writeSection } from "../report.ts";
 import {
   createCertificates,
   RECORDED_ROOT,
   SERVER_NAMES,
   type StartOptions,
-  versionOf,
+  titleOf,
 } from "../servers.ts";
 import { COUNTING_ARGS } from "./counts.ts";
 import { buildDriver } from "./driver.ts";
 import { measureRun } from "./run.ts";
 import { linesOf, ratiosOf, type RunSample } from "./table.ts";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
 const SIZES = "256B,4KiB,20KB,100KB,1MB";
 /** An odd number leaves the live data at the end of the file, so a defragmentation moves it. */
 const CYCLES = 3;
@@ -198,7 +196,7 @@ and the database are the leader's. In the rates, an update counts when all watch
 /** Returns the exit code: 1 if a run has failed. */
 export async function runSizes(argv: readonly string[]): Promise<number> {
   const options = parse(argv);
-  const commit = commitLine(ROOT);
+  const origin = originOf(argv, options.dir);
   using cleanUp = new DisposableStack();
   const baseDir = mkdtempSync(path.resolve(options.dir, "skein-sizes-"));
   cleanUp.defer(() => rmSync(baseDir, { recursive: true, force: true }));
@@ -209,14 +207,11 @@ export async function runSizes(argv: readonly string[]): Promise<number> {
     console.log(`\n${aligned([headings, ...lines])}`);
   for (const failure of failures) console.log(failure);
   if (options.record) {
-    const date = new Date().toISOString().slice(0, 10);
-    const etcd = servers.has("etcd-3.7") ? ` ${versionOf("etcd-3.7")}.` : "";
-    const origin = `\`npm run bench -- ${argv.join(" ")}\`, ${date}, commit ${commit}.
-Machine: ${machineLine(options.dir)}.${etcd}`;
+    const etcd = servers.has("etcd-3.7") ? ` The other server is ${titleOf("etcd-3.7")}.` : "";
     const texts = tables.map(({ headings, lines }) => markdownTable(headings, lines));
     const topic = options.counts ? "Buffers and copies" : "Sizes of values";
     const title = options.members === 1 ? topic : `${topic}, ${options.members} members`;
-    writeSection(title, [origin, ...about(options), ...failures, ...texts].join("\n\n"));
+    writeSection(title, [origin + etcd, ...about(options), ...failures, ...texts].join("\n\n"));
   }
   return failures.length === 0 ? 0 : 1;
 }
