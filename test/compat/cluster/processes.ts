@@ -6,7 +6,7 @@ import path from "node:path";
 import type { ClientOptions } from "../../../src/client/index.ts";
 import { freePorts } from "../../integration/server-process.ts";
 import { skeinProgram, type ServerProgram } from "../ctl/servers.ts";
-import { oraclePath } from "../oracles/oracles.ts";
+import { missingOracle, oraclePath } from "../oracles/oracles.ts";
 
 /** The program that a member runs. */
 export type Maker = "skein" | "etcd" | `etcd-${"3.6" | "3.5" | "3.5.17" | "3.4"}`;
@@ -40,7 +40,7 @@ function programOf(maker: Maker, skein: ServerProgram): ServerProgram {
   if (maker === "skein") return skein;
   const version = maker === "etcd" ? "3.7" : maker.slice("etcd-".length);
   const command = oraclePath("etcd", version);
-  if (command === undefined) throw new Error(`etcd ${version} is missing: npm run oracles`);
+  if (command === undefined) throw new Error(missingOracle("etcd", version));
   return { label: `etcd ${version}`, command, prefix: [] };
 }
 

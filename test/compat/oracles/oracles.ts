@@ -141,6 +141,19 @@ export function isBuilt(oracle: OracleModule): boolean {
   return existsSync(marker) && readFileSync(marker, "utf8") === oracleFingerprint(oracle);
 }
 
+function moduleOf(name: OracleName, version?: string): OracleModule | undefined {
+  return ORACLE_MODULES.find(
+    (each) => name in each.programs && (version === undefined || each.version === version),
+  );
+}
+
+/** The message for a program that is not installed, with the command that builds it. */
+export function missingOracle(name: OracleName, version?: string): string {
+  const oracle = moduleOf(name, version);
+  const command = `npm run oracles${oracle?.isOptional ? ` -- ${oracle.module}` : ""}`;
+  return `${name}${version === undefined ? "" : ` ${version}`} is missing: ${command}`;
+}
+
 /**
  * The path of a program, or undefined when it is not installed. `version` is a series: for etcd's
  * programs `3.4` (Debian's), `3.5`, `3.6` or `3.7`. It may be left out for all others.
@@ -150,9 +163,7 @@ export function oraclePath(name: OracleName, version?: string): string | undefin
     const debian = name === "etcd" || name === "etcdctl" ? DEBIAN_PROGRAMS[name] : undefined;
     return debian !== undefined && existsSync(debian) ? debian : undefined;
   }
-  const oracle = ORACLE_MODULES.find(
-    (each) => name in each.programs && (version === undefined || each.version === version),
-  );
+  const oracle = moduleOf(name, version);
   if (oracle === undefined) return undefined;
   const file = path.join(oracleCacheDir(), oracle.cacheName, name);
   return existsSync(file) ? file : undefined;
@@ -170,7 +181,7 @@ export function needOracle(
 ): string | undefined {
   const file = oraclePath(name, version);
   if (file !== undefined) return file;
-  const what = `${name}${version === undefined ? "" : ` ${version}`} is missing: npm run oracles`;
+  const what = missingOracle(name, version);
   if (process.env["CI"]) throw new Error(what);
   test.skip(what);
   return undefined;
