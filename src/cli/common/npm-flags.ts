@@ -1,8 +1,11 @@
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "./flags.ts";
 
-/** Flag names that are also npm settings, so their variables may come from an `.npmrc`. */
-const NPM_SETTINGS: ReadonlySet<string> = new Set(["prefix", "key", "cert", "depth", "force"]);
+/**
+ * Flag names that are also npm settings, so their variables may come from an `.npmrc`. The setting
+ * `dry-run` is left out on purpose: a command that lost this flag would write.
+ */
+const NPM_SETTINGS = new Set(["prefix", "key", "cert", "depth", "force", "yes"]);
 
 /**
  * `npm run SCRIPT --flag` keeps the flag for npm, and passes it on only as `npm_config_flag`. The
