@@ -26,9 +26,12 @@ async function applyLog(dir: string): Promise<string> {
 
 function nextSteps(): string {
   const first = pods()[0]!;
+  // In a pipe to a slow second kubectl, the first one loses its connection before the file's end.
+  // The snapshot has secrets, so the file in between is private, and is deleted in any case.
   const copy =
-    `${kubectl()} exec ${POD} -- cat ${SNAPSHOT_FILE} | ` +
-    `${kubectl()} exec -i ${first} -- sh -c 'cat > ${SNAPSHOT_FILE}' &&\n  `;
+    `(file=$(mktemp) && trap 'rm "$file"' EXIT &&\n    ` +
+    `${kubectl()} exec ${POD} -- cat ${SNAPSHOT_FILE} > "$file" &&\n    ` +
+    `${kubectl()} exec -i ${first} -- sh -c 'cat > ${SNAPSHOT_FILE}' < "$file") &&\n  `;
   return (
     "Of all volumes, the one with the highest last-term, and then the highest last-index, has " +
     "every acknowledged write. If that is this one, run:\n  " +
