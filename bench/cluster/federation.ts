@@ -154,10 +154,10 @@ export async function runFederation(argv: readonly string[]): Promise<number> {
   if (values.record) {
     const about = `${originOf(["federation", ...argv], values.dir)}
 
-A primary and an asynchronous
-standby of one member each are joined by a link that takes ${delayMs} ms in each direction.
-The primary has one core; the standby, the link and the load share the other. The lag is the time from
-a put's acknowledgement to its event at the standby. Rounds: ${values.rounds}.`;
+A primary and an asynchronous standby of one member each are joined by a link that takes
+${delayMs} ms in each direction. The primary has one core; the standby, the link and the load share
+the other. The lag is the time from a put's acknowledgement to its event at the standby.
+Rounds: ${values.rounds}.`;
     writeSection(
       "A standby cluster",
       `${about}\n\n${markdownTable(HEADINGS, rows)}\n\n${costText}`,
