@@ -207,10 +207,11 @@ export class Pair {
     this.#follow(step, etcd);
     if (isAlive(etcd) && isSame(etcd, skein)) return null;
     const lines: StreamDifference = [theirs.describe(step, etcd), ours.describe(step, skein)];
-    return isAlive(etcd) && (await this.#agree(step, lines)) ? null : lines;
+    return isAlive(etcd) && (await this.#agree(step, lines, revisions)) ? null : lines;
   }
 
-  async #agree(step: Step, [etcd, skein]: StreamDifference): Promise<boolean> {
+  /** `asked` has the revisions of the request. Its answer may have shown a newer one since. */
+  async #agree(step: Step, [etcd, skein]: StreamDifference, asked: Revisions): Promise<boolean> {
     const isHashOpen = await this.#hashesLostSubRevision(step);
     const leftOut = isHashOpen ? "hash: " : this.#openLine(step.call, etcd, skein);
     const text = (lines: readonly string[]): string =>
@@ -226,17 +227,17 @@ export class Pair {
       skein,
       etcdMayHaveLost: this.#etcdMayHaveLost,
       leaseAgeS: (performance.now() - grantedMs) / 1000,
-      etcdWithValues: isKeysOnly ? await this.#askEtcd(step, withValues) : undefined,
+      etcdWithValues: isKeysOnly ? await this.#askEtcd(step, withValues, asked) : undefined,
       etcdInKeyOrder: isStream
-        ? await this.#askEtcd(step, { ...withValues, sort_target: 0n })
+        ? await this.#askEtcd(step, { ...withValues, sort_target: 0n }, asked)
         : undefined,
     });
   }
 
   /** etcd's answer to a read with some fields changed. */
-  async #askEtcd(read: Step, changes: Fields): Promise<string[]> {
+  async #askEtcd(read: Step, changes: Fields, revisions: Revisions): Promise<string[]> {
     const step = { ...read, fields: { ...read.fields, ...changes } };
-    return this.#sides[0].describe(step, await this.#sides[0].ask(step, this.#revisions));
+    return this.#sides[0].describe(step, await this.#sides[0].ask(step, revisions));
   }
 
   /** etcd has answered with the hash that a compaction left. A sharded cluster keeps none. */
