@@ -21,7 +21,7 @@ const RUN_ID_BYTES = 8;
 export const RUNS_MAX = 256;
 /**
  * Batches are sent again when the oldest one has not been applied for this many ticks, and then
- * after twice as many each time. A leader that is short of memory drops a batch without notice.
+ * after growing pauses. A leader that is short of memory drops a batch without notice.
  */
 const RESEND_TICKS = 5;
 /** The longest pause between two such attempts. Newer writes wait for it, and must not time out. */
