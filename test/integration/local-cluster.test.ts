@@ -49,6 +49,7 @@ test("a cluster ends with its program, also when that is killed, and goes on wit
     assert.deepEqual(endpoints, expected);
     await first.saw(/^m\d: leader$/m);
     assert.ok(first.stdout.includes(`Web console: http://${expected[0]}/console/\n`));
+    assert.ok(first.stdout.includes(`--endpoints=${expected.join(",")} put greeting hello\n`));
     assert.doesNotMatch(first.stdout, /ready to serve/);
     assert.match(readFileSync(path.join(dir, "m1.log"), "utf8"), /ready to serve/);
     let client = new Client({ endpoints, timeoutMs: CALL_MS });

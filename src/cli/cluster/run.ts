@@ -158,7 +158,8 @@ function printBanner(members: readonly LocalMember[], { options, security }: Run
     ...(isDefault ? [] : [`Port ${DEFAULT_CLIENT_PORT} was taken, so clients need --endpoints.`]),
     "The cluster is ready. Try this in another terminal:",
     "",
-    ...(isDefault && clientFlags.length === 0 ? [`  ${tool} put greeting hello`] : []),
+    // With all endpoints, the put also works after the user has stopped the first member.
+    `  ${tool} ${flags.join(" ")} put greeting hello`,
     `  ${tool} ${flags.join(" ")} endpoint status -w table`,
     ...(options.shards === 0 ? [] : [`  ${tool} ${flags.join(" ")} shard status`]),
     ...(standbys.length === 0 ? [] : ["status", "switchover"]).map(

@@ -183,8 +183,10 @@ export async function execute<I>(
   let args: readonly string[];
   try {
     args = flags.parse(found.args);
+    // The tool checks first, because a flag that npm has taken also causes wrong arguments.
+    const invocation = tool.invocation(args, flags);
     checkUsage(command, args, flags);
-    if (command.run !== undefined) return await command.run(tool.invocation(args, flags));
+    if (command.run !== undefined) return await command.run(invocation);
   } catch (error) {
     if (error instanceof HelpRequest) {
       tool.out(await helpText(found.path));

@@ -1,8 +1,11 @@
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "./flags.ts";
 
-/** Flag names that are also npm settings, so their variables may come from an `.npmrc`. */
-const NPM_SETTINGS: ReadonlySet<string> = new Set(["prefix", "key", "cert", "depth", "force"]);
+/**
+ * Flag names that are also npm settings, so their variables may come from an `.npmrc`. The setting
+ * `dry-run` is left out on purpose: a command that lost this flag would write.
+ */
+const NPM_SETTINGS: readonly string[] = ["prefix", "key", "cert", "depth", "force", "yes"];
 
 /**
  * `npm run SCRIPT --flag` keeps the flag for npm, and passes it on only as `npm_config_flag`. The
@@ -16,7 +19,7 @@ export function refuseFlagsTakenByNpm(
 ): void {
   if (env["npm_lifecycle_event"] !== script) return;
   const isTaken = (name: string): boolean =>
-    !NPM_SETTINGS.has(name) &&
+    !NPM_SETTINGS.includes(name) &&
     !flags.changed(name) &&
     // npm reads `--no-x` as `--x=false`.
     env[`npm_config_${name.replace(/^no-/, "").replaceAll("-", "_")}`] !== undefined;

@@ -175,6 +175,19 @@ test("a flag that npm has taken is an error", async () => {
   assert.match((await ctl(["get"], "", otherScript)).err, /needs one argument/);
 });
 
+test("a flag that npm has taken is named before its value counts as an argument", async () => {
+  const env = { npm_lifecycle_event: "skeinctl", npm_config_limit: "true" };
+  assert.match((await ctl(["doctor", "5"], "", env)).err, /did not pass on --limit/);
+});
+
+test("npm's own setting yes changes nothing, with either value", async () => {
+  const expected = await ctl(["undo"]);
+  for (const value of ["", "true"]) {
+    const env = { npm_lifecycle_event: "skeinctl", npm_config_yes: value };
+    assert.deepEqual(await ctl(["undo"], "", env), expected);
+  }
+});
+
 test("transactions: errors of their language", async () => {
   const cases: [string, number, string][] = [
     ["nonsense\n", 3, "malformed comparison: nonsense"],

@@ -21,9 +21,11 @@ const RUN_ID_BYTES = 8;
 export const RUNS_MAX = 256;
 /**
  * Batches are sent again when the oldest one has not been applied for this many ticks, and then
- * after twice as many each time. A leader that is short of memory drops a batch without notice.
+ * after growing pauses. A leader that is short of memory drops a batch without notice.
  */
 const RESEND_TICKS = 5;
+/** The longest pause between two such attempts. Newer writes wait for it, and must not time out. */
+const RESEND_PAUSE_TICKS_MAX = 20;
 
 export interface BatchSenderOptions {
   readonly memberId: bigint;
@@ -106,8 +108,17 @@ export class BatchSender {
     }
     this.#stuckTicks += 1;
     if (this.#stuckTicks < this.#resendTicks) return;
-    this.#resendTicks *= 2;
+    this.#resendTicks += Math.min(this.#resendTicks, RESEND_PAUSE_TICKS_MAX);
     this.rewind(term);
+  }
+
+  /**
+   * Gives up a batch that has timed out. That is no progress: the leader refuses all that follows a
+   * lost batch, so under steady writes they would time out in turn, and never be sent again.
+   */
+  expire(batch: Batch): void {
+    this.#options.sent.remove(batch);
+    if (batch.number === this.#stuckNumber) this.#stuckNumber = this.#oldestNumber();
   }
 
   #oldestNumber(): number {

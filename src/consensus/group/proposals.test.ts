@@ -183,13 +183,33 @@ test("a batch that has timed out frees its memory, and does not block later batc
   cluster.clock.runFor(10);
   assert.ok(member.memory.usedBytes > cluster.member(2).memory.usedBytes);
   cluster.clock.runFor(7200);
-  assert.equal(cluster.dropped.length, 5, "the pauses between the sendings double");
+  assert.equal(cluster.dropped.length, 6, "the pauses between the sendings double, up to 2 s");
   assert.equal(member.memory.usedBytes, cluster.member(2).memory.usedBytes);
   cluster.drops = nothing;
   member.propose(2);
   cluster.clock.runFor(10);
   assert.deepEqual(member.applied, [2]);
 });
+
+for (const seconds of [1, 3, 5, 7, 9, 20, 33]) {
+  test(`steady writes resume soon after their batches were lost for ${seconds} s`, () => {
+    const cluster = new TestCluster();
+    let lastId = 0;
+    const writeFor = (ms: number): void => {
+      for (let left = ms; left > 0; left -= 200) {
+        cluster.member(3).propose(++lastId);
+        cluster.clock.runFor(200);
+      }
+    };
+    cluster.drops = isProposal;
+    writeFor(seconds * 1000);
+    cluster.drops = nothing;
+    writeFor(2200);
+    const { applied } = cluster.member(3);
+    assert.equal(applied.at(-1), lastId);
+    assert.ok(applied.every((id, at) => id === applied[0]! + at));
+  });
+}
 
 test("a leader numbers each run of a member by itself, and remembers a bounded number", () => {
   const receiver = new BatchReceiver();

@@ -196,7 +196,7 @@ export class Proposals {
     const { clock, node, timeoutMs, queuedBytes } = this.#options;
     for (const batch of this.#sent.batches()) {
       if (clock.monotonicMs() - batch.sentMs < timeoutMs) break;
-      this.#sent.remove(batch);
+      this.#sender.expire(batch);
     }
     this.#settleOldTerms();
     if (queuedBytes(node.core.lead) === 0) this.#sender.tick(node.core.term);

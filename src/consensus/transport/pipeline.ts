@@ -39,6 +39,10 @@ export interface PipelineOptions {
   readonly onRemoved: () => void;
 }
 
+function isAcknowledgement({ type, reject }: Message): boolean {
+  return type === MessageType.appResp && !reject;
+}
+
 /**
  * Sends messages as POST requests, one at a time, to a peer without a stream. A new member receives
  * its first messages this way.
@@ -64,10 +68,26 @@ export class Pipeline {
 
   /** Queues a message. Returns false if the queue is full. One MsgProp always finds room. */
   post(message: Message): boolean {
+    if (this.#replacesWaiting(message)) return true;
     const hasOwnRoom = message.type === MessageType.prop && !this.hasProposals;
     if (this.#queue.length >= QUEUE_MAX && !hasOwnRoom) return false;
     this.#queue.push(message);
     this.#next();
+    return true;
+  }
+
+  /**
+   * Puts an acknowledgement in the place of a waiting one that it covers. A busy leader's appends
+   * arrive faster than POSTs can answer them, so those answers would crowd out reads and proposals.
+   */
+  #replacesWaiting(message: Message): boolean {
+    if (!isAcknowledgement(message)) return false;
+    const at = this.#queue.findLastIndex(isAcknowledgement);
+    // The first message is in flight.
+    if (at < 1) return false;
+    const { term, index } = this.#queue[at]!;
+    if (term !== message.term || index > message.index) return false;
+    this.#queue[at] = message;
     return true;
   }
 

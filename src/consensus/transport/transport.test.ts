@@ -281,7 +281,7 @@ test("a numbered batch never reaches a route that etcd serves", () => {
 
 test("a full queue of POSTs takes one proposal, and makes further ones wait", () => {
   const { transport } = withPeer();
-  transport.send(Array.from({ length: 100 }, () => new Message(MessageType.appResp, 2n)));
+  transport.send(Array.from({ length: 100 }, () => new Message(MessageType.heartbeatResp, 2n)));
   assert.equal(transport.queuedBytes(2n), 0);
   transport.send([new Message(MessageType.prop, 2n)]);
   assert.equal(transport.queuedBytes(2n), Number.POSITIVE_INFINITY);
