@@ -72,8 +72,16 @@ export class StartSequence {
    * when the member serves, and otherwise with the error, after which the caller closes the host.
    */
   start(boundUrls: readonly string[], done: (error: Error | null) => void): void {
+    const { platform, host } = this.#options;
     this.#routine.run(this.#steps(boundUrls), (error) => {
-      this.#options.platform.clock.defer(() => done(this.#abortReason ?? error));
+      platform.clock.defer(() => {
+        // No tick may come between these two steps: it would log SERVING before the port opens.
+        try {
+          if ((this.#abortReason ?? error) === null) host.serve();
+        } finally {
+          done(this.#abortReason ?? error);
+        }
+      });
     });
   }
 
@@ -124,7 +132,6 @@ export class StartSequence {
     host.run();
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     yield* publish(this.#routine, host, config, boundUrls);
-    host.serve();
   }
 
   /**

@@ -65,6 +65,15 @@ for (const preVote of [true, false]) {
   }
 }
 
+test("a member reports its start in the step in which it begins to serve", () => {
+  const world = new ClusterWorld(1, 1);
+  const machine = world.machines[0]!;
+  let isReported = false;
+  world.boot(machine, { onServing: () => void (isReported = true) });
+  assert.ok(world.clock.runUntil(() => machine.run!.host.isServing, 10_000));
+  assert.ok(isReported, "a tick could log SERVING before the member is ready");
+});
+
 test("across a distance, a read takes one round trip at the leader and two at a follower", () => {
   const world = new ClusterWorld(3, 3);
   world.network.latencyMs = { min: 30, max: 30 };
