@@ -58,7 +58,7 @@ export class LockDriver {
   readonly #session: ClientHttp2Session;
   readonly #waiting = new Map<string, Waiting>();
   readonly #observers = new Map<string, LiveCall>();
-  /** All calls that may stay open, including those of which the same key was requested again. */
+  /** All calls that may stay open. */
   readonly #longLived: LiveCall[] = [];
 
   /** `isEtcd`: the server has a watcher for each call that waits or observes. */
@@ -145,6 +145,9 @@ export class LockDriver {
   #revision = 0n;
 
   #wait(step: { name: string; lease: bigint }, path: string, request: Uint8Array): null {
+    // A waiter outlives its key. If a second call put that key again, etcd could have two holders,
+    // and Skein differs on purpose (docs/reference/lock.md). test/sim/lock covers that case.
+    if (this.#waiting.has(idOf(step))) return null;
     const prefix = `${step.name}/`;
     const key = prefix + step.lease.toString(16);
     const call = new LiveCall(this.#session, path, request);
