@@ -42,7 +42,7 @@ async function measureTable(): Promise<boolean> {
     }
   }
   console.log(`\n${aligned([HEADINGS, ...outcomes.map(tableRow)])}\n`);
-  if (options.record) recordOutage(outcomes, `npm run bench -- outage ${argv.join(" ")}`, baseDir);
+  if (options.record) recordOutage(outcomes, argv, baseDir);
   else writeChart(".cache/outage.svg", outcomes);
   return outcomes.every(({ wrong }) => describeWrong(wrong).length === 0);
 }

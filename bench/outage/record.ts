@@ -1,7 +1,6 @@
 import { writeFileSync } from "node:fs";
 import path from "node:path";
-import { commitLine, machineLine } from "../proc.ts";
-import { markdownTable, writeSection } from "../report.ts";
+import { markdownTable, originOf, writeSection } from "../report.ts";
 import { outageChart } from "./chart.ts";
 import { FAULT_MS, FAULTS } from "./faults.ts";
 import { duration, HEADINGS, type Outcome, tableRow } from "./figures.ts";
@@ -18,10 +17,12 @@ export function writeChart(file: string, outcomes: readonly Outcome[]): void {
 }
 
 /** Writes the section of bench/RESULTS.md, its chart, and a short chart for the README. */
-export function recordOutage(outcomes: readonly Outcome[], command: string, dir: string): void {
-  const date = new Date().toISOString().slice(0, 10);
-  const body = `\`${command}\`, ${date}, commit ${commitLine(ROOT)}, one run.
-Machine: ${machineLine(dir)}.
+export function recordOutage(
+  outcomes: readonly Outcome[],
+  argv: readonly string[],
+  dir: string,
+): void {
+  const body = `${originOf(["outage", ...argv], dir)} One run.
 
 ${markdownTable(HEADINGS, outcomes.map(tableRow))}
 
