@@ -13,6 +13,7 @@ import { type Status, statusOf } from "./status.ts";
 import { isLocalMessage, isResponseMessage, Message, MessageType } from "./message.ts";
 import { Outbox } from "./output/outbox.ts";
 import type { Ready } from "./output/ready.ts";
+import { ProgressState } from "./tracker/progress.ts";
 import {
   type ConfState,
   type Entry,
@@ -61,6 +62,18 @@ export class RawNode {
   /** Advances the logical clock by one tick. */
   tick(): void {
     tick(this.core);
+  }
+
+  /** Like `tick`, but begins no election. The application then decides when to `campaign`. */
+  tickWithoutCampaign(): void {
+    if (this.core.state === StateType.leader) tick(this.core);
+    else this.core.electionElapsed += 1;
+  }
+
+  /** Lets at least `ticks` of the election timeout count as passed, unless a leader is known. */
+  advanceElection(ticks: number): void {
+    const { core } = this;
+    if (core.lead === NONE) core.electionElapsed = Math.max(core.electionElapsed, ticks);
   }
 
   /** Starts an election, unless this member already leads or must not campaign. */
@@ -120,6 +133,20 @@ export class RawNode {
     return step(this.core, message);
   }
 
+  /**
+   * Removes from an append the entries that this member has committed, if new ones follow them.
+   * Call it before `step`, which would ignore the whole append. The rest is an append that the
+   * leader could have sent, and `step` checks its previous entry as usual.
+   */
+  dropCommittedPrefix(message: Message): void {
+    const { type, index, entries } = message;
+    const count = this.core.log.committed - index;
+    if (type !== MessageType.app || count <= 0 || count >= entries.length) return;
+    message.index = index + count;
+    message.logTerm = entries[count - 1]!.term;
+    message.entries = entries.slice(count);
+  }
+
   /** True when a Ready would have anything in it. */
   hasReady(): boolean {
     return this.#outbox.hasReady();
@@ -147,6 +174,28 @@ export class RawNode {
     this.#report(MessageType.unreachable, id, false);
   }
 
+  /**
+   * Reports that another member has committed the entry with this index and term. A leader ignores
+   * the report, and so does a member that lacks that entry.
+   */
+  reportCommitted(index: number, term: number): void {
+    if (this.core.state !== StateType.leader) this.core.log.maybeCommit(index, term);
+  }
+
+  /**
+   * Reports that the application sends peer `id` a snapshot at `index` that the core did not ask
+   * for. If the peer is behind it, the leader sends no entries and no other snapshot meanwhile.
+   * Call `reportSnapshot` when the transfer ends.
+   * @throws AssertionError if `index` is not committed.
+   */
+  reportSnapshotStarted(id: bigint, index: number): void {
+    const { state, tracker, log } = this.core;
+    assert(index <= log.committed, "a snapshot contains an uncommitted entry");
+    const peer = tracker.progress(id);
+    if (state !== StateType.leader || peer === undefined || id === this.id) return;
+    if (peer.match < index) peer.becomeSnapshot(index);
+  }
+
   /** Reports whether the snapshot that was sent to `id` has arrived. */
   reportSnapshot(id: bigint, isDelivered: boolean): void {
     this.#report(MessageType.snapStatus, id, !isDelivered);
@@ -157,6 +206,19 @@ export class RawNode {
     const peer = this.core.tracker.progress(id);
     if (this.core.state !== StateType.leader || peer === undefined) return;
     while (sendAppend(this.core, peer, false));
+  }
+
+  /**
+   * Makes a leader repeat its append to each follower that it is probing, with the current commit
+   * index. Otherwise the leader waits for an answer from that follower.
+   */
+  repeatProbes(): void {
+    if (this.core.state !== StateType.leader) return;
+    for (const peer of this.core.tracker.peers) {
+      if (peer.state !== ProgressState.probe) continue;
+      peer.isFlowPaused = false;
+      sendAppend(this.core, peer, false);
+    }
   }
 
   /** Asks the leader to hand leadership to `to`. */

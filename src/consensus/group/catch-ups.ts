@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import type { Raft } from "../../raft/core/raft.ts";
 import type { RaftLogger } from "../../raft/logger.ts";
 import { ProgressState } from "../../raft/tracker/progress.ts";
@@ -92,13 +93,6 @@ export class CatchUps {
     this.#checkedMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Like `began`, for a snapshot that the Raft core did not ask for. It must not send another. */
-  requested({ tracker }: Raft, id: bigint, index: number): void {
-    const progress = tracker.progress(id);
-    if (progress !== undefined && progress.match < index) progress.becomeSnapshot(index);
-    this.began(id, index);
-  }
-
   /** Records that the snapshot for follower `id` was delivered or lost. */
   ended(id: bigint, isDelivered: boolean): void {
     const state = this.#snapshots.get(id);
@@ -150,6 +144,7 @@ export class CatchUps {
     const keptBytesMax = Math.max(0, memory.capBytes - memory.usedBytes + memory.heldBytes);
     recent.forget(evictable, Math.max(usual, wanted, recent.entriesForReaders), keptBytesMax);
     this.#forgetReplicated(raft, evictable);
+    assert(recent.forgottenIndex <= raft.log.stableIndex, "catch-ups: evicted an unsynced entry");
     // Entries beyond `keptBytesMax` are not applied or not durable yet. The memory accounts
     // `proposals` and `wal` limit those.
     memory.set(Math.min(recent.payloadBytes, keptBytesMax));

@@ -84,7 +84,7 @@ export class EarlyElection {
     const { core } = node;
     const mayBegin = this.#mayBegin();
     if (!mayBegin && this.#current() === null) return node.tick();
-    core.electionElapsed += 1;
+    node.tickWithoutCampaign();
     // Wait one tick beyond the election timeout. The voters tick at different moments, and only
     // then do all of them grant pre-votes.
     if (mayBegin && core.electionElapsed > core.settings.electionTicks) this.#begin("silent");

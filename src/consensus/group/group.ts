@@ -25,7 +25,6 @@ import { tickLearner } from "./learner-tick.ts";
 import { newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
 import { DiskLag } from "./disk-lag.ts";
-import { announceFirstCommit, dropCommittedPrefix } from "./probes.ts";
 import { Proposals, type Refusal } from "./proposals.ts";
 import { ReadRounds } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
@@ -303,13 +302,14 @@ export class Group {
 
   /** Call when a snapshot of the applied state is sent to member `id` at its own request. */
   sendsSnapshot(id: bigint): void {
-    if (this.isLeader) this.#catchUps.requested(this.#node.core, id, this.appliedIndex);
+    if (!this.isLeader) return;
+    this.#node.reportSnapshotStarted(id, this.appliedIndex);
+    this.#catchUps.began(id, this.appliedIndex);
   }
 
   /** Lets at least `ticks` of the election timeout count as passed, unless a leader is known. */
   advanceElection(ticks: number): void {
-    const { core } = this.#node;
-    if (core.lead === NONE) core.electionElapsed = Math.max(core.electionElapsed, ticks);
+    this.#node.advanceElection(ticks);
   }
 
   /** A message to member `id` was lost. */
@@ -339,7 +339,8 @@ export class Group {
     if (type === MessageType.timeoutNow) this.#proposals.handedOver(term + 1);
     if (type === MessageType.vote && isTransfer(message)) this.#proposals.handedOver(term);
     if (type === MessageType.app && entries.length > 0 && this.#isFarBehind()) return;
-    if (this.commitIndex > this.durableIndex) dropCommittedPrefix(message, this.commitIndex);
+    // A new leader repeats its first append, with all later entries, until this disk has synced it.
+    if (this.commitIndex > this.durableIndex) this.#node.dropCommittedPrefix(message);
     this.#catchUps.heard(message.from, this.#node.core.log.applied);
     if (type === MessageType.prop) this.#proposals.addForwarded(message);
     else if (this.#election.admits(message)) this.#node.step(message);
@@ -440,7 +441,9 @@ export class Group {
       const appliedBefore = this.appliedIndex;
       const termBefore = this.appliedTerm;
       this.#applying.run();
-      if (termBefore < this.term && this.appliedTerm === this.term) announceFirstCommit(this.#node);
+      // A follower holds back its proposals until it has applied an entry of this term (ADR 0080).
+      // So the leader announces its first commit also to followers that have not answered yet.
+      if (termBefore < this.term && this.appliedTerm === this.term) this.#node.repeatProbes();
       this.#proposals.afterApply();
       // Applied entries make room in the log.
       if (this.#proposals.isWaiting && this.appliedIndex > appliedBefore) this.#schedule();

@@ -395,7 +395,7 @@ export class GroupReplica implements Task {
     if (membership.version > this.newest.version) this.newest = membership;
     // A configuration counts once it is applied. Without this, a replica that knows of its demotion
     // could hold the longest log, while the others need its vote because they do not know.
-    if (!this.isLeader) this.node.core.log.maybeCommit(commit, commitTerm);
+    this.node.reportCommitted(commit, commitTerm);
   }
 
   /** A group that has nothing to truncate is never full: it could not make progress. */

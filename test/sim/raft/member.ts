@@ -5,7 +5,7 @@ import { Queue } from "../../../src/base/queue.ts";
 import { decodeConfChange } from "../../../src/raft/conf-change-codec.ts";
 import { impliedCommit } from "../../../src/raft/log/implied-commit.ts";
 import { MemoryStorage } from "../../../src/raft/log/memory-storage.ts";
-import { type Message, MessageType } from "../../../src/raft/message.ts";
+import { Message, MessageType } from "../../../src/raft/message.ts";
 import type { ReadState } from "../../../src/raft/output/ready.ts";
 import { RawNode } from "../../../src/raft/raw-node.ts";
 import {
@@ -14,6 +14,7 @@ import {
   EntryType,
   type HardState,
   type Snapshot,
+  StateType,
 } from "../../../src/raft/types.ts";
 import { SlabCopier } from "../../../src/sim/world/slab-copier.ts";
 import { decodeMessage, encodeMessage, idOf, numberOf } from "./codec.ts";
@@ -140,10 +141,32 @@ export class Member {
     return index < this.#storage.firstIndex() || this.#storage.term(index) === term;
   }
 
+  /** Runs `action` on this member's event loop, and processes the output of the core. */
+  call(action: (node: RawNode) => void): void {
+    this.#outside.clock.defer(() => {
+      action(this.node);
+      this.#work();
+    });
+  }
+
+  /** If this member leads, sends member `to` a snapshot that the core did not ask for. */
+  sendSnapshot(to: bigint): void {
+    const { id, term, state } = this.node.core;
+    if (state !== StateType.leader || to === id) return;
+    const message = new Message(MessageType.snap, to);
+    message.from = id;
+    message.term = term;
+    message.snapshot = this.#state();
+    this.node.reportSnapshotStarted(to, message.snapshot.metadata.index);
+    this.#send([message]);
+  }
+
   #listen(): void {
     const { network } = this.#outside;
     receiveOn(network, PEER_PORT, (bytes) => {
-      this.node.step(decodeMessage(bytes));
+      const message = decodeMessage(bytes);
+      if (this.#tuning.hasDriverCalls) this.node.dropCommittedPrefix(message);
+      this.node.step(message);
       this.#work();
     });
     receiveOn(network, CLIENT_PORT, (bytes, answer) => {

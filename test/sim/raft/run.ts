@@ -7,6 +7,7 @@ import { type Fault, LATE_MS_MAX } from "../../../src/sim/workload/nemeses.ts";
 import { every, merge, type Timeline } from "../../../src/sim/workload/timeline.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { ClientPool } from "./client-pool.ts";
+import { callAsDriver, DRIVER_CALLS } from "./driver-calls.ts";
 import { Group } from "./group.ts";
 import { History } from "./history.ts";
 import { SafetyChecker } from "./safety-checker.ts";
@@ -27,6 +28,7 @@ export const TROUBLE_MS_MAX = 400_000;
 const POOLS = 4;
 const CLIENTS_PER_POOL = 4;
 const FAULT_GAP_MS = { minMs: 200, maxMs: 2400 } as const;
+const DRIVER_GAP_MS = { minMs: 10, maxMs: 300 } as const;
 const OPERATOR_GAP_MS = { minMs: 300, maxMs: 2500 } as const;
 /**
  * After the last fault, the group must have a leader and equal logs within this many election
@@ -69,7 +71,7 @@ class Run {
     this.#plan = plan;
     this.#prng = new Prng(plan.seed);
     const prng = this.#prng;
-    this.#tuning = drawTuning(prng);
+    this.#tuning = drawTuning(prng, plan.seed);
     this.#checker = new SafetyChecker(this.#tally);
     this.#group = new Group({
       clock: this.#clock,
@@ -103,6 +105,7 @@ class Run {
     const acts = every(prng.fork(), OPERATOR_GAP_MS, () => () => this.#operate());
     const faults = every(prng.fork(), FAULT_GAP_MS, allFaults<Member>());
     this.#play(merge<Fault<Member> | (() => void)>(faults, acts));
+    if (this.#tuning.hasDriverCalls) this.#playDriverCalls(prng.fork());
     const { troubleMsMax } = this.#plan;
     if (!this.#runUntil(() => this.#hadEnough(), troubleMsMax) && troubleMsMax === TROUBLE_MS_MAX) {
       throw new Violation("liveness", `only ${this.#history.answered} operations were answered`);
@@ -156,6 +159,15 @@ class Run {
       else this.#fault(what);
       this.#play(timeline);
     });
+  }
+
+  #playDriverCalls(prng: Prng): void {
+    if (this.#plan.without.includes(DRIVER_CALLS)) return;
+    const call = (): void => {
+      this.#tally.count(DRIVER_CALLS);
+      callAsDriver(this.#group, prng, this.#isLeaseBased);
+    };
+    this.#play(every(prng.fork(), DRIVER_GAP_MS, () => call));
   }
 
   #operate(): void {

@@ -2,6 +2,7 @@ import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { FAULT_KINDS } from "../../../src/sim/workload/all-faults.ts";
 import { runSeeds } from "../seeds/suite.ts";
+import { DRIVER_CALLS } from "./driver-calls.ts";
 import { runPlan, TROUBLE_MS_MAX } from "./run.ts";
 
 /** Runs a Raft group with all kinds of faults for each seed; see docs/internals/simulator.md. */
@@ -13,7 +14,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     seeds: { ci: 120, full: 100_000 },
     twiceEvery: { ci: 10, full: 20 },
     troubleMsMax: TROUBLE_MS_MAX,
-    faults: FAULT_KINDS,
+    faults: [...FAULT_KINDS, DRIVER_CALLS],
     happenings: [
       ...["leader changes", "snapshots restored", "transfers asked", "learner added", "added"],
       ...["removed", "joint entered", "joint left"],

@@ -34,6 +34,8 @@ export interface Tuning {
   readonly gathersWrites: boolean;
   /** True to write no new commit index together with entries, as Skein's members often do not. */
   readonly commitLags: boolean;
+  /** True to call also the methods of the core that etcd's library lacks. */
+  readonly hasDriverCalls: boolean;
 }
 
 function pick<T>(prng: Prng, choices: readonly T[]): T {
@@ -41,7 +43,7 @@ function pick<T>(prng: Prng, choices: readonly T[]): T {
 }
 
 /** Draws the settings for a run. */
-export function drawTuning(prng: Prng): Tuning {
+export function drawTuning(prng: Prng, seed: number): Tuning {
   const checkQuorum = prng.chance(0.7);
   const isLeaseBased = checkQuorum && prng.chance(0.3);
   const asyncStorageWrites = prng.chance(0.5);
@@ -69,5 +71,6 @@ export function drawTuning(prng: Prng): Tuning {
     iterationMs: pick(prng, [0, 2, 5, 10]),
     gathersWrites: prng.chance(0.3),
     commitLags: prng.chance(0.3),
+    hasDriverCalls: seed % 2 === 0,
   };
 }

@@ -1,0 +1,84 @@
+// The methods that etcd's library lacks. `raft-sim` calls them under faults.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Message, MessageType } from "./message.ts";
+import { Lab } from "./testing/lab.ts";
+import { StateType } from "./types.ts";
+
+const DATA = new Uint8Array([7]);
+const LONG_TICKS = 100;
+
+test("ticks without a campaign count, so that the next usual tick begins one", () => {
+  const { node } = new Lab(3).testNode(1);
+  for (let tick = 0; tick < LONG_TICKS; tick += 1) node.tickWithoutCampaign();
+  assert.equal(node.core.state, StateType.follower);
+  node.tick();
+  assert.equal(node.core.state, StateType.candidate);
+});
+
+test("the election timer is advanced only without a leader", () => {
+  const lab = new Lab(3);
+  lab.elect(1);
+  const { node } = lab.testNode(2);
+  node.advanceElection(LONG_TICKS);
+  node.tick();
+  assert.equal(node.core.state, StateType.follower);
+  node.forgetLeader();
+  node.advanceElection(LONG_TICKS);
+  node.tick();
+  assert.equal(node.core.state, StateType.candidate);
+});
+
+test("a repeated probe brings the commit index to a follower that has not answered", () => {
+  const lab = new Lab(3);
+  lab.isLost = ({ from }) => from === 3n;
+  const { node } = lab.elect(1);
+  const { log } = lab.testNode(3).node.core;
+  assert.equal(log.committed, 0);
+  node.repeatProbes();
+  lab.settle();
+  assert.equal(log.committed, 1);
+});
+
+test("the application's snapshot pauses only a follower that lacks its entries", () => {
+  const lab = new Lab(3);
+  lab.isolate(3);
+  const { node } = lab.elect(1);
+  lab.heal();
+  for (const id of [2n, 3n, 9n]) node.reportSnapshotStarted(id, 1);
+  node.propose(DATA);
+  lab.tick(2);
+  assert.deepEqual(lab.testNode(2).logTerms, [1, 1]);
+  assert.deepEqual(lab.testNode(3).logTerms, []);
+  node.reportSnapshot(3n, false);
+  lab.tick(2);
+  assert.deepEqual(lab.testNode(3).logTerms, [1, 1]);
+});
+
+test("a reported commit counts only if the log has that entry", () => {
+  const lab = new Lab(3);
+  lab.isLost = ({ from }) => from === 3n;
+  lab.elect(1);
+  const { node } = lab.testNode(3);
+  node.reportCommitted(1, 2);
+  node.reportCommitted(2, 1);
+  assert.equal(node.core.log.committed, 0);
+  node.reportCommitted(1, 1);
+  assert.equal(node.core.log.committed, 1);
+});
+
+test("an append that begins with committed entries is accepted without them", () => {
+  const lab = new Lab(3);
+  const leader = lab.elect(1).node;
+  leader.propose(DATA);
+  const append = new Message(MessageType.app, 2n);
+  append.from = 1n;
+  append.term = 1;
+  append.entries = leader.core.log.slice(1, 3, Number.POSITIVE_INFINITY)!;
+  const { node } = lab.testNode(2);
+  node.step(append);
+  assert.equal(node.core.log.lastIndex(), 1);
+  node.dropCommittedPrefix(append);
+  node.step(append);
+  assert.equal(node.core.log.lastIndex(), 2);
+});
