@@ -89,7 +89,9 @@ export async function addLearner(
     address: `${target.address},${address}`,
     pids: [...target.pids, learner.pid],
     alive: () => target.alive() && learner.alive(),
-    stop: async () => void (await Promise.all([target.stop(), learner.stop()])),
+    stop: async () => {
+      await Promise.all([target.stop(), learner.stop()]);
+    },
   };
 }
 
@@ -140,6 +142,8 @@ export async function startCluster(options: StartOptions, size: number): Promise
       (each) => members[places.findIndex(({ address }) => address === each)]!.pid,
     ),
     alive: () => members.every((member) => member.alive()),
-    stop: async () => void (await Promise.all(members.map((member) => member.stop()))),
+    stop: async () => {
+      await Promise.all(members.map((member) => member.stop()));
+    },
   };
 }

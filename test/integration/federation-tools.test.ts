@@ -134,7 +134,11 @@ async function freezableProxy(t: TestContext, url: string) {
   let isFrozen = false;
   const pass = (from: net.Socket, to: net.Socket): void => {
     sockets.add(from);
-    from.on("data", (bytes) => void (isFrozen || to.write(bytes))).on("error", () => {});
+    from
+      .on("data", (bytes) => {
+        if (!isFrozen) to.write(bytes);
+      })
+      .on("error", () => {});
   };
   const server = net.createServer((inner) => {
     const outer = net.connect(Number(new URL(url).port), "127.0.0.1");

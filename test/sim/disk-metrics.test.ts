@@ -20,7 +20,9 @@ function runStarvedMember(): { meansMs: Map<string, number>; warnings: string[] 
   const warnings: string[] = [];
   const logger: Logger = {
     enabled: () => true,
-    log: (level, message) => void (level === "warn" && warnings.push(message)),
+    log: (level, message) => {
+      if (level === "warn") warnings.push(message);
+    },
     with: () => logger,
   };
   const clock = new VirtualClock();

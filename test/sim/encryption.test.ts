@@ -175,7 +175,9 @@ test(
       const plan = { mode: "power", seed: crashes.length } as const;
       return { world: crashNow(world.disk, plan), ledger: ledger.clone() };
     };
-    const world: World = newWorld(3, () => void (isRotating && crashes.push(crash())));
+    const world: World = newWorld(3, () => {
+      if (isRotating) crashes.push(crash());
+    });
     const disk = keyed(1)(world.disk);
     const life = new Life(world, ledger, 1, { shape: SHAPE, wrapDisk: () => disk });
     life.verify();

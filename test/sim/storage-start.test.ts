@@ -346,7 +346,9 @@ function damagedSegments(world: World, snapshotCount = 50): unknown[] {
     config: { snapshotCatchupEntries: 1 },
     logger: {
       ...SILENT,
-      log: (level, _, fields) => void (level === "error" && paths.push(fields?.["path"])),
+      log: (level, _, fields) => {
+        if (level === "error") paths.push(fields?.["path"]);
+      },
     },
   });
   assert.equal(member.replica.store.keyCount, 400);

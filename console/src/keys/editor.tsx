@@ -163,7 +163,9 @@ export function Editor({ edit, onDone }: EditorOptions) {
   const isEdited = value.isEdited || name !== escaped(edit.key);
   useLeaveWarning(isEdited && saved === null && t("Discard your unsaved changes?"));
   // After the warning is lifted, because `onDone` may change the address.
-  useEffect(() => void (saved !== null && onDone(saved)), [saved]);
+  useEffect(() => {
+    if (saved !== null) onDone(saved);
+  }, [saved]);
   const write = async (base: Kv | null): Promise<void> => {
     const key = unescaped(name);
     const mine = bytesOf(draft);

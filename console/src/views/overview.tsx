@@ -52,8 +52,9 @@ function Alarm(props: {
       title: t("Disarm alarm"),
       loss: t("The cluster will accept writes again. Remove the cause first."),
       action: t("Disarm alarm"),
-      submit: async () =>
-        void (await call("maintenance/alarm", { action: "DEACTIVATE", memberID, alarm })),
+      submit: async () => {
+        await call("maintenance/alarm", { action: "DEACTIVATE", memberID, alarm });
+      },
     });
   return (
     <Notice

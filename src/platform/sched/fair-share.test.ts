@@ -109,7 +109,9 @@ function fullLimit(texts: readonly string[], other = 0) {
   const held = new Map<number, Holding>();
   const evicted: number[] = [];
   for (const [at, text] of texts.entries()) {
-    const evict = (): void => void (held.delete(at) && evicted.push(at));
+    const evict = (): void => {
+      if (held.delete(at)) evicted.push(at);
+    };
     held.set(at, holdingOf(text, evict));
   }
   const use = { other, rankings: 0, rankingMs: 0 };

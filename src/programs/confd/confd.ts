@@ -126,7 +126,10 @@ export class Confd {
       const retryMs = backoffMs("configuration", failures);
       const waits = outcome.changed === undefined ? [] : [outcome.changed];
       // The cause of a failure can also end without a change of the keys.
-      if (!outcome.isOk) waits.push(async (own) => void (await pause(retryMs, own)));
+      if (!outcome.isOk)
+        waits.push(async (own) => {
+          await pause(retryMs, own);
+        });
       try {
         await firstOf(signal, waits);
       } catch (error) {

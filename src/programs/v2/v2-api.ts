@@ -84,7 +84,9 @@ export class V2Api {
     const history = new EventHistory(memory.capBytes("v2") / 4);
     this.#history = history;
     const onError = (error: Error): void => this.#warn(error);
-    const onExpired = (): void => void this.#stats.expireCount++;
+    const onExpired = (): void => {
+      this.#stats.expireCount += 1;
+    };
     const expirer = new Expirer({ client, clock, onExpired, onError });
     const { signal } = this.#stopping;
     const maxBatchBytes = memory.capBytes("v2") / 2;

@@ -254,7 +254,9 @@ test("a missing key of an unfinished checkpoint is reported with the repair", ()
 test("a bug is reported as a bug, and never as an outage or as damage", (t) => {
   const world = new ZkWorld(1, 1);
   const errors: unknown[] = [];
-  world.onLog = (_, { error }) => void (error && errors.push(error));
+  world.onLog = (_, { error }) => {
+    if (error) errors.push(error);
+  };
   const fail = (): never => {
     throw new TypeError("planted");
   };
@@ -277,9 +279,13 @@ test("a bug is reported as a bug, and never as an outage or as damage", (t) => {
 
 test("a prefix with the keys of another program fails the start", async () => {
   const world = new ZkWorld(1, 1);
-  await world.run(async () => void (await world.admin.kv.put(`${PREFIX}x`, "")));
+  await world.run(async () => {
+    await world.admin.kv.put(`${PREFIX}x`, "");
+  });
   await assert.rejects(
-    world.run(async () => void (await serve(world))),
+    world.run(async () => {
+      await serve(world);
+    }),
     /another --prefix/,
   );
 });
@@ -311,7 +317,9 @@ test("a cluster with lower limits than etcd's defaults fails the start", async (
   ]) {
     const world = new ZkWorld(1, 1, flags);
     await assert.rejects(
-      world.run(async () => void (await serve(world))),
+      world.run(async () => {
+        await serve(world);
+      }),
       /at least the defaults/,
     );
   }

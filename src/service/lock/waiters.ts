@@ -323,11 +323,15 @@ export class Waiters {
     const { consensus, reads, lockStore } = this.#options;
     // A shutdown may have ended the call meanwhile.
     const isWanted = (): boolean => waiter.state === "confirming";
-    const lose = (): void => void (isWanted() && this.#lose(waiter));
+    const lose = (): void => {
+      if (isWanted()) this.#lose(waiter);
+    };
     const done = (found: FoundKey | null, revision: number): void => {
       if (isWanted()) this.#confirm(waiter, found, revision);
     };
-    const confirm = (): void => void (isWanted() && lockStore.find(waiter.key!.key, done, lose));
+    const confirm = (): void => {
+      if (isWanted()) lockStore.find(waiter.key!.key, done, lose);
+    };
     if (consensus.readNow()) confirm();
     else reads.add(confirm, lose, waiter.callId);
   }

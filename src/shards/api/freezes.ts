@@ -140,7 +140,9 @@ export class Freezes {
 
   *#until(untilMs: number, holds: () => boolean): Flow<void> {
     yield* this.#options.flows.wait(untilMs, (done) => {
-      this.#wake = () => void (holds() && done(null));
+      this.#wake = () => {
+        if (holds()) done(null);
+      };
       this.#wake();
     });
   }

@@ -162,7 +162,9 @@ export class Sequencer extends RecordApplier implements Control {
     if (holds()) return;
     let check = (): void => {};
     const isReached = yield* this.#options.flows.wait<true>(untilMs, (done) => {
-      check = () => void (holds() && done(true));
+      check = () => {
+        if (holds()) done(true);
+      };
       this.#waiting.add(check);
     });
     this.#waiting.delete(check);

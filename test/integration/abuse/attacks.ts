@@ -97,7 +97,9 @@ export const AIMED_ATTACKS: readonly Attack[] = [
     const wire = await attacker.wire();
     let left = 200_000;
     await new Promise((onEnd) => {
-      const onMessage = (): void => void (--left === 0 && onEnd(null));
+      const onMessage = (): void => {
+        if (--left === 0) onEnd(null);
+      };
       const handler = { onMessage, onEnd, wantsMore: () => true };
       const stream = wire.open(`/${WATCH.path}`, handler, attacker.token);
       for (const request of times(left, costlyRequest(WATCH.request))) stream.send(request);

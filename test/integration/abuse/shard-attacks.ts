@@ -101,7 +101,9 @@ export const SHARD_ATTACKS: readonly Attack[] = [
     const wire = await attacker.wire();
     let left = 100_000;
     await new Promise((onEnd) => {
-      const onMessage = (): void => void (--left === 0 && onEnd(null));
+      const onMessage = (): void => {
+        if (--left === 0) onEnd(null);
+      };
       const handler = { onMessage, onEnd, wantsMore: () => true };
       const stream = wire.open(`/${WATCH.path}`, handler, attacker.token);
       for (let at = left; at > 0; at--) stream.send(field(1, get(`a/${at}`.padEnd(600))));

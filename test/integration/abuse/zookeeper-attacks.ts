@@ -46,7 +46,9 @@ export async function servesZooKeeper(port: number): Promise<boolean> {
 export async function probeZooKeeper(port: number): Promise<void> {
   using client = await connect(port);
   const events: unknown[] = [];
-  client.onReply = ({ op, path }) => void (op === "event" && events.push(path));
+  client.onReply = ({ op, path }) => {
+    if (op === "event") events.push(path);
+  };
   assert.equal((await client.ok({ op: "getChildren", path: "/many" })).names!.length, CHILDREN);
   await client.ok({ op: "exists", path: "/many", watch: true });
   await client.ok({ op: "setData", path: "/many", data: LARGE.slice(0, 150_000) });

@@ -32,7 +32,9 @@ function load(world: ClusterWorld, ms: number): ReadonlySet<string> {
       for (const [method, request] of requests) {
         const call = `${method} at ${name} after ${atMs} ms`;
         open.add(call);
-        member!.call(method, request, ({ ok }) => void (ok && open.delete(call)));
+        member!.call(method, request, ({ ok }) => {
+          if (ok) open.delete(call);
+        });
       }
     }
     world.clock.runFor(STEP_MS);

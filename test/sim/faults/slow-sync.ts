@@ -23,7 +23,9 @@ export function slowSyncProblems(seed: number): string[] {
   const warnings: string[] = [];
   const logger: Logger = {
     enabled: () => true,
-    log: (level, message) => void (level === "warn" && warnings.push(message)),
+    log: (level, message) => {
+      if (level === "warn") warnings.push(message);
+    },
     with: () => logger,
   };
   const prng = new Prng(seed);

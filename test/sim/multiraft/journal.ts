@@ -93,7 +93,9 @@ export class Journal implements StateMachine<number> {
     this.#options.onSnapshot();
     const ids: number[] = [];
     return {
-      write: (chunk) => void (chunk.length === PADDING.length || ids.push(idOf(chunk))),
+      write: (chunk) => {
+        if (chunk.length !== PADDING.length) ids.push(idOf(chunk));
+      },
       finish: () => {
         this.#options.ledger.checkState(ids, index);
         this.#options.tally.count("restore");

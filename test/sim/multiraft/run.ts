@@ -139,7 +139,9 @@ class Run {
     const crash = fault<Process>("snapshot cut off", () => {
       if (machine.running === null) return null;
       machine.crash(prng.chance(0.5) ? "kill" : "power");
-      return () => void (machine.running === null && machine.start());
+      return () => {
+        if (machine.running === null) machine.start();
+      };
     })(prng);
     this.#world.clock.startTimer(prng.float() * 15, () => {
       if (!this.#isCalm) this.#fault({ ...crash, forMs: 50 });

@@ -20,7 +20,7 @@ function started(config: Partial<MemberConfig> = {}) {
   world.tuning = { walSegmentBytes: 32 * 1024 };
   const cluster = new RepairCluster(world);
   const operator = new Operator(cluster);
-  void new OperatorChecks(cluster, operator);
+  new OperatorChecks(cluster, operator);
   const until = (isDone: () => boolean): void => {
     cluster.run(30_000, isDone);
     assert.ok(isDone(), String(isDone));

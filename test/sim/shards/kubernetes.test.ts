@@ -24,7 +24,9 @@ function apiServer({ clock }: ClusterWorld, { member }: Machine) {
   member!.send(stream, encoded({ case: "createRequest", value }));
   const call = (method: string, request: Uint8Array): Uint8Array => {
     const replies: Uint8Array[] = [];
-    member!.call(method, request, (outcome) => void (outcome.ok && replies.push(outcome.message)));
+    member!.call(method, request, (outcome) => {
+      if (outcome.ok) replies.push(outcome.message);
+    });
     const isPrompt = clock.runUntil(() => replies.length > 0, PROMPT_MS);
     assert.ok(isPrompt, method);
     return replies[0]!;

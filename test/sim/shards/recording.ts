@@ -32,7 +32,9 @@ export class Recording {
     member.call(
       "skeinpb.Changes/Snapshot",
       new Uint8Array(0),
-      (outcome) => void ((outcome.ok || outcome.code === Code.ok) && done(new Recording(messages))),
+      (outcome) => {
+        if (outcome.ok || outcome.code === Code.ok) done(new Recording(messages));
+      },
       (bytes) => messages.push(pb.decodeSeedResponse(bytes, 0, bytes.length)),
     );
   }

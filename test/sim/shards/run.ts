@@ -191,7 +191,9 @@ class ShardSimulation {
       if (end === null) return;
       this.#tally.count(what.kind);
       this.#ends.add(end);
-      clock.startTimer(what.forMs, () => void (this.#ends.delete(end) && end()));
+      clock.startTimer(what.forMs, () => {
+        if (this.#ends.delete(end)) end();
+      });
     });
   }
 

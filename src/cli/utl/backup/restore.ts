@@ -141,6 +141,9 @@ export const RESTORE: Command = {
   flags: [...SOURCE_FLAGS, ...FLAGS, ...DESTINATION_FLAGS],
   required: ["from"],
   argCount: 0,
-  checkFlags: (flags) => void [goalOf(flags), bumpOf(flags)],
+  checkFlags: (flags) => {
+    goalOf(flags);
+    bumpOf(flags);
+  },
   run,
 };

@@ -187,6 +187,8 @@ export const EXPORT: Command = {
   flags: FLAGS,
   required: ["data-dir"],
   argCount: 1,
-  checkFlags: (flags) => void (flags.changed("data-dir") && membersOf(flags)),
+  checkFlags: (flags) => {
+    if (flags.changed("data-dir")) membersOf(flags);
+  },
   run,
 };

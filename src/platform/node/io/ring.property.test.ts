@@ -52,6 +52,8 @@ test("a read leaves the records that are written meanwhile to the next one", () 
   const writer = new RingWriter(memory);
   let count = 0;
   writer.write(0, 0, 0);
-  new RingReader(memory).read(() => void (++count < 9 && writer.write(0, 0, 0)));
+  new RingReader(memory).read(() => {
+    if (++count < 9) writer.write(0, 0, 0);
+  });
   assert.equal(count, 1);
 });

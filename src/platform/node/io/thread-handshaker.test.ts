@@ -32,7 +32,9 @@ function setUp(pendingMax = 10) {
     if (isGone) socket.destroy();
     if (side === "accept") handshaker.accept(socket, { offersHttp2: true }, done);
     else handshaker.connect(socket, "name", done);
-    reader.read((record) => void (record.kind === Kind.message && messageReceiver(keep)(record)));
+    reader.read((record) => {
+      if (record.kind === Kind.message) messageReceiver(keep)(record);
+    });
     return { socket, results };
   };
   return { clock, handshaker, commands, begin };

@@ -11,7 +11,9 @@ test("a write visits a bounded number of watches, and no open connection misses 
   for (let at = 0; at < 1000; at++) {
     const watcher: Watcher = {
       caller: callerOf(),
-      notify: () => void events++,
+      notify: () => {
+        events += 1;
+      },
       chargeWatch: () => true,
       evict: () => watches.removeAll(watcher),
     };

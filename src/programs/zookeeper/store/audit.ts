@@ -37,7 +37,9 @@ export class ZkAudit {
     const zxidBound = log.zxidAt(checkpoint.revision + 1);
     const pass = (this.#pass ??= { from: Key.sessions, seen: new Set(), zxidBound });
     const found: string[] = [];
-    const report = (id: RecordId): void => void (log.markChanged(id) && found.push(recordKey(id)));
+    const report = (id: RecordId): void => {
+      if (log.markChanged(id)) found.push(recordKey(id));
+    };
     const page = link.store.kv.scan(pass.from, { rangeEnd: RANGE_END, pageKeys, ...link.limits() });
     let keys = 0;
     let bytes = 0;

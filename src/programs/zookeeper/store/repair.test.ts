@@ -125,7 +125,9 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
         await (garbled === null ? kv.delete(key) : kv.put(key, garbled));
       }
     };
-    return world.run(async () => void (await repairAfter(world, prng.chance(0.5), damage)));
+    return world.run(async () => {
+      await repairAfter(world, prng.chance(0.5), damage);
+    });
   });
 }
 

@@ -51,7 +51,9 @@ async function writer(prefix = `${PREFIX}${links.length}/`, id = "a") {
   const lease = await world.admin.lease.grant(600);
   const held = new ZkLease(link);
   held.id = lease.id;
-  const catchUp = async (): Promise<void> => void (await follower.confirm());
+  const catchUp = async (): Promise<void> => {
+    await follower.confirm();
+  };
   const appender = new ZkAppender(link, log, { id, lease: held, catchUp });
   const watch = { lagMs: 0 };
   const follower = new ZkFollower(link, loaded, async (batch) => {

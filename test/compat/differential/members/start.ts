@@ -101,7 +101,9 @@ async function startProxied(program: ServerProgram, flags: readonly string[]): P
     await server.kill();
     throw error;
   });
-  const stop = async (): Promise<void> => void (await Promise.all([proxy.kill(), server.kill()]));
+  const stop = async (): Promise<void> => {
+    await Promise.all([proxy.kill(), server.kill()]);
+  };
   return Side.connect([{ ...server, stop }], proxy.endpoint);
 }
 

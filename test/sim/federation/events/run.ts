@@ -186,7 +186,9 @@ class EventSimulation {
       if (end === null) return;
       world.logger?.log("info", `fault: ${kind}`);
       tally.count(kind);
-      const own = (): void => void (ends.delete(own) && end());
+      const own = (): void => {
+        if (ends.delete(own)) end();
+      };
       ends.add(own);
       if (kind === "namesake") overMs = clock.monotonicMs() + NAMESAKE_MS;
       else clock.startTimer(prng.between(DURATION_MS.min, DURATION_MS.max), own);

@@ -64,7 +64,10 @@ function feedRequests(t: TestContext, { member }: Machine, isLost = () => false)
   t.mock.method(link, "ask", (...[to, request, onAnswer]: Parameters<typeof ask>) => {
     if (!["poll", "flush", "scan"].includes(request.kind!.case)) return ask(to, request, onAnswer);
     requests.push(request);
-    if (!isLost()) ask(to, request, (answer) => void (isLost() || onAnswer!(answer)));
+    if (!isLost())
+      ask(to, request, (answer) => {
+        if (!isLost()) onAnswer!(answer);
+      });
   });
   return requests;
 }
