@@ -52,6 +52,10 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
+          check-latest: true
+      - name: Build with the runner's Node, because npm has no current one for Intel Macs
+        if: matrix.runner == 'macos-15-intel'
+        run: node scripts/setup.cjs && rm node_modules/.bin/node
       - name: Name the repository, which npm compares with the provenance
         run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - run: npm run release
