@@ -12,6 +12,8 @@ import { CLIENT_PORT, PEER_PORT, type Tuning } from "./tuning.ts";
 
 const DISK_MS = { min: 0.1, max: 3 } as const;
 const LATENCY_MS = { min: 0.5, max: 10 } as const;
+/** Without faults, the network and a disk take at most this long for an append and its answer. */
+export const ROUND_TRIP_MS_MAX = 2 * LATENCY_MS.max + DISK_MS.max;
 /**
  * Limit for connecting, in ms. Shorter than an election timeout, so that a member is soon tried
  * again.

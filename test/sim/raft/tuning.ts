@@ -5,6 +5,8 @@ import { ReadOnlyOption } from "../../../src/raft/config.ts";
 export const PEER_PORT = 2380;
 /** Port for requests of clients. */
 export const CLIENT_PORT = 2379;
+/** A message with this limit, or a lower one, may hold only one entry. */
+export const TINY_MESSAGE_BYTES = 60;
 
 /** Settings of all members in a run. They are valid, but sometimes unusual. */
 export interface Tuning {
@@ -47,10 +49,10 @@ export function drawTuning(prng: Prng, seed: number): Tuning {
   const checkQuorum = prng.chance(0.7);
   const isLeaseBased = checkQuorum && prng.chance(0.3);
   const asyncStorageWrites = prng.chance(0.5);
-  const bytesPerMessageMax = pick(prng, [0, 60, 1024, Number.POSITIVE_INFINITY]);
+  const bytesPerMessageMax = pick(prng, [0, TINY_MESSAGE_BYTES, 1024, Number.POSITIVE_INFINITY]);
   // With tiny messages, a large window would only cause hundreds of them again and again, without
   // testing anything more.
-  const windows = bytesPerMessageMax < 1024 ? [1, 4, 16] : [1, 4, 64, 512];
+  const windows = bytesPerMessageMax <= TINY_MESSAGE_BYTES ? [1, 4, 16] : [1, 4, 64, 512];
   const electionTicks = pick(prng, [5, 8, 10]);
   return {
     tickMs: 100,
