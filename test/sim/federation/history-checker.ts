@@ -6,6 +6,9 @@ import type { KvStore } from "../../../src/state/mvcc/store/store.ts";
 import { REVISION_BUMP } from "../../../src/federation/state.ts";
 import { Violation } from "../seeds/violation.ts";
 
+/** A restarted replica may take this long to learn from the primary that it has all writes. */
+const CONFIRMATION_MS = 2000;
+
 /** By key: `value@modRevision`. */
 export type Keys = ReadonlyMap<string, string>;
 
@@ -85,7 +88,7 @@ export class HistoryChecker {
         return !lossless && number > 1 && revision > fork && revision < bumped;
       });
     this.#checkRealTime();
-    this.#checkLossless(epochs);
+    this.#checkLossless(epochs.filter(({ lossless }) => lossless));
     this.#checkSurvivors(
       [...this.#revisions].filter(([at]) => !isLost(at)).sort(([a], [b]) => a - b),
     );
@@ -98,6 +101,26 @@ export class HistoryChecker {
       if (!isTold) wrong(`revision ${revision}, acknowledged by ${host}, is lost and in no report`);
     }
     return lost.length;
+  }
+
+  /**
+   * The further rules of synchronous mode: no epoch loses anything. A standby may bump the revision
+   * only after a restart, which it cannot tell from a rollback (ADR 0040). `restartsMsOf` gives the
+   * times at which the cluster with that site id has restarted a replica.
+   */
+  judgeSynchronous(
+    epochs: readonly Epoch[],
+    restartsMsOf: (site: number) => readonly number[],
+  ): void {
+    const bumped = epochs.slice(1).filter(({ lossless }) => !lossless);
+    this.#checkLossless(bumped);
+    for (const { number, primary, revision: fork } of bumped) {
+      const [, { atMs }] = [...this.#revisions].find(([revision]) => revision > fork)!;
+      const write = this.answers.findLast((each) => each.kind === "write" && each.returnMs < atMs);
+      const sinceMs = (write?.returnMs ?? 0) - CONFIRMATION_MS;
+      if (restartsMsOf(primary).some((ms) => ms >= sinceMs && ms <= atMs)) continue;
+      wrong(`epoch ${number} bumps in synchronous mode without a restart since ${sinceMs} ms`);
+    }
   }
 
   /** A call that begins after an answer gets no older epoch and no older revision. */
@@ -121,15 +144,13 @@ export class HistoryChecker {
     }
   }
 
-  /** A promotion without a bump has everything that was visible anywhere in the epoch before. */
+  /** Each of `epochs` began with everything that was visible anywhere in the epoch before. */
   #checkLossless(epochs: readonly Epoch[]): void {
-    for (const { number, previousNumber, revision: fork } of epochs.filter(
-      (each) => each.lossless,
-    )) {
+    for (const { number, previousNumber, revision: fork } of epochs) {
       for (const [revision, { epoch }] of this.#revisions) {
         const isBump = revision - fork >= REVISION_BUMP;
         if (epoch !== previousNumber || revision <= fork || isBump) continue;
-        wrong(`epoch ${number} counts as lossless, and lacks revision ${revision}`);
+        wrong(`epoch ${number} must be lossless, and lacks revision ${revision}`);
       }
     }
   }

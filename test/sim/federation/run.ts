@@ -31,6 +31,8 @@ class FederationSimulation {
   readonly #checker = new HistoryChecker();
   readonly #clients: Clients;
   readonly #ends = new Set<() => void>();
+  /** Each start of a replica, also inside a running process, as after a seed. */
+  readonly #restarts: { readonly host: Host; readonly atMs: number }[] = [];
   /** A check that failed inside a member, which would otherwise count as its crash. */
   #violation: Violation | null = null;
   #isTroubled = true;
@@ -83,6 +85,7 @@ class FederationSimulation {
     return {
       beforeRun: (replica, _surroundings, run) => {
         const { store, service } = replica;
+        this.#restarts.push({ host, atMs: world.clock.monotonicMs() });
         const epochNow = (): number =>
           (replica.keySpace as Partial<FederatedKeySpace>).state?.epoch?.number ?? 0;
         signRenewals(replica.lessor, epochNow);
@@ -210,10 +213,15 @@ class FederationSimulation {
     const { epochs } = stateOf(hosts[0]!)!.shared!;
     const lost = this.#checker.judge(epochs, hosts.flatMap(reportsOf));
     const lossy = epochs.slice(1).filter(({ lossless }) => !lossless).length;
-    if (isSynchronous && lossy > 0) throw new Violation("answer", "a bump in synchronous mode");
+    if (isSynchronous) this.#checker.judgeSynchronous(epochs, (site) => this.#restartsMsOf(site));
     tally.count("lost write reported", lost);
     tally.count("epoch with a bump", lossy);
     tally.count("epoch without loss", epochs.length - 1 - lossy);
+  }
+
+  #restartsMsOf(site: number): number[] {
+    const own = this.#restarts.filter(({ host }) => stateOf(host)!.stored!.id === site);
+    return own.map(({ atMs }) => atMs);
   }
 }
 
