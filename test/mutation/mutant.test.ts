@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import path from "node:path";
 import { test } from "node:test";
 import { MUTANTS } from "../compat/differential/mutation/mutants.ts";
-import { applyMutant, readMutants, sourceOf } from "./mutant.ts";
+import { applyMutant, CONTROL, readMutants, sourceOf } from "./mutant.ts";
 
 for (const [dir, least] of [
   ["raft/mutation/mutants", 15],
@@ -24,10 +24,6 @@ for (const [dir, least] of [
   });
 }
 
-test("every mutant for the differential tester quotes an existing file and text", () => {
-  for (const { name, edits } of MUTANTS) {
-    for (const { file, from } of edits) {
-      assert.equal(sourceOf(`src/${file}`).split(from).length - 1, 1, `${name}: ${file}`);
-    }
-  }
+test("the control and the differential tester's mutants quote an existing file and text", () => {
+  for (const mutant of [CONTROL, ...MUTANTS]) assert.ok(applyMutant(mutant, sourceOf).size > 0);
 });

@@ -10,7 +10,8 @@ import {
 import { tmpdir } from "node:os";
 import path from "node:path";
 
-const ROOT = path.join(import.meta.dirname, "..", "..");
+/** The root of the original sources. */
+export const ROOT = path.join(import.meta.dirname, "..", "..");
 /** Everything that the simulator and a server process need. */
 const COPIED = [
   "src",
@@ -36,9 +37,22 @@ export interface Mutant {
   readonly name: string;
   readonly what: string;
   /** The test file that must fail, if the description names one. */
-  readonly testFile: string | undefined;
+  readonly testFile?: string | undefined;
   readonly changes: readonly Change[];
 }
+
+/** The harmless mutant of every suite. A suite that kills it would kill any mutant. */
+export const CONTROL: Mutant = {
+  name: "control",
+  what: "Only a comment is added.",
+  changes: [
+    {
+      file: "src/base/assert.ts",
+      find: "export function assert(",
+      put: "/* This comment changes nothing. */ export function assert(",
+    },
+  ],
+};
 
 /** Reads all mutants in the folder `dir`. */
 export function readMutants(dir: string): readonly Mutant[] {
@@ -95,7 +109,6 @@ export async function withMutant<T>(mutant: Mutant, use: (root: string) => Promi
   try {
     for (const each of COPIED)
       cpSync(path.join(ROOT, each), path.join(copy, each), { recursive: true });
-    // A seed that failed for lack of a library would count as having found the mutant.
     symlinkSync(path.join(ROOT, "node_modules"), path.join(copy, "node_modules"));
     for (const [file, text] of texts) writeFileSync(path.join(copy, file), text);
     return await use(copy);

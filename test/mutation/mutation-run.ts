@@ -2,7 +2,8 @@ import { execFile, fork } from "node:child_process";
 import path from "node:path";
 import type { LongOptions, LongResult, LongSize } from "../../scripts/test/long.ts";
 import { type Done, type Job, WORKER_FLAGS } from "../sim/seeds/worker.ts";
-import { type Mutant, readMutants, withMutant } from "./mutant.ts";
+import { type Failure, testMutants } from "./kills.ts";
+import { readMutants } from "./mutant.ts";
 
 /** Number of mutants that are tested at the same time. */
 const WORKERS = 2;
@@ -17,91 +18,76 @@ export interface MutationRun {
   readonly seedsMax: Readonly<Record<LongSize, number>>;
 }
 
-interface Found {
-  readonly seeds: number;
-  readonly seconds: number;
-  readonly done: Done | null;
-}
+/** A seed of the simulator, or the path of a test file. */
+type Trial = number | string;
 
 /**
- * Applies each mutant to a copy of the sources and runs the simulator there until a seed fails.
+ * Applies each mutant to a copy of the sources, and runs its test file or the simulator there.
  *
  * - `--only PATTERN`: only mutants whose name matches
  * - `--seeds N`: at most this many seeds for each
  */
-export async function runMutants(
+export function runMutants(
   mutation: MutationRun,
   { seed, size, args }: LongOptions,
 ): Promise<LongResult> {
-  const given = (flag: string): string | undefined =>
-    args.includes(flag) ? args[args.indexOf(flag) + 1] : undefined;
-  const only = new RegExp(given("--only") ?? "");
-  const seedsMax = Number(given("--seeds") ?? mutation.seedsMax[size]);
-  const mutants = readMutants(mutation.mutantsDir).filter(({ name }) => only.test(name));
-  let passed = 0;
-  const left = [...mutants];
-  const work = async (): Promise<void> => {
-    for (let next = left.shift(); next !== undefined; next = left.shift()) {
-      const mutant = next;
-      if (mutant.testFile !== undefined) {
-        if (await withMutant(mutant, (root) => failsTest(root, mutant))) passed += 1;
-        continue;
-      }
-      const found = await withMutant(mutant, (root) => search(root, mutation, { seed, seedsMax }));
-      if (found.done !== null) passed += 1;
-      console.log(describe(mutant, found));
-    }
-  };
-  await Promise.all(Array.from({ length: WORKERS }, work));
-  return { passed, failed: mutants.length - passed };
+  const given = args.includes("--seeds") ? args[args.indexOf("--seeds") + 1] : undefined;
+  const length = Number(given ?? mutation.seedsMax[size]);
+  const seeds = Array.from({ length }, (_, at) => (seed + at) % 2 ** 32);
+  return testMutants(
+    {
+      mutants: readMutants(mutation.mutantsDir),
+      jobs: WORKERS,
+      trialsOf: ({ testFile }): Trial[] => (testFile === undefined ? seeds : [testFile]),
+      search: (root, trials) =>
+        typeof trials[0] === "string"
+          ? runTestFile(root, trials[0])
+          : searchSeeds(root, mutation, trials.map(Number)),
+    },
+    args,
+  );
 }
 
-/** Runs the mutant's test file in the copy. A file that cannot be loaded has found nothing. */
-async function failsTest(root: string, { name, what, testFile }: Mutant): Promise<boolean> {
-  const output = await new Promise<string>((resolve) => {
-    const args = ["--test-reporter=tap", testFile!];
-    execFile(process.execPath, args, { cwd: root }, (_error, stdout) => resolve(stdout));
+/** A file that fails without a failed test, because it cannot be loaded, has found nothing. */
+function runTestFile(root: string, file: string): Promise<Failure<Trial> | null> {
+  return new Promise((resolve) => {
+    const args = ["--test-reporter=tap", file];
+    execFile(process.execPath, args, { cwd: root }, (error, stdout, stderr) => {
+      if (error === null) return resolve(null);
+      const failed = /^not ok \d+ - (.+)$/mu.exec(stdout)?.[1];
+      const text = `${failed ?? "no test has failed"}\n${stdout}${stderr}`;
+      resolve({ trial: file, text, isUnrelated: failed === undefined });
+    });
   });
-  const failed = /^not ok \d+ - (.+)$/mu.exec(output)?.[1];
-  console.log(failed === undefined ? `NOT FOUND  ${name}: ${what}` : `found  ${name}: ${failed}`);
-  return failed !== undefined;
 }
 
-function describe({ name, what }: Mutant, { seeds, seconds, done }: Found): string {
-  const cost = `${seeds} seeds, ${seconds.toFixed(0)} s`;
-  if (done === null) return `NOT FOUND  ${name}: ${cost}. ${what}`;
-  const { wrong, message } = done.outcome;
-  const [first] = message.split("\n");
-  return `found  ${name}: seed ${done.plan.seed}, ${cost}, ${wrong}: ${first}`;
-}
-
-/** Runs seeds one after another in a worker process of the copy, until one fails. */
-function search(
+/** Runs seeds one after another in a worker process, until one fails. */
+function searchSeeds(
   root: string,
   { worker: module, troubleMsMax }: MutationRun,
-  { seed, seedsMax }: { readonly seed: number; readonly seedsMax: number },
-): Promise<Found> {
+  seeds: readonly number[],
+): Promise<Failure<Trial> | null> {
   const execArgv = [...process.execArgv, ...WORKER_FLAGS];
-  const worker = fork(path.join(root, module), { stdio: "ignore", execArgv });
-  const startMs = performance.now();
+  const worker = fork(path.join(root, module), {
+    stdio: ["ignore", "ignore", "inherit", "ipc"],
+    execArgv,
+  });
   return new Promise((resolve, reject) => {
-    let seeds = 0;
+    let at = -1;
     const feed = (): void => {
-      const plan = { seed: seed + seeds, without: [], troubleMsMax };
-      const job: Job = { plan, isTwice: false };
-      seeds += 1;
+      at += 1;
+      const job: Job = { plan: { seed: seeds[at]!, without: [], troubleMsMax }, isTwice: false };
       worker.send(job);
     };
-    worker.on("message", (done: Done) => {
-      const isFound = done.outcome.wrong !== null;
-      if (!isFound && seeds < seedsMax) return feed();
+    worker.on("message", ({ plan, outcome: { wrong, message } }: Done) => {
+      if (wrong === null && at + 1 < seeds.length) return feed();
       worker.disconnect();
-      const seconds = (performance.now() - startMs) / 1000;
-      resolve({ seeds, seconds, done: isFound ? done : null });
+      resolve(wrong === null ? null : { trial: plan.seed, text: `${wrong}: ${message}` });
     });
     worker.on("error", reject);
-    worker.on("exit", (code) => {
-      if (code !== 0) reject(new Error(`the worker ended with ${code}`));
+    worker.on("exit", (code, signal) => {
+      const text = `the worker ended with ${signal ?? code}`;
+      resolve({ trial: seeds[at]!, text, isUnrelated: true });
     });
     feed();
   });

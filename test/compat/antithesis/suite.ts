@@ -3,7 +3,8 @@ import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
-import { type Mutant, readMutants, withMutant } from "../../mutation/mutant.ts";
+import { type Failure, testMutants } from "../../mutation/kills.ts";
+import { readMutants } from "../../mutation/mutant.ts";
 import type { Maker } from "../cluster/processes.ts";
 import { skeinAt, skeinProgram } from "../ctl/servers.ts";
 import { playRound, type RoundPlan, type RoundResult } from "./round.ts";
@@ -39,6 +40,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       jobs: { type: "string", default: "1" },
       "slow-disk": { type: "boolean", default: false },
       mutants: { type: "boolean" },
+      only: { type: "string" },
     },
   });
   const tally = new Tally(countOf("--rounds", values.rounds));
@@ -47,7 +49,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   execFileSync(process.execPath, build, { stdio: "inherit" });
   // The rounds set the flag, and a member refuses a flag together with its variable.
   delete process.env["ETCD_IO_THREADS"];
-  if (values.mutants) return findMutants(seed);
+  if (values.mutants) return findMutants(seed, args);
   const work = async (): Promise<void> => {
     for (let round = tally.next(); round !== null; round = tally.next()) {
       const plan = { ...planOf(seed, round), hasSlowDisk: values["slow-disk"] };
@@ -102,26 +104,18 @@ async function playAndPrint(plan: RoundPlan): Promise<RoundResult> {
 }
 
 /** Tests the suite itself: the checker must find each planted stale read. */
-async function findMutants(seed: number): Promise<LongResult> {
+function findMutants(seed: number, args: readonly string[]): Promise<LongResult> {
   const mutants = readMutants(path.join(import.meta.dirname, "mutants"));
-  let passed = 0;
-  for (const mutant of mutants) {
-    console.log(`mutant ${mutant.name}: ${mutant.what}`);
-    const isFound = await findMutant(mutant, seed);
-    console.log(`mutant ${mutant.name}: ${isFound ? "found" : "NOT FOUND"}`);
-    if (isFound) passed += 1;
-  }
-  return { passed, failed: mutants.length - passed };
+  const seeds = Array.from({ length: MUTANT_ROUNDS_MAX }, (_, round) => seed + round);
+  return testMutants({ mutants, trialsOf: () => seeds, search }, args);
 }
 
-function findMutant(mutant: Mutant, seed: number): Promise<boolean> {
-  return withMutant(mutant, async (root) => {
-    for (let round = 0; round < MUTANT_ROUNDS_MAX; round += 1) {
-      const plan = { ...planOf(seed, round), makers: ONLY_SKEIN, skein: skeinAt(root) };
-      const { outcome, reason } = await playAndPrint(plan);
-      // Any other failure, such as a member that does not start, says nothing about the checker.
-      if (outcome === "failed") return reason.includes(LINEARIZATION);
-    }
-    return false;
-  });
+async function search(root: string, seeds: readonly number[]): Promise<Failure<number> | null> {
+  for (const seed of seeds) {
+    const plan = { ...planOf(seed, 0), makers: ONLY_SKEIN, skein: skeinAt(root) };
+    const { outcome, reason } = await playAndPrint(plan);
+    if (outcome !== "failed") continue;
+    return { trial: seed, text: reason, isUnrelated: !reason.includes(LINEARIZATION) };
+  }
+  return null;
 }

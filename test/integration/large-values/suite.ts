@@ -18,7 +18,8 @@ import { Prng } from "../../../src/base/prng.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { ProcessCluster } from "../../compat/cluster/processes.ts";
 import { type ServerProgram, skeinAt, skeinProgram } from "../../compat/ctl/servers.ts";
-import { type Mutant, readMutants, withMutant } from "../../mutation/mutant.ts";
+import { testMutants } from "../../mutation/kills.ts";
+import { type Mutant, readMutants } from "../../mutation/mutant.ts";
 import { variantsFor } from "../../sample.ts";
 import { withTempDir } from "../program.ts";
 import { Caller } from "./caller.ts";
@@ -61,7 +62,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   process.env["SKEIN_OVERWRITE_BUFFERS"] = "1";
   // The variant decides, and a server refuses a flag beside its variable.
   delete process.env["ETCD_IO_THREADS"];
-  if (values.mutants) return findMutants(only, seed);
+  if (values.mutants) return findMutants(seed, args);
   const matching = VARIANTS.filter((variant) => only.test(variant.join("+")));
   const variants = variantsFor(matching, { seed, size });
   const rounds = Number(values.rounds);
@@ -80,36 +81,25 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   return { passed: variants.length - failed, failed };
 }
 
-async function findMutants(only: RegExp, seed: number): Promise<LongResult> {
-  const all = readMutants(path.join(import.meta.dirname, "mutants"));
-  const mutants = all.filter(({ name }) => only.test(name));
-  let passed = 0;
-  for (const mutant of mutants) {
-    const failure = await firstFailure(mutant, seed);
-    // Any other failure, such as a member that does not start, says nothing about the checks.
-    const isFound = failure instanceof WrongAnswer;
-    if (isFound) passed += 1;
-    console.log(`${isFound ? "found" : "NOT FOUND"}  ${mutant.name}: ${failure ?? mutant.what}`);
-  }
-  return { passed, failed: mutants.length - passed };
+function findMutants(seed: number, args: readonly string[]): Promise<LongResult> {
+  const mutants = readMutants(path.join(import.meta.dirname, "mutants"));
+  const search = async (root: string, variants: readonly Variant[]) => {
+    const skein = skeinAt(root);
+    for (const variant of variants) {
+      const { failure, cluster } = await play({ variant, seed, size: "full", rounds: 1, skein });
+      if (failure === null) continue;
+      const text = [String(failure), ...cluster.members.map(({ log }) => log)].join("\n");
+      return { trial: variant, text, isUnrelated: !(failure instanceof WrongAnswer) };
+    }
+    return null;
+  };
+  return testMutants({ mutants, trialsOf: variantsOf, search }, args);
 }
 
 /** A mutant whose name begins with a feature, such as `threads-`, meets only variants with it. */
-function firstFailure(mutant: Mutant, seed: number): Promise<Error | null> {
+function variantsOf(mutant: Mutant): readonly Variant[] {
   const named = VARIANTS.filter((each) => each.some((name) => mutant.name.startsWith(`${name}-`)));
-  return withMutant(mutant, async (root) => {
-    for (const variant of named.length > 0 ? named : VARIANTS) {
-      const { failure } = await play({
-        variant,
-        seed,
-        size: "full",
-        rounds: 1,
-        skein: skeinAt(root),
-      });
-      if (failure !== null) return failure;
-    }
-    return null;
-  });
+  return named.length > 0 ? named : VARIANTS;
 }
 
 async function start(variant: Variant, dir: string, skein: ServerProgram): Promise<ProcessCluster> {

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
-import type { LongResult } from "../../../scripts/test/long.ts";
-import { explore } from "../../../src/raft/testing/model/explore.ts";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import type { explore } from "../../../src/raft/testing/model/explore.ts";
 import { CUT_WORLDS, WHOLE_WORLDS } from "../../../src/raft/testing/model/worlds.ts";
-import { type Mutant, readMutants, withMutant } from "../../mutation/mutant.ts";
+import { type Failure, testMutants } from "../../mutation/kills.ts";
+import { readMutants } from "../../mutation/mutant.ts";
 
 const EXPLORER = "src/raft/testing/model/explore.ts";
 
@@ -21,35 +22,21 @@ const WORLD_BY_MUTANT: Readonly<Record<string, string>> = {
 };
 
 /** Tests mutants of the Raft core. The model check must find each of them; it needs no seed. */
-export async function run(): Promise<LongResult> {
-  const mutants = readMutants(path.join(import.meta.dirname, "mutants"));
-  const wanted = Object.entries(WORLD_BY_MUTANT);
-  let passed = 0;
-  for (const [name, world] of wanted) {
-    const mutant = mutants.find((each) => each.name === name);
-    assert.ok(mutant !== undefined, `no mutant ${name}`);
-    if (await isFound(mutant, world)) passed += 1;
-  }
-  return { passed, failed: wanted.length - passed };
+export function run({ args }: LongOptions): Promise<LongResult> {
+  const all = readMutants(path.join(import.meta.dirname, "mutants"));
+  const mutants = all.filter(({ name }) => name in WORLD_BY_MUTANT);
+  assert.equal(mutants.length, Object.keys(WORLD_BY_MUTANT).length, "a mutant is missing");
+  return testMutants({ mutants, trialsOf: ({ name }) => [WORLD_BY_MUTANT[name]!], search }, args);
 }
 
-async function isFound(mutant: Mutant, world: string): Promise<boolean> {
-  const bounds = WHOLE_WORLDS[world] ?? CUT_WORLDS[world];
-  assert.ok(bounds !== undefined, `no world ${world}`);
-  const copy = await withMutant<{ readonly explore: typeof explore }>(
-    mutant,
-    (root) => import(pathToFileURL(path.join(root, EXPLORER)).href),
-  );
-  const startMs = performance.now();
-  const { states, violation } = copy.explore(bounds);
-  const seconds = (performance.now() - startMs) / 1000;
-  const line = `${mutant.name}: "${world}", ${states} states, ${seconds.toFixed(1)} s`;
-  if (violation === null) {
-    console.log(`NOT FOUND  ${line}. ${mutant.what}`);
-    return false;
+async function search(root: string, worlds: readonly string[]): Promise<Failure<string> | null> {
+  const url = pathToFileURL(path.join(root, EXPLORER)).href;
+  const copy = (await import(url)) as { readonly explore: typeof explore };
+  for (const world of worlds) {
+    const bounds = WHOLE_WORLDS[world] ?? CUT_WORLDS[world];
+    assert.ok(bounds !== undefined, `no world ${world}`);
+    const { states, violation } = copy.explore(bounds);
+    if (violation !== null) return { trial: world, text: `${states} states, ${violation.text}` };
   }
-  const unmutated = explore({ ...bounds, statesMax: states + 1 });
-  assert.equal(unmutated.violation, null, `"${world}" fails without a mutant`);
-  console.log(`found  ${line}, ${violation.text}`);
-  return true;
+  return null;
 }

@@ -44,15 +44,12 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       for (const problem of result.problems.slice(0, 5)) process.stdout.write(`  ${problem}\n`);
     }
   }
-  const mutated = runPowerWorld({
-    seed,
-    crashes: MUTANT_ROUNDS_MAX,
-    acksMin: 100,
-    acksMax: 200,
-    modes: ["power"],
-    wrapDisk: withoutSync,
-  });
-  const isFound = mutated.problems.length > 0;
+  const trial = { seed, acksMin: 100, acksMax: 200, modes: ["power"] } as const;
+  const mutated = runPowerWorld({ ...trial, crashes: MUTANT_ROUNDS_MAX, wrapDisk: withoutSync });
+  // The control has the same crashes with syncs. A problem that it shares proves nothing.
+  const control = runPowerWorld({ ...trial, crashes: Math.max(1, mutated.crashes) });
+  for (const problem of control.problems) process.stdout.write(`the control failed: ${problem}\n`);
+  const isFound = mutated.problems.length > 0 && control.problems.length === 0;
   const found = isFound ? `found at crash ${mutated.crashes}` : "NOT found";
   process.stdout.write(
     `${passed} crashes, ${acknowledged} acknowledged writes verified; ` +

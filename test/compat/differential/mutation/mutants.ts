@@ -1,31 +1,26 @@
-/** A deliberate bug, as a list of edits to Skein's source. */
-export interface Mutant {
-  readonly name: string;
-  /** Number of members in each cluster; for mutants that a single server does not show. */
-  readonly members?: number;
-  readonly edits: readonly Edit[];
+import type { Mutant } from "../../../mutation/mutant.ts";
+
+/** A deliberate bug that shows as a difference from etcd. */
+export interface DifferentialMutant extends Mutant {
+  /** The number of members in each cluster. A single server does not show every mutant. */
+  readonly members: number;
 }
 
-/** Replaces `from`, which must occur exactly once in the file. */
-interface Edit {
-  /** Path below `src`. */
-  readonly file: string;
-  readonly from: string;
-  readonly to: string;
-}
-
-const mutant = (name: string, file: string, from: string, to: string): Mutant => ({
+/** Replaces `find`, which must occur exactly once in that file below `src`. */
+const mutant = (name: string, file: string, find: string, put: string): DifferentialMutant => ({
   name,
-  edits: [{ file, from, to }],
+  what: `It changes src/${file}.`,
+  members: 1,
+  changes: [{ file: `src/${file}`, find, put }],
 });
 
-const clusterMutant = (...args: Parameters<typeof mutant>): Mutant => ({
+const clusterMutant = (...args: Parameters<typeof mutant>): DifferentialMutant => ({
   ...mutant(...args),
   members: 3,
 });
 
 /** All mutants. Each is applied alone, to a copy of the source. */
-export const MUTANTS: readonly Mutant[] = [
+export const MUTANTS: readonly DifferentialMutant[] = [
   mutant(
     "a range has its end in it",
     "state/mvcc/store/range-bounds.ts",

@@ -1,80 +1,50 @@
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import path from "node:path";
 import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
+import { type Failure, testMutants } from "../../../mutation/kills.ts";
 import { skeinAt } from "../../ctl/servers.ts";
 import { programsOf } from "../programs/program.ts";
-import { Pair } from "../pair.ts";
-import { type Mutant, MUTANTS } from "./mutants.ts";
-
-const ROOT = path.join(import.meta.dirname, "../../../..");
-/** A mutant that this many programs do not show counts as not found. */
-const PROGRAMS_MAX = 200;
-/** Number of programs that must agree on the unchanged source before any mutant is tested. */
-const CONTROL_PROGRAMS = 25;
+import { Pair, printDifference } from "../pair.ts";
+import { type DifferentialMutant, MUTANTS } from "./mutants.ts";
 
 /**
- * Tests the differential tester: applies each mutant to a copy of the source and runs random
- * programs until one shows it. Prints a table row per mutant. With `--only WORD`, only mutants
- * whose name contains the word are tested, and the run without a mutant is left out.
+ * The numbers of programs in a mutant's trials. Each trial begins with the first program, because
+ * a program depends on the data of those before it. Most mutants need only the short trial.
  */
-export async function run({ seed, args }: LongOptions): Promise<LongResult> {
-  const at = args.indexOf("--only");
-  const mutants = MUTANTS.filter(({ name }) => at < 0 || name.includes(args[at + 1]!));
-  const before = at < 0 ? await seek(ROOT, seed, { programs: CONTROL_PROGRAMS }) : null;
-  if (before !== null) throw new Error(`the unchanged source differs from etcd at ${before}`);
-  let passed = 0;
-  for (const mutant of mutants) {
-    const dir = mutatedCopy(mutant);
-    try {
-      const found = await seek(dir, seed, { programs: PROGRAMS_MAX, members: mutant.members });
-      if (found !== null) passed += 1;
-      const where = `seed ${seed}, ${found ?? "NOT FOUND"}`;
-      console.log(`| ${mutant.name} | \`npm run long -- differential --mutants\` | ${where} |`);
-    } finally {
-      rmSync(dir, { recursive: true, force: true });
-    }
-  }
-  return { passed, failed: mutants.length - passed };
+const PROGRAM_COUNTS = [25, 200];
+
+interface Trial {
+  readonly seed: number;
+  readonly programs: number;
+  readonly members: number;
 }
 
-/**
- * Makes a copy of the source with the mutant and returns its path. @throws Error when a line to be
- * replaced does not occur exactly once.
- */
-function mutatedCopy({ name, edits }: Mutant): string {
-  const dir = mkdtempSync(path.join(tmpdir(), "mutant-"));
-  for (const each of ["src", "scripts", "package.json"]) {
-    cpSync(path.join(ROOT, each), path.join(dir, each), { recursive: true });
-  }
-  symlinkSync(path.join(ROOT, "node_modules"), path.join(dir, "node_modules"));
-  for (const { file, from, to } of edits) {
-    const full = path.join(dir, "src", file);
-    const parts = readFileSync(full, "utf8").split(from);
-    if (parts.length !== 2) throw new Error(`${name}: ${parts.length - 1} places in ${file}`);
-    writeFileSync(full, parts.join(to));
-  }
-  return dir;
+/** Tests the differential tester: random programs must show each mutant. */
+export function run({ seed, args }: LongOptions): Promise<LongResult> {
+  const trialsOf = ({ members }: DifferentialMutant): Trial[] =>
+    PROGRAM_COUNTS.map((programs) => ({ seed, programs, members }));
+  return testMutants({ mutants: MUTANTS, trialsOf, search }, args);
 }
 
-/** Runs programs until one shows a difference. Returns where that was, or null. */
-async function seek(
-  dir: string,
-  seed: number,
-  { programs, members = 1 }: { readonly programs: number; readonly members?: number | undefined },
-): Promise<string | null> {
-  const startMs = performance.now();
-  let pair = await Pair.start(skeinAt(dir), members);
+async function search(root: string, trials: readonly Trial[]): Promise<Failure<Trial> | null> {
+  for (const trial of trials) {
+    const text = await firstDifference(root, trial);
+    if (text !== null) return { trial, text };
+  }
+  return null;
+}
+
+async function firstDifference(root: string, trial: Trial): Promise<string | null> {
+  const { seed, programs, members } = trial;
+  let pair = await Pair.start(skeinAt(root), members);
   try {
     for (const [number, program] of programsOf(seed, programs, members).entries()) {
       const { difference, etcdDied } = await pair.run(program());
       if (difference !== null) {
-        const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
-        return `program ${number}, step ${difference.at} (${difference.step.call}), ${seconds} s`;
+        const summary = `program ${number}, step ${difference.at} (${difference.step.call})`;
+        return [summary, ...printDifference(difference)].join("\n");
       }
       if (!etcdDied) continue;
       await pair.stop();
-      pair = await Pair.start(skeinAt(dir), members);
+      pair = await Pair.start(skeinAt(root), members);
     }
     return null;
   } finally {
