@@ -722,6 +722,16 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     ci: "odd seeds",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
+  recover: {
+    proves:
+      "files of etcd and Skein after a disk has lost synced writes, beside their true history",
+    group: "Tools",
+    module: "test/compat/recover/suite.ts",
+    options: "--records DIR, --cuts N, --starts-every N, --record REGEX, --only REGEX, --keep",
+    needs: ["oracles"],
+    ci: "always",
+    release: { size: "full", lane: "shared", minutes: 20 },
+  },
   "snapshot-files": {
     proves: "damaged snapshots of etcd, and zip and gzip above 4 GiB",
     group: "Tools",

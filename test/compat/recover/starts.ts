@@ -1,0 +1,122 @@
+/** What servers and etcd's own tools make of a damaged directory. */
+import { spawnSync } from "node:child_process";
+import { rmSync } from "node:fs";
+import path from "node:path";
+import { Client, EtcdError } from "../../../src/client/index.ts";
+import { launchServer, type ServerProgram } from "../ctl/servers.ts";
+import { databaseOf, QUICK_START } from "../handover/programs.ts";
+import { oraclePath } from "../oracles/oracles.ts";
+import type { Damage } from "./damage.ts";
+import { isTrueList } from "./judge.ts";
+import { etcdVersionOf, programOf, type ServerRecord } from "./record.ts";
+import { ROOT_LOGIN } from "./workload.ts";
+
+/** On some damaged files, etcd and its tools neither succeed nor exit. */
+const HANG_MS = 20_000;
+/** A cycle of pages makes bbolt allocate without end, so its memory is limited, in KiB. */
+const MEMORY_LIMIT = ["-c", 'ulimit -d 2000000 && exec "$0" "$@"'];
+/** A kubelet has started etcd at least this often before anyone looks. */
+const ATTEMPTS = 3;
+/** The texts that people report, and others that cuts produce. */
+const MESSAGES = [
+  "freepages: failed to get all reachable pages",
+  "snapshot file doesn't exist",
+  "failed to find database snapshot file",
+  "crc mismatch",
+  "Page expected to be",
+  "invalid page type",
+  "unexpected type/flags",
+  "out of range",
+  "unexpected EOF",
+  "max entry size limit exceeded",
+];
+
+/** A damaged directory that has been written to `dataDir`. */
+export interface Trial {
+  readonly record: ServerRecord;
+  readonly damage: Damage;
+  readonly dataDir: string;
+}
+
+/** The result of a start. */
+export interface Start {
+  /** The keys of `right` and `old` are those of one true revision. `old` is below the floor. */
+  readonly outcome: "right" | "old" | "wrong" | "nothing";
+  /** The end of the server's output. */
+  readonly log: string;
+}
+
+/** Starts a server, lists its keys and kills it. If they are wrong, it first takes a write. */
+export async function tryStart(program: ServerProgram, trial: Trial): Promise<Start> {
+  const { history } = trial.record;
+  const timeoutMs = program.label === "skein" ? undefined : HANG_MS;
+  const server = await launchServer(program, QUICK_START, trial.dataDir, timeoutMs);
+  try {
+    await server.ready;
+  } catch {
+    return { outcome: "nothing", log: server.log() };
+  }
+  const client = new Client({ endpoints: [server.endpoint], timeoutMs: HANG_MS, auth: ROOT_LOGIN });
+  let outcome: Start["outcome"] = "nothing";
+  try {
+    const { header, kvs } = await client.kv.range("", { prefix: true });
+    const floor = history.states[trial.damage.floorIndex]!.revision;
+    outcome = header.revision < floor ? "old" : "right";
+    if (kvs.length === 0 || !isTrueList(history, header.revision, kvs)) {
+      outcome = "wrong";
+      // An API server creates what it misses, so one revision gets two contents.
+      await client.kv.put("/registry/namespaces/default", "created again");
+    }
+  } catch (error) {
+    if (!(error instanceof EtcdError)) throw error;
+  } finally {
+    client.close();
+    await server.kill();
+  }
+  return { outcome, log: server.log() };
+}
+
+/** Lets etcd try to start several times, which can damage the directory further. */
+export async function attemptEtcd(trial: Trial): Promise<Start[]> {
+  const starts: Start[] = [];
+  while (starts.length < ATTEMPTS && starts.every(({ outcome }) => outcome === "nothing")) {
+    starts.push(await tryStart(etcdOf(trial), trial));
+  }
+  return starts;
+}
+
+/**
+ * Does what people are advised to do: restores the database as if it were a snapshot, and if that
+ * fails, its previous commit. It does not change the directory.
+ */
+export async function tryEtcdTools(trial: Trial): Promise<Start["outcome"]> {
+  const etcdutl = oraclePath("etcdutl", etcdVersionOf(trial.record.writer))!;
+  const database = databaseOf(trial.dataDir);
+  const reverted = path.join(trial.dataDir, "..", "reverted.db");
+  const dataDir = path.join(trial.dataDir, "..", "restored");
+  rmSync(reverted, { force: true });
+  succeeds(oraclePath("bbolt")!, "surgery", "revert-meta-page", database, "--output", reverted);
+  for (const file of [database, reverted]) {
+    rmSync(dataDir, { recursive: true, force: true });
+    const restore = ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", dataDir];
+    if (!succeeds(etcdutl, ...restore)) continue;
+    const { outcome } = await tryStart(etcdOf(trial), { ...trial, dataDir });
+    if (outcome !== "nothing") return outcome;
+  }
+  return "nothing";
+}
+
+/** The known error text in the output of an etcd that did not start. */
+export function messageOf({ log }: Start): string {
+  return MESSAGES.find((message) => log.includes(message)) ?? "another error";
+}
+
+function etcdOf({ record: { writer } }: Trial): ServerProgram {
+  const { label, command, prefix } = programOf(writer === "skein" ? "3.7" : writer);
+  return { label, command: "sh", prefix: [...MEMORY_LIMIT, command, ...prefix] };
+}
+
+function succeeds(...command: string[]): boolean {
+  const options = { stdio: "ignore", timeout: HANG_MS, killSignal: "SIGKILL" } as const;
+  return spawnSync("sh", [...MEMORY_LIMIT, ...command], options).status === 0;
+}
