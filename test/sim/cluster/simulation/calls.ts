@@ -1,5 +1,6 @@
 import type { Prng } from "../../../../src/base/prng.ts";
 import { Code } from "../../../../src/rpc/rpc.ts";
+import { ATTEMPTS_MAX, isRepeated, pauseMs } from "../../go-client.ts";
 import type { Outcome } from "../../sim-member.ts";
 import type { ClusterWorld, Machine } from "../world.ts";
 
@@ -7,6 +8,8 @@ import type { ClusterWorld, Machine } from "../world.ts";
 const LOOK_MS = 100;
 /** Time in ms after which a client gives up a call. */
 const PATIENCE_MS = 4000;
+/** The deadlines of calls. Most are short, because a client that waits makes no other requests. */
+const DEADLINES_MS = [1000, PATIENCE_MS, PATIENCE_MS, PATIENCE_MS, 15_000, 60_000] as const;
 
 /** Where availability is judged, a client waits for longer than a member's own time-out. */
 const JUDGED_PATIENCE_MS = 8000;
@@ -26,6 +29,13 @@ export interface Stream {
   end(): void;
 }
 
+interface UnaryCall {
+  readonly method: string;
+  readonly request: Uint8Array;
+  /** The deadline for all attempts together, in monotonic ms. */
+  readonly untilMs: number;
+}
+
 interface StreamOptions {
   readonly onMessage: (message: Uint8Array) => void;
   readonly onEnd: () => void;
@@ -38,14 +48,16 @@ interface StreamOptions {
 }
 
 /**
- * Calls as clients make them, to any member. A call is in doubt when the member dies or takes too
- * long.
+ * Calls as etcd's Go client makes and repeats them, to any member. A call is in doubt when the
+ * member dies or takes too long.
  */
 export class Calls {
   readonly #world: ClusterWorld;
   readonly #prng: Prng;
   inDoubt = 0;
   refused = 0;
+  /** Attempts after the first one of a call. */
+  repeated = 0;
   /** Range calls that a learner has answered. */
   learnerReads = 0;
   /** Null if any call may fail. */
@@ -83,10 +95,34 @@ export class Calls {
     };
   }
 
-  /** Makes a call. `done` gets its outcome, or null when it is unknown. */
-  ask(method: string, request: Uint8Array, done: (outcome: Outcome | null) => void): void {
+  /** Makes a call. `done` gets the outcome of its last attempt, or null when that is unknown. */
+  ask(
+    method: string,
+    request: Uint8Array,
+    done: (outcome: Outcome | null) => void,
+    deadlineMs: number = DEADLINES_MS[this.#prng.below(DEADLINES_MS.length)]!,
+  ): void {
+    const { clock, machines } = this.#world;
+    const untilMs = clock.monotonicMs() + deadlineMs;
+    const attempt = (number: number, machine: Machine | null): void => {
+      this.#attempt({ method, request, untilMs }, machine, (outcome) => {
+        const isOver = number === ATTEMPTS_MAX || clock.monotonicMs() >= untilMs;
+        if (isOver || machine === null || !isRepeated(method, outcome)) return done(outcome);
+        this.repeated += 1;
+        clock.startTimer(pauseMs(number, machines.length), () => {
+          attempt(number + 1, this.#anyone(machines.indexOf(machine) + 1));
+        });
+      });
+    };
+    attempt(1, this.#anyone());
+  }
+
+  #attempt(
+    { method, request, untilMs }: UnaryCall,
+    machine: Machine | null,
+    done: (outcome: Outcome | null) => void,
+  ): void {
     const { clock } = this.#world;
-    const machine = this.#anyone();
     const member = machine?.member ?? null;
     let isOver = false;
     let callId = 0;
@@ -106,7 +142,7 @@ export class Calls {
     member?.process.complete(() => {
       callId = member.call(method, request, end);
     });
-    const giveUpMs = clock.monotonicMs() + (this.judge === null ? PATIENCE_MS : JUDGED_PATIENCE_MS);
+    const giveUpMs = this.judge === null ? untilMs : clock.monotonicMs() + JUDGED_PATIENCE_MS;
     const look = (): void => {
       if (isOver) return;
       const isLate = clock.monotonicMs() >= giveUpMs;

@@ -37,6 +37,8 @@ const VALUE_BYTES_MAX = [200, 200, 200, 2000, 2000, 20_000] as const;
 /** The share of writes of 4 KiB to 1 MiB: a few in each run, as every list returns them again. */
 const LARGE_CHANCE = 0.005;
 const PAUSE_MS = 90;
+/** A steady client's deadline outlasts every fault. */
+const STEADY_DEADLINE_MS = 60_000;
 /**
  * Number of writes and of readers in a rush, in which many clients use one key at the same time.
  */
@@ -107,6 +109,13 @@ export class Clients {
     for (let at = 0; at < count; at += 1) this.#live();
   }
 
+  /** Starts a client that makes requests at a steady rate, also while earlier ones wait. */
+  startSteady(): void {
+    if (this.#isOver) return;
+    this.#ask(this.#draw(this.#prng), () => {}, STEADY_DEADLINE_MS);
+    this.#clock.startTimer((PAUSE_MS / 2) * this.#prng.float(), () => this.startSteady());
+  }
+
   /** Stops making requests. Answers that are in flight still count. */
   stop(): void {
     this.#isOver = true;
@@ -136,16 +145,17 @@ export class Clients {
     if (!this.#isOver) this.#ask(this.#draw(this.#prng), this.#next);
   }
 
-  #ask({ kind, method, bytes, take, refused }: Request, next: (isDone: boolean) => void): void {
+  #ask({ kind, method, bytes, take, refused }: Request, next: (isDone: boolean) => void, deadlineMs?: number): void {
     this.busy += 1;
-    this.#calls.ask(method, bytes, (outcome: Outcome | null) => {
+    const done = (outcome: Outcome | null): void => {
       this.busy -= 1;
       if (outcome?.ok === true) {
         take(outcome.message);
         this.#tally.count(kind);
       } else if (outcome !== null) refused?.(outcome.text);
       next(outcome?.ok === true);
-    });
+    };
+    this.#calls.ask(method, bytes, done, deadlineMs);
   }
 
   #goOn(isDone: boolean): void {

@@ -18,6 +18,7 @@ import { clusterFaults } from "./faults.ts";
 import { DISK_MS, FaultTarget, type Host } from "./fault-target.ts";
 import { Holders } from "./holders.ts";
 import { LeaseChecker } from "./lease-checker.ts";
+import { beginLongOutage, LONG_OUTAGES } from "./long-outages.ts";
 import { Operator } from "./operator.ts";
 import { probeMember } from "./final-probe.ts";
 import { SickMinority } from "./sick-minority.ts";
@@ -66,27 +67,37 @@ const PROBLEMS_SHOWN = 5;
 const PRIORITY_FAULT_GAP_MS = { minMs: 200, maxMs: 9000 } as const;
 /** After the leadership has reached the highest priority, it must stay there for this long. */
 const SETTLED_MS = 20_000;
-/** One seed in this many has a sick minority, and judges the availability of the other members. */
-const MINORITY_EVERY = 4;
+/** The scenario of each seed, by the remainder of its division by the length of this list. */
+const SCENARIOS: readonly Scenario[] = [
+  ...(["sick minority", "any faults", "any faults", "any faults"] as const),
+  ...(["sick minority", "long outage", "any faults", "any faults"] as const),
+];
 /** The election timeouts of members whose flags differ, as they do during a rollout. */
 const MIXED_TIMEOUTS_MS = [500, 1000, 2500] as const;
 /** What a sync of each queue takes in addition, on members whose disks differ. */
 const MIXED_SYNCS_MS = [0, 0, 20, 100] as const;
+
+/**
+ * The faults of a run:
+ * - any faults: all kinds of faults overlap, and any request may fail.
+ * - sick minority: only a minority has faults, and no request may fail at the other members.
+ * - long outage: one fault outlasts the members' time-out for a request.
+ */
+type Scenario = "any faults" | "sick minority" | "long outage";
 
 /** What distinguishes one kind of cluster simulation from another. */
 interface Variant {
   readonly config?: Partial<MemberConfig>;
   /** Each machine gets a random --leader-priority. */
   readonly hasPriorities?: boolean;
-  /** Only a minority has faults, and no request may fail at the other members. */
-  readonly hasSickMinority?: boolean;
+  readonly scenario?: Scenario;
 }
 
 /** One cluster simulation: a cluster of whole members under load, with one fault after another. */
 class ClusterSimulation {
   readonly #plan: Plan;
   readonly #hasPriorities: boolean;
-  readonly #hasSickMinority: boolean;
+  readonly #scenario: Scenario;
   readonly #prng: Prng;
   readonly #tally = new Tally();
   readonly #world: ClusterWorld;
@@ -109,8 +120,9 @@ class ClusterSimulation {
   #steps = 0;
 
   constructor(plan: Plan, variant: Variant) {
-    const { config = {}, hasPriorities = false, hasSickMinority = false } = variant;
-    this.#hasSickMinority = hasSickMinority;
+    const { config = {}, hasPriorities = false, scenario = "any faults" } = variant;
+    const hasSickMinority = scenario === "sick minority";
+    this.#scenario = scenario;
     this.#plan = plan;
     this.#hasPriorities = hasPriorities;
     this.#prng = new Prng(plan.seed);
@@ -201,7 +213,8 @@ class ClusterSimulation {
     for (let at = 0; at < RUSHES; at += 1) {
       this.#world.clock.startTimer(prng.below(TROUBLE_MS), () => this.#clients.rush());
     }
-    if (this.#hasSickMinority) this.#startSickMinority();
+    if (this.#scenario === "sick minority") this.#startSickMinority();
+    else if (this.#scenario === "long outage") this.#startLongOutage();
     else this.#startAnyFaults();
     const troubleMs = this.#hasPriorities ? PRIORITY_TROUBLE_MS : TROUBLE_MS;
     this.#runFor(Math.min(troubleMs, this.#plan.troubleMsMax));
@@ -228,6 +241,14 @@ class ClusterSimulation {
       onFailure: (problem) => this.#checker.problems.push(problem),
     };
     this.#ends.add(minority.start());
+  }
+
+  #startLongOutage(): void {
+    const kind = LONG_OUTAGES[this.#prng.below(LONG_OUTAGES.length)]!;
+    this.#clients.startSteady();
+    if (this.#plan.without.includes(kind)) return;
+    this.#tally.count(kind);
+    beginLongOutage(this.#faultTarget, this.#prng.fork(), kind);
   }
 
   #count(): void {
@@ -326,6 +347,7 @@ class ClusterSimulation {
       this.#tally.count("leader refused", group.earlyElections.refused);
       this.#tally.count("leader silent", group.earlyElections.silent);
     }
+    this.#tally.count("call repeated", this.#calls.repeated);
     this.#tally.count("in doubt", this.#calls.inDoubt);
     this.#tally.count("read on a learner", this.#calls.learnerReads);
     this.#tally.count("refused", this.#calls.refused);
@@ -424,7 +446,7 @@ function show({ name, running }: Host): string {
 
 /** Runs one cluster simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
-  return new ClusterSimulation(plan, { hasSickMinority: plan.seed % MINORITY_EVERY === 0 }).run();
+  return new ClusterSimulation(plan, { scenario: SCENARIOS[plan.seed % SCENARIOS.length]! }).run();
 }
 
 /** The same with learners that serve reads and promote themselves, and with demotions. */

@@ -2,6 +2,7 @@ import path from "node:path";
 import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { runSeeds } from "../../seeds/suite.ts";
 import { CLUSTER_FAULTS } from "./faults.ts";
+import { LONG_OUTAGES } from "./long-outages.ts";
 import { MINORITY_FAULTS } from "./sick-minority.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
@@ -17,7 +18,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     seeds: { ci: 80, full: 5000 },
     twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
-    faults: [...CLUSTER_FAULTS, ...MINORITY_FAULTS],
+    faults: [...CLUSTER_FAULTS, ...MINORITY_FAULTS, ...LONG_OUTAGES],
     happenings: [
       ...["put", "create", "swap", "delete", "compact"],
       ...["get", "read", "read stale", "read the past"],
@@ -25,7 +26,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["watch events", "watch resumed", "watch compacted", "watch progress"],
       ...["member added", "learner promoted", "member removed", "machine lost", "leader moved"],
       ...["proposal repeated", "leader refused", "leader silent", "mixed timeouts"],
-      ...["mixed disks", "applied ahead of the disk"],
+      ...["mixed disks", "applied ahead of the disk", "call repeated"],
       ...["Raft snapshot", "stopped by its disk", "stopped when removed"],
     ],
   };
