@@ -267,7 +267,7 @@ export class FederatedKeySpace implements KeySpace {
     };
     if (name !== "Status" && name !== "Peer" && !this.#isEnabled && !this.isStandby)
       return reply(WIRE_ERRORS.notFederated.message);
-    if (name !== "Peer") return this.#admin.handle(name, request, reply);
+    if (name !== "Peer") return this.#admin.handle(callId, name, request, reply);
     const { payload } = request as pb.PeerMessage;
     this.#peers.handle(fed.decodeRequest(payload, 0, payload.length), (result) => {
       if (typeof result === "string") return reply(result);
@@ -437,6 +437,7 @@ export class FederatedKeySpace implements KeySpace {
           : this.#outbox.propose(data, hasPriority),
       proposeAsLeader: (data) =>
         (kindOf(data) !== "request" || this.#mayServe()) && local.proposeAsLeader(data),
+      withdraw: (matches) => this.#outbox.withdraw(matches),
       pendingRevocations: () =>
         revocationsIn([...this.state.queue.all(), ...this.#host.group.unapplied()]),
       readNow: () => local.readNow() && this.#mayServe(),

@@ -80,6 +80,18 @@ export class RequestOutbox {
     return null;
   }
 
+  /** See `Consensus.withdraw`. */
+  withdraw(matches: (requestId: number) => boolean): number[] {
+    const withdrawn = this.#local.withdraw(matches);
+    for (let left = this.#held.size; left > 0; left -= 1) {
+      const request = this.#held.shift()!;
+      const requestId = this.#context.ownRequestId(request.data);
+      if (matches(requestId)) withdrawn.push(requestId);
+      else this.#held.push(request);
+    }
+    return withdrawn;
+  }
+
   /** Call for a request of this cluster's log that came after the primary stepped down. */
   refused(data: Uint8Array): void {
     const { now, host, ownRequestId } = this.#context;
@@ -88,10 +100,10 @@ export class RequestOutbox {
   }
 
   update(): void {
-    const { now, timeoutMs } = this.#context;
+    const { now } = this.#context;
     const held = this.#held;
     this.#review();
-    while (held.size > 0 && now() - held.peek()!.atMs > timeoutMs) held.shift();
+    while (held.size > 0 && !this.#isWanted(held.peek()!)) held.shift();
     const { writeError } = this.#refusals;
     const isLate = (): boolean => held.size > 0 && now() - held.peek()!.atMs > REJECT_AFTER_MS;
     if (writeError !== null) while (isLate()) this.#reject(held.shift()!.data, writeError);
@@ -100,7 +112,8 @@ export class RequestOutbox {
       // This cluster may have been a standby that lagged when it admitted the call.
       const refusal = this.#isAwaited(data) ? refusalOf(this.#context.host, data) : null;
       if (refusal !== null) this.#reject(data, refusal);
-      else if (this.#local.propose(data, hasPriority) !== null) return;
+      const isDue = refusal === null && this.#isWanted(held.peek()!);
+      if (isDue && this.#local.propose(data, hasPriority) !== null) return;
       held.shift();
     }
     const remote = held.size > 0 && now() >= this.#retryMs ? this.#links.current : undefined;
@@ -116,6 +129,12 @@ export class RequestOutbox {
   #reject(data: Uint8Array, error: WireError): void {
     const { host, ownRequestId } = this.#context;
     host.service.proposer.reject(ownRequestId(data), error);
+  }
+
+  /** False once the request has timed out, or its client's call has ended. */
+  #isWanted({ data }: Request): boolean {
+    const { host, ownRequestId } = this.#context;
+    return host.service.proposer.mayRepeat(ownRequestId(data));
   }
 
   #isAwaited(data: Uint8Array): boolean {
@@ -145,9 +164,12 @@ export class RequestOutbox {
     const { state, timeoutMs, now, wake } = this.#context;
     const requests: Request[] = [];
     for (let bytes = 0; bytes < BATCH_BYTES && this.#held.size > 0;) {
-      requests.push(this.#held.shift()!);
-      bytes += requests.at(-1)!.data.length;
+      const request = this.#held.shift()!;
+      if (!this.#isWanted(request)) continue;
+      requests.push(request);
+      bytes += request.data.length;
     }
+    if (requests.length === 0) return;
     const batch: Batch = { epoch: state.epoch!.number, requests };
     this.#sent.push(batch);
     this.#inFlight += 1;

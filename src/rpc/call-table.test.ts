@@ -84,3 +84,18 @@ test("deadlines: a near one does not wait for the timer of a far one", () => {
   clock.runFor(5000);
   assert.deepEqual(fired, [20, 5000]);
 });
+
+test("only sendBack gives a method with an effect a status after which clients repeat it", () => {
+  const table = new CallTable(new VirtualClock());
+  const sent: Code[] = [];
+  const frontEnd = { ...SILENT_SINK, finish: (_id: number, code: Code) => void sent.push(code) };
+  for (const method of METHODS) {
+    const hasEffect = method.effect === "write" || method.effect === "byRequest";
+    for (const code of [Code.deadlineExceeded, Code.canceled]) {
+      table.finish(table.begin(frontEnd, method, CALLER), code, "");
+      assert.equal(sent.pop(), hasEffect ? Code.unavailable : code, method.path);
+      table.sendBack(table.begin(frontEnd, method, CALLER), { code, message: "" });
+      assert.equal(sent.pop(), code, method.path);
+    }
+  }
+});

@@ -8,6 +8,7 @@ import { Deadlines } from "./deadlines.ts";
 import { limitOf, WIRE_ERRORS, type WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import { PulledMessage, tapHead } from "./pulled-message.ts";
+import { isRepeatable } from "./reads.ts";
 import {
   anonymousCaller,
   type ByteSource,
@@ -168,9 +169,30 @@ export class CallTable implements ReplySink {
     else frontEnd.sendFrom(callId, totalBytes, this.#track(callId, totalBytes, source));
   }
 
+  /**
+   * Ends a call with a status. etcd's Go client repeats even a write after `DeadlineExceeded` and
+   * `Canceled`, so a call that may have had an effect gets etcd's time-out in their place.
+   */
   finish(callId: CallId, code: Code, message: string): void {
     const call = this.find(callId);
-    if (call !== null) this.#end(call, code, message).finish(callId, code, message);
+    if (call === null) return;
+    const isRepeated = code === Code.deadlineExceeded || code === Code.canceled;
+    if (isRepeated && !isRepeatable(call.method)) this.#finish(call, WIRE_ERRORS.timeout);
+    else this.#finish(call, { code, message });
+  }
+
+  /**
+   * Like `finish`, but lets the client repeat a write. The caller must have proof that the call has
+   * had no effect, and never will (ADR 0090).
+   */
+  sendBack(callId: CallId, error: WireError): void {
+    const call = this.find(callId);
+    if (call !== null) this.#finish(call, error);
+  }
+
+  #finish(call: Call, { code, message }: WireError): void {
+    const { id } = call;
+    this.#end(call, code, message).finish(id, code, message);
   }
 
   holdInput(callId: CallId, isHeld: boolean): void {

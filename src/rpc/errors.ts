@@ -133,7 +133,7 @@ export const WIRE_ERRORS = {
     Code.unavailable,
     "etcdserver: request timed out, possibly due to connection lost",
   ),
-  // No leader was seen, so etcd reports Go's context deadline. The write may still be applied.
+  // etcd's answer to a write that found no leader. Only `CallTable.sendBack` sends it for a write.
   leaderless: failure(Code.deadlineExceeded, "context deadline exceeded"),
   appliedTimeout: failure(
     Code.unavailable,

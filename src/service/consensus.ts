@@ -18,6 +18,12 @@ export interface Consensus<S extends Scope = Scope> {
    * forwarded, because another leader may have decided differently.
    */
   proposeAsLeader(data: Uint8Array): boolean;
+  /**
+   * Removes the matching proposals of this member that are still queued, and returns their request
+   * ids. Those have had no effect, and never will. Any other proposal may still be applied. It
+   * visits the whole queue, so call it once for many proposals.
+   */
+  withdraw(matches: (requestId: number) => boolean): number[];
   /** True when the applied state answers a linearizable read at once. */
   readNow(): boolean;
   /**

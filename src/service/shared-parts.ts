@@ -6,7 +6,8 @@ import type { Scheduler } from "../platform/sched/scheduler.ts";
 import type { RpcService } from "../rpc/call.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { InProcessFrontEnd } from "../rpc/in-process.ts";
-import type { ReplySink } from "../rpc/rpc.ts";
+import { WIRE_ERRORS } from "../rpc/errors.ts";
+import type { CallId, ReplySink } from "../rpc/rpc.ts";
 import type { Quota, SizedBackend } from "../state/apply/quota.ts";
 import type { ApplyResults } from "../state/apply/results.ts";
 import type { Stores } from "../state/apply/stores.ts";
@@ -95,6 +96,8 @@ export class SharedParts {
   readonly access: AccessControl;
   readonly gate: WriteGate;
   readonly inProcess: InProcessFrontEnd;
+  /** False once a call has ended. An in-process call ends with the client's call that it serves. */
+  readonly isLive: (callId: CallId) => boolean;
   readonly compactions: CompactionWaits;
   readonly proposer: Proposer;
   readonly noSpace: NoSpaceAlarm;
@@ -140,6 +143,7 @@ export class SharedParts {
 
     // Writes.
     this.inProcess = new InProcessFrontEnd(dispatcher, service);
+    this.isLive = (callId) => dispatcher.calls.find(this.inProcess.originOf(callId)) !== null;
     this.compactions = new CompactionWaits(() => database.isCompacting);
     const proposer = (this.proposer = this.#newProposer(options));
     this.noSpace = new NoSpaceAlarm({ alarms, memberId, proposer, logger, quota: database.quota });
@@ -193,8 +197,9 @@ export class SharedParts {
       sink: this.sink,
       access: this.access,
       proposeChange: (change) => control.proposeChange(change),
-      timeoutReason: (startedMs, ledMs) => timeoutReason(cluster, startedMs, ledMs),
-      isLive: (callId) => dispatcher.calls.find(this.inProcess.originOf(callId)) !== null,
+      timeoutReason: (startedMs) => timeoutReason(cluster, startedMs),
+      isLive: this.isLive,
+      sendBack: (callId) => dispatcher.calls.sendBack(callId, WIRE_ERRORS.leaderless),
       onGivenUp: (callId) => this.compactions.cancel(callId),
       lateHandlerOf: (callId) => this.inProcess.beginLate(callId),
     });
@@ -206,6 +211,7 @@ function currentConsensus(keySpace: () => KeySpace): KeyConsensus {
     scope: "keys",
     propose: (data, hasPriority) => keySpace().consensus.propose(data, hasPriority),
     proposeAsLeader: (data) => keySpace().consensus.proposeAsLeader(data),
+    withdraw: (matches) => keySpace().consensus.withdraw(matches),
     pendingRevocations: () => keySpace().consensus.pendingRevocations(),
     readNow: () => keySpace().consensus.readNow(),
     readIndex: () => keySpace().consensus.readIndex(),

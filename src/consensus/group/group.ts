@@ -229,6 +229,11 @@ export class Group {
     return null;
   }
 
+  /** Removes the matching proposals of this member that are still queued, and returns their ids. */
+  withdraw(matches: (id: number) => boolean): number[] {
+    return this.#proposals.withdraw(matches);
+  }
+
   /** Like `propose`, but never forwards: returns false unless this member is the leader. */
   proposeAsLeader(data: Uint8Array): boolean {
     const isTaken = !this.#stopped && this.#proposals.addAsLeader(data);

@@ -249,3 +249,48 @@ test("with lost, late and doubled batches and many leaders, writes commit once, 
     }
   }
 });
+
+test("only a proposal that has not left the queue can be withdrawn, or ends with its call", () => {
+  const cluster = new TestCluster();
+  const member = cluster.member(3);
+  const [late] = loseProposals(cluster, 3, 1);
+  member.canReach = false;
+  for (const id of [2, 3, 4]) member.propose(id);
+  cluster.clock.runFor(10);
+  assert.deepEqual(
+    member.group.withdraw((id) => id <= 2),
+    [2],
+  );
+  member.ended.add(3);
+  cluster.deliver(late!);
+  member.canReach = true;
+  cluster.clock.runFor(200);
+  assert.deepEqual(member.applied, [1, 4]);
+  assert.deepEqual(member.lost, [3]);
+});
+
+test("the queue keeps an old proposal only while its owner waits for it", () => {
+  const cluster = new TestCluster();
+  const member = cluster.member(3);
+  member.canReach = false;
+  for (const id of [1, 2]) member.propose(id);
+  member.ended.add(1);
+  cluster.clock.runFor(7200);
+  assert.deepEqual(
+    member.group.withdraw(() => true),
+    [2],
+  );
+});
+
+test("a proposal that a replaced etcd leader passes on can commit after a later one", () => {
+  const cluster = new TestCluster();
+  cluster.member(2).supportsFailover = false;
+  cluster.handOver(1, 2);
+  const [late] = loseProposals(cluster, 3, 1);
+  cluster.handOver(2, 1);
+  cluster.member(3).propose(2);
+  cluster.clock.runFor(10);
+  cluster.deliver(late!);
+  cluster.clock.runFor(10);
+  assert.deepEqual(cluster.member(3).applied, [2, 1]);
+});

@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
@@ -72,6 +73,7 @@ export interface ProposalsOptions {
  * A proposal that a leader has provably lost goes to the next leader (ADR 0080).
  *
  * Invariant: at most one sending of a proposal can still commit.
+ * Invariant: no sending of a proposal that is in the queue can commit.
  * Invariant: bound proposals of this member commit in the order in which they were made.
  */
 export class Proposals {
@@ -161,6 +163,13 @@ export class Proposals {
     for (const entry of entries) this.#waiting.add(newProposal(entry, 0, term));
   }
 
+  /** See `Consensus.withdraw`. */
+  withdraw(matches: (id: number) => boolean): number[] {
+    const ids = this.#waiting.remove(({ id }) => id !== 0 && matches(id)).map(({ id }) => id);
+    for (const id of ids) assert(!this.#sent.has(id), "proposals: a withdrawn proposal was sent");
+    return ids;
+  }
+
   /**
    * Records that `term` begins with a leadership transfer. The old leader will then forward to its
    * successor the unbound proposals that it has not appended.
@@ -198,13 +207,14 @@ export class Proposals {
       if (clock.monotonicMs() - batch.sentMs < timeoutMs) break;
       this.#sender.expire(batch);
     }
+    this.#dropHeldSince(clock.monotonicMs() - timeoutMs);
     this.#settleOldTerms();
     if (queuedBytes(node.core.lead) === 0) this.#sender.tick(node.core.term);
   }
 
   /** Gives waiting proposals to the leader, if it can take them now. */
   run(): void {
-    const { clock, node, timeoutMs, applied, send } = this.#options;
+    const { clock, node, applied, send } = this.#options;
     const { core } = node;
     const waiting = this.#waiting;
     while (this.#sender.hasDue && this.#hasRoom()) send([this.#sender.takeDue()]);
@@ -220,13 +230,20 @@ export class Proposals {
         break;
       }
     }
-    if (waiting.count > 0) waiting.hold(clock.monotonicMs(), timeoutMs);
+    if (waiting.count > 0) waiting.hold(clock.monotonicMs());
+  }
+
+  /** Drops old proposals. The owner withdraws those that it waits for, so that it knows their fate. */
+  #dropHeldSince(sinceMs: number): void {
+    if (this.#waiting.oldestMs > sinceMs) return;
+    const { owner } = this.#options;
+    this.#waiting.remove(({ id, heldSinceMs }) => {
+      return heldSinceMs <= sinceMs && (id === 0 || !owner.mayRepeat(id));
+    });
   }
 
   #own(entry: Pick<Entry, "type" | "data">): Proposal {
-    const { node, owner } = this.#options;
-    // A lone member never loses a proposal, so it saves the work of following it into the log.
-    return newProposal(entry, node.core.tracker.peers.length > 1 ? owner.idOf(entry) : 0);
+    return newProposal(entry, this.#options.owner.idOf(entry));
   }
 
   #leads(term: number): boolean {
@@ -256,20 +273,23 @@ export class Proposals {
     const wanted: Proposal[] = [];
     for (const proposal of taken) {
       if (this.#isWanted(proposal)) wanted.push(proposal);
-      else if (proposal.isRepeated) this.#options.owner.lost(proposal.id);
+      else if (proposal.id !== 0) this.#options.owner.lost(proposal.id);
     }
     return wanted;
   }
 
   readonly #isWanted = ({ id, boundTerm, isRepeated }: Proposal): boolean => {
     if (boundTerm !== 0) return this.#leads(boundTerm);
-    return !isRepeated || this.#options.owner.mayRepeat(id);
+    const { owner } = this.#options;
+    return isRepeated ? owner.mayRepeat(id) : !owner.isAbandoned(id);
   };
 
   /** Appends to this leader's own log. Returns false if the Raft core refuses. */
   #append(proposals: readonly Proposal[]): boolean {
-    if (this.#options.node.proposeAll(proposals) !== null) return false;
-    this.#keep(proposals, true, 0);
+    const { node } = this.#options;
+    if (node.proposeAll(proposals) !== null) return false;
+    // A lone member never loses a proposal, so it saves the work of following it into the log.
+    if (node.core.tracker.peers.length > 1) this.#keep(proposals, true, 0);
     return true;
   }
 

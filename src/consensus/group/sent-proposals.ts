@@ -18,7 +18,9 @@ export interface ProposalOwner {
   idOf(entry: Pick<Entry, "type" | "data">): number;
   /** True if proposal `id` may be sent again, because its call or its task still waits for it. */
   mayRepeat(id: number): boolean;
-  /** Fails proposal `id`, which an old leader has most likely lost. It is not sent again. */
+  /** True if proposal `id` was made for a client's call, and that call has ended. */
+  isAbandoned(id: number): boolean;
+  /** Fails proposal `id`, which is abandoned or most likely lost. It is not sent again. */
   lost(id: number): void;
 }
 
@@ -56,6 +58,11 @@ export class SentProposals {
   /** The batches with unapplied proposals, oldest first. The caller may remove them meanwhile. */
   batches(): MapIterator<Batch> {
     return this.#batches.keys();
+  }
+
+  /** True if proposal `id` was sent, and is neither applied nor given up. */
+  has(id: number): boolean {
+    return this.#unapplied.has(id);
   }
 
   /** Keeps `batch`, unless it has no proposal of this member. */

@@ -16,6 +16,8 @@ export interface Proposal extends Entry {
   readonly boundTerm: number;
   /** True if an earlier leader has lost the proposal. */
   isRepeated: boolean;
+  /** When the queue first had to hold the proposal, in monotonic ms; Infinity until then. */
+  heldSinceMs: number;
 }
 
 /** Makes a proposal of `entry`. See `Proposal` for the other parameters. */
@@ -28,6 +30,7 @@ export function newProposal(entry: Pick<Entry, "type" | "data">, id = 0, boundTe
     id,
     boundTerm,
     isRepeated: false,
+    heldSinceMs: Number.POSITIVE_INFINITY,
   };
 }
 
@@ -38,8 +41,6 @@ export function newProposal(entry: Pick<Entry, "type" | "data">, id = 0, boundTe
 export class WaitingProposals {
   #entries: Proposal[] = [];
   #payloadBytes = 0;
-  /** Batches of proposals that are held, oldest first. */
-  #held: { count: number; readonly sinceMs: number }[] = [];
 
   get count(): number {
     return this.#entries.length;
@@ -51,7 +52,7 @@ export class WaitingProposals {
 
   /** Since when the oldest proposal is held, monotonic ms; Infinity if none is. */
   get oldestMs(): number {
-    return this.#held[0]?.sinceMs ?? Number.POSITIVE_INFINITY;
+    return this.#entries[0]?.heldSinceMs ?? Number.POSITIVE_INFINITY;
   }
 
   add(proposal: Proposal): void {
@@ -62,7 +63,6 @@ export class WaitingProposals {
   /** Removes the oldest proposals that fit into one message; at least one, if there are any. */
   take(countMax = Number.POSITIVE_INFINITY): readonly Proposal[] {
     if (this.#payloadBytes <= MESSAGE_BYTES_MAX && this.#entries.length <= countMax) {
-      this.#held = [];
       const all = this.#entries;
       this.#entries = [];
       this.#payloadBytes = 0;
@@ -77,38 +77,33 @@ export class WaitingProposals {
     }
     const taken = this.#entries.splice(0, count);
     for (const { data } of taken) this.#payloadBytes -= data.length;
-    this.#release(count);
     return taken;
-  }
-
-  /** Forgets the age of the oldest `count`. The others keep theirs. */
-  #release(count: number): void {
-    const held = this.#held;
-    let left = count;
-    while (held.length > 0 && held[0]!.count <= left) left -= held.shift()!.count;
-    if (held.length > 0) held[0]!.count -= left;
   }
 
   /** Puts proposals back in front of the others. They count as being as old as the oldest. */
   giveBack(entries: readonly Proposal[]): void {
-    if (this.#held.length > 0) this.#held[0]!.count += entries.length;
+    const { oldestMs } = this;
     this.#entries = [...entries, ...this.#entries];
-    for (const { data } of entries) this.#payloadBytes += data.length;
+    for (const proposal of entries) {
+      proposal.heldSinceMs = oldestMs;
+      this.#payloadBytes += proposal.data.length;
+    }
   }
 
-  /**
-   * Marks the queued proposals as held. Drops those that have waited for `waitMs`,
-   * because their calls have already failed with a timeout.
-   */
-  hold(nowMs: number, waitMs: number): void {
-    const held = this.#held;
-    const known = held.reduce((sum, { count }) => sum + count, 0);
-    if (this.#entries.length > known) {
-      held.push({ count: this.#entries.length - known, sinceMs: nowMs });
+  /** Marks the proposals that were not held yet as held since `nowMs`. */
+  hold(nowMs: number): void {
+    const entries = this.#entries;
+    for (let at = entries.length - 1; at >= 0 && entries[at]!.heldSinceMs > nowMs; at -= 1) {
+      entries[at]!.heldSinceMs = nowMs;
     }
-    while (held.length > 0 && nowMs - held[0]!.sinceMs >= waitMs) {
-      const dropped = this.#entries.splice(0, held.shift()!.count);
-      for (const { data } of dropped) this.#payloadBytes -= data.length;
-    }
+  }
+
+  /** Removes the proposals that match, and returns them in their order. */
+  remove(matches: (proposal: Proposal) => boolean): Proposal[] {
+    const parts = Map.groupBy(this.#entries, matches);
+    const removed = parts.get(true) ?? [];
+    this.#entries = parts.get(false) ?? [];
+    for (const { data } of removed) this.#payloadBytes -= data.length;
+    return removed;
   }
 }

@@ -4,6 +4,7 @@ import { createSite } from "../../proto/gen/federationpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
 import { alarmName, AlarmType } from "../../state/membership/alarms.ts";
 import { rangeProblem } from "../admission.ts";
+import type { CallId } from "../../rpc/rpc.ts";
 import type { Context } from "../context.ts";
 import { listReports, readReport } from "../divergence.ts";
 import { founding, type PrimaryDuties, SILENT_MS } from "../duties.ts";
@@ -64,11 +65,12 @@ export class AdminService {
     this.#options = options;
   }
 
-  handle(method: string, request: unknown, reply: Reply): void {
-    const { state, afterLocalRead } = this.#context;
+  handle(callId: CallId, method: string, request: unknown, reply: Reply): void {
+    const { host, state, afterLocalRead } = this.#context;
     if (method === "Status") return this.#replyStatus(reply);
     if (method === "Divergence") return this.#divergence(request as pb.DivergenceRequest, reply);
     afterLocalRead((isCurrent) => {
+      if (!host.service.isLive(callId)) return;
       if (!isCurrent) reply(new CallError(GrpcCode.unavailable, "this cluster has no quorum"));
       else if (state.shared === undefined) this.#withoutState(method, request, reply);
       else if (method === "Promote") this.#promote(request as pb.PromoteRequest, reply);

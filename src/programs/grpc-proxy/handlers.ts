@@ -46,6 +46,8 @@ export function unaryHandler(
       const cancel = respond(copyOf(bytes, start, end), metadataOf(calls, callId), (reply) => {
         cancels.delete(callId);
         if (reply instanceof Uint8Array) responses.reply(calls, callId, reply);
+        // The proxy sends no deadline. So only a member that has not sent a write on answers this.
+        else if (reply.code === Code.deadlineExceeded) calls.sendBack(callId, reply);
         else calls.finish(callId, reply.code, reply.message);
       });
       cancels.set(callId, cancel);

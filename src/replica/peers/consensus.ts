@@ -7,6 +7,7 @@ export function consensusOf(group: () => Group): ClusterConsensus {
     scope: "cluster",
     propose: (data, hasPriority) => group().propose(data, hasPriority),
     proposeAsLeader: (data) => group().proposeAsLeader(data),
+    withdraw: (matches) => group().withdraw(matches),
     readNow: () => group().readNow(),
     readIndex: () => group().readIndex(),
     ledMs: () => group().ledMs(),

@@ -248,7 +248,7 @@ export class AuthService {
       const header = this.#options.header();
       this.#answer(callId, pb.encodeAuthenticateResponseToBytes({ header, token }));
     };
-    const refusal = proposer.proposeInternal(RequestField.authenticate, entry, (error) => {
+    const refusal = proposer.proposeFor({ callId }, RequestField.authenticate, entry, (error) => {
       if (error !== null) return this.#answer(callId, error);
       // The password may have been changed while it was checked.
       if (authStore.account(name)?.passwordHash !== checkedHash) return this.#checkPassword(login);

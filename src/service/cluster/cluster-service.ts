@@ -18,7 +18,7 @@ import type { ClusterConsensus } from "../consensus.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
-import type { ChangeDone, MemberChanges } from "./member-changes.ts";
+import type { AddDone, ChangeDone, MemberChanges } from "./member-changes.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 
 export interface ClusterServiceOptions {
@@ -68,7 +68,7 @@ export class ClusterService {
   memberAdd(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { peerURLs, isLearner } = decodeMemberAddRequest(bytes, start, end);
     const { changes, header } = this.#options;
-    changes.add(peerURLs, isLearner, (result) => {
+    const answer: AddDone = (result) => {
       if (typeof result === "string") {
         this.#fail(callId, result);
         return;
@@ -80,31 +80,40 @@ export class ClusterService {
         members: members.map(asProto),
       };
       this.#send(callId, encodeMemberAddResponseToBytes(response));
-    });
+    };
+    changes.add(peerURLs, isLearner, answer, callId);
   }
 
   memberRemove(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id } = decodeMemberRemoveRequest(bytes, start, end);
-    this.#options.changes.remove(id, this.#answer(callId, encodeMemberRemoveResponseToBytes));
+    this.#options.changes.remove(
+      id,
+      this.#answer(callId, encodeMemberRemoveResponseToBytes),
+      callId,
+    );
   }
 
   memberUpdate(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id, peerURLs } = decodeMemberUpdateRequest(bytes, start, end);
     const answer = this.#answer(callId, encodeMemberUpdateResponseToBytes);
-    this.#options.changes.update(id, peerURLs, answer);
+    this.#options.changes.update(id, peerURLs, answer, callId);
   }
 
   memberPromote(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id } = decodeMemberPromoteRequest(bytes, start, end);
     const { changes, access } = this.#options;
     const token = access.authenticator.tokenOf(callId);
-    changes.promote(id, token, this.#answer(callId, encodeMemberPromoteResponseToBytes));
+    changes.promote(id, token, this.#answer(callId, encodeMemberPromoteResponseToBytes), callId);
   }
 
   /** skeinpb.Members/Demote, which has the messages of MemberPromote. */
   memberDemote(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { id } = decodeMemberPromoteRequest(bytes, start, end);
-    this.#options.changes.demote(id, this.#answer(callId, encodeMemberPromoteResponseToBytes));
+    this.#options.changes.demote(
+      id,
+      this.#answer(callId, encodeMemberPromoteResponseToBytes),
+      callId,
+    );
   }
 
   #answer(callId: CallId, encode: (response: MembersResponse) => Uint8Array): ChangeDone {

@@ -1,3 +1,4 @@
+import type { CallId } from "../../rpc/rpc.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { refusalOfChange } from "../../state/membership/changes.ts";
 import {
@@ -34,6 +35,11 @@ const READY_SHARE = 0.9;
 /** Gets all members after a change, or why it was refused. */
 export type ChangeDone = (result: readonly ClusterMember[] | RequestError) => void;
 
+/** Receives the new member and the full member list, or the error. */
+export type AddDone = (
+  result: readonly [ClusterMember, readonly ClusterMember[]] | RequestError,
+) => void;
+
 export interface MemberChangesOptions {
   readonly clock: Clock;
   readonly memberId: bigint;
@@ -57,12 +63,8 @@ export class MemberChanges {
     this.#options = options;
   }
 
-  /** Adds a member. `done` receives the new member and the full member list. */
-  add(
-    given: readonly string[],
-    isLearner: boolean,
-    done: (result: readonly [ClusterMember, readonly ClusterMember[]] | RequestError) => void,
-  ): void {
+  /** Adds a member. Here and below, a change that is not sent yet ends with the call `callId`. */
+  add(given: readonly string[], isLearner: boolean, done: AddDone, callId?: CallId): void {
     const { control } = this.#options;
     const peerUrls = readPeerUrls(given);
     if (peerUrls === null) {
@@ -83,7 +85,7 @@ export class MemberChanges {
     const added: ChangeDone = (result) => {
       done(typeof result === "string" ? result : [member, result]);
     };
-    this.#propose(change, () => refusalNow() ?? this.#refusalByLimit(change), added);
+    this.#propose(change, () => refusalNow() ?? this.#refusalByLimit(change), added, callId);
   }
 
   /**
@@ -96,7 +98,7 @@ export class MemberChanges {
     return refusal === "tooManyLearners" ? refusal : null;
   }
 
-  remove(id: bigint, done: ChangeDone): void {
+  remove(id: bigint, done: ChangeDone, callId?: CallId): void {
     const refusalNow = (): RequestError | null =>
       this.#refusalOfRemoval(id) ?? this.#refusalByKeySpace(id);
     const refusal = refusalNow();
@@ -106,7 +108,7 @@ export class MemberChanges {
     }
     const change = { type: ConfChangeType.removeNode, nodeId: id, context: NO_DATA };
     this.#options.leader.transferAwayFrom(id, () => {
-      this.#propose(change, refusalNow, done);
+      this.#propose(change, refusalNow, done, callId);
     });
   }
 
@@ -132,7 +134,7 @@ export class MemberChanges {
    * Makes a voter a learner. The quorum shrinks as in a removal, so the same checks apply. A leader
    * hands over its leadership first.
    */
-  demote(id: bigint, done: ChangeDone): void {
+  demote(id: bigint, done: ChangeDone, callId?: CallId): void {
     const { membership, control, consensus, leader } = this.#options;
     const context = encodeDemoteContext(id, control.learnersMax);
     const change = { type: ConfChangeType.addLearnerNode, nodeId: id, context };
@@ -141,19 +143,24 @@ export class MemberChanges {
     const refusalAfterTransfer = (): RequestError | null =>
       refusalNow() ?? (consensus.status().leader === id ? "leaderTransferTimeout" : null);
     this.#afterRead(refusalNow, done, () => {
-      leader.transferAwayFrom(id, () => this.#propose(change, refusalAfterTransfer, done));
+      leader.transferAwayFrom(id, () => this.#propose(change, refusalAfterTransfer, done, callId));
     });
   }
 
   /** Changes a member's peer URLs. Refuses invalid ones, because they would crash etcd peers. */
-  update(id: bigint, given: readonly string[], done: ChangeDone): void {
+  update(id: bigint, given: readonly string[], done: ChangeDone, callId?: CallId): void {
     if (readPeerUrls(given) === null) {
       done("memberBadUrls");
       return;
     }
     const member = { id, name: "", peerUrls: given, clientUrls: [], isLearner: false };
     const context = encodeMemberContext(member);
-    this.#propose({ type: ConfChangeType.updateNode, nodeId: id, context }, () => null, done);
+    this.#propose(
+      { type: ConfChangeType.updateNode, nodeId: id, context },
+      () => null,
+      done,
+      callId,
+    );
   }
 
   /** Like `promote`, for a request that another member has forwarded with its client's token. */
@@ -166,8 +173,8 @@ export class MemberChanges {
   }
 
   /** Makes a learner a voter, wherever the leader is. The leader checks `token` again. */
-  promote(id: bigint, token: string | undefined, done: ChangeDone): void {
-    this.promoteHere(id, (result) => {
+  promote(id: bigint, token: string | undefined, done: ChangeDone, callId?: CallId): void {
+    const triedHere: ChangeDone = (result) => {
       if (result === "notLeader") {
         // A client certificate cannot be forwarded, so its owner has to call the leader.
         if (this.#options.access.isEnabled && token === undefined) done(result);
@@ -178,11 +185,12 @@ export class MemberChanges {
       if (typeof result === "string") failed.set(result, (failed.get(result) ?? 0) + 1);
       else this.promotions += 1;
       done(result);
-    });
+    };
+    this.promoteHere(id, triedHere, callId);
   }
 
   /** As `promote`, but only if this member leads; else `notLeader`. */
-  promoteHere(id: bigint, done: ChangeDone): void {
+  promoteHere(id: bigint, done: ChangeDone, callId?: CallId): void {
     const { control, consensus } = this.#options;
     if (control.matchOf(id) === null) {
       done("notLeader");
@@ -199,7 +207,7 @@ export class MemberChanges {
         nodeId: id,
         context: encodePromoteContext(id),
       };
-      this.#propose(change, () => this.#refusalOfLearner(id), done);
+      this.#propose(change, () => this.#refusalOfLearner(id), done, callId);
     });
   }
 
@@ -234,8 +242,9 @@ export class MemberChanges {
     change: Omit<ConfChange, "id">,
     refusalNow: () => RequestError | null,
     done: ChangeDone,
+    callId: CallId | undefined,
   ): void {
-    this.#afterRead(refusalNow, done, () => this.#proposeNow(change, done));
+    this.#afterRead(refusalNow, done, () => this.#proposeNow(change, done, callId));
   }
 
   /** Calls `next` if there is no refusal after a read index, and `done` otherwise. */
@@ -251,16 +260,17 @@ export class MemberChanges {
   }
 
   /** Answers when the Raft core has taken the change over, so that the next one can follow. */
-  #proposeNow(change: Omit<ConfChange, "id">, done: ChangeDone): void {
+  #proposeNow(change: Omit<ConfChange, "id">, done: ChangeDone, callId?: CallId): void {
     const { proposer, control, membership } = this.#options;
-    proposer.proposeChange(change, (error) => {
+    const ended = (error: RequestError | null): void => {
       if (error === "timeout" || error === "stopped") {
         done(error);
         return;
       }
       const result = error ?? membership.list();
       control.afterCore(membership.changeIndex, () => done(result));
-    });
+    };
+    proposer.proposeChange(change, ended, callId);
   }
 
   #voters(): VoterHealth[] {

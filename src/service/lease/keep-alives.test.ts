@@ -57,6 +57,7 @@ class Rig {
         proposed.push(data);
         return null;
       },
+      withdraw: () => [],
       proposeAsLeader: (data) => proposed.push(data) > 0,
       scope: "keys",
       pendingRevocations: () => new IdMap(),
@@ -92,6 +93,7 @@ class Rig {
       timeoutReason: () => "timeout",
       isLive: () => true,
       onGivenUp: () => {},
+      sendBack: () => {},
       proposeChange: () => {},
     });
     const leadership = new LeadershipCheck({ clock, lessor, consensus, electionTimeoutMs: 1000 });

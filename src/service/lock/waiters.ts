@@ -244,9 +244,11 @@ export class Waiters {
     if (!keys.keep(owned, again)) return;
     const key = this.#join(waiter, createRevision);
     if (value !== null && isOtherValue) {
-      // As in etcd, a candidate that cannot write its new value resigns.
-      const failed = (error: WireError): void =>
-        keys.resign(key, modRevision, () => this.#fail(waiter, error));
+      // As in etcd, a candidate that cannot write its new value resigns, unless it was cancelled.
+      const failed = (error: WireError): void => {
+        if (waiter.state === "over") this.#giveUp(waiter);
+        else keys.resign(key, modRevision, () => this.#fail(waiter, error));
+      };
       this.#putAgain(waiter, putTxn(owned, value, lease), again, failed);
     } else if (keys.isOurs(key, modRevision)) {
       // Record it, so that the key stays ours if the cluster grows.

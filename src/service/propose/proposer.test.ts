@@ -21,11 +21,15 @@ function newRig(memberId = 0xabcd_f001n) {
   const consensus: Partial<KeyConsensus> = {
     propose: (data) => (add(data) ? null : "too many requests"),
     proposeAsLeader: add,
+    withdraw: (matches) => entries.map((entry) => proposer.idOf(entry)).filter(matches),
+    hasLeader: () => cluster.hasLeader,
     status: () => ({ leader: memberId, term: 2, lastIndex: 0, commitIndex: 0, appliedIndex: 0 }),
   };
   const call = { isLive: true, error: "" };
-  const proposer = new Proposer({
-    clock: new VirtualClock(),
+  const cluster = { hasLeader: true };
+  const clock = new VirtualClock();
+  const proposer: Proposer = new Proposer({
+    clock,
     random: new SeededRandom(1),
     consensus: consensus as KeyConsensus,
     memberId,
@@ -37,10 +41,11 @@ function newRig(memberId = 0xabcd_f001n) {
     access: OPEN_ACCESS,
     proposeChange: (change) => void entries.push(change),
     timeoutReason: () => "timeout",
+    sendBack: () => void (call.error = "sent back"),
     isLive: () => call.isLive,
     onGivenUp: () => {},
   });
-  return { proposer, entries, call };
+  return { proposer, entries, call, cluster, clock };
 }
 
 const done = (): void => {};
@@ -84,6 +89,7 @@ for (const [what, when, propose] of WAYS) {
     assert.equal(proposer.mayRepeat(id), when !== "never");
     call.isLive = false;
     assert.equal(proposer.mayRepeat(id), when === "always");
+    assert.equal(proposer.isAbandoned(id), when === "while its call lives");
     proposer.lost(id);
     assert.equal(proposer.proposedMs(id), Number.POSITIVE_INFINITY);
     assert.equal(proposer.mayRepeat(id), false);
@@ -105,3 +111,23 @@ test("an empty or malformed entry has no id", () => {
     assert.equal(newRig().proposer.idOf({ type: EntryType.normal, data }), 0);
   }
 });
+
+for (const [isQueued, hadLeader, expected] of [
+  [true, false, "sent back"],
+  [false, false, "etcdserver: request timed out"],
+  [true, true, "etcdserver: request timed out"],
+] as const) {
+  test(`a time-out with isQueued=${isQueued} and hadLeader=${hadLeader}: ${expected}`, () => {
+    const { proposer, entries, call, cluster, clock } = newRig();
+    put(PUT)(proposer);
+    if (!isQueued) entries.length = 0;
+    cluster.hasLeader = hadLeader;
+    clock.runFor(7000);
+    proposer.expire();
+    assert.equal(call.error, "");
+    cluster.hasLeader = true;
+    clock.runFor(1);
+    proposer.expire();
+    assert.equal(call.error, expected);
+  });
+}

@@ -58,13 +58,12 @@ interface InternalProposal {
   readonly startedMs: number;
   /** The term during which the proposal cannot time out; null for the normal timeout. */
   readonly term: number | null;
-  /** Says whether the proposal may be sent again after it was lost. */
-  readonly mayRepeat: () => boolean;
+  /** Whether the proposal may be sent again after it was lost. */
+  readonly mayRepeat: boolean;
+  /** The client's call that the proposal serves, if any. */
+  readonly callId?: CallId | undefined;
   readonly done: InternalDone;
 }
-
-const ALWAYS = (): boolean => true;
-const NEVER = (): boolean => false;
 
 export interface ProposerOptions {
   readonly clock: Clock;
@@ -81,7 +80,9 @@ export interface ProposerOptions {
   /** Proposes a change of membership. */
   readonly proposeChange: (change: EncodedConfChange) => void;
   /** See `timeoutReason`. */
-  readonly timeoutReason: (startedMs: number, ledMs: number) => RequestError;
+  readonly timeoutReason: (startedMs: number) => RequestError;
+  /** Ends a call whose proposal was withdrawn, with a status that makes its client repeat it. */
+  readonly sendBack: (callId: CallId) => void;
   /** False once a call has ended, for example because its client has cancelled it. */
   readonly isLive: (callId: CallId) => boolean;
   /** A proposal was refused or timed out: no result of it will be handed to `callId`. */
@@ -114,8 +115,8 @@ export class Proposer implements ProposalOwner {
   readonly #lateHandlers = new Map<number, LateHandler>();
   /** The latest request ids of each read-only user, oldest first. */
   readonly #ofReaders = new Map<string, Queue<number>>();
-  /** When `expire` last saw a leader, monotonic ms. */
-  #ledMs = Number.NEGATIVE_INFINITY;
+  /** When `expire` last saw no leader, monotonic ms. */
+  #leaderlessMs = Number.NEGATIVE_INFINITY;
   /** Proposals that failed, for metrics. */
   failures = 0;
 
@@ -174,11 +175,11 @@ export class Proposer implements ProposalOwner {
    * holds only under the current leader needs `proposeAsLeader`.
    */
   proposeInternal(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
-    return this.#proposeInternal(field, bytes, { term: null, mayRepeat: ALWAYS, done });
+    return this.#proposeInternal(field, bytes, { term: null, mayRepeat: true, done });
   }
 
   /**
-   * Like `proposeInternal`, for a handler that answers its call by itself. The entry is repeated
+   * Like `proposeInternal`, for a handler that answers its call by itself. The entry is sent
    * only while that call lives. At apply, it is authorized as a request of `user`.
    */
   proposeFor(
@@ -187,8 +188,7 @@ export class Proposer implements ProposalOwner {
     bytes: Uint8Array,
     done: InternalDone,
   ): RequestError | null {
-    const mayRepeat = (): boolean => this.#options.isLive(callId);
-    return this.#proposeInternal(field, bytes, { term: null, mayRepeat, done }, user);
+    return this.#proposeInternal(field, bytes, { term: null, mayRepeat: true, callId, done }, user);
   }
 
   /**
@@ -197,7 +197,7 @@ export class Proposer implements ProposalOwner {
    */
   proposeAsLeader(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
     const { term } = this.#options.consensus.status();
-    return this.#proposeInternal(field, bytes, { term, mayRepeat: NEVER, done });
+    return this.#proposeInternal(field, bytes, { term, mayRepeat: false, done });
   }
 
   /** Like `proposeInternal`, but a leader puts it into its log ahead of waiting client writes. */
@@ -207,8 +207,8 @@ export class Proposer implements ProposalOwner {
     return this.proposeInternal(field, bytes, done);
   }
 
-  /** Proposes a change of membership; `done` follows as above. */
-  proposeChange(change: Omit<ConfChange, "id">, done: InternalDone): void {
+  /** Proposes a change of membership, which `callId` may have asked for; `done` follows as above. */
+  proposeChange(change: Omit<ConfChange, "id">, done: InternalDone, callId?: CallId): void {
     const { clock, memberId, proposeChange } = this.#options;
     const requestId = this.#table.addUnwaited();
     const high = BigInt(requestIdHigh(memberId, requestId));
@@ -216,7 +216,7 @@ export class Proposer implements ProposalOwner {
     // A change is never repeated. If the leader refuses it, it becomes an empty entry, and that
     // looks the same as a lost change.
     const startedMs = clock.monotonicMs();
-    this.#internal.set(requestId, { startedMs, term: null, mayRepeat: NEVER, done });
+    this.#internal.set(requestId, { startedMs, term: null, mayRepeat: false, callId, done });
     proposeChange(encodeConfChange({ ...change, id }));
   }
 
@@ -263,7 +263,13 @@ export class Proposer implements ProposalOwner {
   mayRepeat(requestId: number): boolean {
     const callId = this.#table.peek(requestId);
     if (callId !== NOBODY) return this.#options.isLive(callId);
-    return this.#internal.get(requestId)?.mayRepeat() ?? false;
+    return (this.#internal.get(requestId)?.mayRepeat ?? false) && !this.isAbandoned(requestId);
+  }
+
+  isAbandoned(requestId: number): boolean {
+    const waitingId = this.#table.peek(requestId);
+    const callId = waitingId === NOBODY ? this.#internal.get(requestId)?.callId : waitingId;
+    return callId !== undefined && !this.#options.isLive(callId);
   }
 
   lost(requestId: number): void {
@@ -274,12 +280,10 @@ export class Proposer implements ProposalOwner {
 
   /** Fails proposals that have timed out (etcd: 5 s + 2 × election timeout). */
   expire(): void {
-    const { clock, consensus, timeoutReason } = this.#options;
-    if (consensus.hasLeader()) this.#ledMs = clock.monotonicMs();
+    const { clock, consensus } = this.#options;
+    if (!consensus.hasLeader()) this.#leaderlessMs = clock.monotonicMs();
     const beforeMs = clock.monotonicMs() - this.#timeoutMs;
-    this.#table.expire(beforeMs, (callId, requestId) => {
-      this.#fail(callId, requestId, timeoutReason(beforeMs, this.#ledMs));
-    });
+    this.#expireCalls(beforeMs);
     this.#expireInternal(beforeMs, "timeout");
     this.#expireLateHandlers(clock.monotonicMs());
   }
@@ -308,7 +312,7 @@ export class Proposer implements ProposalOwner {
   #proposeInternal(
     field: RequestField,
     bytes: Uint8Array,
-    { term, mayRepeat, done }: Omit<InternalProposal, "startedMs">,
+    { term, mayRepeat, callId, done }: Omit<InternalProposal, "startedMs">,
     // Of the member's own entries, only the revocation of a lease is authorized at apply.
     user = field === RequestField.leaseRevoke ? this.#options.access.root() : ANONYMOUS,
   ): RequestError | null {
@@ -318,8 +322,39 @@ export class Proposer implements ProposalOwner {
     const data = this.#encoder.encode(field, bytes, range, requestId, user);
     if (term !== null && !consensus.proposeAsLeader(data)) return "notLeader";
     if (term === null && consensus.propose(data) !== null) return "tooManyRequests";
-    this.#internal.set(requestId, { startedMs: clock.monotonicMs(), term, mayRepeat, done });
+    this.#internal.set(requestId, {
+      startedMs: clock.monotonicMs(),
+      term,
+      mayRepeat,
+      callId,
+      done,
+    });
     return null;
+  }
+
+  /**
+   * Ends the calls that began before `beforeMs`.
+   *
+   * Invariant: a call is sent back only if the queue has given up its proposal (ADR 0090).
+   */
+  #expireCalls(beforeMs: number): void {
+    const { consensus, timeoutReason } = this.#options;
+    const calls = new Map<number, CallId>();
+    this.#table.expire(beforeMs, (callId, requestId) => calls.set(requestId, callId));
+    if (calls.size === 0) return;
+    const withdrawn = new Set(consensus.withdraw((requestId) => calls.has(requestId)));
+    // With a leader, the queue was held by overload, which repeated calls would make worse.
+    const wasLeaderless = this.#leaderlessMs >= beforeMs;
+    for (const [requestId, callId] of calls) {
+      if (wasLeaderless && withdrawn.has(requestId)) this.#sendBack(callId);
+      else this.#fail(callId, requestId, timeoutReason(beforeMs));
+    }
+  }
+
+  #sendBack(callId: CallId): void {
+    this.failures += 1;
+    this.#options.onGivenUp(callId);
+    this.#options.sendBack(callId);
   }
 
   /** Fails a call whose entry may still be applied. */
@@ -343,11 +378,15 @@ export class Proposer implements ProposalOwner {
 
   #expireInternal(beforeMs: number, error: RequestError): void {
     if (this.#internal.size === 0) return;
-    const { term: present } = this.#options.consensus.status();
+    const { consensus } = this.#options;
+    const { term: present } = consensus.status();
+    const expired = new Set<number>();
     for (const [requestId, { startedMs, term }] of this.#internal) {
-      if (startedMs >= beforeMs) return;
-      if (term !== present || error === "stopped") this.#finishInternal(requestId, error);
+      if (startedMs >= beforeMs) break;
+      if (term !== present || error === "stopped") expired.add(requestId);
     }
+    if (expired.size > 0) consensus.withdraw((requestId) => expired.has(requestId));
+    for (const requestId of expired) this.#finishInternal(requestId, error);
   }
 
   #finishInternal(requestId: number, error: RequestError | null): void {

@@ -12,16 +12,15 @@ export interface Surroundings {
 }
 
 /**
- * Returns etcd's error for a timed-out proposal. `startedMs` is when it was proposed and `ledMs`
- * when a leader was last known, both monotonic.
+ * Returns etcd's error for a timed-out proposal that may still be applied. Clients repeat a write
+ * after none of these errors. `startedMs` is when it was proposed, monotonic.
  */
 export function timeoutReason(
   { memberId, membership, consensus, control }: Surroundings,
   startedMs: number,
-  ledMs: number,
 ): RequestError {
   const { leader } = consensus.status();
-  if (leader === 0n) return ledMs < startedMs ? "leaderless" : "timeout";
+  if (leader === 0n) return "timeout";
   const wasConnected = (id: bigint): boolean =>
     id === memberId || (control.activeSinceMs(id) ?? Number.POSITIVE_INFINITY) <= startedMs;
   if (leader !== memberId) return wasConnected(leader) ? "timeout" : "connectionLost";

@@ -56,6 +56,12 @@ export interface Job {
   readonly request?: CallMemory;
 }
 
+/** A valid transaction with puts or deletions. */
+export interface WriteJob extends Job {
+  /** False once the client's call has ended. The transaction must then not begin to take effect. */
+  readonly isWanted: () => boolean;
+}
+
 /** The response to a transaction, and the revision for its header. */
 export interface Outcome {
   readonly revision: number;
@@ -104,7 +110,7 @@ export class Coordinator {
   }
 
   /** `isDeclined`: its group has already declined it once. */
-  *writeTxn(job: Job, isDeclined: boolean): Flow<Outcome> {
+  *writeTxn(job: WriteJob, isDeclined: boolean): Flow<Outcome> {
     const { txn, footprint, untilMs, check } = job;
     const { ledger } = this.#options.sequencer;
     const groupsNow = (): number[] =>
@@ -180,7 +186,8 @@ export class Coordinator {
   }
 
   /** One request in one group's log. Returns null if the write has had no effect. */
-  *#writeDirectly({ txn, footprint, untilMs }: Job, group: number): Flow<Outcome | null> {
+  *#writeDirectly(job: WriteJob, group: number): Flow<Outcome | null> {
+    const { txn, footprint, untilMs, isWanted } = job;
     const { sequencer, batches, flows } = this.#options;
     const { ledger, policy } = sequencer;
     const { leases } = footprint;
@@ -192,7 +199,7 @@ export class Coordinator {
     const request = encodeRequestOpToBytes({ request: { case: "requestTxn", value: txn } });
     const { fence } = ledger.count(group);
     const outcome = yield* flows.wait<WriteOutcome>(Infinity, (done) => {
-      batches.add(group, { request, policy, fence, untilMs, done });
+      batches.add(group, { request, policy, fence, untilMs, isWanted, done });
     });
     if (typeof outcome === "string") throw new Failure(outcome);
     if (outcome === null) return null;
@@ -200,7 +207,8 @@ export class Coordinator {
     return { revision, response: decodeTxnResponse(body, 0, body.length) };
   }
 
-  *#commit({ txn, footprint, memory }: Job, held: Freezes, cut: CutReader): Flow<Outcome | null> {
+  *#commit(job: WriteJob, held: Freezes, cut: CutReader): Flow<Outcome | null> {
+    const { txn, footprint, memory } = job;
     const { plan, takesRevision } = yield* cut.evaluate(txn, footprint);
     if (!takesRevision) return yield* unchanged(cut, plan, memory);
     const operations = operationsOf(plan);
@@ -217,6 +225,7 @@ export class Coordinator {
       order.push([group, own]);
       return own.map((op) => steps.get(op)!);
     };
+    if (!job.isWanted()) throw new Failure("timeout");
     const commit = { takesRevision, compactRevision: cut.compactRevision };
     const answers = yield* held.commit(commit, partOf, cut.untilMs);
     if (answers === null) return null;

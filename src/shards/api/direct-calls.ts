@@ -65,6 +65,7 @@ export class DirectCalls {
       policy: sequencer.policy,
       fence: sequencer.ledger.count(group).fence,
       untilMs: startMs + this.#timeoutMs,
+      isWanted: () => host.service.isLive(callId),
       done: (outcome) => {
         if (outcome === null) return this.#declined(callId, request, startMs);
         host.observeRequest(metric, typeof outcome !== "string", clock.monotonicMs() - startMs);

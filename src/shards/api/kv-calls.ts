@@ -267,8 +267,9 @@ export class KvCalls implements WriteTarget {
     const check = (untilMs: number): Flow<void> => permissions.check(demand, untilMs);
     const job = { txn, footprint, untilMs: this.#deadlineMs(sentMs), check };
     const bytes = footprint.puts.reduce((sum, { value }) => sum + value.length, 0);
+    const isWanted = (): boolean => host.service.isLive(callId);
     const flow = this.#counted(callId, job, bytes, (own) =>
-      coordinator.writeTxn(own, sentMs !== undefined),
+      coordinator.writeTxn({ ...own, isWanted }, sentMs !== undefined),
     );
     const encoded = kind === "txn" ? this.#encodeTxn(callId, flow) : this.#encodeOnly(callId, flow);
     this.#runTimed(metric, callId, encoded, sentMs);

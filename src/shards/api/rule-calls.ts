@@ -56,7 +56,10 @@ export class RuleCalls {
   *#answer(callId: CallId, rule: pb.Rule | null): Flow<Uint8Array> {
     const { host, flows, sequencer, permissions } = this.#options;
     const untilMs = flows.nowMs + proposalTimeoutMs(host.config.electionTimeoutMs);
-    const check = (): void => failOn(host.authorizer.checkRoot(permissions.userOf(callId)));
+    const check = (): void => {
+      if (!host.service.isLive(callId)) throw new Failure("timeout");
+      failOn(host.authorizer.checkRoot(permissions.userOf(callId)));
+    };
     yield* sequencer.catchUp(untilMs);
     check();
     if (rule !== null) yield* this.#change(rule, untilMs, check);

@@ -49,6 +49,7 @@ function rig(capBytes = 64 * KIB * KIB) {
       policy,
       fence,
       untilMs,
+      isWanted: () => true,
       done(outcome) {
         assert.equal(outcomes[id], "pending");
         outcomes[id] = typeof outcome === "string" ? outcome : (outcome?.revision ?? null);

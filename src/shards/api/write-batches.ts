@@ -33,6 +33,8 @@ export interface BatchedWrite {
   readonly policy: number;
   readonly fence: number;
   readonly untilMs: number;
+  /** False once the client's call has ended. The write is then not sent any more. */
+  isWanted(): boolean;
   /** Called once, possibly inside `add`. */
   done(outcome: WriteOutcome): void;
 }
@@ -140,6 +142,7 @@ export class WriteBatches {
     let lastMs = untilMs;
     for (const write of own.waiting) {
       if (write.policy !== policy || write.fence !== fence || bytes >= BATCH_BYTES) break;
+      if (!write.isWanted()) return this.#endWaiting(own, (it) => !it.isWanted(), "timeout");
       requests.push(write.request);
       bytes += bytesOf(write);
       lastMs = Math.max(lastMs, write.untilMs);

@@ -28,7 +28,7 @@ export class DrainCalls implements Handler {
 
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { host, flows } = this.#options;
-    flows.run(this.#drain(pb.decodeShardDrainRequest(bytes, start, end)), (outcome) => {
+    flows.run(this.#drain(callId, pb.decodeShardDrainRequest(bytes, start, end)), (outcome) => {
       if (outcome instanceof Failure) {
         const { code, message } = WIRE_ERRORS[outcome.code];
         return host.service.sink.finish(callId, code, message);
@@ -38,7 +38,10 @@ export class DrainCalls implements Handler {
     });
   }
 
-  *#drain({ id: member, action }: pb.ShardDrainRequest): Flow<pb.ShardDrainResponse> {
+  *#drain(
+    callId: CallId,
+    { id: member, action }: pb.ShardDrainRequest,
+  ): Flow<pb.ShardDrainResponse> {
     const { host, layout, flows, sequencer } = this.#options;
     const { membership, store } = host;
     const { header } = host.service;
@@ -53,7 +56,7 @@ export class DrainCalls implements Handler {
       if (membership.get(member) === undefined) throw new Failure("memberNotFound");
       if (!isChange || placement.isDrained(member) === isDrained) break;
       if (isDrained && undrained().length === 1) throw new Failure("lastUndrained");
-      if (flows.nowMs >= untilMs) throw new Failure("timeout");
+      if (flows.nowMs >= untilMs || !host.service.isLive(callId)) throw new Failure("timeout");
       const value = { ...createPlacementChange(), drain: { member, isDrained } };
       // The record may be lost, or lose to another drain.
       yield* sequencer.record({ case: "placement", value }, untilMs);

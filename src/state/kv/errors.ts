@@ -39,7 +39,6 @@ export type RequestError =
   | "timeout"
   | "leaderFailed"
   | "connectionLost"
-  | "leaderless"
   | "appliedTimeout"
   | "corrupt"
   | "authBusy"

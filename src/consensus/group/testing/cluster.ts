@@ -57,6 +57,7 @@ export class TestMember {
       owner: {
         idOf: ({ data }) => (data[0] === Number(id) ? data[1]! : 0),
         mayRepeat: (proposal) => !this.ended.has(proposal),
+        isAbandoned: (proposal) => this.ended.has(proposal),
         lost: (proposal) => void this.lost.push(proposal),
       },
       clock,

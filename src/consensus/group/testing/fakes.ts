@@ -4,7 +4,12 @@ import type { LogStorage, StateMachine } from "../../state-machine.ts";
 import type { ProposalOwner } from "../sent-proposals.ts";
 
 /** An owner that recognizes no entry, so that the group follows no proposal. */
-export const NO_OWNER: ProposalOwner = { idOf: () => 0, mayRepeat: () => false, lost: () => {} };
+export const NO_OWNER: ProposalOwner = {
+  idOf: () => 0,
+  mayRepeat: () => false,
+  isAbandoned: () => false,
+  lost: () => {},
+};
 
 /** A log whose durability the test decides. */
 export class ManualLog implements LogStorage {

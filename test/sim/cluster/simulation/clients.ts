@@ -145,7 +145,11 @@ export class Clients {
     if (!this.#isOver) this.#ask(this.#draw(this.#prng), this.#next);
   }
 
-  #ask({ kind, method, bytes, take, refused }: Request, next: (isDone: boolean) => void, deadlineMs?: number): void {
+  #ask(
+    { kind, method, bytes, take, refused }: Request,
+    next: (isDone: boolean) => void,
+    deadlineMs?: number,
+  ): void {
     this.busy += 1;
     const done = (outcome: Outcome | null): void => {
       this.busy -= 1;
