@@ -233,7 +233,7 @@ export class Proposals {
     if (waiting.count > 0) waiting.hold(clock.monotonicMs());
   }
 
-  /** Drops old proposals. The owner withdraws those that it waits for, so that it knows their fate. */
+  /** Drops old proposals. The owner withdraws those that it waits for, to learn their fate. */
   #dropHeldSince(sinceMs: number): void {
     if (this.#waiting.oldestMs > sinceMs) return;
     const { owner } = this.#options;

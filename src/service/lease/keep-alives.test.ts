@@ -50,24 +50,9 @@ class Rig {
   isHeld = false;
 
   constructor(renewsAfterApply = false) {
-    const { clock, lessor, said, proposed } = this;
+    const { clock, lessor, said } = this;
     lessor.promote(0, 0);
-    const consensus: KeyConsensus = {
-      propose: (data) => {
-        proposed.push(data);
-        return null;
-      },
-      withdraw: () => [],
-      proposeAsLeader: (data) => proposed.push(data) > 0,
-      scope: "keys",
-      pendingRevocations: () => new IdMap(),
-      readNow: () => this.isCaughtUp,
-      readIndex: () => this.nextRound,
-      ledMs: () => clock.monotonicMs() - this.confirmationMs,
-      hasLeader: () => true,
-      appliedTerm: () => 2,
-      status: () => ({ leader: 1n, term: 2, lastIndex: 0, commitIndex: 0, appliedIndex: 0 }),
-    };
+    const consensus = this.#newConsensus();
     const sink = {
       caller: () => anonymousCaller(""),
       send: (_: CallId, bytes: Uint8Array, start: number, end: number) => {
@@ -119,6 +104,26 @@ class Rig {
     this.keepAlives = new KeepAlives(options);
     this.peerLeases = new PeerLeases(options);
     this.keepAlives.open(CALL);
+  }
+
+  #newConsensus(): KeyConsensus {
+    const { clock, proposed } = this;
+    return {
+      propose: (data) => {
+        proposed.push(data);
+        return null;
+      },
+      withdraw: () => [],
+      proposeAsLeader: (data) => proposed.push(data) > 0,
+      scope: "keys",
+      pendingRevocations: () => new IdMap(),
+      readNow: () => this.isCaughtUp,
+      readIndex: () => this.nextRound,
+      ledMs: () => clock.monotonicMs() - this.confirmationMs,
+      hasLeader: () => true,
+      appliedTerm: () => 2,
+      status: () => ({ leader: 1n, term: 2, lastIndex: 0, commitIndex: 0, appliedIndex: 0 }),
+    };
   }
 
   sendRequest(...ids: bigint[]): void {

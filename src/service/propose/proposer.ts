@@ -207,7 +207,7 @@ export class Proposer implements ProposalOwner {
     return this.proposeInternal(field, bytes, done);
   }
 
-  /** Proposes a change of membership, which `callId` may have asked for; `done` follows as above. */
+  /** Proposes a change of membership, for the call `callId` if given; `done` follows as above. */
   proposeChange(change: Omit<ConfChange, "id">, done: InternalDone, callId?: CallId): void {
     const { clock, memberId, proposeChange } = this.#options;
     const requestId = this.#table.addUnwaited();

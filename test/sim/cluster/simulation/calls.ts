@@ -15,6 +15,8 @@ const DEADLINES_MS = [1000, PATIENCE_MS, PATIENCE_MS, PATIENCE_MS, 15_000, 60_00
 const JUDGED_PATIENCE_MS = 8000;
 /** These codes answer a request, such as one for a compacted revision or an expired lease. */
 const ANSWERS: readonly number[] = [Code.outOfRange, Code.notFound];
+/** The right answer to a grant that the client repeats although its outcome was unknown. */
+const LEASE_EXISTS = "etcdserver: lease already exists";
 
 /** Judges the availability of the members that have no fault. */
 export interface AvailabilityJudge {
@@ -29,7 +31,9 @@ export interface Stream {
   end(): void;
 }
 
-interface UnaryCall {
+interface Attempt {
+  /** The first attempt of a call has the number 1. */
+  readonly number: number;
   readonly method: string;
   readonly request: Uint8Array;
   /** The deadline for all attempts together, in monotonic ms. */
@@ -105,7 +109,7 @@ export class Calls {
     const { clock, machines } = this.#world;
     const untilMs = clock.monotonicMs() + deadlineMs;
     const attempt = (number: number, machine: Machine | null): void => {
-      this.#attempt({ method, request, untilMs }, machine, (outcome) => {
+      this.#attempt({ method, request, untilMs, number }, machine, (outcome) => {
         const isOver = number === ATTEMPTS_MAX || clock.monotonicMs() >= untilMs;
         if (isOver || machine === null || !isRepeated(method, outcome)) return done(outcome);
         this.repeated += 1;
@@ -118,7 +122,7 @@ export class Calls {
   }
 
   #attempt(
-    { method, request, untilMs }: UnaryCall,
+    { method, request, untilMs, number }: Attempt,
     machine: Machine | null,
     done: (outcome: Outcome | null) => void,
   ): void {
@@ -130,7 +134,8 @@ export class Calls {
     const end = (outcome: Outcome | null): void => {
       if (isOver) return;
       isOver = true;
-      judge(outcome);
+      const isGrantedBefore = number > 1 && outcome?.ok === false && outcome.text === LEASE_EXISTS;
+      if (!isGrantedBefore) judge(outcome);
       if (outcome === null) this.inDoubt += 1;
       else if (!outcome.ok) this.refused += 1;
       else if (method === "Range" && member!.replica.service.cluster.isLearner)
