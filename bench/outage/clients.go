@@ -20,8 +20,8 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// Longer than the 7 s after which a server gives up, so that the server's own answer is seen.
-const requestTimeout = 10 * time.Second
+// Longer than the 7 s after which a server gives up, so that the client can repeat a call.
+const requestTimeout = 30 * time.Second
 
 var (
 	prefix     = flag.String("prefix", "/", "prefix of all keys")

@@ -10,9 +10,9 @@ const SPARE_MINUTES = 20;
 
 /** Returns the exit code: 1 if a write was wrong, or if a check has failed. */
 export function runOutage(argv: readonly string[]): Promise<number> {
-  const { failovers = 0, starve = 0, servers } = parseOutageOptions(argv);
+  const { failovers = 0, repeats = 0, starve = 0, servers } = parseOutageOptions(argv);
   const script = path.join(import.meta.dirname, "isolated.ts");
-  return runIsolated(script, argv, SPARE_MINUTES + servers.length * (failovers + starve));
+  return runIsolated(script, argv, SPARE_MINUTES + servers.length * (failovers + repeats + starve));
 }
 
 /**

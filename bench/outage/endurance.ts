@@ -19,7 +19,8 @@ const JITTER_MS = 200;
 /** The core that starved members share with the busy loops. */
 export const STARVED_CORE = 0;
 
-function report(name: string, { requests, lostSessions }: Observations): void {
+/** Prints what the clients have seen. */
+export function report(name: string, { requests, lostSessions }: Observations): void {
   const failed = `${failedOf(requests).length} of ${requests.length} requests failed`;
   const longest = duration(longestMs(requests, "waitMs"));
   const waits = `longest wait ${longest}, mean ${duration(meanMs(requests))}`;
@@ -27,7 +28,11 @@ function report(name: string, { requests, lostSessions }: Observations): void {
   for (const line of describeErrors(requests)) console.log(line);
 }
 
-async function checkWrites(members: readonly HostedMember[], seen: Observations): Promise<boolean> {
+/** Prints the writes that were lost or doubled, and returns true if there are none. */
+export async function checkWrites(
+  members: readonly HostedMember[],
+  seen: Observations,
+): Promise<boolean> {
   const stores = await Promise.all(members.map((member) => member.keys()));
   const lines = describeWrong(wrongWrites(seen.requests, stores));
   console.log(lines.join("\n") || "No write was lost or doubled.");

@@ -1,7 +1,7 @@
 /** The faults of the outage benchmark. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type HostedMember, leaderOf } from "./cluster.ts";
-import { cutOff, reconnect, resetPeerConnections } from "./network.ts";
+import { cutOff, reconnect, resetPeerConnections, setDeaf } from "./network.ts";
 
 /** A fault outlasts the 7 s after which a server gives a request up. */
 export const FAULT_MS = 12_000;
@@ -73,6 +73,41 @@ export const LEADER_LOSSES: readonly Fault[] = [
     clients: "healthy",
     inject: ({ leader }) => cutOff(leader.host),
     heal: ({ leader }) => reconnect(leader.host),
+  },
+];
+
+/** Outages in two steps, which leave writes in the log without their members' knowledge. */
+export const DOUBTFUL_OUTAGES: readonly Fault[] = [
+  {
+    name: "quorum",
+    title: "Syncs take 20 ms, a follower is down, and the leader is killed for 8 s",
+    clients: "balanced",
+    slowsDisk: true,
+    async inject({ members, leader, followers }) {
+      for (const member of members) member.delaySyncs(20);
+      followers[0]!.signal("SIGKILL");
+      await sleep(1000);
+      leader.signal("SIGKILL");
+      await sleep(8000);
+    },
+    async heal({ members, leader, followers }) {
+      for (const member of members) member.delaySyncs(0);
+      await Promise.all([leader.restart(), followers[0]!.restart()]);
+    },
+  },
+  {
+    name: "deaf",
+    title: "A follower hears nothing for 2.5 s, and is then cut off",
+    clients: "balanced",
+    async inject({ followers }) {
+      const { host } = followers[0]!;
+      setDeaf(host, true);
+      await sleep(2500);
+      cutOff(host);
+      setDeaf(host, false);
+      await sleep(FAULT_MS);
+    },
+    heal: ({ followers }) => reconnect(followers[0]!.host),
   },
 ];
 

@@ -14,6 +14,7 @@ import { createNetwork } from "./network.ts";
 import { observeFault } from "./observe.ts";
 import { parseOutageOptions } from "./options.ts";
 import { recordOutage, writeChart } from "./record.ts";
+import { repeatOutages } from "./repeats.ts";
 
 const [generator, slowSync, ...argv] = process.argv.slice(2) as [string, string, ...string[]];
 const options = parseOutageOptions(argv);
@@ -48,8 +49,8 @@ async function measureTable(): Promise<boolean> {
 }
 
 async function run(): Promise<boolean> {
-  const { failovers: rounds, starve: minutes, faults, loops } = options;
-  if (rounds === undefined && minutes === undefined) return measureTable();
+  const { failovers: rounds, starve: minutes, repeats, route, faults, loops } = options;
+  if ((rounds ?? repeats ?? minutes) === undefined) return measureTable();
   const verdicts: boolean[] = [];
   for (const name of options.servers) {
     console.log(name);
@@ -57,6 +58,10 @@ async function run(): Promise<boolean> {
     if (rounds !== undefined) {
       const plan = { generator, faults, rounds };
       verdicts.push(await withCluster(cluster, (members) => repeatFailovers(members, plan)));
+    }
+    if (repeats !== undefined) {
+      const plan = { generator, faults, rounds: repeats, route };
+      verdicts.push(await repeatOutages({ ...cluster, slowSync }, plan));
     }
     if (minutes !== undefined) {
       const pinned = { ...cluster, core: STARVED_CORE };

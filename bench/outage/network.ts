@@ -71,6 +71,17 @@ export function reconnect(host: number): void {
   run(`ip link set dev peers${host} master peers`);
 }
 
+/**
+ * Drops or restores the Raft messages to `host`, while its own still arrive. A member receives them
+ * on the connections that it has dialled, so the packets from its peers' port are dropped.
+ */
+export function setDeaf(host: number, isDeaf: boolean): void {
+  const rule = `${isDeaf ? "add" : "del"} to ${peerIpOf(host)} ipproto tcp sport 2380 blackhole`;
+  for (const other of HOSTS.filter((each) => each !== host)) {
+    run(`${onHost(other).join(" ")} ip rule ${rule}`);
+  }
+}
+
 /** Resets all TCP connections between `host` and its peers. */
 export function resetPeerConnections(host: number): void {
   const filter = `state established src ${peerIpOf(host)}`;

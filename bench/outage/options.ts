@@ -1,6 +1,7 @@
 import { parseArgs } from "node:util";
 import { SERVER_NAMES, type ServerName } from "../servers.ts";
-import { FAULTS, LEADER_LOSSES } from "./faults.ts";
+import { DOUBTFUL_OUTAGES, FAULTS, LEADER_LOSSES } from "./faults.ts";
+import { ROUTES } from "./repeats.ts";
 
 /** With this many busy loops on its core, a thread gets about a tenth of the core. */
 const BUSY_LOOPS = 8;
@@ -9,6 +10,8 @@ export const OUTAGE_USAGE = `npm run bench -- outage [options]: one member of th
   --faults A,B       only these (all): ${FAULTS.map(({ name }) => name).join(", ")}
   --failovers N      instead, kills, freezes or cuts off the leader of one cluster N times;
                      fails on any error, lost session or wrong write at the other members
+  --repeats N        instead, causes N long faults (also: quorum, deaf) under a client of all
+                     members, --through ${ROUTES.join(", ")}; fails on a wrong write
   --starve MINUTES   instead, all members share a core with --loops N busy loops (${BUSY_LOOPS});
                      counts the changes of leader, and fails on a hand-over
   --source DIR       runs the Skein of another checkout
@@ -51,6 +54,8 @@ export function parseOutageOptions(argv: readonly string[]) {
       faults: { type: "string" },
       servers: { type: "string" },
       failovers: { type: "string" },
+      repeats: { type: "string" },
+      through: { type: "string", default: "members" },
       starve: { type: "string" },
       loops: { type: "string" },
       source: { type: "string" },
@@ -59,11 +64,12 @@ export function parseOutageOptions(argv: readonly string[]) {
       record: { type: "boolean", default: false },
     },
   });
-  const isTable = values.failovers === undefined && values.starve === undefined;
+  const isTable = (values.failovers ?? values.repeats ?? values.starve) === undefined;
   if (values.record && (!isTable || values.source !== undefined)) {
     throw new Error("--record is only for the table of this checkout: leave it out");
   }
-  const faults = isTable ? FAULTS : LEADER_LOSSES;
+  let faults = isTable ? FAULTS : LEADER_LOSSES;
+  if (values.repeats !== undefined) faults = [...DOUBTFUL_OUTAGES, ...FAULTS];
   const servers = values.servers ?? (isTable ? "skein,etcd-3.7" : "skein");
   return {
     ...values,
@@ -73,6 +79,8 @@ export function parseOutageOptions(argv: readonly string[]) {
         : choose("--faults", values.faults, faults, ({ name }) => name),
     servers: chooseServers(servers),
     failovers: positive("--failovers", values.failovers),
+    repeats: positive("--repeats", values.repeats),
+    route: choose("--through", values.through, ROUTES, String)[0]!,
     starve: positive("--starve", values.starve),
     loops: positive("--loops", values.loops) ?? BUSY_LOOPS,
   };
