@@ -39,3 +39,22 @@ jobs:
       - if: matrix.suite == 'kubernetes-storage'
         run: npm run oracles -- kubernetes
       - run: npm run long -- ${{ matrix.suite }}
+
+  # The page of a failed run shows the new entries for test/seeds.json.
+  sweep:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/setup
+      - run: npm run sweep -- --minutes 120
+      - name: Report the seeds that failed
+        if: failure() || cancelled()
+        run: |
+          {
+            echo 'Add these seeds to the list, each with its reason:'
+            echo '~~~diff'
+            git diff test/seeds.json
+            echo '~~~'
+          } >>"$GITHUB_STEP_SUMMARY"

@@ -39,7 +39,7 @@ test("only simulations run beside the tests, and nothing runs beside abuse", asy
 });
 
 test("every run has the checks once, and their failure counts", async () => {
-  for (const names of [stepsOf(0), stepsOf(1), ["check"]]) {
+  for (const names of [stepsOf([]), ["check"]]) {
     const results = await runSteps(names, 2, async (name) => {
       const failed = Number(name === "check");
       return {
@@ -56,12 +56,14 @@ test("every run has the checks once, and their failure counts", async () => {
   }
 });
 
-test("of two consecutive seeds, exactly one runs a suite that alternates", () => {
-  const steps = [...stepsOf(7), ...stepsOf(8)];
-  for (const { name, ci } of RUNS) {
-    const runs = steps.filter((step) => step === name).length;
-    assert.equal(runs, { always: 2, "even seeds": 1, "odd seeds": 1, never: 0 }[ci], name);
-  }
+test("CI runs each of its suites, and the fixed seeds but not the open ones", () => {
+  const steps = stepsOf([
+    { run: "kill --seed 7", state: "fixed", symptom: "", reason: "" },
+    { run: "kill --seed 8", state: "open", symptom: "", reason: "" },
+  ]);
+  for (const { name, ci } of RUNS) assert.equal(steps.includes(name), ci !== "never", name);
+  assert.ok(steps.includes("kill --seed 7"));
+  assert.ok(!steps.includes("kill --seed 8"));
 });
 
 test("one wrong answer beside a time-out makes the failure final", () => {

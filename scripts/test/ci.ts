@@ -1,14 +1,21 @@
 /**
  * `.ci/run [STEP…] [--skip STEP] [--seed N] [--jobs N]`: runs `npm run check` (the step `check`),
- * a sample of `npm test -- --all` (the step `test`) and the long suites at CI size, or only the
- * named steps. Prints a table of times, then `N passed, N failed`.
+ * `npm test -- --all` (the step `test`), the long suites at CI size and the fixed seeds of
+ * test/seeds.json, or only the named steps. Prints a table of times, then `N passed, N failed`.
  */
-import { spawnSync } from "node:child_process";
 import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { countResults, mapConcurrently, runJob } from "./job.ts";
-import { RUNS } from "./long-runs.ts";
+import {
+  commandOfRun,
+  failuresOf,
+  isKnown,
+  type KeptSeed,
+  readSeeds,
+  sampleOf,
+} from "./kept-seeds.ts";
+import { RUNS, SEED, SIMULATIONS } from "./long-runs.ts";
 import { EXIT_TIMED_OUT } from "./long.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
@@ -19,9 +26,9 @@ const SUITE_TIMEOUT_MS = 900_000;
 const JOBS = Math.min(8, 2 * availableParallelism());
 /** Lines shown from the end of a step that passed. A failed step is shown in full. */
 const TAIL_LINES = 25;
-
-/** No delay can change their outcome, so they may use the CPU time that `test` leaves. */
-const SIMULATIONS = RUNS.filter(({ lane }) => lane === "simulation").map(({ name }) => name);
+/** The width of the first column of the table, which fits the step of a kept seed. */
+const NAME_COLUMNS = 52;
+const KEPT_SEEDS = readSeeds(ROOT);
 
 /** The only suites that CI repeats, and only if all their failures are `LongResult.timedOut`. */
 const REPEATED_AFTER_TIME_OUT: Readonly<Partial<Record<string, string>>> = {
@@ -42,41 +49,34 @@ export interface StepResult {
   readonly repeats: number;
 }
 
-/**
- * The seed is the hash of the committed `src`. A failed run can be repeated, and a commit that only
- * repairs a test or a page is judged by the same sample.
- */
-function seedOfSource(): number {
-  const git = spawnSync("git", ["rev-parse", "HEAD:src"], { cwd: ROOT, encoding: "utf8" });
-  return git.status === 0 ? Number.parseInt(git.stdout.slice(0, 8), 16) : 1;
+/** The steps of a run that names none. They do not depend on the seed of the run. */
+export function stepsOf(seeds: readonly KeptSeed[]): string[] {
+  const suites = RUNS.filter(({ ci }) => ci === "always").map(({ name }) => name);
+  const fixed = seeds.filter(({ state }) => state === "fixed").map(({ run }) => run);
+  return ["check", "test", ...suites, ...fixed];
 }
 
-/** The steps of a run that names none: all, but only half of the suites that alternate. */
-export function stepsOf(seed: number): string[] {
-  const turn = seed % 2 === 0 ? "even seeds" : "odd seeds";
-  const runs = RUNS.filter(({ ci }) => ci === "always" || ci === turn);
-  return ["check", "test", ...runs.map(({ name }) => name)];
-}
-
-function commandOf(step: string, seed: string): string[] {
+function commandOf(step: string, seed: number): string[] {
   if (step === "check") return ["npm", "run", "check"];
-  if (step === "test") return ["npm", "test", "--", "--all", "--sample", seed, "--times"];
-  const args = [...step.split(" "), "--seed", seed, "--size", "ci"];
-  return [process.execPath, "scripts/test/long.ts", ...args];
+  if (step === "test") return ["npm", "test", "--", "--all", "--times"];
+  const isSuite = RUNS.some(({ name }) => name === step);
+  return commandOfRun(isSuite ? sampleOf(step, seed) : step);
 }
 
-async function runStep(name: string, seed: string, isLowPriority: boolean): Promise<StepResult> {
+async function runStep(name: string, seed: number, isLowPriority: boolean): Promise<StepResult> {
   const result = await runJob({
     command: commandOf(name, seed),
     cwd: ROOT,
     timeoutMs: name === "test" || isLowPriority ? TEST_TIMEOUT_MS : SUITE_TIMEOUT_MS,
     isLowPriority,
   });
-  const { passed, failed, output } = countResults(result);
+  const { passed, failed: reported, output } = countResults(result);
+  const isExpected = failuresOf(name, seed, result).every((each) => isKnown(each, KEPT_SEEDS));
+  const failed = isExpected ? 0 : reported;
   const { wallSeconds, cpuSeconds } = result;
   const times = `${wallSeconds.toFixed(0)} s, CPU ${cpuSeconds.toFixed(0)} s`;
   console.log(`== ${name}: ${failed === 0 ? "ok" : "FAILED"} (${times})`);
-  console.log(failed === 0 ? output.split("\n").slice(-TAIL_LINES).join("\n") : output);
+  console.log(reported === 0 ? output.split("\n").slice(-TAIL_LINES).join("\n") : output);
   const hasTimedOut = result.exitCode === EXIT_TIMED_OUT;
   const repeats = Number(/^(\d+) repeated$/m.exec(output)?.[1] ?? 0);
   return { name, passed, failed, wallSeconds, cpuSeconds, hasTimedOut, repeats };
@@ -117,7 +117,7 @@ export async function runSteps(
 
 function printRow(name: string, cells: readonly (string | number)[]): void {
   const texts = cells.map((cell) => (typeof cell === "number" ? cell.toFixed(0) : cell));
-  console.log(name.padEnd(26) + texts.map((text) => text.padStart(8)).join(""));
+  console.log(name.padEnd(NAME_COLUMNS) + texts.map((text) => text.padStart(8)).join(""));
 }
 
 async function main(): Promise<number> {
@@ -127,9 +127,9 @@ async function main(): Promise<number> {
     skip: { type: "string", multiple: true },
   } as const;
   const { values, positionals } = parseArgs({ options, allowPositionals: true });
-  const seed = values.seed ?? String(seedOfSource());
-  const all = [...new Set([...stepsOf(0), ...stepsOf(1)])];
-  const chosen = positionals.length > 0 ? positionals : stepsOf(Number(seed));
+  const seed = Number(values.seed ?? SEED);
+  const all = stepsOf(KEPT_SEEDS);
+  const chosen = positionals.length > 0 ? positionals : all;
   const names = chosen.filter((name) => values.skip?.includes(name) !== true);
   const jobs = Number(values.jobs ?? JOBS);
   if (!(jobs >= 1) || names.some((name) => !all.includes(name))) {
@@ -147,6 +147,9 @@ async function main(): Promise<number> {
   const total = (field: "cpuSeconds" | "passed" | "failed" | "repeats"): number =>
     results.reduce((sum, result) => sum + result[field], 0);
   printRow(`total, seed ${seed}`, [process.uptime(), total("cpuSeconds")]);
+  for (const { run, state, reason } of KEPT_SEEDS) {
+    if (state === "open") console.log(`open seed: ${run}: ${reason}`);
+  }
   console.log(`${total("repeats")} repeated`);
   console.log(`${total("passed")} passed, ${total("failed")} failed`);
   return total("failed") === 0 ? 0 : 1;

@@ -15,8 +15,10 @@ export interface Run {
   readonly minutes: number;
 }
 
-/** The seed of the qualification. It is fixed, so that a run after a fix meets the same case. */
+/** The seed of CI and of the qualification. Never change it to avoid a failure (ADR 0091). */
 export const SEED = 1;
+/** Every seed is below this number. */
+export const SEED_MAX = 2 ** 32;
 
 function runOf(name: string, { ci, release }: Variant, needs: readonly Need[] = []): Run {
   const [size, ...amount] = release.size.split(" ") as [LongSize, ...string[]];
@@ -31,6 +33,9 @@ export const RUNS: readonly Run[] = Object.entries(SUITES).flatMap(([name, suite
     runOf(`${name} ${option}`, variant, suite.needs),
   ),
 ]);
+
+/** The names of the runs in virtual time. No delay can change their outcome. */
+export const SIMULATIONS = RUNS.filter(({ lane }) => lane === "simulation").map(({ name }) => name);
 
 /** What `npm run long` starts for a command line. */
 export interface Invocation {

@@ -5,7 +5,7 @@
 import { randomInt } from "node:crypto";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
-import { invocationOf } from "./long-runs.ts";
+import { invocationOf, SEED_MAX } from "./long-runs.ts";
 import { GROUPS, type LongSize, SUITES, type Variant } from "./suites.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
@@ -13,7 +13,6 @@ const ROOT = path.join(import.meta.dirname, "..", "..");
 process.env["NODE_COMPILE_CACHE"] ??= path.join(ROOT, "node_modules", ".cache", "skein");
 /** The exit code of a suite whose failures were all time-outs: EX_TEMPFAIL of sysexits.h. */
 export const EXIT_TIMED_OUT = 75;
-const SEED_MAX = 2 ** 32;
 /** These suites measure time or memory, so their servers do not overwrite returned buffers. */
 const MEASURING_GROUPS: readonly (keyof typeof GROUPS)[] = ["Hostile callers", "Resources"];
 

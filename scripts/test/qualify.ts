@@ -1,7 +1,7 @@
 /**
  * `npm run qualify`: runs the long suites that have no row in test/RESULTS.md yet, and adds their
- * rows. `npm run qualify -- SUITE...` runs these suites, also if they have a row.
- * With `--smallest`, they run at the size `ci`. See docs/internals/releasing.md.
+ * rows. Then it sweeps fresh seeds. `npm run qualify -- SUITE...` runs only these suites, also if
+ * they have a row. With `--smallest`, they run at the size `ci`. See docs/internals/releasing.md.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
@@ -13,11 +13,14 @@ import { mapConcurrently, runJob } from "./job.ts";
 import { type Run, RUNS, SEED } from "./long-runs.ts";
 import { objections, readResults, RESULTS_FILE, rowsOf, withRow } from "./results.ts";
 import type { Lane } from "./suites.ts";
+import { sweep, SWEPT_SUITES } from "./sweep.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const LOG_DIR = ".cache/qualify";
 /** Suites at a time in the lane `shared`. They wait for about a third of their time. */
 const SHARED_JOBS = 3;
+/** Enough for several samples of each simulation on two cores. */
+const SWEEP_MINUTES = 30;
 /** A simulation must fit its limit. The other limits only guard against hangs. */
 const TIMEOUT_MINUTES: Readonly<Record<Lane, number>> = {
   soak: 80,
@@ -119,9 +122,12 @@ async function main(args: string[]): Promise<number> {
   mkdirSync(path.join(ROOT, LOG_DIR), { recursive: true });
   if (names.length === 0) installPrograms();
   await runLanes(runs, (run) => qualify(run, commit));
+  // The sweep comes last, because it may change a tracked file.
+  const suites = names.length === 0 ? SWEPT_SUITES : [];
+  const found = await sweep({ root: ROOT, suites, minutes: SWEEP_MINUTES });
   const problems = objections(readResults(ROOT), names.length === 0 ? RUNS : runs);
   for (const problem of problems) console.log(problem);
-  return problems.length === 0 ? 0 : 1;
+  return problems.length === 0 && found.length === 0 ? 0 : 1;
 }
 
 if (import.meta.main) {

@@ -47,11 +47,8 @@ export interface Variant {
   readonly options?: string;
   /** The servers get two I/O threads on any machine, unless `ETCD_IO_THREADS` is set. */
   readonly hasIoThreads?: true;
-  /**
-   * When CI runs it, at the size `ci`. Running with every second seed keeps CI short. Never choose
-   * that for a suite that looks for lost writes or missing permissions.
-   */
-  readonly ci: "always" | "even seeds" | "odd seeds" | "never";
+  /** Whether CI runs it, at the size `ci`. The nightly workflow runs it in either case. */
+  readonly ci: "always" | "never";
   /** How `npm run qualify` runs it. */
   readonly release: {
     /** The size, and then any options that set it more exactly. */
@@ -80,7 +77,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/flags/suite.ts",
     needs: ["oracles"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "etcd-suites": {
@@ -105,7 +102,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Other projects' tests and clients",
     module: "test/compat/clients/suite.ts",
     needs: ["oracles", "Go", "Java"],
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "full", lane: "shared", minutes: 11 },
   },
   "cluster-sim": {
@@ -120,7 +117,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         proves: "the guarantees hold with observers, automatic promotion and demotions",
         module: "test/sim/cluster/simulation/learner-suite.ts",
         options: "--from N --to M",
-        ci: "odd seeds",
+        ci: "always",
         release: { size: "full --to 61", lane: "simulation", minutes: 2 },
       },
       "--priorities": {
@@ -160,7 +157,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/undo/suite.ts",
     options: "--only PATTERN",
     needs: ["oracles"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci --only .", lane: "shared", minutes: 2 },
   },
   "kubernetes-storage": {
@@ -187,7 +184,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/readers/suite.ts",
     options: "--only NAME --count N",
     needs: ["oracles"],
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   nodes: {
@@ -203,7 +200,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/multiraft/suite.ts",
     options: "--from N --to M",
-    ci: "even seeds",
+    ci: "always",
     release: { size: "full --to 81", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
@@ -220,7 +217,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/federation/suite.ts",
     options: "--from N --to M",
-    ci: "even seeds",
+    ci: "always",
     release: { size: "full --to 51", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
@@ -271,7 +268,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/shards/damage/suite.ts",
     options: "--from N --to M",
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "full --to 21", lane: "simulation", minutes: 5 },
   },
   "shard-events": {
@@ -367,7 +364,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/backup/suite.ts",
     options: "--only PATTERN",
     needs: ["oracles", "micromamba"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci --only .", lane: "shared", minutes: 8 },
     variants: {
       "--etcd": {
@@ -393,14 +390,14 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/campaign/suite.ts",
     options: "--members N",
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "ci --replacements 1", lane: "shared", minutes: 3 },
   },
   fairness: {
     proves: "huge lists, stalled readers and compaction do not delay other clients",
     group: "Hostile callers",
     module: "test/integration/fairness/suite.ts",
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 2 },
   },
   abuse: {
@@ -424,7 +421,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/hosts/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "namespaces"],
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   docs: {
@@ -442,7 +439,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/deploy/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "micromamba", "namespaces"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "full", lane: "shared", minutes: 17 },
   },
   "chart-features": {
@@ -484,7 +481,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/handover/suite.ts",
     needs: ["oracles"],
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 2 },
   },
   crash: {
@@ -501,7 +498,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/cluster/suite.ts",
     needs: ["oracles"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
     variants: {
       "--slow-wal": {
@@ -534,7 +531,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/ctl/suite.ts",
     needs: ["oracles"],
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   differential: {
@@ -560,12 +557,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
       },
       "--proxy": {
         proves: "the answers are the same through skein grpc-proxy",
-        ci: "odd seeds",
+        ci: "always",
         release: { size: "ci", lane: "shared", minutes: 1 },
       },
       "--shards 4": {
         proves: "the answers are the same from a member with four shards",
-        ci: "even seeds",
+        ci: "always",
         release: { size: "ci", lane: "shared", minutes: 1 },
       },
     },
@@ -702,7 +699,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Raft core",
     module: "test/sim/raft/suite.ts",
     options: "--from N --to M: these seeds",
-    ci: "even seeds",
+    ci: "always",
     release: { size: "full --to 601", lane: "simulation", minutes: 6 },
     variants: {
       "--mutants": {
@@ -719,7 +716,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/snapshot/suite.ts",
     needs: ["oracles"],
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   recover: {
@@ -754,7 +751,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/bolt/suite.ts",
     needs: ["oracles"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "file-size": {
@@ -821,7 +818,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/h2spec/suite.ts",
     needs: ["oracles"],
     hasIoThreads: true,
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "full", lane: "alone", minutes: 1 },
   },
   errors: {
@@ -829,7 +826,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/errors/suite.ts",
     needs: ["oracles"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   "early-ends": {
@@ -838,7 +835,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/errors/early-ends/suite.ts",
     options: "--only NAME",
     needs: ["oracles"],
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "full", lane: "shared", minutes: 6 },
   },
   lease: {
@@ -903,21 +900,21 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/utl/suite.ts",
     needs: ["oracles"],
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "bit-flip-sim": {
     proves: "every byte of a small log and a small database changed, every length cut",
     group: "Disk simulations",
     module: "test/sim/flip/suite.ts",
-    ci: "odd seeds",
+    ci: "always",
     release: { size: "ci", lane: "simulation", minutes: 1 },
   },
   "disk-error-sim": {
     proves: "no space, I/O errors and read-only at every call of a disk; slow syncs",
     group: "Disk simulations",
     module: "test/sim/faults/suite.ts",
-    ci: "even seeds",
+    ci: "always",
     release: { size: "ci", lane: "simulation", minutes: 1 },
   },
   "kubernetes-objects": {

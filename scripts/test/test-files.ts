@@ -32,9 +32,6 @@ export const QUICK_FILES: readonly string[] = [
   "sim/watch/watch",
 ].map((name) => `test/${name}.test.ts`);
 
-/** The tests with real servers, of which CI runs a sample. Two basic ones always run. */
-const SAMPLED = /^test\/(compat|integration)\/(?!(server|skeinctl)\.test)/;
-
 /** A file runs alone if its text matches one of these. */
 const NEEDS_OWN_PROCESS = [
   // It waits for real sockets, threads or processes, and the loading of other files would delay it.
@@ -60,10 +57,10 @@ export function findTests(patterns: readonly string[], wantsAll = false): string
     .filter(isWanted);
 }
 
-/** Leaves out a third of the files with real servers. The next two seeds keep those files. */
-export function sampleTests(files: readonly string[], seed: number): string[] {
-  let turn = seed;
-  return files.filter((file) => isQuick(file) || !SAMPLED.test(file) || turn++ % 3 !== 0);
+/** Whether `file` tests random inputs, and must pass with any value of the variable `SEED`. */
+export function isPropertyTest(file: string): boolean {
+  if (file.endsWith(".property.test.ts")) return true;
+  return /^import \{ fc \}/m.test(readFileSync(path.join(ROOT, file), "utf8"));
 }
 
 function isQuick(file: string): boolean {

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { withTempDir } from "../../test/integration/program.ts";
 import { countResults, type JobResult } from "./job.ts";
-import { findTests, groupByProcess, QUICK_FILES, sampleTests } from "./test-files.ts";
+import { findTests, groupByProcess, isPropertyTest, QUICK_FILES } from "./test-files.ts";
 import { runTestFiles } from "./test.ts";
 
 const HANG_GUARD_MS = 60_000;
@@ -108,11 +108,8 @@ test("the colour setting of a terminal does not reach a test's children", async 
   assert.deepEqual(counts(result), [1, 0]);
 });
 
-test("of three consecutive samples, all have each fast test file, and two each slow one", () => {
-  const all = findTests([], true);
-  const slow = /^test\/(compat|integration)\/(?!(kill|member|server|skeinctl)\.test)/;
-  const runs = [7, 8, 9].flatMap((seed) => sampleTests(all, seed));
-  for (const file of all) {
-    assert.equal(runs.filter((each) => each === file).length, slow.test(file) ? 2 : 3, file);
-  }
+test("a property test is recognised by its name, or by its use of fast-check", () => {
+  assert.ok(isPropertyTest("src/raft/quorum/quorum.property.test.ts"));
+  assert.ok(isPropertyTest("src/base/crc32c.test.ts"));
+  assert.ok(!isPropertyTest("scripts/test/test.test.ts"));
 });

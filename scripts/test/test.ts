@@ -3,14 +3,15 @@
  * last line is `N passed, N failed`.
  *
  * - `PATTERN…` runs the files whose path contains a pattern, at full size or with `--quick`.
- * - `--sample SEED` leaves out a third of the files with real servers.
+ * - `--properties` runs only the property tests, at full size.
+ * - `--seed N` replaces the constant seeds of the tests, as the variable `SEED` does.
  * - `--times` lists the processes that used the most CPU time.
  */
 import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { countResults, type JobResult, mapConcurrently, runJob } from "./job.ts";
-import { areaOf, findTests, groupByProcess, sampleTests } from "./test-files.ts";
+import { areaOf, findTests, groupByProcess, isPropertyTest } from "./test-files.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // The cache saves compiling the same modules in each process.
@@ -75,7 +76,8 @@ async function runGroup(group: readonly string[], isQuick: boolean): Promise<Fin
   const result = await runTestFiles(group);
   const { passed, failed, output } = countResults(result);
   const skips = output.match(/^SKIPPED .*/gm) ?? [];
-  const replay = `npm test -- ${isQuick ? "--quick " : ""}${group.join(" ")}`;
+  const seed = process.env["SEED"] === undefined ? "" : `--seed ${process.env["SEED"]} `;
+  const replay = `npm test -- ${seed}${isQuick ? "--quick " : ""}${group.join(" ")}`;
   if (failed > 0) print(`\nFAILED ${replay}\n${output}\n`);
   else for (const line of skips) print(line);
   const { cpuSeconds } = result;
@@ -122,14 +124,17 @@ async function main(args: readonly string[]): Promise<number> {
   const options = {
     all: { type: "boolean" },
     quick: { type: "boolean" },
-    sample: { type: "string" },
+    properties: { type: "boolean" },
+    seed: { type: "string" },
     times: { type: "boolean" },
   } as const;
   const { values, positionals: patterns } = parseArgs({ args, options, allowPositionals: true });
-  const isQuick = values.quick ?? (patterns.length === 0 && values.all !== true);
+  const wantsAll = values.all ?? values.properties ?? false;
+  const isQuick = values.quick ?? (patterns.length === 0 && !wantsAll);
   process.env["SKEIN_TEST_TIER"] = isQuick ? "quick" : "full";
-  const found = findTests(patterns, values.all);
-  const files = values.sample === undefined ? found : sampleTests(found, Number(values.sample));
+  if (values.seed !== undefined) process.env["SEED"] = values.seed;
+  const found = findTests(patterns, wantsAll);
+  const files = values.properties ? found.filter(isPropertyTest) : found;
   console.log(
     `Running ${files.length} test files ${isQuick ? "in the quick tier" : "at full size"}.`,
   );

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "./testing/fast-check.ts";
 import { appendBytes, ChunkQueue, SMALL_CHUNK_BYTES } from "./chunk-queue.ts";
 
 test("a queue returns the bytes in order, whatever the sizes of its chunks", () => {

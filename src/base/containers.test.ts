@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "./testing/fast-check.ts";
 import { Heap } from "./heap.ts";
 import { Prng } from "./prng.ts";
 import { Queue } from "./queue.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "./testing/fast-check.ts";
 import type * as Crc from "./crc32c.ts";
 import { crc32c, crc32cCombine, crc32cOfView, crc32cUpdate } from "./crc32c.ts";
 import { utf8 } from "./testing/bytes.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../base/testing/fast-check.ts";
 import { kubernetesYaml, shownYaml } from "./yaml.ts";
 import { holdsSecret, kubernetesObject } from "./recognize.ts";
 import { field, json as resource, pod, secret, stored } from "./testing/objects.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../base/testing/fast-check.ts";
 import { nodeCrypto } from "../platform/node/crypto.ts";
 import * as rig from "../storage/restore/testing/rig.ts";
 import { ToolError } from "../base/terminal/exit.ts";

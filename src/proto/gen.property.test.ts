@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../base/testing/fast-check.ts";
 import { FULL_TIER, sized } from "../base/testing/tier.ts";
 import { messageOf } from "./testing/arbitrary.ts";
 import { viaBufbuild, viaProtobufjs } from "./testing/libraries.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../base/testing/fast-check.ts";
 import { VirtualClock } from "../sim/world/clock.ts";
 import { CallTable, slotOf } from "./call-table.ts";
 import { Call } from "./call.ts";

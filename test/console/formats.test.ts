@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../src/base/testing/fast-check.ts";
 import { escaped, fromHex, fromText, toHex, unescaped } from "../../console/src/lib/bytes.ts";
 import { indentJson } from "../../console/src/lib/formats.ts";
 import { increase, parseMetrics, quantile } from "../../src/base/metrics/scrape.ts";

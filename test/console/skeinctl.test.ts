@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { type IncomingMessage, request } from "node:http";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../src/base/testing/fast-check.ts";
 import { testCluster } from "../../src/embed/testing.ts";
 import { summarizeRequest } from "../../src/rpc/audit/summaries.ts";
 import { METHODS } from "../../src/rpc/methods.ts";

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import fc from "fast-check";
+import { fc } from "../../src/base/testing/fast-check.ts";
 import { isWaiter, waitQueues } from "../../console/src/lib/wait-queues.ts";
 import { type Client, Election, Mutex, ReadWriteLock, Semaphore } from "../../src/client/index.ts";
 import { scenario } from "../sim/client/scenario.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { EtcdError, GrpcCode } from "../errors.ts";
 import { KeyScan, type ScanOptions } from "./scan.ts";
 import type { RangeResult } from "../types.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 import type { LogStart } from "./recent-log.ts";
 import { TermHistory } from "./term-history.ts";

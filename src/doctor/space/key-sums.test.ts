@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { crc32c } from "../../base/crc32c.ts";
 import { KeySums } from "./key-sums.ts";
 

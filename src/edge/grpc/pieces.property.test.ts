@@ -7,7 +7,7 @@ import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
 import { ServerRig } from "../testing/rig.ts";
 import { PATHS } from "../testing/stub-service.ts";
 
-const seed = Number(process.env["PIECES_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const seed = Number(process.env["SEED"] ?? 1);
 
 /** A request as a client might send it, with the frames that are still to be sent. */
 interface Sending {

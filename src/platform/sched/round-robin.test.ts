@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { RoundRobin } from "./round-robin.ts";
 
 test("clients take turns, so do the connections of each, and a connection keeps its order", () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { parse } from "yaml";
 import { PIECE_CHARACTERS } from "../common/pieces.ts";
 import { type Document, render } from "./format.ts";

@@ -1,5 +1,5 @@
 /** Random messages of any model, as fast-check arbitraries. */
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { blank, type Field, type Message, type Plain } from "./model.ts";
 
 /** Levels of nested messages that are made. */

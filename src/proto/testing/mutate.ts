@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 
 /** One damage: a byte flipped in a bit, set, dropped, inserted, or the message cut there. */
 export interface Damage {

@@ -8,7 +8,7 @@ import { ProgressTracker } from "../tracker/tracker.ts";
 import { type Changed, Changer } from "./changer.ts";
 import { restore } from "./restore.ts";
 
-const seed = Number(process.env["CONFCHANGE_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const seed = Number(process.env["SEED"] ?? 1);
 const rounds = Number(process.env["CONFCHANGE_ROUNDS"] ?? sized({ quick: 300, full: 2_000 }));
 const LIMITS = { inflightMax: 10, inflightBytesMax: 0 };
 const LAST_INDEX = 10;

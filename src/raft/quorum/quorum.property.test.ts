@@ -7,7 +7,7 @@ import { JointConfig } from "./joint.ts";
 import { MajorityConfig } from "./majority.ts";
 import { VoteResult } from "./vote-result.ts";
 
-const seed = Number(process.env["QUORUM_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const seed = Number(process.env["SEED"] ?? 1);
 const cases = Number(process.env["QUORUM_CASES"] ?? sized({ quick: 2000, full: 20_000 }));
 const VOTERS_MAX = 9;
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { Inflights } from "./inflights.ts";
 
 test("the window is a list with limits, however often it wraps around", () => {

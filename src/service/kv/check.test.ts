@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { utf8 } from "../../base/testing/bytes.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import {

@@ -4,7 +4,7 @@ import { utf8 } from "../../base/testing/bytes.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { Quota } from "../../state/apply/quota.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import {

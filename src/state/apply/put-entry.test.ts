@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { createPutRequest, encodePutRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { ByteWriter } from "../../base/byte-writer.ts";

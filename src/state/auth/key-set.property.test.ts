@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { KeySet } from "./key-set.ts";
 import { isValidRange, type KeyRange } from "./permissions.ts";
 

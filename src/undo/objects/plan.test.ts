@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { FULL_TIER } from "../../base/testing/tier.ts";
 import { clusterHistory, deletedObjects } from "../past.ts";
 import { folderRange } from "../../remote-store/store.ts";

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { sized } from "../../base/testing/tier.ts";
 import { H2Connection } from "./connection.ts";
 import { encodeConstantBlock } from "./hpack/encoder.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../base/testing/fast-check.ts";
 import { COPIED_BYTES_MAX } from "./chunked-body.ts";
 import type { Head } from "./head.ts";
 import { type MessageHandler, Http1Reader } from "./message-reader.ts";

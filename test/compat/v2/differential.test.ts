@@ -8,7 +8,7 @@ import { skeinProgram } from "../ctl/servers.ts";
 import { DEBIAN_VERSION, needOracle } from "../oracles/oracles.ts";
 import { begin, send, startProxy, startV2Member, type V2Answer } from "./servers.ts";
 
-const SEED = Number(process.env["SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env["SEED"] ?? 1);
 const PROGRAMS = Number(process.env["PROGRAMS"] ?? 3);
 const STEPS = 60;
 /** None is a prefix of another: etcd's history would report the removal of `a` to `a-b`. */

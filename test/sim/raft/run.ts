@@ -6,9 +6,10 @@ import { allFaults } from "../../../src/sim/workload/all-faults.ts";
 import { type Fault, LATE_MS_MAX } from "../../../src/sim/workload/nemeses.ts";
 import { every, merge, type Timeline } from "../../../src/sim/workload/timeline.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
+import { catchUpMs } from "./catch-up.ts";
 import { ClientPool } from "./client-pool.ts";
 import { callAsDriver, DRIVER_CALLS } from "./driver-calls.ts";
-import { Group, ROUND_TRIP_MS_MAX } from "./group.ts";
+import { Group } from "./group.ts";
 import { History } from "./history.ts";
 import { SafetyChecker } from "./safety-checker.ts";
 import type { Member } from "./member.ts";
@@ -16,7 +17,7 @@ import { Operator } from "./operator.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
 import { Violation, type ViolationKind } from "../seeds/violation.ts";
-import { drawTuning, TINY_MESSAGE_BYTES, type Tuning } from "./tuning.ts";
+import { drawTuning, type Tuning } from "./tuning.ts";
 
 /** The time of faults lasts until all of these are reached. */
 const TROUBLE_MS = 60_000;
@@ -190,7 +191,8 @@ class Run {
   #converge(pools: readonly ClientPool[]): void {
     const { electionTicks, tickMs } = this.#tuning;
     const electionsMs = CONVERGENCE_TIMEOUTS * electionTicks * tickMs;
-    const limitMs = electionsMs + this.#backlogMs() + this.#catchUpMs();
+    const logs = this.#group.machines.flatMap(({ running }) => running?.node.core.log ?? []);
+    const limitMs = electionsMs + this.#backlogMs() + catchUpMs(this.#tuning, logs);
     const startMs = this.#clock.monotonicMs();
     this.#settle(pools, limitMs, "after the last fault");
     this.#tally.count("ms to converge", Math.round(this.#clock.monotonicMs() - startMs));
@@ -222,20 +224,6 @@ class Run {
     const last = Math.max(...indexes.map(([index]) => index!));
     const applied = Math.min(...indexes.map(([, index]) => index!));
     return (last - applied) * this.#tuning.applyMs;
-  }
-
-  /** With tiny messages, the time in ms for the round trips that the longest lag needs; else 0. */
-  #catchUpMs(): number {
-    const { bytesPerMessageMax, inflightMessagesMax, iterationMs } = this.#tuning;
-    if (bytesPerMessageMax > TINY_MESSAGE_BYTES) return 0;
-    const logs = this.#group.machines.flatMap(({ running }) => running?.node.core.log ?? []);
-    let lag = 0;
-    for (const sender of logs) {
-      // A member that is further behind gets a snapshot, in one message.
-      const receivers = logs.filter((log) => log.lastIndex() + 1 >= sender.firstIndex());
-      for (const { committed } of receivers) lag = Math.max(lag, sender.lastIndex() - committed);
-    }
-    return Math.ceil(lag / inflightMessagesMax) * (ROUND_TRIP_MS_MAX + 2 * iterationMs);
   }
 
   /**

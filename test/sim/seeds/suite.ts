@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import type { LongOptions, LongResult, LongSize } from "../../../scripts/test/long.ts";
 import { commandOf, minimise } from "./minimise.ts";
-import type { Plan, RunPlan } from "./plan.ts";
+import type { Outcome, Plan, RunPlan } from "./plan.ts";
 import { Tally } from "./tally.ts";
 import { EXIT_CODES, type ViolationKind } from "./violation.ts";
 import { type Done, type Job, WORKER_FLAGS } from "./worker.ts";
@@ -75,7 +75,11 @@ export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<
   const isDone = (done: Done): boolean => {
     tally.add(done.outcome.counts);
     if (done.outcome.wrong === null) passed += 1;
-    else failures.push(done);
+    else {
+      failures.push(done);
+      // A run that is interrupted must have printed its failures.
+      console.log(failureLine(done.plan.seed, done.outcome));
+    }
     const count = passed + failures.length;
     if (count % TOLD_EVERY === 0) {
       const failed = failures.map(({ plan }) => plan.seed).join(", ") || "none";
@@ -86,7 +90,7 @@ export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<
   await workOff(suite.worker, range, isDone);
   const needsCoverage = range.to - range.from >= Math.max(suite.seeds.ci, COVERAGE_SEEDS_MIN);
   const isCovered = (): boolean => missingIn(suite, tally).length === 0;
-  if (needsCoverage && failures.length === 0 && !isCovered()) {
+  if (needsCoverage && failures.length < FAILURES_MAX && !isCovered()) {
     const extra = { ...range, from: range.to, to: range.to + EXTRA_SEEDS_MAX };
     await workOff(suite.worker, extra, (done) => isDone(done) || isCovered());
   }
@@ -105,10 +109,16 @@ function missingIn({ faults, happenings }: SeedSuite, { counts }: Tally): readon
   return [...faults, ...happenings].filter((what) => (counts.get(what) ?? 0) === 0);
 }
 
-/** Prints a failure and a command that repeats it, reduced as far as possible. */
+/** The report of a failed seed, which scripts/test/kept-seeds.ts parses. */
+export function failureLine(
+  seed: number,
+  { wrong, atMs, message }: Pick<Outcome, "wrong" | "atMs" | "message">,
+): string {
+  return `FAILED seed ${seed}: ${wrong} at ${(atMs / 1000).toFixed(1)} s: ${message}`;
+}
+
+/** Prints a command that repeats a failure, reduced as far as possible. */
 async function tell({ name, runPlan, faults }: SeedSuite, { plan, outcome }: Done): Promise<void> {
-  const { wrong, message, atMs } = outcome;
-  console.log(`FAILED seed ${plan.seed}: ${wrong} at ${(atMs / 1000).toFixed(1)} s: ${message}`);
   const smallest = await minimise(runPlan, { plan, outcome }, new Set(faults));
   console.log(`  again: ${commandOf(name, smallest)}`);
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../src/base/testing/fast-check.ts";
 import * as pb from "../../../src/proto/gen/shardpb.ts";
 import { messageOf } from "../../../src/proto/testing/arbitrary.ts";
 import { loadCodecs, parseSchema } from "../../../src/proto/testing/model.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../base/testing/fast-check.ts";
 import { ringMemory, RingReader, RingWriter } from "./ring.ts";
 
 test("records come out as they went in, and a refused writer learns of the space", () => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import fc from "fast-check";
+import { fc } from "../../../base/testing/fast-check.ts";
 import { HpackDecoder } from "./decoder.ts";
 import { type FieldInput, HeaderTemplate, HpackEncoder } from "./encoder.ts";
 
