@@ -1,8 +1,8 @@
 // A certificate as Go sees it (RFC 5280 §4.1).
 
-import type { KeyObject, X509Certificate } from "node:crypto";
+import { createHash, type KeyObject, type X509Certificate } from "node:crypto";
 import { isSecureAlgorithm, type KeyAbilities, readKeyAbilities } from "./algorithms.ts";
-import { check, Der, Tag } from "./der.ts";
+import { check, Der, encodeDer, Tag } from "./der.ts";
 import { type Extensions, readExtensions } from "./extensions.ts";
 
 /** A certificate that both OpenSSL and Go can parse. That alone is no reason to trust it. */
@@ -20,6 +20,8 @@ export interface Certificate extends Readonly<Extensions> {
   readonly notAfterMs: number;
   /** The encoded public key. */
   readonly keyInfo: Buffer;
+  /** The SHA-256 of the whole SubjectPublicKeyInfo, in hexadecimal. */
+  readonly keyHash: string;
   /** Null if the key has an algorithm that Go cannot use. */
   readonly key: (KeyAbilities & { readonly object: KeyObject }) | null;
   /** Whether Go accepts the algorithm of the issuer's signature. */
@@ -60,6 +62,7 @@ export function readCertificate(x509: X509Certificate): Certificate {
     notBeforeMs: readTimeMs(validity.next()),
     notAfterMs: readTimeMs(validity.next()),
     keyInfo: keyInfo.bytes,
+    keyHash: createHash("sha256").update(encodeDer(Tag.sequence, keyInfo.bytes)).digest("hex"),
     key: abilities && { ...abilities, object: x509.publicKey },
     hasSecureSignature: isSecureAlgorithm(algorithm),
   };

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
-import { generateKeyPairSync, type KeyObject, sign } from "node:crypto";
+import { generateKeyPairSync, hash, type KeyObject, sign } from "node:crypto";
 import { test } from "node:test";
 import type { Certificate } from "./certificate.ts";
 import { Tag } from "./der.ts";
+import { DISTRUSTED_KEYS } from "./distrusted-keys.ts";
 import { parseCertificate } from "./pem.ts";
 import { element, integer, oid, sequence } from "./testing/asn1.ts";
 import {
@@ -246,4 +247,21 @@ test("a search considers at most 100 different issuers", () => {
   );
   assert.equal(verdict([MIDDLE], [...decoys.slice(1), ROOT, ROOT, LEAF]), "trusted");
   assert.match(verdict([MIDDLE], [...decoys, ROOT]), /attempts limit/u);
+});
+
+test("a key's hash covers its whole SubjectPublicKeyInfo, as in the lists of Go and Node", () => {
+  const keyInfo = ROOT.x509.publicKey.export({ type: "spki", format: "der" });
+  assert.equal(ROOT.keyHash, hash("sha256", keyInfo));
+});
+
+test("a path with a distrusted key is refused, and other paths still count", () => {
+  for (const keyHash of DISTRUSTED_KEYS) {
+    const leaf = { ...LEAF, keyHash };
+    assert.match(verdict([leaf, MIDDLE]), /compromised/u);
+    assert.match(verdict([leaf], [leaf]), /compromised/u);
+    assert.match(verdict([LEAF, { ...MIDDLE, keyHash }]), /compromised/u);
+    assert.match(verdict([LEAF, MIDDLE], [{ ...ROOT, keyHash }]), /compromised/u);
+    const roots = [{ ...issue("other", "other"), keyHash }, ROOT];
+    assert.equal(verdict([LEAF, issue("middle", "other"), MIDDLE], roots), "trusted");
+  }
 });

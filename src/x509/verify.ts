@@ -4,6 +4,7 @@
 // Invariant: a chain that Go rejects for the same roots, usage and time is rejected.
 
 import type { Certificate } from "./certificate.ts";
+import { DISTRUSTED_KEYS } from "./distrusted-keys.ts";
 import { countNames, forbiddenName } from "./names.ts";
 import { hasValidPolicies } from "./policies.ts";
 
@@ -123,6 +124,9 @@ function pathProblem(path: Path, { usage }: Trust): string | null {
     listed.length === 0 || listed.includes(ANY_USAGE) || listed.includes(USAGES[usage]);
   if (!path.every(allowsUsage)) return "certificate specifies an incompatible key usage";
   if (!hasValidPolicies(path)) return "no valid chains built: invalid policies";
+  if (path.some(({ keyHash }) => DISTRUSTED_KEYS.includes(keyHash))) {
+    return "no valid chains built (a CA's key is compromised; get a certificate from another CA)";
+  }
   let comparisons = 0;
   for (const [at, { nameConstraints }] of path.entries()) {
     if (nameConstraints === undefined) continue;
