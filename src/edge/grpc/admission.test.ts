@@ -3,8 +3,10 @@ import { test } from "node:test";
 import { FULL_TIER } from "../../base/testing/tier.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { H2Connection } from "../../wire/h2/connection.ts";
-import { data, headers } from "../../wire/h2/testing/raw-frames.ts";
+import { FrameType } from "../../wire/h2/frames.ts";
+import { data, headers, rstStream } from "../../wire/h2/testing/raw-frames.ts";
 import { Recorder, takeAll } from "../../wire/h2/testing/recorder.ts";
+import { ErrorCode } from "../../wire/h2/types.ts";
 import { grpcBlock, grpcMessage, type RawClient } from "../testing/raw-client.ts";
 import { ServerRig } from "../testing/rig.ts";
 import { PATHS } from "../testing/stub-service.ts";
@@ -99,6 +101,19 @@ test("an open stream keeps flowing when the windows of its connection shrink", (
     rig.settle();
   }
   assert.equal(rig.service.events.filter((event) => event.startsWith("message")).length, 2);
+});
+
+test("a request gets its extra credit once, however often its connection is throttled", () => {
+  const { rig } = newRig();
+  const client = stall(rig, 2);
+  for (const id of [5, 7, 9]) {
+    client.send(headers(id, grpcBlock(PATHS.range), false));
+    client.send(data(id, LARGE.subarray(0, 100), false));
+    client.send(rstStream(id, ErrorCode.cancel));
+    rig.run(200);
+  }
+  const updates = client.frames.filter(({ type }) => type === FrameType.windowUpdate);
+  assert.equal(updates.filter(({ streamId }) => streamId === 1).length, 1);
 });
 
 test("a closed connection releases its reservations at once", () => {

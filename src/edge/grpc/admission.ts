@@ -42,6 +42,8 @@ interface Upload {
   sharedBytes: number;
   /** Checks since the request was dispatched. */
   ageChecks: number;
+  /** True once its stream has the extra credit that makes up for a throttled window. */
+  isWidened: boolean;
 }
 
 /** The uploads of one connection. Invariant: each upload is in exactly one of the three sets. */
@@ -177,7 +179,7 @@ export class Admission {
     const sender = this.#senders.get(connection) ?? new Sender(connection);
     const { user, address } = this.#options.partyOf(call);
     const client = user ?? hostOf(address);
-    const upload = { call, sender, client, bytes, sharedBytes: 0, ageChecks: 0 };
+    const upload = { call, sender, client, bytes, sharedBytes: 0, ageChecks: 0, isWidened: false };
     this.#senders.set(connection, sender);
     this.#uploads.set(call, upload);
     if (this.#timer === null) this.#timer = this.#options.clock.startTimer(CHECK_MS, this.#check);
@@ -294,7 +296,11 @@ function setThrottled(sender: Sender, isThrottled: boolean): void {
 }
 
 /** Lets an admitted request continue at full speed on a throttled connection. */
-function restoreWindow({ sender, call }: Upload): void {
+function restoreWindow(upload: Upload): void {
+  // The stream keeps the credit when the throttling ends, so a second grant would add to it.
+  if (upload.isWidened) return;
+  upload.isWidened = true;
+  const { sender, call } = upload;
   const bytes = STREAM_WINDOW_BYTES - THROTTLED_WINDOW_BYTES;
   sender.connection.h2.widenStreamWindow(call.streamId, bytes);
 }
