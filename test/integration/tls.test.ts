@@ -87,6 +87,24 @@ test("auto-TLS reuses its certificate, and serves a separate HTTP URL", async (t
   assert.match(await run("curl", "--cacert", certFile, `${http.text}/health`), /"health":"true"/);
 });
 
+test("the CRL applies to separate gRPC and HTTP ports (GHSA-3wh4-j44w-pg92)", async (t) => {
+  const revoked = await ca.issue("revoked");
+  const crlFile = path.join(dir, "split.crl");
+  writeFileSync(crlFile, await ca.revoke(revoked));
+  const [grpc, http, metrics] = (await freePorts(3)).map((port) => https(port));
+  await start(t, {
+    clientTls: { ...MUTUAL, crlFile },
+    listenClientUrls: [grpc!],
+    listenClientHttpUrls: [http!],
+    listenMetricsUrls: [metrics!],
+  });
+  for (const { text } of [grpc!, http!, metrics!]) {
+    // curl succeeds with any HTTP status, so only the handshake decides.
+    await run("curl", ...ca.clientFlags(user), text);
+    await assert.rejects(run("curl", ...ca.clientFlags(revoked), text), Error, text);
+  }
+});
+
 test("TLS to a plaintext client or peer port fails, and the member serves on", async (t) => {
   const [port, peerPort] = await freePorts(2);
   const member = await start(t, {

@@ -222,6 +222,15 @@ describe("header bombs", () => {
     rig.connection.receive(headers(3, requestBlock(), true));
     assert.equal(rig.connection.liveStreams(), 1);
   });
+
+  test("a Trailer header stays one field, and counts against the limit (CVE-2026-78659)", () => {
+    const rig = server({ maxHeaderListBytes: 8192 });
+    const field = ["trailer", "a,".repeat(3000)] as const;
+    rig.connection.receive(headers(1, requestBlock(field), true));
+    assert.ok(rig.recorder.events[0]!.endsWith(`:authority=x,${field.join("=")} end`));
+    rig.connection.receive(headers(3, requestBlock(field, field), true));
+    assert.equal(verdict(rig.frames()), `rst:3:${ErrorCode.frameSizeError}`);
+  });
 });
 
 describe("readers that do not read", () => {
