@@ -3,7 +3,7 @@ import { spawn } from "node:child_process";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { waitFor } from "../../test/until.ts";
-import { spawnMember, untilHealthy } from "../servers.ts";
+import { isListening, spawnMember, untilHealthy } from "../servers.ts";
 import { type ClusterOptions, type HostedMember, withCluster } from "./cluster.ts";
 import { checkWrites, report } from "./endurance.ts";
 import { type Fault, rolesOf } from "./faults.ts";
@@ -45,7 +45,7 @@ export async function repeatOutages(options: ClusterOptions, plan: Plan): Promis
     stack.use(
       spawn(process.execPath, [START_FILE, "grpc-proxy", "start", ...args], { stdio: "ignore" }),
     );
-    await waitFor("the proxy", () => fetch(`http://${OWN_ADDRESS}/health`));
+    await waitFor("the proxy", () => isListening(OWN_ADDRESS));
     return await runRounds(members, [OWN_ADDRESS], plan);
   });
 }

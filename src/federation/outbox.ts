@@ -116,6 +116,8 @@ export class RequestOutbox {
       if (isDue && this.#local.propose(data, hasPriority) !== null) return;
       held.shift();
     }
+    // Without a leader, this member would not learn the results. Held requests can be sent back.
+    if (!this.#local.hasLeader()) return;
     const remote = held.size > 0 && now() >= this.#retryMs ? this.#links.current : undefined;
     if (remote === undefined || this.#context.state.isPrimary || writeError !== null) return;
     while (held.size > 0 && this.#inFlight < BATCHES_MAX) this.#send(remote);

@@ -125,9 +125,24 @@ for (const [isQueued, hadLeader, expected] of [
     clock.runFor(7000);
     proposer.expire();
     assert.equal(call.error, "");
-    cluster.hasLeader = true;
     clock.runFor(1);
     proposer.expire();
     assert.equal(call.error, expected);
   });
 }
+
+test("a write that is sent to a new leader just before its time-out gets five more seconds", () => {
+  const { proposer, entries, call, cluster, clock } = newRig();
+  put(PUT)(proposer);
+  cluster.hasLeader = false;
+  clock.runFor(6900);
+  proposer.expire();
+  cluster.hasLeader = true;
+  entries.length = 0;
+  clock.runFor(4900);
+  proposer.expire();
+  assert.equal(call.error, "");
+  clock.runFor(100);
+  proposer.expire();
+  assert.equal(call.error, "etcdserver: request timed out");
+});

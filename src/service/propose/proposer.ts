@@ -281,11 +281,15 @@ export class Proposer implements ProposalOwner {
   /** Fails proposals that have timed out (etcd: 5 s + 2 × election timeout). */
   expire(): void {
     const { clock, consensus } = this.#options;
-    if (!consensus.hasLeader()) this.#leaderlessMs = clock.monotonicMs();
-    const beforeMs = clock.monotonicMs() - this.#timeoutMs;
-    this.#expireCalls(beforeMs);
+    const nowMs = clock.monotonicMs();
+    const beforeMs = nowMs - this.#timeoutMs;
+    const hasLeader = consensus.hasLeader();
+    if (!hasLeader) this.#leaderlessMs = nowMs;
+    // The writes that have waited for a new leader were only just sent, and need time to commit.
+    const isLeaderNew = hasLeader && nowMs - this.#leaderlessMs < PROPOSAL_BASE_MS;
+    if (!isLeaderNew) this.#expireCalls(beforeMs);
     this.#expireInternal(beforeMs, "timeout");
-    this.#expireLateHandlers(clock.monotonicMs());
+    this.#expireLateHandlers(nowMs);
   }
 
   /** Answers all waiting calls, as the member stops. */
