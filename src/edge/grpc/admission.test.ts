@@ -105,11 +105,14 @@ test("an open stream keeps flowing when the windows of its connection shrink", (
 
 test("a request gets its extra credit once, however often its connection is throttled", () => {
   const { rig } = newRig();
-  const client = stall(rig, 2);
-  for (const id of [5, 7, 9]) {
-    client.send(headers(id, grpcBlock(PATHS.range), false));
-    client.send(data(id, LARGE.subarray(0, 100), false));
-    client.send(rstStream(id, ErrorCode.cancel));
+  const client = stall(rig, 1);
+  for (const firstId of [101, 201, 301]) {
+    const ids = Array.from({ length: 20 }, (_, at) => firstId + 2 * at);
+    for (const id of ids) {
+      client.send(headers(id, grpcBlock(PATHS.range), false));
+      client.send(data(id, LARGE.subarray(0, 100), false));
+    }
+    for (const id of ids) client.send(rstStream(id, ErrorCode.cancel));
     rig.run(200);
   }
   const updates = client.frames.filter(({ type }) => type === FrameType.windowUpdate);
