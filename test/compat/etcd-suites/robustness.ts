@@ -47,7 +47,7 @@ async function passes(sandbox: Sandbox, test: string): Promise<boolean> {
   writeFileSync(logFile, output);
   const outcome = outcomeOf(output);
   console.log(`${outcome} ${test} (${wallSeconds.toFixed(1)} s)`);
-  for (const [, line] of output.matchAll(/(?:driver|sharded)_test\.go:\d+: (.*)/g))
+  for (const [, line] of output.matchAll(/(?:driver|isolation|sharded)_test\.go:\d+: (.*)/g))
     console.log(`  ${line}`);
   if (outcome !== "passed") console.log(`  see ${logFile}`);
   return outcome === "passed";

@@ -1,7 +1,7 @@
 // Package robustness runs the traffic, faults and validators of etcd's robustness suite.
 //
-// etcd's own driver fails when the request rate is low, and skips validation when a fault does not
-// trigger. This driver logs both with the prefix "NOTE: ", and still validates the history.
+// etcd's own driver fails when the request rate is low. This driver logs that with the prefix
+// "NOTE: ". A fault that was not triggered fails the test, and the history is still validated.
 package robustness
 
 import (
@@ -29,8 +29,6 @@ import (
 const (
 	// Traffic before and after the fault. It covers an election.
 	undisturbedTime = 2 * time.Second
-	// A member that is really cut off falls behind within a few seconds.
-	lagTimeout = 10 * time.Second
 	// Covers the time-out of a broken peer connection, an election, and the copy of the shards.
 	recoveryTimeout = 20 * time.Second
 	// The search for a linearization usually takes under a second.
@@ -38,25 +36,6 @@ const (
 )
 
 func TestMain(m *testing.M) { framework.E2eTestRunner.TestMain(m) }
-
-// boundedBlackhole stops waiting for the member to fall behind. The proxy does not cut the
-// connections that the member dials, so the member may keep up.
-type boundedBlackhole struct{ failpoint.Failpoint }
-
-func (b boundedBlackhole) Inject(
-	ctx context.Context, t *testing.T, log *zap.Logger,
-	cluster *e2e.EtcdProcessCluster, start time.Time, ids identity.Provider,
-) ([]report.ClientReport, error) {
-	deadline := time.Now().Add(lagTimeout)
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	history, err := b.Failpoint.Inject(ctx, t, log, cluster, start, ids)
-	if err != nil && time.Now().After(deadline) {
-		t.Logf("NOTE: fault not triggered: no member needed a Raft snapshot within %v", lagTimeout)
-		err = nil
-	}
-	return history, err
-}
 
 // withElections ends a fault when every member serves again. etcd's framework checks gRPC health
 // once, directly after the fault. An etcd member passes that check without a leader, whereas a
@@ -116,6 +95,10 @@ func run(t *testing.T, scenario scenarios.TestScenario) {
 	scenario.Cluster.Logger = log
 	cluster, err := e2e.InitEtcdProcessCluster(t, &scenario.Cluster)
 	if err == nil {
+		switch scenario.Failpoint {
+		case failpoint.BlackholePeerNetwork, failpoint.BlackholeUntilSnapshot:
+			scenario.Failpoint = newIsolation(t, cluster, scenario.Failpoint)
+		}
 		for _, member := range cluster.Procs {
 			go dropProxyErrors(t.Context(), member)
 		}
@@ -183,9 +166,6 @@ func recordHistory(
 	})
 
 	fault := scenario.Failpoint
-	if fault == failpoint.BlackholeUntilSnapshot {
-		fault = boundedBlackhole{fault}
-	}
 	if isSharded(cluster) {
 		fault = withElections{fault}
 	}
