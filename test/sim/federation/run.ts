@@ -1,6 +1,7 @@
 import { inspect } from "node:util";
 import { Prng } from "../../../src/base/prng.ts";
 import type { FederatedKeySpace } from "../../../src/federation/federation.ts";
+import { SynchronousState } from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../src/replica/config.ts";
 import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
@@ -19,7 +20,7 @@ const FAULT_GAP_MS = { min: 300, max: 3500 } as const;
 /** Long faults outlast the lease, the grace period and an election. */
 const SHORT_FAULT_MS = { min: 50, max: 2500 } as const;
 const LONG_FAULT_MS = { min: 5000, max: 10_000 } as const;
-/** One in this many seeds has a long outage of the witness, beside the other faults. */
+/** One in this many seeds begins with an outage of the witness, and one with that of a standby. */
 const OUTAGE_EVERY = 3;
 /** After the faults the clusters may need elections, Raft snapshots and seeds. */
 const SETTLE_MS = 30_000;
@@ -131,6 +132,7 @@ class FederationSimulation {
     const { world } = this.#faultTarget;
     this.#clients.start();
     if (this.#plan.seed % OUTAGE_EVERY === 1) this.#loseWitness();
+    if (this.#plan.seed % OUTAGE_EVERY === 2) this.#loseStandbyThenPrimary();
     this.#nextFault();
     world.clock.runFor(this.#plan.troubleMsMax);
     this.#isTroubled = false;
@@ -148,6 +150,24 @@ class FederationSimulation {
     world.clock.startTimer(2000 * WITNESS_TTL_S, () => {
       if (serves(clusters[0]!, "PRIMARY", 1)) tally.count("served on promises");
     });
+  }
+
+  /**
+   * Cuts off the primary at the moment when it drops its synchronous standby. The witness then does
+   * not learn of the writes that the standby lacks. Random faults almost never hit that moment.
+   */
+  #loseStandbyThenPrimary(): void {
+    const { world, tally, clusters, witness, isSynchronous } = this.#faultTarget;
+    if (!isSynchronous) return;
+    const [primary, ...standbys] = clusters.map(({ hosts }) => hosts);
+    world.clock.runFor(1000);
+    const ends = [block(this.#faultTarget, primary!, standbys.flat())];
+    const isDropped = (): boolean =>
+      primary!.some((host) => stateOf(host)?.shared!.state === SynchronousState.OFF);
+    if (world.clock.runUntil(isDropped, LONG_FAULT_MS.min)) tally.count("cut off after a drop");
+    ends.push(block(this.#faultTarget, primary!, witness.hosts));
+    world.clock.runFor(LONG_FAULT_MS.max);
+    for (const end of ends) end();
   }
 
   #nextFault(): void {

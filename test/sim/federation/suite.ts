@@ -19,6 +19,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...[...served, "watcher moved", "watcher listed again", "compacted", "seeded again"],
       ...["switched over", "promoted by hand", "mode changed", "witness changed"],
       ...["epoch with a bump", "epoch without loss", "lost write reported", "served on promises"],
+      "cut off after a drop",
     ],
   };
   return runSeeds(suite, options);
