@@ -22,7 +22,7 @@ function member() {
     proposals.shift()!(isApplied);
     return results.pop();
   };
-  return { west, promises, verification, results, note, apply };
+  return { west, context, promises, verification, results, note, apply };
 }
 
 test("a swap needs a committed intent, with no promise just before it in the log", () => {
@@ -58,4 +58,53 @@ test("a cluster does not promise for another one", () => {
     promises.give(undefined, { site: { ...siteOf(WEST), ...other }, isServing: true }, note);
     assert.equal(results.pop(), "another cluster answers at its URLs");
   }
+});
+
+test("a request without a cluster gets no promise, nor does one after a takeover", () => {
+  const { west, promises, results, note } = member();
+  promises.give(undefined, { site: undefined, isServing: true }, note);
+  assert.equal(results.pop(), "another cluster answers at its URLs");
+  west.promote();
+  promises.give(undefined, { site: siteOf(WEST), isServing: true }, note);
+  assert.equal(results.pop(), "it has taken over");
+});
+
+test("an unverified standby promises only to a serving primary, and only with a quorum", () => {
+  const { promises, verification, results, note, apply } = member();
+  verification.covers = () => false;
+  promises.give(undefined, { site: siteOf(WEST), isServing: false }, note);
+  assert.match(String(results.pop()), /has restarted or tried to take over/u);
+  promises.give(undefined, { site: siteOf(WEST), isServing: true }, note);
+  assert.equal(apply(false), "this cluster has no quorum");
+});
+
+test("only a promise to a serving primary keeps a standby from planning a takeover", () => {
+  const { promises } = member();
+  promises.promised(false);
+  assert.equal(promises.objection(ROSTER), null);
+  promises.promised(true);
+  assert.match(promises.objection(ROSTER)!, /has promised/u);
+});
+
+test("a new term counts as a promise", () => {
+  const { west, context, promises } = member();
+  Object.assign(context.host.group, { term: 2 });
+  assert.match(promises.objection(ROSTER)!, /may have promised/u);
+  west.nowMs += ROSTER.promiseMs;
+  assert.equal(promises.objection(ROSTER), null);
+});
+
+test("a promise is reported until it ends, or the standby takes over", () => {
+  const { west, promises } = member();
+  west.shared.witness = { endpoints: [], ttlSeconds: 8 };
+  promises.promised(true);
+  promises.tick();
+  assert.match(promises.problem.text, /no fail-over is possible/u);
+  west.nowMs += ROSTER.promiseMs;
+  assert.equal(promises.isPromised, false, "after its end");
+  promises.promised(true);
+  west.promote();
+  assert.equal(promises.isPromised, false, "at a primary");
+  west.stored.shared = undefined;
+  assert.equal(promises.isPromised, false, "without data");
 });

@@ -102,6 +102,7 @@ export class Verification {
     subject.readDueMs = Number.POSITIVE_INFINITY;
     witness.read((seen) => {
       subject.readDueMs = now() + ATTEMPT_INTERVAL_MS;
+      // An outdated subject is not worth a check. `proof` ignores it too, through `#current`.
       if (seen instanceof CallError || subject !== this.#current) return;
       subject.isVerified ||= this.#agreesWith(seen);
     });

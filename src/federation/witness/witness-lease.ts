@@ -12,6 +12,7 @@ import {
   hasRosterOf,
   recordOf,
   type Witness,
+  type WitnessChange,
   type WitnessState,
 } from "./witness.ts";
 
@@ -137,6 +138,7 @@ export class WitnessLease {
   /** Returns a callback that ends the round after an error, and else calls `next`. */
   #then<T>(round: Round, next: (result: T, shared: Shared) => void) {
     return (result: T | CallError): void => {
+      // `#isCurrent` covers the first condition: `update` abandons only a round that is outdated.
       if (round !== this.#round || !this.#isCurrent(round)) return;
       if (result instanceof CallError) this.#end(round, result.message);
       else next(result, this.#context.state.shared!);
@@ -176,13 +178,10 @@ export class WitnessLease {
       // This member is behind the one that wrote the record.
       if (record.generation > shared.generation) return this.#end(round, "", true);
       const change = { seen, record: recordOf(shared), lease: "keep" } as const;
-      round.witness.swap(
-        change,
-        this.#then(round, (isSwapped) => {
-          if (isSwapped) this.#generation = change.record.generation;
-          this.#end(round, "", isSwapped);
-        }),
-      );
+      this.#swap(round, change, (isSwapped) => {
+        if (isSwapped) this.#generation = change.record.generation;
+        this.#end(round, "", isSwapped);
+      });
     };
     const check = (seen: WitnessState, shared: Shared): void => {
       const checked = (isChecked: boolean, current: Shared): void => {
@@ -201,7 +200,6 @@ export class WitnessLease {
       // This member may be behind the one that wrote the record.
       const isNewer = isOwn && seen.record!.generation > shared.generation;
       const record = isNewer ? seen.record! : recordOf(shared);
-      assert(record.epoch >= seen.record!.epoch, "federation: the witness's epoch would decrease");
       const swapped = (isSwapped: boolean): void => {
         if (isSwapped) {
           this.#lease = lease;
@@ -210,9 +208,19 @@ export class WitnessLease {
         }
         this.#end(round, "", isSwapped);
       };
-      witness.swap({ seen, record, lease }, this.#then(round, swapped));
+      this.#swap(round, { seen, record, lease }, swapped);
     };
     witness.grant({ id: 0n, ttl: settings.ttlSeconds }, this.#then(round, swap));
+  }
+
+  #swap(round: Round, change: WitnessChange, done: (isSwapped: boolean) => void): void {
+    const { epoch, generation } = change.record;
+    const old = change.seen.record!;
+    const isRising = epoch === old.epoch ? generation >= old.generation : epoch > old.epoch;
+    assert(isRising, "federation: the witness's epoch or generation would decrease");
+    const { rosterSequence } = this.#context.state.shared!;
+    assert(rosterSequence === round.rosterSequence, "federation: a roster is newer than its lease");
+    round.witness.swap(change, this.#then(round, done));
   }
 
   #hold({ beganMs, settings }: Round, ttlSeconds: number): void {
