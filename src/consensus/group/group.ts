@@ -553,6 +553,8 @@ export class Group {
   #afterApply(): void {
     const applying = this.#applying;
     assert(applying.index <= this.commitIndex, "group: an uncommitted entry was applied");
+    // The WAL holds back a commit of the database only for the entries that it has been given.
+    assert(applying.index <= this.recent.lastIndex(), "group: an applied entry is not in the WAL");
     for (const response of applying.takeResponses()) this.#node.step(response);
     this.#reads.applied(applying.index, this.#options.onReadable);
     if (this.#followUps.length > 0) this.#followUp(this.#node.core.log.applied);

@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
 import { encodeHashKVResponseToBytes, type ResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import { decodeMemberHashRequest } from "../../proto/gen/skeinpb.ts";
@@ -54,6 +55,7 @@ export class MemberHash {
     const body = encodePeerHashRequest(revision);
     const request = { url, method: "GET", path: HASH_PATH, fields, body, ...LIMITS } as const;
     sendRequest(platform, request, (response) => {
+      assert(this.#running === running, "member hash: two requests were in flight");
       this.#running = null;
       if (running.isCancelled) return;
       const answer = response?.status === 200 ? readHashAnswer(response.body) : null;

@@ -1,5 +1,6 @@
 // Decides which disk thread runs each queue (ADR 0087).
 
+import { assert } from "../../../base/assert.ts";
 import type { DiskQueue } from "../../disk.ts";
 
 /**
@@ -57,6 +58,7 @@ export class QueueThreads<Thread> {
   /** Records the end of a list of `queue`, whose syncs have taken `tookMs`. */
   ended(queue: DiskQueue, tookMs: number): void {
     if (queue === "log") return;
+    assert(this.#dataLists > 0, "disk queues: a list has ended twice");
     this.#dataLists -= 1;
     this.#meanListMs += (tookMs - this.#meanListMs) * NEWEST_LIST_WEIGHT;
     if (this.#startSecond === null || !this.#hasLog || this.#meanListMs < SLOW_LIST_MS) return;
