@@ -24,7 +24,8 @@ function monitored(operationMs: number, count = 1, applyWaitMs = () => 0) {
   const handOvers: (() => void)[] = [];
   const monitor = new DiskMonitor({ clock, disk, logger, metrics }, dispatcher, {
     isBehind: () => false,
-    applyWaitMs,
+    diskWaitMs: applyWaitMs,
+    withoutDisk: () => "refuses",
     handOver: (done) => void handOvers.push(done),
   });
   disk.mkdirSync("data");

@@ -9,13 +9,18 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { PathWith } from "../rpc/methods.ts";
 import { isReadOnly } from "../rpc/reads.ts";
+import { repeatingClientOf } from "../rpc/redirect-status.ts";
 import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
+import type { CallId } from "../rpc/rpc.ts";
 import { isLongTxn } from "../state/kv/txn/long-txn.ts";
 
 const CHECK_MS = 1000;
 const REMEDY =
   "Check the device and the file system of the data directory, for example with dmesg. " +
   "The member continues by itself when the operation ends.";
+const SERVING_TEXT =
+  "this member's disk does not complete its writes, so it serves only while the other members " +
+  "store them; check the device and the file system of the data directory";
 
 /** The common writes. The others, such as changes of users, time out as they do in etcd. */
 const REFUSED_METHODS: ReadonlySet<string> = new Set<PathWith<"effect", "write">>([
@@ -24,20 +29,26 @@ const REFUSED_METHODS: ReadonlySet<string> = new Set<PathWith<"effect", "write">
   "etcdserverpb.KV/Compact",
   "etcdserverpb.Lease/LeaseGrant",
   "etcdserverpb.Lease/LeaseRevoke",
-  "etcdserverpb.Maintenance/Defragment",
 ]);
+
+/**
+ * What a member does with writes while its disk is hung. It serves while it can apply what others
+ * commit. Then it redirects the clients that can be redirected, and refuses the others.
+ */
+export type WithoutDisk = "serves" | "redirects" | "refuses";
 
 /** What the monitor needs from the member's current replica. */
 export interface MonitoredReplica {
   /** True if linearizable reads wait for committed entries that are not applied yet. */
   isBehind(): boolean;
-  /** For how long apply has been waiting for one read, in ms; 0 if it is not waiting. */
-  applyWaitMs(): number;
+  /** See `Replica.diskWaitMs`. */
+  diskWaitMs(): number;
+  withoutDisk(): WithoutDisk;
   /** Passes the leadership to another member, if this one leads. Always calls `done`. */
   handOver(done: () => void): void;
 }
 
-/** Reports a disk that has stopped making progress, and refuses writes while it is hung. */
+/** Reports a disk that has stopped making progress, and refuses the writes that need it. */
 export class DiskMonitor {
   readonly #platform: Pick<Platform, "clock" | "disk" | "logger">;
   readonly #dispatcher: Dispatcher;
@@ -91,7 +102,7 @@ export class DiskMonitor {
       },
       () => disk.reads.fetchedBlocks,
     );
-    dispatcher.addRefusals(() => (this.#isHung() ? [diskHung(replica.isBehind())] : NO_REFUSALS));
+    dispatcher.addRefusals(() => (this.#isHung() ? [diskHung(replica)] : NO_REFUSALS));
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
   }
 
@@ -105,7 +116,7 @@ export class DiskMonitor {
 
   /** The age of the oldest operation that holds up all writes. */
   #ageMs(): number {
-    return Math.max(this.#platform.disk.operationAgeMs(), this.#replica.applyWaitMs());
+    return Math.max(this.#platform.disk.operationAgeMs(), this.#replica.diskWaitMs());
   }
 
   readonly #check = (): void => {
@@ -155,11 +166,19 @@ export class DiskMonitor {
     });
   }
 
+  #takesWrite(callId: CallId): boolean {
+    const mode = this.#replica.withoutDisk();
+    if (mode !== "redirects") return mode === "serves";
+    return repeatingClientOf(this.#dispatcher.sink, callId) !== null;
+  }
+
   /** Registered only while the disk is stalled, so that it costs a healthy member nothing. */
   readonly #gate: Interceptor = {
-    admit: ({ method, frontEnd }, bytes, start, end) => {
+    admit: ({ id, method, frontEnd }, bytes, start, end) => {
       // A lock that was given up must still be able to delete its key through the leader.
       if (!this.#isHung() || frontEnd?.isInProcess === true) return null;
+      if (method.path === "etcdserverpb.Maintenance/Defragment") return WIRE_ERRORS.diskHung;
+      if (this.#takesWrite(id)) return null;
       const isWrite =
         method.path === "etcdserverpb.KV/Txn"
           ? !isLongTxn(bytes, start, end) && !isReadOnly(decodeTxnRequest(bytes, start, end))
@@ -169,7 +188,13 @@ export class DiskMonitor {
   };
 }
 
-function diskHung(refusesReads: boolean): Refusal {
-  const message = WIRE_ERRORS.diskHung.message.replace("skein: ", "");
-  return { name: "DISK_HUNG", message, refusesReads, explainsNoLeader: true };
+function diskHung(replica: MonitoredReplica): Refusal {
+  const isServing = replica.withoutDisk() === "serves";
+  return {
+    name: "DISK_HUNG",
+    message: isServing ? SERVING_TEXT : WIRE_ERRORS.diskHung.message.replace("skein: ", ""),
+    refusesReads: replica.isBehind(),
+    refusesOnlyMaintenance: isServing,
+    explainsNoLeader: true,
+  };
 }

@@ -17,7 +17,7 @@ import { openingReplica, type Replica, type ReplicaTuning } from "../replica/rep
 import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import { forkReadGate } from "../replica/peers/read-gate.ts";
-import { DiskMonitor } from "./disk-monitor.ts";
+import { DiskMonitor, type WithoutDisk } from "./disk-monitor.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
 import { newTokenProvider } from "./token-provider.ts";
@@ -69,7 +69,8 @@ export class ReplicaHost {
     options.dispatcher.intercept(forkReadGate(() => this.#replica?.forks));
     this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
       isBehind: () => this.#isBehind(),
-      applyWaitMs: () => this.#applyWaitMs(),
+      diskWaitMs: () => (this.isOpen ? this.replica.diskWaitMs : 0),
+      withoutDisk: () => this.#withoutDisk(),
       handOver: (done) =>
         this.isServing && !this.#isStopping
           ? this.replica.service.cluster.leader.handOver(done)
@@ -207,14 +208,15 @@ export class ReplicaHost {
   #isBehind(): boolean {
     if (!this.isOpen) return true;
     const { group } = this.replica;
+    if (this.#withoutDisk() !== "refuses") return group.availability.isLagging;
     return !group.readNow() && group.appliedIndex < group.commitIndex;
   }
 
-  #applyWaitMs(): number {
-    if (!this.isOpen) return 0;
-    const { applier, storage } = this.replica;
-    const { committer, backend } = storage;
-    return committer.isBehind && committer.isFree ? backend.reads.ageMs : applier.waitMs;
+  #withoutDisk(): WithoutDisk {
+    if (!this.isOpen) return "refuses";
+    const { group, keySpace } = this.replica;
+    if (!keySpace.appliesUnsynced || !group.availability.isDiskOptional) return "refuses";
+    return group.availability.lasting === null ? "serves" : "redirects";
   }
 
   #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {

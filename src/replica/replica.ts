@@ -231,6 +231,14 @@ export class Replica implements Stores {
     return isAlone ? this.group.readNow() : this.group.leader !== 0n;
   }
 
+  /** The age in ms of the oldest disk write, or of a read that apply waits for; 0 without any. */
+  get diskWaitMs(): number {
+    const { committer, backend } = this.storage;
+    const awaitsPages = committer.isBehind && committer.isFree;
+    const readMs = awaitsPages ? backend.reads.ageMs : this.applier.waitMs;
+    return Math.max(this.#platform.disk.operationAgeMs(), readMs);
+  }
+
   get clock(): Platform["clock"] {
     return this.#platform.clock;
   }
@@ -276,12 +284,10 @@ export class Replica implements Stores {
     if (group.isLeader && !storage.wal.isFull()) {
       this.lateHeartbeats.sent(nowMs, Math.max(0, this.membership.list().length - 1));
     }
-    // A member with a hung disk refuses writes. It also stops applying, so that it fails `/readyz`,
-    // and a load balancer sends its clients elsewhere.
-    group.isApplyPaused = this.#platform.disk.operationAgeMs() >= DISK_HUNG_MS;
     this.storage.expireFreeSpace();
     this.#peers.tick();
-    this.service.tick();
+    // The writes of federations and shards take other ways, which the group does not judge.
+    this.service.tick(this.#keySpace.appliesUnsynced ? group.availability.lasting : null);
     this.#startAutoCompaction();
     this.storage.tick();
     this.selfCheck?.tick();
@@ -478,6 +484,8 @@ export class Replica implements Stores {
       history: this.history,
       stateMachine,
       appliesUnsynced: () => this.#keySpace.appliesUnsynced,
+      hungDiskRoom: () =>
+        this.diskWaitMs >= DISK_HUNG_MS ? this.storage.committer.usedRoom : null,
       owner: proposer,
       tickMs: heartbeatIntervalMs,
       electionTicks: Math.floor(electionTimeoutMs / heartbeatIntervalMs),

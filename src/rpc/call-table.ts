@@ -182,12 +182,15 @@ export class CallTable implements ReplySink {
   }
 
   /**
-   * Like `finish`, but lets the client repeat a write. The caller must have proof that the call has
+   * Like `abort`, but lets the client repeat a write. The caller must have proof that the call has
    * had no effect, and never will (ADR 0090).
    */
   sendBack(callId: CallId, error: WireError): void {
     const call = this.find(callId);
-    if (call !== null) this.#finish(call, error);
+    if (call === null) return;
+    const { handler } = call;
+    this.#finish(call, error);
+    handler?.cancel?.(callId);
   }
 
   #finish(call: Call, { code, message }: WireError): void {

@@ -18,6 +18,8 @@ export interface Refusal {
   readonly refusesReads: boolean;
   /** True if only the requests that need a certain part of the data fail. */
   readonly servesWrites?: boolean;
+  /** True if reads and writes are served, and only maintenance, such as Defragment, is refused. */
+  readonly refusesOnlyMaintenance?: boolean;
   /** True if even serializable reads are refused. */
   readonly refusesSerializableReads?: boolean;
   /** True if it is why the member has no leader. `/health` then names it instead. */

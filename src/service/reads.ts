@@ -37,6 +37,11 @@ export class PendingReads<S extends Scope = Scope> {
     return this.#reads.size;
   }
 
+  /** The calls that wait. */
+  callIds(): Iterable<CallId> {
+    return this.#numbers.keys();
+  }
+
   /**
    * Calls `run` once the applied state has everything that was acknowledged before now, or `fail`
    * when that takes too long. `callId` is the call that waits, so that `cancel` finds it. Returns

@@ -25,6 +25,8 @@ import { MaintenanceService } from "./maintenance/maintenance-service.ts";
 import { proposalTimeoutMs, type Proposer } from "./propose/proposer.ts";
 import { RangeService } from "./range/range-service.ts";
 import type { PendingReads } from "./reads.ts";
+import { Redirects } from "./redirects.ts";
+import type { Obstacle } from "../consensus/group/availability.ts";
 import { type CallId, needsLeader } from "../rpc/rpc.ts";
 import { pollMembers } from "./settings/member-reports.ts";
 import type { ServiceOptions, SharedParts } from "./shared-parts.ts";
@@ -54,6 +56,7 @@ export class Service implements RpcService {
   readonly #parts: HandlerParts;
   readonly #usualHandlers: ServiceHandlers;
   readonly #leaderAbsence: LeaderAbsence;
+  readonly #redirects: Redirects;
   #isStopping = false;
 
   /** Builds the parts in dependency order. */
@@ -112,6 +115,12 @@ export class Service implements RpcService {
       auth: this.#newAuth(),
       health: new HealthService({ sink, logger: platform.logger, dispatcher: options.dispatcher }),
     };
+    this.#redirects = new Redirects({
+      platform,
+      calls: options.dispatcher.calls,
+      proposer: shared.proposer,
+      readers: () => [...clusterReads.callIds(), ...keyReads.callIds(), ...kv.waitingRanges()],
+    });
     this.#usualHandlers = bindHandlers(this.#parts);
     this.bindKeySpace();
   }
@@ -190,15 +199,19 @@ export class Service implements RpcService {
     this.#parts.kv.answerGets();
   }
 
-  /** Call once per Raft tick. Ends calls that have timed out, and closes idle read views. */
-  tick(): void {
-    const { platform, config, stores } = this.#options;
+  /**
+   * Call once per Raft tick. Ends calls that have timed out, and closes idle read views. With an
+   * `obstacle`, it sends clients to other members.
+   */
+  tick(obstacle: Obstacle | null): void {
+    const { platform, config, stores, dispatcher } = this.#options;
     const { keyReads, sink, unread } = this.shared;
     const nowMs = platform.clock.monotonicMs();
     if (this.#leaderAbsence.check()) {
       // These streams would wait here for events that only other members have.
       this.#abortStreams(WIRE_ERRORS.noLeader, (callId) => needsLeader(sink, callId));
     }
+    if (dispatcher.service === this) this.#redirects.tick(obstacle);
     this.proposer.expire();
     this.clusterReads.expire(nowMs - proposalTimeoutMs(config.electionTimeoutMs));
     keyReads.expire(nowMs - proposalTimeoutMs(config.electionTimeoutMs));
@@ -297,6 +310,7 @@ export class Service implements RpcService {
       proposer: shared.proposer,
       ranges,
       readTxns,
+      isLive: (callId) => this.#options.dispatcher.calls.find(callId) !== null,
       rangeTimes: shared.rangeTimes,
       txnTimes,
       maxTxnOps: config.maxTxnOps,

@@ -3,6 +3,12 @@
 import { Code } from "../../src/rpc/rpc.ts";
 import type { Outcome } from "./sim-member.ts";
 
+/** What the client sends with every call. */
+export const GO_METADATA: ReadonlyMap<string, string> = new Map([
+  ["client-api-version", "3.7"],
+  ["user-agent", "grpc-go/1.83.2"],
+]);
+
 /** The client gives a call up after this many attempts. */
 export const ATTEMPTS_MAX = 100;
 /** The pause after each quorum of attempts. The attempts in between follow at once. */

@@ -71,10 +71,10 @@ class Signals {
   }
 
   /**
-   * The signals are read first, because they must not depend on the client's requests. A member
-   * that does not apply its log fails etcd's own check, a read, also when the reasons are excluded.
+   * The signals are read first, because they must not depend on the client's requests. Only a
+   * member with a hung disk may be unhealthy while it takes writes.
    */
-  expect(reasons: readonly string[], isCurrent = true): void {
+  expect(reasons: readonly string[], takesWrites = reasons.length === 0): void {
     this.#world.clock.runFor(SETTLE_MS);
     const status = this.#call("Maintenance/Status");
     const { errors } = pb.decodeStatusResponse(status, 0, status.length);
@@ -88,12 +88,13 @@ class Signals {
     const passes = (target: string): boolean => this.get(target).startsWith("200");
     const excluding = reasons.map((name) => `exclude=${name}`).join("&");
     const lenient = ["/livez", `/health?${excluding}`, `/readyz?${excluding}`];
-    assert.deepEqual(lenient.map(passes), [true, isCurrent, isCurrent]);
+    for (const target of lenient) assert.ok(passes(target), target);
     const isHealthy = passes("/health");
     const isChecked = isServing(this.#call("grpc.health.v1.Health/Check"));
     const ready = [passes("/readyz"), isChecked, this.#isWatchServing];
 
-    assert.equal(isHealthy, this.#served("Put", (key) => putBytes(key, "v")) === KEYS.length);
+    assert.equal(isHealthy, reasons.length === 0);
+    assert.equal(takesWrites, this.#served("Put", (key) => putBytes(key, "v")) === KEYS.length);
     const range = (key: string) =>
       pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), key: Buffer.from(key) });
     const canRead = this.#served("Range", range) > 0;
@@ -168,12 +169,10 @@ for (const size of [1, 3]) {
     const signals = new Signals(world);
     const endHang = world.machines[0]!.disk.faults.hang();
     world.put(world.machines.at(-1)!, "k", "v");
-    // The member has applied that write without its disk, so its reads are still current.
-    signals.expect(["DISK_HUNG"]);
+    signals.expect(["DISK_HUNG"], size === 3);
     world.put(world.machines.at(-1)!, "k", "later");
-    // Only a lone member knows that no write was acknowledged without it.
-    signals.expect(["DISK_HUNG"], size === 1);
-    assert.match(signals.get("/readyz"), size === 1 ? /^200/u : /^503/u);
+    signals.expect(["DISK_HUNG"], size === 3);
+    assert.match(signals.get("/readyz"), /^200/u);
     assert.match(signals.get("/health?serializable=true"), /^200/u);
     endHang();
     signals.expect([]);

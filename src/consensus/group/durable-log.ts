@@ -3,6 +3,7 @@ import type { Ready } from "../../raft/output/ready.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, EntryType, StateType } from "../../raft/types.ts";
 import type { LogStorage } from "../state-machine.ts";
+import type { AppendWindow } from "./new-node.ts";
 import { NotedCommit } from "./noted-commit.ts";
 import type { LogStart, RecentLog } from "./recent-log.ts";
 import { RepeatedAcks } from "./repeated-acks.ts";
@@ -87,6 +88,17 @@ export class DurableLog {
     if (leadEntries <= 0) return true;
     if (type !== EntryType.normal || !this.#appliesUnsynced()) return false;
     return this.#log.pendingBytes() + leadEntries * UNSYNCED_ENTRY_BYTES <= this.#leadBytesMax;
+  }
+
+  /**
+   * The used part of the room in which entries arrive and are applied without this disk. It counts
+   * `comingBytes` of forwarded proposals too, and assumes one message for each entry.
+   */
+  usedRoom(window: AppendWindow, comingBytes: number): number {
+    const { log } = this.#node.core;
+    const entries = log.lastIndex() - log.stableIndex;
+    const bytes = this.#log.pendingBytes() + comingBytes + entries * UNSYNCED_ENTRY_BYTES;
+    return Math.max(entries / window.messages, bytes / Math.min(window.bytes, this.#leadBytesMax));
   }
 
   /** Records up to which ticket the WAL has synced. */

@@ -18,11 +18,12 @@ import {
 } from "../../raft/types.ts";
 import type { StreamChange } from "../transport/peer.ts";
 import { ApplyQueue } from "./apply-queue.ts";
+import { Availability } from "./availability.ts";
 import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog, needsDurability } from "./durable-log.ts";
 import { EarlyElection, type LeaderLoss } from "./early-election.ts";
 import { tickLearner } from "./learner-tick.ts";
-import { newNode } from "./new-node.ts";
+import { appendWindow, newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
 import { DiskLag } from "./disk-lag.ts";
 import { Proposals, type Refusal } from "./proposals.ts";
@@ -43,8 +44,7 @@ export class Group {
   readonly recent: RecentLog;
   /** How often this member has learnt of a new leader. */
   leaderChanges = 0;
-  /** While this is true, no entry is applied. The owner sets it in `onTick`. */
-  isApplyPaused = false;
+  readonly availability: Availability;
   readonly #options: GroupOptions;
   readonly #node: RawNode;
   readonly #proposals: Proposals;
@@ -82,6 +82,7 @@ export class Group {
     this.#catchUps = this.#newCatchUps(options);
     this.#reads = new ReadRounds(random.uint32());
     this.#node = newNode(options, this.recent);
+    this.availability = new Availability(this.#node);
     const { clock, stateMachine, log, appliesUnsynced = () => false } = options;
     this.#disk = new DurableLog({
       log,
@@ -95,7 +96,7 @@ export class Group {
       scheduler,
       clock,
       stateMachine,
-      mayApply: (entry) => !this.isApplyPaused && this.#disk.mayApply(entry),
+      mayApply: (entry) => this.#disk.mayApply(entry),
       onApplied: (entry) => {
         options.history?.add(entry);
         this.#proposals.applied(entry);
@@ -123,6 +124,7 @@ export class Group {
       node: this.#node,
       timeoutMs: options.proposalTimeoutMs,
       applied: () => this.#applying,
+      mustHold: () => this.availability.obstacle !== null,
       canReach: options.canReach,
       queuedBytes: options.queuedBytes,
     });
@@ -349,6 +351,7 @@ export class Group {
     this.#catchUps.heard(message.from, this.#node.core.log.applied);
     if (type === MessageType.prop) this.#proposals.addForwarded(message);
     else if (this.#election.admits(message)) this.#node.step(message);
+    this.availability.heard(message);
     const isFromLeader = type === MessageType.app || type === MessageType.heartbeat;
     if (supportsFailover && isFromLeader && term === this.term) this.#failoverTerm = term;
     this.#schedule();
@@ -421,10 +424,25 @@ export class Group {
     this.#election.tick();
     this.#proposals.tick();
     this.diskLag.tick(this.#node, this.#disk.oldest);
+    this.#judgeAvailability();
     tickLearner(this.#node);
     this.#options.onTick();
     this.#run();
     this.#armTick();
+  }
+
+  #judgeAvailability(): void {
+    const { memory, canReach, hungDiskRoom } = this.#options;
+    const window = appendWindow(memory, this.#failoverTerm === this.term);
+    const logRoom = this.#disk.usedRoom(window, this.#proposals.forwardedBytes);
+    const stateRoom = hungDiskRoom?.() ?? null;
+    this.availability.tick({
+      applied: this.#applying,
+      reachesLeader: canReach(this.leader),
+      walWaitTicks: this.diskLag.waitTicks,
+      isDiskHung: stateRoom !== null,
+      usedRoom: Math.max(logRoom, stateRoom ?? 0),
+    });
   }
 
   #schedule(): void {

@@ -6,9 +6,11 @@ import type { RecentLog } from "./recent-log.ts";
 const MESSAGE_BYTES_MAX = 1024 * 1024;
 /**
  * The most unacknowledged append messages to one peer. With etcd's 512, a follower whose syncs take
- * 400 ms would get its entries late at 640 or more writes per second.
+ * 400 ms would get its entries late at 640 or more writes per second. With this many, the limit on
+ * bytes is usually reached first.
  */
-const INFLIGHT_MESSAGES_MAX = 4096;
+const INFLIGHT_MESSAGES_MAX = 16_384;
+const ETCD_INFLIGHT_MESSAGES_MAX = 512;
 /**
  * The part of a peer's send queue that entries in flight may fill. Once the queue overflows,
  * retransmissions would keep it full.
@@ -20,9 +22,24 @@ const INFLIGHT_FRACTION = 1 / 2;
  */
 const APPLYING_BYTES_MAX = 4 * 1024 * 1024;
 
+/** How much a leader sends to a follower whose disk acknowledges nothing. */
+export interface AppendWindow {
+  readonly messages: number;
+  readonly bytes: number;
+}
+
+/** The window of a Skein leader or of an etcd leader, if it has this member's memory limit. */
+export function appendWindow(memory: GroupOptions["memory"], isSkein: boolean): AppendWindow {
+  return {
+    messages: isSkein ? INFLIGHT_MESSAGES_MAX : ETCD_INFLIGHT_MESSAGES_MAX,
+    bytes: memory.peerQueueBytesMax * INFLIGHT_FRACTION,
+  };
+}
+
 /** Creates the Raft core of a group. */
 export function newNode(options: GroupOptions, storage: RecentLog): RawNode {
   const { id, start, random, memory } = options;
+  const window = appendWindow(memory, true);
   return new RawNode({
     id,
     storage,
@@ -34,8 +51,8 @@ export function newNode(options: GroupOptions, storage: RecentLog): RawNode {
     applyUnstableEntries: true,
     bytesPerMessageMax: MESSAGE_BYTES_MAX,
     committedBytesPerReadyMax: APPLYING_BYTES_MAX,
-    inflightMessagesMax: INFLIGHT_MESSAGES_MAX,
-    inflightBytesMax: memory.peerQueueBytesMax * INFLIGHT_FRACTION,
+    inflightMessagesMax: window.messages,
+    inflightBytesMax: window.bytes,
     checkQuorum: true,
     preVote: options.preVote,
     logger: options.logger,

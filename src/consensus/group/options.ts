@@ -15,6 +15,11 @@ export interface GroupOptions extends Resources {
   readonly stateMachine: StateMachine;
   /** True while entries may be applied before `log` has synced them (ADR 0088). Default: never. */
   readonly appliesUnsynced?: () => boolean;
+  /**
+   * Null unless the disk is hung. Then it is the used part, from 0 to 1, of the memory in which the
+   * state machine keeps changes that it cannot write. Default: always null.
+   */
+  readonly hungDiskRoom?: () => number | null;
   readonly owner: ProposalOwner;
   /** Gets each applied entry. */
   readonly history?: TermHistory;

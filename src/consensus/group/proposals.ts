@@ -59,6 +59,8 @@ export interface ProposalsOptions {
   readonly timeoutMs: number;
   /** The last applied entry. */
   readonly applied: () => { readonly index: number; readonly term: number };
+  /** True while this member might not learn the result of a proposal that it passes on. */
+  readonly mustHold: () => boolean;
   /** False when a message to member `id` would be lost. */
   readonly canReach: (id: bigint) => boolean;
   /** Bytes queued for member `id` ahead of a new proposal. */
@@ -67,8 +69,8 @@ export interface ProposalsOptions {
 
 /**
  * Passes proposals to the leader, local or remote. They are queued while there is no leader, during
- * a leadership transfer, while the leader is unreachable or its send queue is full, and while
- * apply is behind. So under overload, clients are slowed before they are refused.
+ * a leadership transfer, while the leader is unreachable or its send queue is full, while apply is
+ * behind, and during an `Obstacle`. So under overload, clients are slowed before they are refused.
  *
  * A proposal that a leader has provably lost goes to the next leader (ADR 0080).
  *
@@ -105,6 +107,11 @@ export class Proposals {
   /** All memory of proposals: the pending ones, and those that are kept to be sent again. */
   get heldBytes(): number {
     return this.#pendingBytes + this.#sent.forwardedBytes;
+  }
+
+  /** Memory of the proposals that were sent to the leader, and are not applied yet. */
+  get forwardedBytes(): number {
+    return this.#sent.forwardedBytes;
   }
 
   /** Memory of the proposals that are queued here or not committed yet. */
@@ -214,12 +221,13 @@ export class Proposals {
 
   /** Gives waiting proposals to the leader, if it can take them now. */
   run(): void {
-    const { clock, node, applied, send } = this.#options;
+    const { clock, node, applied, send, mustHold } = this.#options;
     const { core } = node;
     const waiting = this.#waiting;
     while (this.#sender.hasDue && this.#hasRoom()) send([this.#sender.takeDue()]);
     if (waiting.count === 0) return;
     let room = APPLY_BACKLOG_MAX - (core.log.lastIndex() - applied().index);
+    if (mustHold()) room = 0;
     while (waiting.count > 0 && room > 0 && this.#hasRoom() && !this.#awaitsOldTerm()) {
       const proposals = this.#takeWanted(room);
       if (proposals.length === 0) continue;

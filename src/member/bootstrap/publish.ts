@@ -43,7 +43,7 @@ export function* publish(
     const ver = versionText(versionCeiling(config, null));
     const version = encodeClusterVersionSetRequestToBytes({ ver });
     yield* propose(routine, replica, RequestField.clusterVersionSet, version);
-    if (!replica.isInstallingSnapshot) return service.tick();
+    if (!replica.isInstallingSnapshot) return service.tick(null);
   }
 }
 

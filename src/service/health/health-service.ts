@@ -129,11 +129,13 @@ export class HealthService implements Handler {
 
   #logChanges(refusals: readonly Refusal[]): void {
     const { logger } = this.#options;
-    for (const { name, message, refusesReads, servesWrites } of refusals) {
+    for (const { name, message, refusesReads, servesWrites, refusesOnlyMaintenance } of refusals) {
       const logged = this.#logged.find((each) => each.name === name);
-      if (logged?.refusesReads === refusesReads) continue;
+      const isSame = logged?.refusesOnlyMaintenance === refusesOnlyMaintenance;
+      if (isSame && logged?.refusesReads === refusesReads) continue;
       let refused = refusesReads ? "reads and writes" : "writes";
       if (servesWrites === true) refused = "some reads";
+      if (refusesOnlyMaintenance === true && !refusesReads) refused = "maintenance";
       logger.log("warn", "member refuses requests", { reason: name, refused, error: message });
     }
     for (const { name } of this.#logged) {

@@ -33,6 +33,8 @@ export interface KvServiceOptions extends RangeContext, KvWritesOptions {
   readonly proposer: Proposer;
   readonly reads: PendingReads<"keys">;
   readonly ranges: RangeService;
+  /** False once a call has ended. */
+  readonly isLive: (callId: CallId) => boolean;
   readonly readTxns: ReadTxns;
   readonly rangeTimes: ReadTimes;
   readonly txnTimes: ReadTimes;
@@ -58,6 +60,7 @@ export class KvService {
       reads: options.reads,
       scheduler: options.scheduler,
       memory: options.memory.account("pendingReads"),
+      isLive: options.isLive,
       answer: (callId, bytes, start, end) => {
         try {
           if (kindOfGet(bytes, start, end) !== null) this.#gets.add(callId, bytes, start);
@@ -79,7 +82,6 @@ export class KvService {
 
   /** Frees what a cancelled Range holds. */
   cancelRange(callId: CallId): void {
-    this.#waitingRanges.cancel(callId);
     this.#options.reads.cancel(callId);
     this.#options.ranges.cancel(callId);
   }
@@ -96,6 +98,11 @@ export class KvService {
     this.#waitingRanges.tick();
     this.#options.rangeTimes.flush();
     this.#options.txnTimes.flush();
+  }
+
+  /** The Range calls that wait for a read index. */
+  waitingRanges(): CallId[] {
+    return this.#waitingRanges.callIds();
   }
 
   /** Answers the batched gets before the end of the event-loop iteration. */

@@ -13,14 +13,17 @@ const MIB = 1024 * 1024;
 /** Lets a test control ReadIndex rounds and observe the results of ranges. */
 interface Surroundings extends Pick<WaitingRangesOptions, "answer" | "fail"> {
   readonly clock: VirtualClock;
+  readonly cancelled?: ReadonlySet<CallId>;
   /** The round that a new read joins. */
   readonly readIndex: () => number;
   /** Receives the success and failure callbacks of a round. */
   readonly onRead: (run: () => void, fail: () => void) => void;
 }
 
-function newRanges({ clock, readIndex, onRead, answer, fail }: Surroundings): WaitingRanges {
+function newRanges(surroundings: Surroundings): WaitingRanges {
+  const { clock, cancelled, readIndex, onRead, answer, fail } = surroundings;
   return new WaitingRanges({
+    isLive: (callId) => cancelled?.has(callId) !== true,
     afterAnswers: () => {},
     answer,
     fail,
@@ -35,8 +38,10 @@ test("the requests of cancelled calls stay within the memory limit", () => {
   const clock = new VirtualClock();
   const answered: CallId[] = [];
   const rounds: (() => void)[] = [];
+  const cancelled = new Set<CallId>();
   const waiting = newRanges({
     clock,
+    cancelled,
     readIndex: () => rounds.length + 1,
     onRead: (run) => void rounds.push(run),
     answer: (callId) => void answered.push(callId),
@@ -46,7 +51,7 @@ test("the requests of cancelled calls stay within the memory limit", () => {
   // As with a time-out of a millisecond while there is no leader.
   const sendRequest = (callId: CallId): boolean => {
     const isTaken = waiting.add(callId, request, 0, request.length);
-    waiting.cancel(callId);
+    cancelled.add(callId);
     return isTaken;
   };
   const taken = Array.from({ length: 60 }, (_, i) => sendRequest(i + 1)).filter(Boolean).length;

@@ -20,8 +20,6 @@ interface Batch {
   readonly ends: number[];
   /** Number of requests answered so far. */
   done: number;
-  /** Ids of cancelled calls, which need not be of this batch. */
-  dead: Set<CallId> | null;
 }
 
 export interface WaitingRangesOptions {
@@ -30,6 +28,8 @@ export interface WaitingRangesOptions {
   readonly consensus: KeyConsensus;
   readonly reads: PendingReads<"keys">;
   readonly scheduler: Scheduler;
+  /** False once a call has ended. */
+  readonly isLive: (callId: CallId) => boolean;
   /** Answers the request `bytes[start, end)`; the bytes are lent. */
   readonly answer: (callId: CallId, bytes: Uint8Array, start: number, end: number) => void;
   /** Called after each series of `answer` calls, so that `answer` can batch its work. */
@@ -63,9 +63,9 @@ export class WaitingRanges {
     return true;
   }
 
-  /** Frees the state of a cancelled call. */
-  cancel(callId: CallId): void {
-    for (const batch of this.#batches) (batch.dead ??= new Set()).add(callId);
+  /** The calls that are not answered yet. Some may have been cancelled. */
+  callIds(): CallId[] {
+    return [...this.#batches].flatMap(({ callIds, done }) => callIds.slice(done));
   }
 
   /**
@@ -78,7 +78,7 @@ export class WaitingRanges {
 
   #begin(round: number): Batch {
     const requests = new ByteWriter();
-    const batch: Batch = { round, callIds: [], requests, ends: [], done: 0, dead: null };
+    const batch: Batch = { round, callIds: [], requests, ends: [], done: 0 };
     this.#batches.add(batch);
     this.#last = batch;
     const { reads, answer, fail } = this.#options;
@@ -106,7 +106,7 @@ export class WaitingRanges {
       const at = batch.done;
       batch.done += 1;
       const callId = callIds[at]!;
-      if (batch.dead !== null && batch.dead.has(callId)) continue;
+      if (!this.#options.isLive(callId)) continue;
       answer(callId, requests.bytes, at === 0 ? 0 : ends[at - 1]!, ends[at]!);
     }
     this.#options.afterAnswers();

@@ -292,6 +292,19 @@ export class Proposer implements ProposalOwner {
     this.#expireLateHandlers(nowMs);
   }
 
+  /**
+   * Withdraws the proposals of the matching calls, if they are still queued. Returns those calls,
+   * which have had no effect. The caller must end them.
+   */
+  withdraw(matches: (callId: CallId) => boolean): CallId[] {
+    const { consensus, onGivenUp } = this.#options;
+    const requestIds = consensus.withdraw((requestId) => matches(this.#table.peek(requestId)));
+    const callIds = requestIds.map((requestId) => this.#table.take(requestId));
+    for (const callId of callIds) onGivenUp(callId);
+    this.failures += callIds.length;
+    return callIds;
+  }
+
   /** Answers all waiting calls, as the member stops. */
   stop(): void {
     this.#table.expire(Number.POSITIVE_INFINITY, (callId) => {

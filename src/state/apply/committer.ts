@@ -135,6 +135,11 @@ export class Committer {
     return !this.isFree || backend.awaitsPages === true;
   }
 
+  /** The part of its limit that the open batch has reached. Apply pauses at 1. */
+  get usedRoom(): number {
+    return this.#backend.pendingBytes / this.#openBytesMax;
+  }
+
   /** True if the values that a compaction has to move fill the open batch, or enlarge the file. */
   get isFullOfRewrites(): boolean {
     if (this.#backend.isGrowingNeedlessly === true) return true;

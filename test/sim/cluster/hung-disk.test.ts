@@ -76,7 +76,7 @@ for (const [name, newWorld] of Object.entries(WORLDS)) {
   }
 }
 
-test("a leader whose database hangs beside a working WAL hands over, and is not ready", () => {
+test("a leader whose database hangs beside a working WAL hands over, and goes on serving", () => {
   const world = WORLDS["three members"]!(5);
   world.start();
   const hung = world.newLeader();
@@ -84,7 +84,9 @@ test("a leader whose database hangs beside a working WAL hands over, and is not 
   hung.disk.faults.syncDelayMs.data = 60_000;
   writeFor(world, 9000);
   assert.notEqual(world.leader, hung);
-  assert.match(answerOf(world, hung, "/readyz"), /^503/u);
+  assert.match(answerOf(world, hung, "/health"), /^503.*DISK_HUNG/u);
+  assert.match(answerOf(world, hung, "/readyz"), /^200/u);
+  assert.ok(acceptsWrites(world, hung));
   assert.ok(acceptsWrites(world, world.leader!));
 });
 

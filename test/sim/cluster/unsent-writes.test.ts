@@ -139,6 +139,6 @@ for (const [where, newRig] of Object.entries(RIGS)) {
       const outcome = call(rig, "Range", field(1, key));
       assert.ok(outcome.ok && !Buffer.from(outcome.message).includes(key), `${key} was applied`);
     }
-    if (where !== "a member with shards") assert.ok(repeated.length >= 60, "the unsent puts are repeated");
+    if (where !== "a member with shards") assert.ok(repeated.length >= 60, "unsent puts");
   });
 }

@@ -1,6 +1,7 @@
 import type { Prng } from "../../../../src/base/prng.ts";
+import type { Replica } from "../../../../src/replica/replica.ts";
 import { Code } from "../../../../src/rpc/rpc.ts";
-import { ATTEMPTS_MAX, isRepeated, pauseMs } from "../../go-client.ts";
+import { ATTEMPTS_MAX, GO_METADATA, isRepeated, pauseMs } from "../../go-client.ts";
 import type { Outcome } from "../../sim-member.ts";
 import type { ClusterWorld, Machine } from "../world.ts";
 
@@ -23,6 +24,21 @@ export interface AvailabilityJudge {
   isHealthy(machine: Machine, sinceMs: number): boolean;
   /** Gets each call that such a member has failed. */
   onFailure(problem: string): void;
+}
+
+/** Where and when an attempt began. */
+interface Visit {
+  readonly machine: Machine | null;
+  readonly replica: Replica | undefined;
+  readonly atMs: number;
+}
+
+/** A unary call that has ended, with all its attempts. */
+export interface CallEnd {
+  readonly method: string;
+  readonly attempts: readonly Visit[];
+  /** Null if the call was answered. */
+  readonly error: string | null;
 }
 
 /** A call with several messages, as the client sees it. */
@@ -66,6 +82,8 @@ export class Calls {
   learnerReads = 0;
   /** Null if any call may fail. */
   judge: AvailabilityJudge | null = null;
+  /** If set, it gets the end of each later unary call, and all those have the longest deadline. */
+  onEnd: ((end: CallEnd) => void) | null = null;
 
   constructor(world: ClusterWorld, prng: Prng) {
     this.#world = world;
@@ -82,6 +100,11 @@ export class Calls {
     if (wanted !== undefined && wanted.member !== null) return wanted;
     const running = machines.filter(({ member }) => member !== null);
     return running.length === 0 ? null : running[this.#prng.below(running.length)]!;
+  }
+
+  /** The promise to the clients of a healthy member must hold for those that are not redirected. */
+  get #metadata(): ReadonlyMap<string, string> | undefined {
+    return this.judge === null ? GO_METADATA : undefined;
   }
 
   /** Returns the function that judges the outcome of a call which begins now; null is no answer. */
@@ -107,11 +130,18 @@ export class Calls {
     deadlineMs: number = DEADLINES_MS[this.#prng.below(DEADLINES_MS.length)]!,
   ): void {
     const { clock, machines } = this.#world;
-    const untilMs = clock.monotonicMs() + deadlineMs;
+    const { onEnd } = this;
+    const untilMs = clock.monotonicMs() + (onEnd === null ? deadlineMs : Math.max(...DEADLINES_MS));
+    const attempts: Visit[] = [];
+    const end = (outcome: Outcome | null): void => {
+      onEnd?.({ method, attempts, error: errorOf(outcome, attempts.length) });
+      done(outcome);
+    };
     const attempt = (number: number, machine: Machine | null): void => {
+      attempts.push({ machine, replica: machine?.member?.replica, atMs: clock.monotonicMs() });
       this.#attempt({ method, request, untilMs, number }, machine, (outcome) => {
         const isOver = number === ATTEMPTS_MAX || clock.monotonicMs() >= untilMs;
-        if (isOver || machine === null || !isRepeated(method, outcome)) return done(outcome);
+        if (isOver || machine === null || !isRepeated(method, outcome)) return end(outcome);
         this.repeated += 1;
         clock.startTimer(pauseMs(number, machines.length), () => {
           attempt(number + 1, this.#anyone(machines.indexOf(machine) + 1));
@@ -134,8 +164,7 @@ export class Calls {
     const end = (outcome: Outcome | null): void => {
       if (isOver) return;
       isOver = true;
-      const isGrantedBefore = number > 1 && outcome?.ok === false && outcome.text === LEASE_EXISTS;
-      if (!isGrantedBefore) judge(outcome);
+      if (errorOf(outcome, number) !== null) judge(outcome);
       if (outcome === null) this.inDoubt += 1;
       else if (!outcome.ok) this.refused += 1;
       else if (method === "Range" && member!.replica.service.cluster.isLearner)
@@ -145,7 +174,7 @@ export class Calls {
     // A member that stands still finds the request in its socket later, even if the client has
     // gone.
     member?.process.complete(() => {
-      callId = member.call(method, request, end);
+      callId = member.call(method, request, end, undefined, this.#metadata);
     });
     const giveUpMs = this.judge === null ? untilMs : clock.monotonicMs() + JUDGED_PATIENCE_MS;
     const look = (): void => {
@@ -203,11 +232,18 @@ export class Calls {
     // In a later step, so that the caller has the returned object before the first message arrives.
     clock.startTimer(0, () => {
       member?.process.complete(() => {
-        if (!isOver) callId = member.open(method, take, endedByMember);
+        if (!isOver) callId = member.open(method, take, endedByMember, this.#metadata);
       });
       send(request);
       look();
     });
     return { end, send };
   }
+}
+
+/** The error of attempt `number`, or null if it has answered the request. */
+function errorOf(outcome: Outcome | null, number: number): string | null {
+  if (outcome === null) return "no answer";
+  if (outcome.ok || ANSWERS.includes(outcome.code)) return null;
+  return number > 1 && outcome.text === LEASE_EXISTS ? null : outcome.text;
 }

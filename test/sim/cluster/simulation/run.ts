@@ -21,6 +21,7 @@ import { LeaseChecker } from "./lease-checker.ts";
 import { beginLongOutage, LONG_OUTAGES } from "./long-outages.ts";
 import { Operator } from "./operator.ts";
 import { probeMember } from "./final-probe.ts";
+import { SickMember, SICKNESSES } from "./sick-member.ts";
 import { SickMinority } from "./sick-minority.ts";
 import { Watchers } from "./watchers.ts";
 
@@ -82,8 +83,9 @@ const MIXED_SYNCS_MS = [0, 0, 20, 100] as const;
  * - any faults: all kinds of faults overlap, and any request may fail.
  * - sick minority: only a minority has faults, and no request may fail at the other members.
  * - long outage: one fault outlasts the members' time-out for a request.
+ * - sick member: one member has such a fault, and a client of all members must get past it.
  */
-type Scenario = "any faults" | "sick minority" | "long outage";
+type Scenario = "any faults" | "sick minority" | "long outage" | "sick member";
 
 /** What distinguishes one kind of cluster simulation from another. */
 interface Variant {
@@ -122,15 +124,16 @@ class ClusterSimulation {
   constructor(plan: Plan, variant: Variant) {
     const { config = {}, hasPriorities = false, scenario = "any faults" } = variant;
     const hasSickMinority = scenario === "sick minority";
+    const isJudged = hasSickMinority || scenario === "sick member";
     this.#scenario = scenario;
     this.#plan = plan;
     this.#hasPriorities = hasPriorities;
     this.#prng = new Prng(plan.seed);
     const prng = this.#prng;
-    this.#isSkewed = !hasSickMinority && prng.chance(0.2);
+    this.#isSkewed = !isJudged && prng.chance(0.2);
     this.#world = newWorld(prng, hasSickMinority && prng.chance(0.5) ? 5 : 3);
-    if (!hasSickMinority && prng.chance(0.25)) this.#mixTimeouts(prng.fork());
-    if (!hasSickMinority && prng.chance(0.3)) this.#mixDisks(prng.fork());
+    if (!isJudged && prng.chance(0.25)) this.#mixTimeouts(prng.fork());
+    if (!isJudged && prng.chance(0.3)) this.#mixDisks(prng.fork());
     Object.assign(this.#world.config, config);
     if (hasPriorities) this.#world.leaderPriorityOf = randomPriorities(prng.fork());
     if (prng.chance(0.25)) this.#world.network.latencyMs = FAR_MS;
@@ -215,6 +218,7 @@ class ClusterSimulation {
     }
     if (this.#scenario === "sick minority") this.#startSickMinority();
     else if (this.#scenario === "long outage") this.#startLongOutage();
+    else if (this.#scenario === "sick member") this.#startSickMember();
     else this.#startAnyFaults();
     const troubleMs = this.#hasPriorities ? PRIORITY_TROUBLE_MS : TROUBLE_MS;
     this.#runFor(Math.min(troubleMs, this.#plan.troubleMsMax));
@@ -249,6 +253,20 @@ class ClusterSimulation {
     if (this.#plan.without.includes(kind)) return;
     this.#tally.count(kind);
     beginLongOutage(this.#faultTarget, this.#prng.fork(), kind);
+  }
+
+  #startSickMember(): void {
+    const kind = SICKNESSES[this.#prng.below(SICKNESSES.length)]!;
+    if (this.#plan.without.includes(kind)) return;
+    this.#runFor(this.#prng.between(1000, 2000));
+    this.#tally.count(kind);
+    const sick = new SickMember(this.#faultTarget, this.#prng.fork(), kind);
+    this.#ends.add(sick.cure);
+    this.#calls.onEnd = (end) => {
+      const problem = sick.problemOf(end);
+      if (problem !== null) this.#checker.problems.push(problem);
+    };
+    this.#clients.startSteady();
   }
 
   #count(): void {
@@ -447,6 +465,11 @@ function show({ name, running }: Host): string {
 /** Runs one cluster simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
   return new ClusterSimulation(plan, { scenario: SCENARIOS[plan.seed % SCENARIOS.length]! }).run();
+}
+
+/** The same with one sick member, and clients that list all members. */
+export function runSickMemberPlan(plan: Plan): Outcome {
+  return new ClusterSimulation(plan, { scenario: "sick member" }).run();
 }
 
 /** The same with learners that serve reads and promote themselves, and with demotions. */

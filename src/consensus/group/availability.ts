@@ -1,0 +1,134 @@
+// The one judge of whether a member can complete writes and linearizable reads (ADR 0093).
+//
+//   ticks of an obstacle:   0 ..... 3 .................... 1.5 election timeouts ......
+//                                   proposals stay queued   clients are sent elsewhere
+//
+// It counts ticks, and a tick follows the input of its event-loop iteration. So a pause of this
+// process is neither a silent peer nor a slow disk.
+import { type Message, MessageType } from "../../raft/message.ts";
+import { quorumOf } from "../../raft/quorum/vote-result.ts";
+import type { RawNode } from "../../raft/raw-node.ts";
+import { NONE, StateType } from "../../raft/types.ts";
+
+/** A peer or a disk is late after this many ticks. A healthy leader sends a heartbeat in each. */
+const LATE_TICKS = 3;
+/** An obstacle lasts after this many election timeouts. An early election is over before. */
+const LASTING_TIMEOUTS = 1.5;
+/**
+ * A member stops forwarding when it has used this part of the room in which it can apply without
+ * its disk. The rest is for the entries that commit before its last forwarded ones.
+ */
+const ROOM_FRACTION = 3 / 4;
+
+/** Why a member cannot serve: it has no contact with a quorum, or its own disk holds apply up. */
+export type Obstacle = "no-quorum" | "own-disk";
+
+/** What the judge is told at each tick. */
+export interface Observation {
+  readonly applied: { readonly index: number; readonly term: number };
+  /** False if a message to the leader would be lost. */
+  readonly reachesLeader: boolean;
+  /** Ticks since the current write of the WAL began. */
+  readonly walWaitTicks: number;
+  /** True if any operation of the disk has been running for longer than load can explain. */
+  readonly isDiskHung: boolean;
+  /** The used part of the tightest bound on what is applied and not on the disk, from 0 to 1. */
+  readonly usedRoom: number;
+}
+
+/** Finds the obstacle of one member. Load alone is never one, and an only voter has none. */
+export class Availability {
+  readonly #node: RawNode;
+  /** Ticks since the leader was last heard or, on a leader, since a quorum was. */
+  #silentTicks = 0;
+  /** The other voters that have answered this leader since a quorum was last complete. */
+  readonly #answered = new Set<bigint>();
+  #unreachedTicks = 0;
+  /** The highest commit index that a leader has announced. It can be beyond this member's log. */
+  #announced = 0;
+  /** `#announced` at each of the last ticks, oldest first. */
+  readonly #earlierAnnounced = new Array<number>(LATE_TICKS).fill(0);
+  /** For this many further ticks the disk counts as slow. They bridge the gap between two syncs. */
+  #slowTicksLeft = 0;
+  #isHeldByDisk = false;
+  #obstacleTicks = 0;
+  /** True if an entry is not applied although it was committed several ticks ago. */
+  isLagging = false;
+
+  constructor(node: RawNode) {
+    this.#node = node;
+  }
+
+  /** While there is one, proposals must stay in the queue, where their fate is known. */
+  get obstacle(): Obstacle | null {
+    const { id, tracker } = this.#node.core;
+    if (Math.max(this.#silentTicks, this.#unreachedTicks) > LATE_TICKS) {
+      return tracker.decidesAlone(id) ? null : "no-quorum";
+    }
+    return this.#isHeldByDisk ? "own-disk" : null;
+  }
+
+  /** The obstacle, once it has lasted for so long that clients should use another member. */
+  get lasting(): Obstacle | null {
+    const { electionTicks } = this.#node.core.settings;
+    const hasLasted = LATE_TICKS + this.#obstacleTicks >= LASTING_TIMEOUTS * electionTicks;
+    return hasLasted ? this.obstacle : null;
+  }
+
+  /** True if the other voters can commit entries while this member's disk completes nothing. */
+  get isDiskOptional(): boolean {
+    const { id, tracker } = this.#node.core;
+    const others = tracker.voterIds.filter((voter) => voter !== id);
+    return others.length >= quorumOf(tracker.voterIds.length);
+  }
+
+  /** Call for each message of another member, after the Raft core has handled it. */
+  heard({ type, from, term, commit }: Message): void {
+    const { core } = this.#node;
+    if (term !== core.term) return;
+    if (type === MessageType.app || type === MessageType.heartbeat) {
+      this.#silentTicks = 0;
+      this.#announced = Math.max(this.#announced, commit);
+    } else if (this.#silentTicks > 0 && core.state === StateType.leader && isAnswer(type)) {
+      const { voterIds } = core.tracker;
+      if (voterIds.includes(from)) this.#answered.add(from);
+      if (this.#answered.size + 1 < quorumOf(voterIds.length)) return;
+      this.#answered.clear();
+      this.#silentTicks = 0;
+    }
+  }
+
+  /** Call once per tick. */
+  tick(seen: Observation): void {
+    const { id, lead, tracker } = this.#node.core;
+    this.#silentTicks = tracker.decidesAlone(id) ? 0 : this.#silentTicks + 1;
+    const isUnreached = lead !== id && lead !== NONE && !seen.reachesLeader;
+    this.#unreachedTicks = isUnreached ? this.#unreachedTicks + 1 : 0;
+    this.#judgeDisk(seen);
+    this.#obstacleTicks = this.obstacle === null ? 0 : this.#obstacleTicks + 1;
+  }
+
+  #judgeDisk({ applied, walWaitTicks, isDiskHung, usedRoom }: Observation): void {
+    const { log, settings, state, term } = this.#node.core;
+    const overdueIndex = this.#earlierAnnounced.shift()!;
+    this.#earlierAnnounced.push(Math.max(this.#announced, log.committed));
+    this.isLagging = applied.index < overdueIndex;
+    // If all disks are equally slow, nothing is committed long before this disk has it.
+    const isBehindOthers = log.stableIndex < overdueIndex;
+    if (walWaitTicks >= LATE_TICKS) this.#slowTicksLeft = settings.electionTicks;
+    else if (this.#slowTicksLeft > 0) this.#slowTicksLeft -= 1;
+    const isSlow = isDiskHung || (this.#slowTicksLeft > 0 && isBehindOthers);
+    // A member may have to reject a new leader's first append, and that answer waits for its disk.
+    const mayStall = this.isLagging || usedRoom > ROOM_FRACTION || applied.term < term;
+    // A leader's queue has the writes of all members. It hands over instead of holding them.
+    this.#isHeldByDisk = isSlow && mayStall && state !== StateType.leader && this.isDiskOptional;
+  }
+}
+
+function isAnswer(type: Message["type"]): boolean {
+  return (
+    type === MessageType.heartbeatResp ||
+    type === MessageType.appResp ||
+    type === MessageType.voteResp
+  );
+}

@@ -1,0 +1,45 @@
+// Which clients can be sent to another member, and by which status (ADR 0093).
+import { REDIRECTS_KEY } from "../wire/grpc/redirect.ts";
+import type { WireError } from "./errors.ts";
+import type { RpcMethod } from "./methods.ts";
+import { type CallId, Code, type ReplySink } from "./rpc.ts";
+
+/** etcd's Go client repeats every call after `Unavailable` with exactly this text. */
+const NO_CONNECTION = { code: Code.unavailable, message: "there is no connection available" };
+
+/** The clients that are known to repeat a call at another member when they are told to. */
+export type RepeatingClient = "go" | "skein";
+
+/** The client of a call, or null if a redirect might make it fail where it would have waited. */
+export function repeatingClientOf(
+  sink: Pick<ReplySink, "metadata">,
+  callId: CallId,
+): RepeatingClient | null {
+  if (sink.metadata(callId, REDIRECTS_KEY) !== undefined) return "skein";
+  // The interceptor that repeats calls adds this key. A bare stub of grpc-go has neither.
+  if (sink.metadata(callId, "client-api-version") === undefined) return null;
+  return sink.metadata(callId, "user-agent")?.includes("grpc-go/") === true ? "go" : null;
+}
+
+/**
+ * The status that makes `client` repeat or resume a call of `method`, or null if none does.
+ * `message` is from `redirectText`.
+ */
+export function redirectStatus(
+  client: RepeatingClient,
+  { path, kind }: RpcMethod,
+  message: string,
+): WireError | null {
+  const unavailable = { code: Code.unavailable, message };
+  if (kind !== "unary") return isResumed(path) ? unavailable : null;
+  if (client === "skein") return unavailable;
+  // The Go client logs in before it resumes a watch. If it uses up its attempts for that with
+  // another code than Unavailable, it ends the watch for good.
+  if (path === "etcdserverpb.Auth/Authenticate") return NO_CONNECTION;
+  return { code: Code.deadlineExceeded, message };
+}
+
+/** The Go client opens only these streams again. A RangeStream, for example, would fail. */
+function isResumed(path: string): boolean {
+  return path === "etcdserverpb.Watch/Watch" || path === "etcdserverpb.Lease/LeaseKeepAlive";
+}

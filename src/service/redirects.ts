@@ -1,0 +1,135 @@
+import type { Obstacle } from "../consensus/group/availability.ts";
+import type { Counter } from "../platform/metrics.ts";
+import type { Platform } from "../platform/platform.ts";
+import type { CallTable } from "../rpc/call-table.ts";
+import type { Call } from "../rpc/call.ts";
+import type { WireError } from "../rpc/errors.ts";
+import type { MethodPath } from "../rpc/methods.ts";
+import { redirectStatus, repeatingClientOf } from "../rpc/redirect-status.ts";
+import type { CallId } from "../rpc/rpc.ts";
+import { redirectText } from "../wire/grpc/redirect.ts";
+import type { Proposer } from "./propose/proposer.ts";
+
+/**
+ * A call waits for this long before it is sent elsewhere. The whole cluster may lack a quorum, and
+ * the 100 attempts of etcd's Go client must then last for a minute. It also paces circling watches.
+ */
+const HOLD_MS = 600;
+/** The wait if another member is known to serve, or if a lease could expire meanwhile. */
+const SHORT_HOLD_MS = 100;
+
+const CAUSES: Readonly<Record<Obstacle, string>> = {
+  "no-quorum": "this member has no contact with a quorum",
+  "own-disk": "this member's disk is too far behind",
+};
+const REMEDIES: Readonly<Record<Obstacle, string>> = {
+  "no-quorum": "Check that the other members run, and the network between their peer ports.",
+  "own-disk": "Check the device and the file system of the data directory.",
+};
+
+/** These calls need the other members in every phase, and a repetition does no harm. */
+const ALWAYS_WAITING: ReadonlySet<string> = new Set<MethodPath>([
+  "etcdserverpb.Watch/Watch",
+  "etcdserverpb.Lease/LeaseKeepAlive",
+  "etcdserverpb.Lease/LeaseTimeToLive",
+  "etcdserverpb.Auth/Authenticate",
+]);
+/** Unlike `Lock`, a write of these services waits for a read index only before its proposal. */
+const READ_FIRST_SERVICES: ReadonlySet<string> = new Set(["etcdserverpb.KV", "etcdserverpb.Lease"]);
+
+export interface RedirectsOptions {
+  readonly platform: Pick<Platform, "clock" | "logger" | "metrics">;
+  readonly calls: CallTable;
+  readonly proposer: Pick<Proposer, "withdraw">;
+  /** The calls that wait for a read index, or until it is applied. */
+  readonly readers: () => Iterable<CallId>;
+}
+
+/**
+ * Sends clients to another member while this one cannot serve (ADR 0093). It ends only calls that
+ * wait for the cluster, so the status, snapshots and serializable reads go on.
+ *
+ * Invariant: a write is sent elsewhere only if it has no proposal yet, or that was withdrawn.
+ */
+export class Redirects {
+  readonly #options: RedirectsOptions;
+  readonly #count: Counter;
+  #obstacle: Obstacle | null = null;
+  /** When each call was first seen during the obstacle, in monotonic ms. */
+  #seenMs = new Map<CallId, number>();
+
+  constructor(options: RedirectsOptions) {
+    this.#options = options;
+    const { metrics } = options.platform;
+    this.#count = metrics.counter({
+      name: "skein_server_redirected_calls_total",
+      help: "Calls that this member has sent to another member, because it could not serve them.",
+    });
+    metrics.sampled(
+      {
+        name: "skein_server_redirecting",
+        help: "1 while this member cannot serve, and sends its clients to other members.",
+        type: "gauge",
+      },
+      () => Number(this.#obstacle !== null),
+    );
+  }
+
+  /** Call once per tick, with `Availability.lasting`. */
+  tick(obstacle: Obstacle | null): void {
+    const isFirst = this.#obstacle === null;
+    if (obstacle !== this.#obstacle) this.#changeTo(obstacle);
+    if (obstacle === null) return;
+    const { calls, proposer, readers } = this.#options;
+    const due = this.#dueCalls(obstacle, isFirst);
+    if (due.size === 0) return;
+    const reading = new Set(readers());
+    const withdrawn = new Set(proposer.withdraw((callId) => due.has(callId)));
+    for (const [callId, status] of due) {
+      const call = calls.find(callId);
+      if (call === null || !(withdrawn.has(callId) || waitsWithoutEffect(call, reading))) continue;
+      this.#count.add(1);
+      calls.sendBack(callId, status);
+    }
+  }
+
+  #changeTo(obstacle: Obstacle | null): void {
+    const { logger } = this.#options.platform;
+    this.#obstacle = obstacle;
+    this.#seenMs.clear();
+    if (obstacle === null) return logger.log("info", "this member serves its clients again");
+    logger.log("warn", "this member cannot serve, and sends its clients to other members", {
+      reason: CAUSES[obstacle],
+      remedy: REMEDIES[obstacle],
+    });
+  }
+
+  /** The calls of repeating clients that were held for long enough, each with its status. */
+  #dueCalls(obstacle: Obstacle, isFirst: boolean): Map<CallId, WireError> {
+    const { calls, platform } = this.#options;
+    const nowMs = platform.clock.monotonicMs();
+    const message = redirectText(CAUSES[obstacle]);
+    const seenMs = new Map<CallId, number>();
+    const due = new Map<CallId, WireError>();
+    for (const callId of calls.select(({ handler }) => handler !== null)) {
+      const { method } = calls.find(callId)!;
+      const client = repeatingClientOf(calls, callId);
+      const status = client && redirectStatus(client, method, message);
+      if (status === null) continue;
+      const isShort =
+        method.effect === "renewal" || (obstacle === "own-disk" && !method.isLongLived);
+      const sinceMs = this.#seenMs.get(callId) ?? nowMs;
+      seenMs.set(callId, sinceMs);
+      // The calls of the first tick have been waiting while the obstacle became a lasting one.
+      if (isFirst || nowMs - sinceMs >= (isShort ? SHORT_HOLD_MS : HOLD_MS))
+        due.set(callId, status);
+    }
+    this.#seenMs = seenMs;
+    return due;
+  }
+}
+
+function waitsWithoutEffect({ id, method }: Call, reading: ReadonlySet<CallId>): boolean {
+  if (ALWAYS_WAITING.has(method.path)) return true;
+  return reading.has(id) && (method.effect === "read" || READ_FIRST_SERVICES.has(method.service));
+}
