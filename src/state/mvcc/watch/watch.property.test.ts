@@ -41,6 +41,15 @@ class Model {
     });
   }
 
+  /**
+   * The last revision up to `revision` that changes no key twice. A compaction at any other
+   * revision drops a part of it, as in etcd, at a time that this model cannot predict.
+   */
+  compactable(revision: number): number {
+    const keys = this.changes.filter(({ main }) => main === revision).map(({ key }) => key);
+    return new Set(keys).size === keys.length ? revision : this.compactable(revision - 1);
+  }
+
   /** The value of a key at a revision. */
   at(key: string, revision: number): string | null {
     const found = this.changes.findLast((one) => one.key === key && one.main <= revision);
@@ -212,7 +221,7 @@ class World {
   /** A compaction that finishes before the preceding writes are delivered. */
   compactNow(): void {
     const { store } = this;
-    store.compact(store.currentRevision);
+    store.compact(this.model.compactable(store.currentRevision));
     while (store.compactStep(100) === "working");
   }
 
@@ -235,7 +244,7 @@ class World {
     } else if (kind < 72) {
       this.resume(this.readers[prng.below(3)]!, prng.chance(0.6) ? prng.below(4) : 1e9);
     } else if (kind < 75) {
-      store.compact(Math.max(1, store.currentRevision - prng.below(30)));
+      store.compact(this.model.compactable(Math.max(1, store.currentRevision - prng.below(30))));
     } else if (kind < 80) store.compactStep(prng.between(1, 50));
     else if (kind < 82) this.compactNow();
     else if (kind < 83) {
@@ -331,4 +340,25 @@ test("watchers receive exactly the history, despite stalls, pauses and compactio
     assert.equal(world.hub.slowWatchers, 0);
   }
   assert.ok(compacted > 20, `only ${compacted} watchers met a compaction`);
+});
+
+test("a watch from the compacted revision gets only the last change of a key, as in etcd", () => {
+  const world = new World(1);
+  const { store, hub } = world;
+  const key = latin1("c");
+  const main = store.begin();
+  store.put(newSpan(key), newSpan(latin1("v")), 0n);
+  store.delete(newSpan(key));
+  store.end();
+  world.settle();
+  store.compact(main);
+  while (store.compactStep(100) === "working");
+  const reader = world.readers[0]!;
+  const watcher = new Watcher(reader, { key, end: null, flags: 0 });
+  const got: Got[] = [];
+  reader.got.set(watcher, got);
+  hub.add(watcher, main);
+  world.settle();
+  assert.equal(got.length, 1);
+  assert.equal(got[0]!.event.type, 1, "the deletion");
 });
