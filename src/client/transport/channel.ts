@@ -8,6 +8,7 @@ import type { ClientPlatform } from "../platform.ts";
 import type { Pool } from "./pool.ts";
 import type { StartingWatches } from "./starting-watches.ts";
 import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
+import { REDIRECTS_KEY } from "../../wire/grpc/redirect.ts";
 
 /**
  * The options of a call. Streams, and recipes such as locks, take only `timeoutMs` and `signal`.
@@ -152,6 +153,9 @@ export class Channel {
     if (token !== undefined) extraFields.push(["token", token]);
     if (how.forwardedFor !== undefined) extraFields.push([FORWARDED_FOR, how.forwardedFor]);
     const { path, isOpen = false, maxReceiveBytes } = method;
+    // With one endpoint, a redirect still tells a call its cause, but a stream would gain nothing.
+    const mayMove = how.moves !== null && method.connection === undefined;
+    if (mayMove && (pool.size > 1 || !isOpen)) extraFields.push([REDIRECTS_KEY, "1"]);
     const { hasBackpressure } = how;
     const call = connection.start(
       { path, extraFields, message, isOpen, hasBackpressure, maxReceiveBytes },

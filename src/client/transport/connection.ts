@@ -40,6 +40,8 @@ export interface ConnectionEvents {
   onGone(reason: string): void;
   /** A stream has ended, so there is capacity for another call. */
   onFree(): void;
+  /** The member cannot serve, and has sent a call elsewhere. */
+  onRedirect?(): void;
   /** The socket is gone and every call has ended. */
   onClosed(): void;
 }
@@ -361,6 +363,7 @@ export class Connection implements H2Handler {
       this.#h2.sendReset(call.streamId, ErrorCode.cancel);
       this.#scheduleFlush();
     }
+    if (call.isRedirected) this.#events.onRedirect?.();
     call.handler.onEnd(status);
     this.#events.onFree();
     this.#closeWhenDrained();

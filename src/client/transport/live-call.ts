@@ -3,6 +3,7 @@ import { isGrpcContentType } from "../../wire/grpc/content-type.ts";
 import { MessageReader } from "../../wire/grpc/message-reader.ts";
 import type { MessageHandler } from "../../wire/grpc/message-reader.ts";
 import { decodeGrpcMessage } from "../../wire/grpc/status.ts";
+import { isRedirect } from "../../wire/grpc/redirect.ts";
 import { ErrorCode } from "../../wire/h2/types.ts";
 import type { HeaderList } from "../../wire/h2/types.ts";
 import { GrpcCode } from "../errors.ts";
@@ -74,6 +75,8 @@ export class LiveCall implements MessageHandler {
   status: CallStatus | null = null;
   /** The client ended the call, so the stream must be reset. */
   mustReset = false;
+  /** True if the member cannot serve, and has sent the call elsewhere. */
+  isRedirected = false;
   /** Where the call went, for error messages. */
   endpoint = "";
   /** The call's method while `Watchdog` may end this attempt in favour of another; else null. */
@@ -163,7 +166,8 @@ export class LiveCall implements MessageHandler {
       return this.fail(GrpcCode.internal, "the server ended the call inside a message");
     }
     const message = decodeGrpcMessage(fields.get("grpc-message") ?? "");
-    this.status = { code, message, unprocessed: false };
+    this.isRedirected = code === GrpcCode.unavailable && isRedirect(message);
+    this.status = { code, message, unprocessed: this.isRedirected };
   }
 
   reset(code: number): void {

@@ -215,6 +215,10 @@ export class Pool {
         onFree: () => {
           if (this.#waiting.size > 0) this.wake();
         },
+        onRedirect: () => {
+          // The watchdog's probes end the avoidance, and it makes them only for several endpoints.
+          if (this.watchdog !== null && this.size > 1) this.setSlow(connection, true);
+        },
         onGone: (reason) => this.#gone(slot, connection, reason),
         onClosed: () => this.#leaving.delete(connection),
       },

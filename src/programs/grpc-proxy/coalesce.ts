@@ -28,8 +28,9 @@ export function coalesce(upstream: Upstream, respond: Responder, onShared: () =>
   const latest = new Map<string, Round>();
   return (request, metadata, done) => {
     // A token has no line break, and the length tells an empty token from none.
-    const { token, needsLeader } = metadata;
-    const key = `${needsLeader} ${token?.length} ${token}\n${bytesToKeyText(request)}`;
+    const { token, needsLeader, takesRedirects } = metadata;
+    const options = `${needsLeader} ${takesRedirects}`;
+    const key = `${options} ${token?.length} ${token}\n${bytesToKeyText(request)}`;
     const before = latest.get(key);
     const isJoining = before !== undefined && before.cancel === null;
     const round: Round = isJoining

@@ -19,6 +19,8 @@ import {
 } from "./upstream.ts";
 import { clientOf } from "../../platform/sched/fair-share.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
+import { redirectStatus, repeatingClientOf } from "../../rpc/redirect-status.ts";
+import { isRedirect } from "../../wire/grpc/redirect.ts";
 import type { ResponseMemory } from "./response-memory.ts";
 
 /** Renewals of one stream that are in flight at once. */
@@ -46,9 +48,7 @@ export function unaryHandler(
       const cancel = respond(copyOf(bytes, start, end), metadataOf(calls, callId), (reply) => {
         cancels.delete(callId);
         if (reply instanceof Uint8Array) responses.reply(calls, callId, reply);
-        // The proxy sends no deadline. So only a member that has not sent a write on answers this.
-        else if (reply.code === Code.deadlineExceeded) calls.sendBack(callId, reply);
-        else calls.finish(callId, reply.code, reply.message);
+        else passOn(calls, callId, reply);
       });
       cancels.set(callId, cancel);
     },
@@ -57,6 +57,16 @@ export function unaryHandler(
       cancels.delete(callId);
     },
   };
+}
+
+/** Ends a unary call with a member's error, and keeps a proof that the call had no effect. */
+function passOn(calls: CallTable, callId: CallId, error: WireError): void {
+  const client = isRedirect(error.message) ? repeatingClientOf(calls, callId) : null;
+  const redirect = client && redirectStatus(client, calls.find(callId)!.method, error.message);
+  if (redirect !== null) calls.sendBack(callId, redirect);
+  // The proxy sends no deadline. So only a member that has not sent a write on answers this.
+  else if (error.code === Code.deadlineExceeded) calls.sendBack(callId, error);
+  else calls.finish(callId, error.code, error.message);
 }
 
 /** The state of one streaming call. */

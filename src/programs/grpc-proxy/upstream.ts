@@ -18,6 +18,8 @@ import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import { type ResponseMemory, TOO_SLOW } from "./response-memory.ts";
 import type { Party } from "../../platform/sched/fair-share.ts";
 import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
+import { REDIRECTS_KEY } from "../../wire/grpc/redirect.ts";
+import { repeatingClientOf } from "../../rpc/redirect-status.ts";
 import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Resets } from "./pacing.ts";
 
 /** How long a call waits while no member is reachable. */
@@ -52,6 +54,8 @@ export function isReadOnlyTxn(request: Uint8Array): boolean {
 export interface Metadata {
   readonly token: string | undefined;
   readonly needsLeader: boolean;
+  /** True if a member may redirect the call, because its client repeats it (ADR 0093). */
+  readonly takesRedirects?: boolean;
   /** Absent in a call of the proxy itself. */
   readonly caller?: Party | undefined;
   /** The connection for the first attempt, if it is ready. It overrides the routing. */
@@ -65,6 +69,7 @@ export function metadataOf(sink: CallTable, callId: CallId): Metadata {
   return {
     token,
     needsLeader: needsLeader(sink, callId),
+    takesRedirects: repeatingClientOf(sink, callId) !== null,
     caller: sink.find(callId)?.caller,
   };
 }
@@ -172,6 +177,7 @@ export class Upstream {
     if (!this.options.lendsCertificate) extraFields.push(["grpcgateway-accept", "*/*"]);
     if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
     if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
+    if (metadata.takesRedirects === true) extraFields.push([REDIRECTS_KEY, "1"]);
     if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);
     const isOpen = path === "etcdserverpb.Watch/Watch";
     const start = { path: fullPath, extraFields, message, isOpen, hasBackpressure: true };

@@ -71,8 +71,10 @@ test("a leader holds no more than 256 MiB of what others forward", () => {
   // Past the follower's own limit, which an etcd does not have.
   for (let i = 0; i < 300; i += 1) {
     follower.member!.replica.group.propose(entry);
-    world.clock.runFor(2);
+    // All must leave within three ticks, because a leader with a full WAL is silent.
+    world.clock.runFor(1);
   }
+  world.clock.runFor(100);
   const { group } = leader.member!.replica;
   assert.equal(group.lastIndex - group.commitIndex, 256);
 });
