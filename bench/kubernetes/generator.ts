@@ -4,9 +4,12 @@ import path from "node:path";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 
-/** Builds a Go file below `bench` together with objects.go, and returns the program's path. */
-export function buildGenerator(source: string): string {
-  const dir = path.join(ROOT, ".cache", `generator-${path.basename(source, ".go")}`);
+/**
+ * Builds a Go file below `bench` together with objects.go, and returns the program's path. It gets
+ * etcd's client of the release series `client`, such as "3.5", or else the newest.
+ */
+export function buildGenerator(source: string, client?: string): string {
+  const dir = path.join(ROOT, ".cache", `generator-${path.basename(source, ".go")}${client ?? ""}`);
   // Go builds a list of files only if they are in one folder.
   const files = [source, "kubernetes/objects.go"].map((file) => {
     const copy = path.join(dir, path.basename(file));
@@ -14,9 +17,13 @@ export function buildGenerator(source: string): string {
     return copy;
   });
   const program = path.join(dir, "generator");
-  // The module of the client tests pins the version of etcd's client.
+  // The module pins the version of etcd's client.
   execFileSync("go", ["build", "-o", program, ...files], {
-    cwd: path.join(ROOT, "test/compat/clients/go"),
+    cwd: path.join(
+      ROOT,
+      "test/compat",
+      client === undefined ? "clients/go" : `oracles/etcd-${client}`,
+    ),
   });
   return program;
 }

@@ -10,9 +10,14 @@ const SPARE_MINUTES = 20;
 
 /** Returns the exit code: 1 if a write was wrong, or if a check has failed. */
 export function runOutage(argv: readonly string[]): Promise<number> {
-  const { failovers = 0, repeats = 0, starve = 0, servers } = parseOutageOptions(argv);
+  const { failovers = 0, repeats = 0, starve = 0, servers, client } = parseOutageOptions(argv);
   const script = path.join(import.meta.dirname, "isolated.ts");
-  return runIsolated(script, argv, SPARE_MINUTES + servers.length * (failovers + repeats + starve));
+  return runIsolated(
+    script,
+    argv,
+    SPARE_MINUTES + servers.length * (failovers + repeats + starve),
+    client,
+  );
 }
 
 /**
@@ -23,11 +28,12 @@ export async function runIsolated(
   script: string,
   argv: readonly string[],
   minutesMax: number,
+  client?: string,
 ): Promise<number> {
   const problem = whyNoNamespaces();
   if (problem !== undefined) throw new Error(`this benchmark ${problem}`);
   // Go may have to download modules, which it cannot do in the namespaces.
-  const generator = buildGenerator("outage/clients.go");
+  const generator = buildGenerator("outage/clients.go", client);
   const slowSync = buildSlowSync(path.dirname(generator));
   const isPassed = await runInNamespaces([process.execPath, script, generator, slowSync, ...argv], {
     cwd: process.cwd(),

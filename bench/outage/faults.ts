@@ -1,7 +1,7 @@
 /** The faults of the outage benchmark. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type HostedMember, leaderOf } from "./cluster.ts";
-import { cutOff, reconnect, resetPeerConnections, setDeaf } from "./network.ts";
+import { cutOff, reconnect, resetPeerConnections, setDeaf, setLinkBroken } from "./network.ts";
 
 /** A fault outlasts the 7 s after which a server gives a request up. */
 export const FAULT_MS = 12_000;
@@ -38,6 +38,7 @@ export interface Fault {
   /** The name for `--faults`. */
   readonly name: string;
   readonly title: string;
+  /** The clients of the headline benchmark. The outage benchmark has one of all members. */
   readonly clients: keyof typeof PLACEMENTS;
   readonly slowsDisk?: boolean;
   /** Causes the fault. A fault that needs repeated action returns after about `FAULT_MS`. */
@@ -49,6 +50,14 @@ export interface Fault {
 /** Runs `action` at even intervals within `FAULT_MS`, or later if an earlier run is slow. */
 async function spread(times: number, action: (at: number) => Promise<void>): Promise<void> {
   for (let at = 0; at < times; at += 1) await Promise.all([action(at), sleep(FAULT_MS / times)]);
+}
+
+/** The syncs that begin in the next second take `FAULT_MS`, and later writes queue behind them. */
+async function hangDisk(member: HostedMember): Promise<void> {
+  member.delaySyncs(FAULT_MS);
+  await sleep(1000);
+  member.delaySyncs(0);
+  await sleep(FAULT_MS - 1000);
 }
 
 /** The faults after which the followers must elect another leader. */
@@ -163,5 +172,33 @@ export const FAULTS: readonly Fault[] = [
     slowsDisk: true,
     inject: ({ followers }) => followers[0]!.delaySyncs(SLOW_SYNC_MS),
     heal: ({ followers }) => followers[0]!.delaySyncs(0),
+  },
+  {
+    name: "leader-hang",
+    title: "The leader's disk hangs",
+    clients: "balanced",
+    slowsDisk: true,
+    inject: ({ leader }) => hangDisk(leader),
+  },
+  {
+    name: "follower-hang",
+    title: "A follower's disk hangs",
+    clients: "balanced",
+    slowsDisk: true,
+    inject: ({ followers }) => hangDisk(followers[0]!),
+  },
+  {
+    name: "follower-cut",
+    title: "A follower is cut off",
+    clients: "balanced",
+    inject: ({ followers }) => cutOff(followers[0]!.host),
+    heal: ({ followers }) => reconnect(followers[0]!.host),
+  },
+  {
+    name: "link",
+    title: "The link between the leader and a follower breaks",
+    clients: "balanced",
+    inject: ({ leader, followers }) => setLinkBroken([leader.host, followers[0]!.host], true),
+    heal: ({ leader, followers }) => setLinkBroken([leader.host, followers[0]!.host], false),
   },
 ];

@@ -35,6 +35,6 @@ test("a row counts the requests that the fault has caught in flight, but not the
     { dueMs: 6000, waitMs: 4, eventMs: 9 },
   ];
   const names = { fault: "kill", clients: "all", server: "etcd" };
-  const row = tableRow({ ...names, requests, lostSessions: 1, wrong: NOTHING });
-  assert.equal(row.join("|"), "kill; all|etcd|1 of 2|7 s|3.5 s|4 ms|9 ms|1|0|0");
+  const row = tableRow({ ...names, requests, lostSessions: 1, wrong: NOTHING, peerBytes: 2e6 });
+  assert.equal(row.join("|"), "kill; all|etcd|1 of 2|7 s|3.5 s|4 ms|9 ms|1|0|0|2 MB");
 });

@@ -26,6 +26,8 @@ export interface Outcome extends Observations {
   readonly fault: string;
   readonly clients: string;
   readonly server: string;
+  /** What the members have sent to each other during the fault. */
+  readonly peerBytes: number;
   readonly wrong: WrongWrites;
 }
 
@@ -99,6 +101,7 @@ export const HEADINGS = [
   "lost sessions",
   "lost writes",
   "doubled writes",
+  "between members",
 ];
 
 /** The figures of one outcome, as text. */
@@ -115,5 +118,6 @@ export function tableRow(outcome: Outcome): string[] {
     String(outcome.lostSessions),
     String(outcome.wrong.lost.length),
     String(outcome.wrong.doubled.length),
+    `${significant(outcome.peerBytes / 1e6, 2)} MB`,
   ];
 }

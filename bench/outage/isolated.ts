@@ -10,6 +10,7 @@ import { type ClusterOptions, withCluster } from "./cluster.ts";
 import { repeatFailovers, starve, STARVED_CORE } from "./endurance.ts";
 import type { Fault } from "./faults.ts";
 import { describeErrors, describeWrong, HEADINGS, type Outcome, tableRow } from "./figures.ts";
+import { OBJECT_BYTES } from "./load.ts";
 import { createNetwork } from "./network.ts";
 import { observeFault } from "./observe.ts";
 import { parseOutageOptions } from "./options.ts";
@@ -28,7 +29,14 @@ function clusterOf(name: ServerName): ClusterOptions {
 
 async function measure(fault: Fault, name: ServerName): Promise<Outcome> {
   const cluster = { ...clusterOf(name), slowSync: fault.slowsDisk === true ? slowSync : undefined };
-  const seen = await withCluster(cluster, (members) => observeFault(generator, members, fault));
+  const seen = await withCluster(cluster, (members) =>
+    observeFault(
+      generator,
+      members,
+      { ...fault, clients: "balanced" },
+      { valueBytes: OBJECT_BYTES },
+    ),
+  );
   return { ...seen, server: titleOf(name) };
 }
 

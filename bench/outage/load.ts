@@ -6,6 +6,8 @@ import { createInterface } from "node:readline";
 /** Each client sends this many puts a second, and as many gets. That is a light load. */
 export const PUTS_PER_SECOND = 40;
 const VALUE_BYTES = 256;
+/** The size of a typical object of Kubernetes. Tiny values would hide repeated messages. */
+export const OBJECT_BYTES = 4000;
 /** A short TTL, as for a lock. It still leaves room for an election. */
 export const SESSION_TTL_SECONDS = 5;
 

@@ -82,6 +82,21 @@ export function setDeaf(host: number, isDeaf: boolean): void {
   }
 }
 
+/** Drops or restores all packets between two hosts. Each still reaches the third. */
+export function setLinkBroken(hosts: readonly [number, number], isBroken: boolean): void {
+  // A bridge forwards nothing between two isolated ports.
+  for (const host of hosts)
+    run(`bridge link set dev peers${host} isolated ${isBroken ? "on" : "off"}`);
+}
+
+/** The bytes that all members together have sent to each other so far, with packet headers. */
+export function peerBytes(): number {
+  type Link = { ifname: string; stats64: { rx: { bytes: number } } };
+  const links = JSON.parse(run("ip -json -stats link show")) as Link[];
+  const ports = links.filter(({ ifname }) => /^peers\d/u.test(ifname));
+  return ports.reduce((sum, { stats64 }) => sum + stats64.rx.bytes, 0);
+}
+
 /** Resets all TCP connections between `host` and its peers. */
 export function resetPeerConnections(host: number): void {
   const filter = `state established src ${peerIpOf(host)}`;

@@ -6,6 +6,7 @@ import type { HostedMember } from "./cluster.ts";
 import { type Fault, FAULT_MS, PLACEMENTS, rolesOf } from "./faults.ts";
 import { type Outcome, wrongWrites } from "./figures.ts";
 import { underLoad } from "./load.ts";
+import { peerBytes } from "./network.ts";
 
 /** A burst of requests that makes V8 compile their code. The light load would need a minute. */
 const BURST = { count: 4000, keys: 1000, shared: 1, conns: 6, inflight: 48, verify: 0 };
@@ -23,24 +24,33 @@ export async function observeFault(
   generator: string,
   members: readonly HostedMember[],
   fault: Fault,
+  shape?: { readonly valueBytes: number },
 ): Promise<Omit<Outcome, "server">> {
   await warmUp(members);
   const roles = await rolesOf(members);
   let beganMs = 0;
-  const seen = await underLoad(generator, PLACEMENTS[fault.clients](roles), async () => {
+  let sentBytes = 0;
+  let healing: Promise<void> | void = undefined;
+  const work = async (): Promise<void> => {
     await sleep(LEAD_IN_MS);
     const { isLeader } = await roles.leader.status();
     assert(isLeader, "the leader has changed before the fault: use a quieter machine");
+    const bytesBefore = peerBytes();
     beganMs = Date.now();
     await Promise.all([fault.inject(roles), sleep(FAULT_MS)]);
-  });
-  await fault.heal?.(roles);
+    sentBytes = peerBytes() - bytesBefore;
+    // The load ends now, and the open requests go on while the fault heals.
+    healing = fault.heal?.(roles);
+  };
+  const seen = await underLoad(generator, PLACEMENTS[fault.clients](roles), work, shape);
+  await Promise.resolve(healing);
   const stores = await Promise.all(members.map((member) => member.keys()));
   return {
     fault: fault.title,
     clients: fault.clients,
     requests: seen.requests.map((request) => ({ ...request, dueMs: request.dueMs - beganMs })),
     lostSessions: seen.lostSessions,
+    peerBytes: sentBytes,
     wrong: wrongWrites(seen.requests, stores),
   };
 }

@@ -14,6 +14,7 @@ export const OUTAGE_USAGE = `npm run bench -- outage [options]: one member of th
                      members, --through ${ROUTES.join(", ")}; fails on a wrong write
   --starve MINUTES   instead, all members share a core with --loops N busy loops (${BUSY_LOOPS});
                      counts the changes of leader, and fails on a hand-over
+  --client 3.5       uses the Go client of etcd 3.5 or 3.6 instead of the newest
   --source DIR       runs the Skein of another checkout
   --keep             keeps the members' logs and data
   --servers A,B --dir D --record as above`;
@@ -58,6 +59,7 @@ export function parseOutageOptions(argv: readonly string[]) {
       through: { type: "string", default: "members" },
       starve: { type: "string" },
       loops: { type: "string" },
+      client: { type: "string" },
       source: { type: "string" },
       dir: { type: "string" },
       keep: { type: "boolean", default: false },

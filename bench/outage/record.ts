@@ -4,7 +4,7 @@ import { markdownTable, originOf, writeSection } from "../report.ts";
 import { outageChart } from "./chart.ts";
 import { FAULT_MS, FAULTS } from "./faults.ts";
 import { duration, HEADINGS, type Outcome, tableRow } from "./figures.ts";
-import { PUTS_PER_SECOND, SESSION_TTL_SECONDS } from "./load.ts";
+import { OBJECT_BYTES, PUTS_PER_SECOND, SESSION_TTL_SECONDS } from "./load.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 /** The faults of the short chart: a dead, a silent and a slow leader. */
@@ -33,8 +33,7 @@ It also watches its puts, and keeps a session with a TTL of ${SESSION_TTL_SECOND
 The times of answers and events count from the moment at which the request was due.
 A put that fails and is never applied has no event.
 
-With *healthy*, each of the two followers has one client. With *all*, each member has one.
-A *balanced* client uses all three members.
+A *balanced* client uses all three members. Each value has ${OBJECT_BYTES} bytes.
 
 ![The latency of each request during each fault](outage/all-faults.svg)`;
   writeSection("One member of three fails", body);
