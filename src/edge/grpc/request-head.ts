@@ -186,7 +186,6 @@ export class RequestHead {
         return Kind.encoding | (encodingNumber(value) << KIND_BITS);
       case "client-api-version":
         return this.#versionTag(value);
-      case "user-agent":
       case "grpc-accept-encoding":
         return Kind.ignored;
       default:
