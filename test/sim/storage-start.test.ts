@@ -15,6 +15,8 @@ import { VirtualDisk } from "../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../src/sim/world/network.ts";
 import { openBolt } from "../../src/storage/bolt/tree/bolt-backend.ts";
 import { openWal, validSnapshots } from "../../src/storage/wal/wal.ts";
+import { writeConsistentIndex } from "../../src/storage/schema/consistent-index.ts";
+import { bytesOf } from "./flip/target.ts";
 import { SILENT, SimMember, type SimMemberOptions } from "./sim-member.ts";
 
 const LIMIT_MS = 60_000;
@@ -378,3 +380,33 @@ test("a start finds a snapshot that is much older than it expects", () => {
     assert.deepEqual(damagedSegments(world, 1), []);
   }
 });
+
+function contentsOf(disk: VirtualDisk): Map<string, Uint8Array> {
+  const paths = [WAL, "data/member/snap"].flatMap((dir) =>
+    disk.listSync(dir).map((name) => `${dir}/${name}`),
+  );
+  return new Map(paths.map((path) => [path, bytesOf(disk, path)]));
+}
+
+const REFUSALS: Readonly<Record<string, Parameters<World["edit"]>[0]>> = {
+  "has lost keys": (db) => db.deleteChange(401, 0),
+  "without the revision before it": (db) => db.deleteChange(200, 0),
+  "has entries up to 9999": (db) => writeConsistentIndex(db, { index: 9999, term: 2 }),
+  "not a lease": (db) => db.put("lease", new Uint8Array(8), new Uint8Array(1)),
+};
+for (const [message, damage] of Object.entries(REFUSALS)) {
+  test(`the refusal "${message}" keeps the log's tail and a received database`, () => {
+    const world = World.used();
+    const { disk } = world;
+    world.edit(damage);
+    const last = disk.listSync(WAL).findLast((name) => name.endsWith(".wal"))!;
+    for (const path of [`${WAL}/${last}`, "data/member/snap/0000000000009999.snap.db"]) {
+      const file = disk.openSync(path, { write: true, create: true });
+      disk.writeSync(file, Buffer.from("behind a hole"), 20_000);
+      disk.closeSync(file);
+    }
+    const before = contentsOf(disk);
+    assert.throws(() => world.start(), new RegExp(message));
+    assert.deepEqual(contentsOf(disk), before);
+  });
+}

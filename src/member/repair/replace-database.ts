@@ -25,6 +25,7 @@ import {
   lastDurableSnapshot,
   type OpenedWal,
   openingWal,
+  type StartChoice,
   walExists,
   type WalSnapshot,
 } from "../../storage/wal/wal.ts";
@@ -88,7 +89,8 @@ export function* replaceDatabase(context: RepairContext): Steps<void> {
 }
 
 /** Opens the log at its newest snapshot, as if the database were there. */
-function* openOwnLog({ platform, config, routine }: RepairContext): Steps<OwnLog> {
+function* openOwnLog(context: RepairContext): Steps<OwnLog> {
+  const { platform, config, routine } = context;
   const { disk, clock } = platform;
   const { walDir: dir, unsafeNoFsync, snapshotCount: snapshotEntries } = config;
   const lost = new DamageError("log", `the log in ${dir} is incomplete`, "");
@@ -97,7 +99,19 @@ function* openOwnLog({ platform, config, routine }: RepairContext): Steps<OwnLog
   const failures: DiskError[] = [];
   const events = { onDurable: () => {}, onFailure: (error: DiskError) => failures.push(error) };
   const options = { disk, clock, dir, commitIsDurable: !unsafeNoFsync, ...events };
-  const choice = { appliedIndex: snapshot.index, snapshotEntries, choose: () => snapshot };
+  const choice: StartChoice = {
+    appliedIndex: snapshot.index,
+    snapshotEntries,
+    choose: () => snapshot,
+    *checking({ metadata, entries }) {
+      // The only member has to recover its data from these files, so they must stay as they are.
+      const { nodeId: memberId, clusterId } = decodeMetadata(metadata);
+      const { urls } = contactsOf(context, { memberId, clusterId, snapshot, entries });
+      const isAlone = urls.length === 0 && config.initialCluster.length <= 1;
+      if (isAlone) throw new RepairRefused("no other member is known");
+      yield;
+    },
+  };
   const opened = yield* routine.sliced(openingWal(options, choice));
   const { hardState, lastEntryIndex, wal } = opened;
   // A log that has never seen a leader may come from a restore. This member id may have voted
@@ -115,7 +129,10 @@ function* openOwnLog({ platform, config, routine }: RepairContext): Steps<OwnLog
 }
 
 /** The other members according to the log. Their URLs may come from any file or flag. */
-function contactsOf({ platform, config }: RepairContext, log: OwnLog): Contacts {
+function contactsOf(
+  { platform, config }: RepairContext,
+  log: Pick<OwnLog, "memberId" | "clusterId" | "snapshot" | "entries">,
+): Contacts {
   const { confState } = log.snapshot;
   const joined = readJoining(platform.disk, config.dataDir)?.members ?? [];
   const ids = new Set([...(confState?.voters ?? []), ...(confState?.learners ?? [])]);

@@ -13,16 +13,15 @@ export interface MemberDirectories {
 
 /**
  * The last step of installing a Raft snapshot: renames the received database over the old one. It
- * runs whenever storage is opened, so it also completes an install after a crash. Received
- * databases without a WAL record are removed. Does nothing if another process holds the lock.
- * Returns true if it has replaced the database.
+ * runs whenever storage is opened, so it also completes an install after a crash. Does nothing
+ * if another process holds the lock. Returns true if it has replaced the database.
  * @throws DiskError, WalError.
  */
 export function adoptReceivedSnapshot(directories: MemberDirectories): boolean {
   const { disk, dataDir } = directories;
   const dir = `${dataDir}/member/snap`;
   if (!disk.existsSync(dir)) return false;
-  const received = disk.listSync(dir).filter((name) => parseSnapDatabaseName(name) !== null);
+  const received = receivedIn(disk, dir);
   if (received.length === 0) return false;
   const own = `${dir}/db`;
   const lock = disk.existsSync(own) ? disk.openSync(own, { write: true }) : null;
@@ -43,14 +42,27 @@ function adoptOne(
   const index = lastDurableSnapshot({ disk, dir: walDir })?.index;
   // The newest file may be another snapshot that arrived during the install.
   const adopted = received.find((name) => parseSnapDatabaseName(name) === index);
-  if (adopted !== undefined) {
-    new Marks(disk, dataDir).set("copied");
-    // The checksums belong to the old database.
-    const checksums = checksumsPathOf(`${dir}/db`);
-    if (disk.existsSync(checksums)) disk.unlinkSync(checksums);
-    disk.renameSync(`${dir}/${adopted}`, `${dir}/db`);
-  }
-  for (const name of received) if (name !== adopted) disk.unlinkSync(`${dir}/${name}`);
+  if (adopted === undefined) return false;
+  new Marks(disk, dataDir).set("copied");
+  // The checksums belong to the old database.
+  const checksums = checksumsPathOf(`${dir}/db`);
+  if (disk.existsSync(checksums)) disk.unlinkSync(checksums);
+  disk.renameSync(`${dir}/${adopted}`, `${dir}/db`);
   disk.syncDirSync(dir);
-  return adopted !== undefined;
+  return true;
+}
+
+/**
+ * Removes the received databases that were not adopted. Call it only after the storage has opened:
+ * if that is damaged, a recovery can begin from one of them. @throws DiskError.
+ */
+export function removeReceivedSnapshots(disk: Disk, dataDir: string): void {
+  const dir = `${dataDir}/member/snap`;
+  const received = receivedIn(disk, dir);
+  for (const name of received) disk.unlinkSync(`${dir}/${name}`);
+  if (received.length > 0) disk.syncDirSync(dir);
+}
+
+function receivedIn(disk: Disk, dir: string): string[] {
+  return disk.listSync(dir).filter((name) => parseSnapDatabaseName(name) !== null);
 }

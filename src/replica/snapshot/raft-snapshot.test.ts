@@ -8,7 +8,7 @@ import { NO_CONF_STATE, NO_DATA } from "../../raft/types.ts";
 import { LogRig } from "../../sim/world/log-rig.ts";
 import { snapDatabaseName } from "../../storage/snap/names.ts";
 import { validSnapshots } from "../../storage/wal/wal.ts";
-import { adoptReceivedSnapshot } from "./adopt-snapshot.ts";
+import { adoptReceivedSnapshot, removeReceivedSnapshots } from "./adopt-snapshot.ts";
 import {
   type ReceivedSnapshot,
   SnapshotReceiver,
@@ -254,6 +254,7 @@ test("the snapshot that the log names is adopted, though a newer one came as wel
   writeDurably(rig.disk, snapDatabaseName(7), "adopted");
   writeDurably(rig.disk, snapDatabaseName(9), "too late");
   adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  removeReceivedSnapshots(rig.disk, "/data");
   assert.deepEqual(rig.names(), ["db"]);
   assert.equal(textOf(rig.disk, "db"), "adopted");
 });

@@ -7,18 +7,27 @@ import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
 import type { SnapFile } from "../../storage/snap/snap-file.ts";
 import type { MemberConfig } from "../config.ts";
 import { DamageError, StartError } from "../start-error.ts";
-import { type StartState, termAt } from "./open-log.ts";
+import { type FoundLog, type StartState, termAt } from "./open-log.ts";
 import { membershipTree } from "./snapshotter.ts";
 
 /** etcd's words when `--force-new-cluster` meets a database that is ahead of its log. */
 const FORCED_AHEAD = "adjusted commit index is ahead of the last WAL entry";
 
 /**
- * Handles a received database that has more entries than its MsgSnap announced, as a just restarted
- * etcd leader may send. Applied entries are committed, so the database is recorded as a later
- * snapshot (Raft paper, section 7). Call it only for a database without Skein's mark.
- * Returns `start` unchanged if the log ends with an entry: it may have lost acknowledged writes.
- * @throws DiskError.
+ * True for a received database that has more entries than its MsgSnap announced, as a just
+ * restarted etcd leader may send. Call it only for a database without Skein's mark. False if the
+ * log ends with an entry: it may have lost acknowledged writes.
+ */
+export function isReceivedAhead(log: FoundLog, schema: SchemaState): boolean {
+  const endsWithSnapshot = log.lastIndex > 0 && log.lastIndex === log.snapshotIndex;
+  // etcd before 3.5 did not store the term.
+  const isAhead = schema.consistentIndex > log.lastIndex && schema.term > 0;
+  return endsWithSnapshot && isAhead && isOneOfSeveral(log, schema);
+}
+
+/**
+ * Records a database that `isReceivedAhead` as a later snapshot, because applied entries are
+ * committed (Raft paper, section 7). Returns `start` unchanged for any other. @throws DiskError.
  */
 export function joinedToDatabase(
   start: StartState,
@@ -27,10 +36,7 @@ export function joinedToDatabase(
 ): StartState {
   const { consistentIndex: index, term } = schema;
   const { wal, hardState: before, lastIndex } = start;
-  const endsWithSnapshot = lastIndex > 0 && lastIndex === start.snapshotIndex;
-  if (!endsWithSnapshot || index <= lastIndex || !isOneOfSeveral(start, schema)) return start;
-  // etcd before 3.5 did not store the term.
-  if (term === 0) return start;
+  if (!isReceivedAhead(start, schema)) return start;
   const membership = new Membership();
   membership.restore(schema);
   const snapshot = { index, term, confState: membership.confState() };
@@ -55,7 +61,7 @@ export function joinedToDatabase(
  * write the database. @throws StartError.
  */
 export function refuseDatabaseAhead(
-  start: StartState,
+  start: FoundLog,
   schema: SchemaState,
   {
     path,
@@ -80,7 +86,7 @@ export function refuseDatabaseAhead(
   );
 }
 
-function isOneOfSeveral({ memberId }: StartState, { members }: SchemaState): boolean {
+function isOneOfSeveral({ memberId }: FoundLog, { members }: SchemaState): boolean {
   const others = members.filter(({ id }) => id !== memberId);
   return others.length < members.length && others.some(({ isLearner }) => !isLearner);
 }

@@ -15,6 +15,7 @@ import {
   openingWal,
   type StartChoice,
   type Wal,
+  type WalContent,
   walExists,
   type WalOptions,
 } from "../../storage/wal/wal.ts";
@@ -47,8 +48,12 @@ export interface StartState {
   readonly forceRemoved?: ReadonlySet<bigint>;
 }
 
+/** What a WAL contains, before it is opened for writing. */
+export type FoundLog = Omit<StartState, "wal" | "repaired" | "unread" | "isNew" | "forceRemoved">;
+
 /**
- * Opens the log at `start`, or creates it with the entries of a static bootstrap.
+ * Opens the log at `start`, or creates it with the entries of a static bootstrap. `checking` may
+ * refuse an existing log, whose files then stay unchanged.
  * @throws StartError, WalError.
  */
 export function* openingLog(
@@ -56,9 +61,13 @@ export function* openingLog(
   config: MemberConfig,
   options: WalOptions,
   start: StartChoice,
+  checking: (found: FoundLog) => Sliced<void>,
 ): Sliced<StartState> {
   if (!walExists(options)) return create(platform, config, options);
-  const opened = yield* openingWal(options, start);
+  const opened = yield* openingWal(options, {
+    ...start,
+    checking: (content) => checking(foundLog(platform, config, content)),
+  });
   try {
     return stateOf(platform, config, opened);
   } catch (error) {
@@ -77,20 +86,21 @@ export function impliedCommitOf({ entries }: StartState): number {
 }
 
 /** The term of entry `index`; 0 when `start` does not reach back to it. */
-export function termAt(start: StartState, index: number): number {
+export function termAt(start: FoundLog, index: number): number {
   if (index === start.snapshotIndex) return start.snapshotTerm;
   return start.entries.find((entry) => entry.index === index)?.term ?? 0;
 }
 
-function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): StartState {
-  const { wal, repaired, unread, entries, lastEntryIndex: lastIndex } = opened;
-  if (!opened.snapshotFound) {
+/** @throws StartError if the log contradicts itself. */
+function foundLog(platform: Platform, config: MemberConfig, content: WalContent): FoundLog {
+  const { start, entries, lastEntryIndex: lastIndex } = content;
+  if (!content.snapshotFound) {
     throw new StartError(
       `the log in ${config.walDir} does not reach back to its beginning`,
       "It belongs to a directory with snapshots, which this version cannot read: start etcd on it.",
     );
   }
-  const hardState = opened.hardState ?? NO_HARD_STATE;
+  const hardState = content.hardState ?? NO_HARD_STATE;
   // An entry is always written before the commit index that covers it, so this is no torn tail:
   // entries are lost.
   if (hardState.commit > lastIndex) {
@@ -101,15 +111,27 @@ function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): S
       "Acknowledged writes are missing: put the segments back, or restore from a backup.",
     );
   }
-  const { nodeId, clusterId: cluster } = decodeMetadata(opened.metadata);
-  const ids = { memberId: nodeId, clusterId: cluster };
-  const joining = readJoining(platform.disk, config.dataDir);
+  const { nodeId, clusterId: cluster } = decodeMetadata(content.metadata);
+  return {
+    memberId: nodeId,
+    clusterId: cluster,
+    hardState,
+    entries,
+    snapshotIndex: start.index,
+    snapshotTerm: start.term,
+    lastIndex,
+    joining: readJoining(platform.disk, config.dataDir),
+  };
+}
+
+function stateOf(platform: Platform, config: MemberConfig, opened: OpenedWal): StartState {
+  const { wal, repaired, unread } = opened;
+  const found = foundLog(platform, config, opened);
   // An interrupted bootstrap has no hard state, which is written after the entries.
-  const isCutOff = joining === null && (lastIndex === 0 || opened.hardState === null);
-  if (isCutOff) return bootstrap(wal, ids, firstMembers(platform, config, nodeId));
-  const at = { snapshotIndex: opened.start.index, snapshotTerm: opened.start.term, lastIndex };
-  const log = { wal, hardState: inTermOfLog(opened, hardState), entries, repaired, unread };
-  return { ...log, ...ids, ...at, isNew: false, joining };
+  const isCutOff = found.joining === null && (found.lastIndex === 0 || opened.hardState === null);
+  if (isCutOff) return bootstrap(wal, found, firstMembers(platform, config, found.memberId));
+  const hardState = inTermOfLog(opened, found.hardState);
+  return { ...found, wal, hardState, repaired, unread, isNew: false };
 }
 
 /**

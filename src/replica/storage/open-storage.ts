@@ -8,6 +8,7 @@ import {
   reportLeases,
   type RestoredIndex,
 } from "../../state/mvcc/store/restore.ts";
+import { NEVER_COMPACTED } from "../../state/mvcc/types.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Random } from "../../platform/random.ts";
@@ -27,15 +28,20 @@ import { readForceRemovedMembers } from "../../storage/schema/members.ts";
 import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
 import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
 import type { V2Finding } from "../../state/apply/v2-store.ts";
-import { adoptReceivedSnapshot, type MemberDirectories } from "../snapshot/adopt-snapshot.ts";
+import {
+  adoptReceivedSnapshot,
+  type MemberDirectories,
+  removeReceivedSnapshots,
+} from "../snapshot/adopt-snapshot.ts";
 import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
 import { DamageError, MissingDataError, RemovedError, StartError } from "../start-error.ts";
-import { joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
+import { isReceivedAhead, joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
-import { openingLog, type StartState, termAt } from "./open-log.ts";
+import { findingLostWrite, type StoredKeys } from "./lost-writes.ts";
+import { type FoundLog, openingLog, type StartState, termAt } from "./open-log.ts";
 import { adoptSeed } from "./seed.ts";
 import {
   checkingV2Store,
@@ -93,21 +99,21 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     const wasOurs = file === null || file.wasOurs;
     const log = { ...wal, commitIsDurable: wal.commitIsDurable === true && wasOurs };
     const choice = newestSnapshot(path, config, index, memory.capBytes("raftLog"));
-    start = yield* openingLog(platform, config, log, choice);
+    // Invariant: damage is refused before the log's tail is repaired, which a recovery may need.
+    const restored = yield* restoringIndex(file, { sink, indexFile, known });
+    const schema = stored === null ? null : withTrueMembers(stored, v2);
+    start = yield* openingLog(platform, config, log, choice, function* (found) {
+      if (file === null || stored === null || schema === null) return;
+      const about = { path, walDir: wal.dir, wasOurs, isForced: config.forceNewCluster };
+      if (wasOurs || !isReceivedAhead(found, schema)) refuseDatabaseAhead(found, schema, about);
+      refuseOtherMember(isJustRestored(stored, v2) ? schema : stored, found, config);
+      // Checksums prove more than the log can. Another layout keeps its keys in other files.
+      if (file.fingerprint !== null || config.clusterLayout !== "") return;
+      yield* checkingContents({ ...restored, reader: file }, schema, found);
+    });
     const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
     logger.log("info", "read the log", end);
-    let schema: SchemaState | null = null;
-    if (stored !== null) {
-      schema = withTrueMembers(stored, v2);
-      if (!wasOurs) start = joinedToDatabase(start, schema, options);
-      refuseDatabaseAhead(start, schema, {
-        path,
-        walDir: wal.dir,
-        wasOurs,
-        isForced: config.forceNewCluster,
-      });
-      refuseOtherMember(isJustRestored(stored, v2) ? schema : stored, start, config);
-    }
+    if (schema !== null && !wasOurs) start = joinedToDatabase(start, schema, options);
     if (file !== null) {
       start = { ...start, forceRemoved: forceRemovedBefore(start, readForceRemovedMembers(file)) };
     }
@@ -119,13 +125,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     if (schema?.members.some(({ id }) => id === memberId)) forgetJoining(disk, config.dataDir);
     // A missing database is created only now, so that a refused start leaves none.
     file ??= yield* openingBolt(bolt);
-    // Before any write: a commit would change the fingerprint for which the sink was left empty.
-    let restored: RestoredIndex | null = null;
-    if (known !== null && known === file.fingerprint) {
-      restored = yield* indexFile.read(known);
-      if (restored === null) yield* sink.addAll(file);
-    }
-    restored ??= yield* sink.finish(readCompactionMarks(file).scheduled);
+    removeReceivedSnapshots(disk, config.dataDir);
     indexFile.remove();
     beginAuthRevision(file);
     if (schema !== null && v2.kind === "store") storeTrueMembers(file, schema, logger);
@@ -135,6 +135,33 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     file?.close();
     throw error;
   }
+}
+
+/** The index of the keys: from the checkpoint if that fits, and otherwise from the changes. */
+function* restoringIndex(
+  file: BoltBackend | null,
+  { sink, indexFile, known }: { sink: IndexBuilder; indexFile: IndexFile; known: string | null },
+): Sliced<RestoredIndex> {
+  if (file === null) return yield* sink.finish(NEVER_COMPACTED);
+  // Before any write: a commit would change the fingerprint for which the sink was left empty.
+  if (known !== null && known === file.fingerprint) {
+    const restored = yield* indexFile.read(known);
+    if (restored !== null) return restored;
+    yield* sink.addAll(file);
+  }
+  return yield* sink.finish(readCompactionMarks(file).scheduled);
+}
+
+/** Checks a database whose pages have no checksums. @throws DamagedStoreError, SchemaError. */
+function* checkingContents(keys: StoredKeys, schema: SchemaState, log: FoundLog): Sliced<void> {
+  const { consistentIndex, term } = schema;
+  yield* readLeases(keys.reader, () => {});
+  // Above the commit index, only the term shows that the log has the entries that were applied.
+  if (consistentIndex > log.hardState.commit && termAt(log, consistentIndex) !== term) return;
+  const applied = log.entries.filter(({ index }) => index <= consistentIndex);
+  if (applied.at(-1)?.index !== consistentIndex) return;
+  const evidence = yield* findingLostWrite(keys, applied);
+  if (evidence !== null) throw new DamagedStoreError(`the database has lost keys: ${evidence}`);
 }
 
 /** Puts a received database into place, if there is one. Returns the v2 store of the result. */
@@ -261,7 +288,7 @@ function newestSnapshot(
   };
 }
 
-function refuseOtherMember(schema: SchemaState, start: StartState, config: MemberConfig): void {
+function refuseOtherMember(schema: SchemaState, start: FoundLog, config: MemberConfig): void {
   const { consistentIndex, members } = schema;
   const path = databasePath(config);
   if (consistentIndex === 0) return;

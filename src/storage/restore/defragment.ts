@@ -68,10 +68,15 @@ export function defragment(work: Defragmentation): Defragmented {
     throw error;
   }
   disk.closeSync(target);
+  if (original.hasChecksums) {
+    // Beside the copy, the old checksums would look as if the disk had lost their last record.
+    disk.unlinkSync(checksumsPath);
+    disk.syncDirSync(parentOf(checksumsPath));
+  }
   disk.renameSync(temporary, path);
   disk.syncDirSync(dir);
   if (original.hasChecksums) {
-    // A crash before this rename leaves the old checksums, which startup detects as stale.
+    // A crash before this rename leaves no checksums, and the next start rebuilds them.
     disk.renameSync(`${checksumsPath}.new`, checksumsPath);
     disk.syncDirSync(parentOf(checksumsPath));
   }

@@ -39,6 +39,8 @@ export interface StartChoice {
   readonly snapshotEntries?: number;
   /** Given the newest usable snapshot, if any, returns where to start. May throw. */
   choose(newest: WalSnapshot | undefined): WalStart;
+  /** Throws to refuse what was read. No file has been changed at that point. */
+  checking?(content: WalContent): Sliced<void>;
 }
 
 /** Everything that one pass over the log finds. */

@@ -109,8 +109,11 @@ export function* openingWal(options: WalOptions, start: WalStart | StartChoice):
   const segments: HeldSegment[] = names.map((name) => ({ ...name, file: null }));
   try {
     hold(options, segments.slice(firstToRead(dir, names, start)));
-    removeLeftovers(disk, dir);
     const found = yield* read(options, start, segments);
+    // Invariant: every refusal comes before the first change. A recovery needs the torn tail too.
+    if (options.commitIsDurable === true) refuseLoss(options, segments.at(-1)!, found);
+    if ("choose" in start && start.checking !== undefined) yield* start.checking(found.content);
+    removeLeftovers(disk, dir);
     return yield* openLocked(options, found, segments);
   } catch (error) {
     for (const { file } of segments) if (file !== null) disk.closeSync(file);
@@ -156,7 +159,6 @@ function* openLocked(
   const last = segments.at(-1)!;
   const file = last.file!;
   const repaired = ending === "torn";
-  if (options.commitIsDurable === true) refuseLoss(options, last.name, file, reader, content);
   if (repaired) {
     const path = `${options.dir}/${last.name}`;
     cutTornTail(disk, { path, file, endOffset: reader.endOffset });
@@ -191,12 +193,10 @@ function releaseBefore(disk: Disk, chosen: number, segments: HeldSegment[]): voi
  */
 function refuseLoss(
   { disk, dir }: WalOptions,
-  name: string,
-  file: FileId,
-  { endOffset }: RecordReader,
-  { lastIndex }: Collected,
+  { name, file }: HeldSegment,
+  { reader: { endOffset }, content: { lastIndex } }: Reading,
 ): void {
-  const commit = commitInTail(disk, file, endOffset);
+  const commit = commitInTail(disk, file!, endOffset);
   if (commit <= lastIndex) return;
   throw new WalError({
     code: "corrupt",

@@ -109,7 +109,7 @@ export function damageDatabase(
 
 /**
  * Damages each byte of the file with the checksums. Whether they are still used or not, the data
- * must be the same.
+ * must be the same. A cut may be refused, because it shows that the disk has lost writes.
  */
 export function damageChecksums(target: Target, tally: Tally, offsets: Iterable<number>): void {
   const bytes = bytesOf(target.disk, CHECKSUMS_PATH);
@@ -120,7 +120,8 @@ export function damageChecksums(target: Target, tally: Tally, offsets: Iterable<
     tally.checksums(`flip at ${at}`, tryStart(world, target, CHECKSUMS_PATH));
     const cut = copyOf(target);
     truncate(cut.disk, CHECKSUMS_PATH, at);
-    tally.checksums(`cut at ${at}`, tryStart(cut, target, CHECKSUMS_PATH));
+    const outcome = tryStart(cut, target, CHECKSUMS_PATH);
+    if (outcome.kind !== "refused") tally.checksums(`cut at ${at}`, outcome);
   }
 }
 

@@ -15,6 +15,7 @@ const OFTEN = { outgrownBytes: 1000, outgrownPageBytes: 1, partPages: 40 };
 
 /** Begins the next new file as soon as one is done; each takes two or three commits. */
 const CEASELESS = { outgrownBytes: 0, outgrownPageBytes: 0, partPages: 60 };
+const LOST = /the checksums of the last commit are lost/;
 /** Batches written in each crash test. */
 const BATCHES = 20;
 
@@ -131,7 +132,30 @@ test("an older copy of the database uses the checksums of its commit", () => {
   assert.deepEqual(reopen(world, state, "went on"), []);
 });
 
-test("a corrupt or truncated checksum file never fails a start or a page", FULL_TIER, () => {
+test("checksums are not rebuilt over a commit whose record the disk has lost", () => {
+  const world = new ChecksummedDatabase(SEED);
+  const writer = new RandomWriter(SEED);
+  writeOn(world, writer, 10);
+  const before = world.read(CHECKSUMS).length;
+  const state = writeOn(world, writer, 1);
+  const sound = world.read(CHECKSUMS);
+  const losses = {
+    "the last record": sound.subarray(0, before),
+    "its contents": sound.slice().fill(0, before),
+    "its end": sound.slice().fill(0, sound.length - 8),
+    "a sector before it": sound.slice().fill(0, 512, 1024),
+    "the first sector": sound.slice().fill(0, 0, 512),
+  };
+  for (const [lost, bytes] of Object.entries(losses)) {
+    world.write(CHECKSUMS, bytes);
+    assert.throws(() => world.open(), LOST, lost);
+  }
+  world.write(CHECKSUMS, sound);
+  world.disk.flip(CHECKSUMS, before + 6, 1);
+  assert.equal(reopen(world, state, "a flipped bit in the record's length").length, 1);
+});
+
+test("a flipped bit of the checksum file never fails a start; a cut does", FULL_TIER, () => {
   const world = new ChecksummedDatabase(SEED, { outgrownBytes: 600, outgrownPageBytes: 1 });
   const state = writeOn(world, new RandomWriter(SEED), 5);
   const sound = world.read(CHECKSUMS);
@@ -145,7 +169,7 @@ test("a corrupt or truncated checksum file never fails a start or a page", FULL_
   assert.equal(dropped, sound.length);
   for (let length = 0; length < sound.length; length += 1) {
     world.write(CHECKSUMS, sound.subarray(0, length));
-    assert.equal(reopen(world, state, `cut at ${length}`).length, 1, `cut at ${length}`);
+    assert.throws(() => world.open(), LOST, `cut at ${length}`);
   }
   for (const tail of [1, 20, 600]) {
     const longer = new Uint8Array(sound.length + tail).fill(tail);

@@ -1,6 +1,7 @@
 import { crc32cUpdate } from "../../../base/crc32c.ts";
 import { type Disk, DiskError, type DiskOp, type FileId } from "../../../platform/disk.ts";
 import type { Logger } from "../../../platform/logger.ts";
+import { BoltError } from "../pages/error.ts";
 import { type CommitId, loadChecksums } from "./load-checksums.ts";
 import type { PageChecksums } from "./page-checksums.ts";
 import {
@@ -74,6 +75,8 @@ interface Target {
  * Each commit appends a record, which is synced before the commit's meta page is written. Record
  * and meta page carry the same 32-bit mark. Any other writer of the database erases or changes the
  * mark, which invalidates the checksums. A failure here never fails the commit.
+ *
+ * Invariant: a meta page gets a mark only after its record is durable.
  */
 export class ChecksumFile {
   readonly #options: ChecksumFileOptions;
@@ -90,6 +93,7 @@ export class ChecksumFile {
   #txid = 0;
   /** Number of disk lists in flight. */
   #pending = 0;
+  #onIdle: (() => void) | null = null;
   #backoffCommits = 0;
   /** Incremented on each failure, so that late errors from abandoned files are ignored. */
   #generation = 0;
@@ -97,6 +101,7 @@ export class ChecksumFile {
   /**
    * Loads the checksums of commit `last` into `checksums`, blocking. From then on the caller must
    * keep `checksums` up to date.
+   * @throws BoltError if the file has lost the record of that commit.
    */
   constructor(options: ChecksumFileOptions, last: CommitId, checksums: PageChecksums) {
     this.#options = options;
@@ -107,7 +112,11 @@ export class ChecksumFile {
     this.#directory = path.slice(0, path.lastIndexOf("/")) || "/";
     const loaded = loadChecksums({ disk, path, checksums }, last);
     if (loaded !== null && "reason" in loaded) {
-      const { reason, isExpected } = loaded;
+      const { reason, isExpected, isLost } = loaded;
+      if (isLost) {
+        const cause = "the disk has lost synced writes, or the files were copied while in use";
+        throw new BoltError({ code: "truncated", message: `${reason}: ${cause}`, file: path });
+      }
       const level = isExpected ? "info" : "warn";
       logger?.log(level, "rebuilding page checksums", { path, reason });
     } else if (loaded !== null) {
@@ -135,9 +144,15 @@ export class ChecksumFile {
 
   /**
    * Submits the writes that make the checksums of a commit durable; the caller submits the commit
-   * after them. Returns the mark for its meta page, 0 for none.
+   * in `done`. That gets the mark for the meta page, 0 for none.
    */
-  commit(commit: ChecksummedCommit): number {
+  commit(commit: ChecksummedCommit, done: (mark: number) => void): void {
+    const mark = this.#append(commit);
+    if (mark === 0) return done(0);
+    this.#onIdle = () => done(this.#current === null ? 0 : mark);
+  }
+
+  #append(commit: ChecksummedCommit): number {
     this.#txid = commit.txid;
     if (this.#backoffCommits > 0) {
       this.#backoffCommits -= 1;
@@ -260,17 +275,23 @@ export class ChecksumFile {
     const generation = this.#generation;
     this.#pending += 1;
     this.#options.disk.submit(ops, (error) => {
-      this.#pending -= 1;
       if (error !== null && generation === this.#generation) this.#fail(error);
+      this.#completed();
     });
   }
 
   /** Runs an operation whose failure does not matter. */
   #submitBestEffort(op: DiskOp): void {
     this.#pending += 1;
-    this.#options.disk.submit([op], () => {
-      this.#pending -= 1;
-    });
+    this.#options.disk.submit([op], () => this.#completed());
+  }
+
+  #completed(): void {
+    this.#pending -= 1;
+    if (this.#pending > 0) return;
+    const onIdle = this.#onIdle;
+    this.#onIdle = null;
+    onIdle?.();
   }
 
   /** Abandons both files. Commits carry no mark until a new file is complete. */

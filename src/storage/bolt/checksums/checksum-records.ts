@@ -11,7 +11,9 @@ import type { PageChecksums } from "./page-checksums.ts";
 /** Header size: "skeinsum", version, page size, byte-order probe, and a CRC-32C of these. */
 export const HEAD_BYTES = 24;
 /** Fields before the runs: kind 4, bytes of runs 4, txid 8, mark 4. */
-const RECORD_HEAD_BYTES = 20;
+export const RECORD_HEAD_BYTES = 20;
+/** The offset in a record of the length of its runs. */
+export const LENGTH_AT = 4;
 const CRC_BYTES = 4;
 /** Fields of a run: first page, number of pages; then the checksum of each page. */
 const RUN_HEAD_BYTES = 8;
@@ -122,12 +124,17 @@ export function encodeChecksumFile(
   return { bytes: Buffer.concat([head, record]), mark };
 }
 
+/** Where the record at `at` ends, according to its head. */
+export function recordEnd(bytes: Uint8Array, at: number): number {
+  return at + RECORD_HEAD_BYTES + readU32(bytes, at + LENGTH_AT) + CRC_BYTES;
+}
+
 /** The record at `at`, after one with checksum `crc`; null when it is cut off or damaged. */
 export function readRecord(bytes: Uint8Array, at: number, crc: number): ChecksumRecord | null {
   const runsStart = at + RECORD_HEAD_BYTES;
   if (runsStart > bytes.length) return null;
-  const runsEnd = runsStart + readU32(bytes, at + 4);
-  const end = runsEnd + CRC_BYTES;
+  const end = recordEnd(bytes, at);
+  const runsEnd = end - CRC_BYTES;
   if (end > bytes.length) return null;
   const found = crc32cUpdate(crc, bytes, at, runsEnd);
   if (found !== readU32(bytes, runsEnd)) return null;

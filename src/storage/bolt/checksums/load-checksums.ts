@@ -4,8 +4,11 @@ import {
   crcOf,
   HEAD_BYTES,
   isHead,
+  LENGTH_AT,
   readRecord,
   readRuns,
+  RECORD_HEAD_BYTES,
+  recordEnd,
   RecordKind,
   type ChecksumRecord,
 } from "./checksum-records.ts";
@@ -17,6 +20,10 @@ import {
  */
 const PAGE_BYTES_MAX = 64;
 const CUT_BYTES_MAX = 64 * 1024 * 1024;
+
+const LOST = "the checksums of the last commit are lost";
+/** A disk loses whole sectors. */
+const SECTOR_BYTES = 512;
 
 /** Which commit a database file holds. */
 export interface CommitId {
@@ -42,6 +49,11 @@ export interface UnusableChecksums {
   readonly reason: string;
   /** True if another program wrote the database last, which is normal after switching from etcd. */
   readonly isExpected: boolean;
+  /**
+   * True if a record is missing that was synced before the last commit. The disk has then lost
+   * writes, and pages of that commit may be among them.
+   */
+  readonly isLost: boolean;
 }
 
 /** A checksum file that covers the requested commit. Bytes after `endBytes` are stale. */
@@ -74,7 +86,7 @@ export function loadChecksums(
     const loaded = loadFrom(file, source, last);
     if (typeof loaded !== "string") return loaded;
     disk.closeSync(file);
-    return unusable(loaded);
+    return { ...unusable(loaded), isLost: loaded === LOST };
   } catch (error) {
     if (!(error instanceof DiskError)) throw error;
     return unusable(error.message);
@@ -82,7 +94,7 @@ export function loadChecksums(
 }
 
 function unusable(reason: string): UnusableChecksums {
-  return { reason, isExpected: false };
+  return { reason, isExpected: false, isLost: false };
 }
 
 function loadFrom(file: FileId, source: ChecksumSource, last: CommitId): LoadedChecksums | string {
@@ -91,6 +103,7 @@ function loadFrom(file: FileId, source: ChecksumSource, last: CommitId): LoadedC
   if (size > CUT_BYTES_MAX + last.endPage * PAGE_BYTES_MAX) return `the file has ${size} bytes`;
   const bytes = new Uint8Array(size);
   const read = disk.readSync(file, bytes, 0);
+  if (read === size && (size < HEAD_BYTES || isZero(bytes, 0, HEAD_BYTES))) return LOST;
   if (read < size || !isHead(bytes, last.pageBytes)) return "the file begins with something else";
   const records: ChecksumRecord[] = [];
   let found = 0;
@@ -105,11 +118,43 @@ function loadFrom(file: FileId, source: ChecksumSource, last: CommitId): LoadedC
     crc = record.crc;
   }
   if (found === 0) {
+    const isBehind = records.every(
+      ({ kind, txid }) => kind === RecordKind.part || txid < last.txid,
+    );
+    if (isBehind && isUnwritten(bytes, at, crc)) return LOST;
     return at < size ? `the file is damaged at byte ${at}` : "they are those of another database";
   }
   for (const record of records.slice(0, found)) readRuns(bytes, record, checksums);
   const { end, crc: lastCrc } = records[found - 1]!;
   return { file, endBytes: end, crc: lastCrc };
+}
+
+/**
+ * True if the invalid record at `at` lacks bytes: the file ends too early, or has zeros in their
+ * place. False for a flipped bit, which says nothing about the database.
+ */
+function isUnwritten(bytes: Uint8Array, at: number, crc: number): boolean {
+  if (isZero(bytes, at, at + RECORD_HEAD_BYTES)) return true;
+  for (let bit = 0; bit < 32; bit++) {
+    const byte = at + LENGTH_AT + (bit >> 3);
+    bytes[byte]! ^= 1 << (bit & 7);
+    const hasWrongLength = readRecord(bytes, at, crc) !== null;
+    bytes[byte]! ^= 1 << (bit & 7);
+    if (hasWrongLength) return false;
+  }
+  const end = recordEnd(bytes, at);
+  if (end > bytes.length || isZero(bytes, end - 4, end)) return true;
+  // A partial record has zeros of its own, for the pages without a checksum.
+  if (bytes[at] === RecordKind.part) return false;
+  for (let from = at - (at % SECTOR_BYTES); from < end; from += SECTOR_BYTES) {
+    if (from + SECTOR_BYTES <= bytes.length && isZero(bytes, from, from + SECTOR_BYTES))
+      return true;
+  }
+  return false;
+}
+
+function isZero(bytes: Uint8Array, start: number, end: number): boolean {
+  return bytes.subarray(start, end).every((byte) => byte === 0);
 }
 
 function isOf(record: ChecksumRecord, { txid, mark }: CommitId): boolean {

@@ -50,11 +50,8 @@ export class CommitWriter {
     this.#staging = options.disk.sharedBuffer(ARENA_BYTES);
   }
 
-  /**
-   * Computes checksums and submits their writes, which go first; returns the operations of the
-   * commit.
-   */
-  *opsOf(commit: CommitContent): Sliced<DiskOp[]> {
+  /** Computes and writes the checksums, and then gives the commit's operations to `submit`. */
+  *preparing(commit: CommitContent, submit: (ops: DiskOp[]) => void): Sliced<void> {
     const { file, pages, checksums, checksumFile } = this.#options;
     const { pageBytes } = pages;
     const ops: DiskOp[] = [];
@@ -94,10 +91,13 @@ export class CommitWriter {
     const meta = { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid };
     writeMeta(staging.subarray(at, end), txid % 2, meta);
     const summed = ids.flatMap((id) => (pages.outlines?.has(id) ? [id, id + 1] : id));
-    writeMark(staging.subarray(at, end), checksumFile?.commit({ txid, endPage, ids: summed }) ?? 0);
     const offset = (txid % 2) * pageBytes;
     ops.push({ op: "write", file, bytes: staging, start: at, end, offset }, { op: "sync", file });
-    return ops;
+    if (checksumFile === null) return submit(ops);
+    checksumFile.commit({ txid, endPage, ids: summed }, (mark) => {
+      writeMark(staging.subarray(at, end), mark);
+      submit(ops);
+    });
   }
 
   /** Call while no commit is in flight. Frees a large staging buffer that is no longer needed. */

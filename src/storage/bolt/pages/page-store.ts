@@ -401,15 +401,14 @@ export class PageStore implements TreePages, PageSource {
   }
 
   *#submitting(commit: Commit): Sliced<void> {
-    const preparing = this.#writer.opsOf(commit);
+    const preparing = this.#writer.preparing(commit, (ops) => {
+      this.#options.disk.submit(ops, (error) => this.#done(commit, error));
+    });
     for (;;) {
       const beganMs = this.#nowMs();
       const step = preparing.next();
       commit.prepareMs += this.#nowMs() - beganMs;
-      if (step.done === true) {
-        this.#options.disk.submit(step.value, (error) => this.#done(commit, error));
-        return;
-      }
+      if (step.done === true) return;
       yield step.value;
     }
   }

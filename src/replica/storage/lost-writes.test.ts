@@ -1,0 +1,138 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inOneGo } from "../../base/sliced.ts";
+import { newSpan } from "../../base/span.ts";
+import { utf8 } from "../../base/testing/bytes.ts";
+import { FEDERATION } from "../../proto/features.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { createKeyValue, encodeKeyValueToBytes } from "../../proto/gen/mvccpb.ts";
+import type { LogRequest } from "../../proto/log-request.ts";
+import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
+import { writeCompactionMarks } from "../../state/mvcc/store/compaction.ts";
+import { rebuildIndex } from "../../state/mvcc/store/restore.ts";
+import type { Backend } from "../../storage/backend/backend.ts";
+import { writeAlarm } from "../../storage/schema/alarms.ts";
+import { raiseAuthRevision, writeAuthEnabled } from "../../storage/schema/auth.ts";
+import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
+import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
+import { findingLostWrite } from "./lost-writes.ts";
+
+function put(key: string, more: Partial<pb.PutRequest> = {}) {
+  return { case: "put", value: { ...pb.createPutRequest(), key: utf8(key), ...more } } as const;
+}
+
+/** A transaction of Kubernetes. */
+function update(key: string, revision: number, more: Partial<pb.Compare> = {}): LogRequest {
+  const compare: pb.Compare = {
+    ...pb.createCompare(),
+    key: utf8(key),
+    target: pb.CompareCompareTarget.MOD,
+    targetUnion: { case: "modRevision", value: revision },
+    ...more,
+  };
+  const { value } = put(key, { value: utf8("new") });
+  const success = [{ request: { case: "requestPut", value } } as const];
+  return { case: "txn", value: { compare: [compare], success, failure: [] } };
+}
+
+const DELETE: LogRequest = { case: "deleteRange", value: pb.createDeleteRangeRequest() };
+const REVOKE: LogRequest = { case: "leaseRevoke", value: { id: 1n } };
+const COMPACT: LogRequest = { case: "compaction", value: { revision: 9, physical: false } };
+const ALARM: LogRequest = { case: "alarm", value: pb.createAlarmRequest() };
+const HEARTBEATS = Array.from({ length: 8 }, (_, at) => update("node", 10 + at));
+
+/** The store has the key `a` at revision 2, and `b` at 3. The log begins with their puts. */
+interface Case {
+  readonly log: readonly (LogRequest | "new term" | "conf change")[];
+  readonly prepare?: (backend: Backend) => void;
+  readonly user?: string;
+}
+
+const compacted = (backend: Backend): void => writeCompactionMarks(backend, 9);
+const withAuth = (backend: Backend): void => writeAuthEnabled(backend, true);
+const deleted = (backend: Backend): void => append(backend, "a", 4, true);
+
+const LOST: Readonly<Record<string, Case>> = {
+  "a put": { log: [put("c")] },
+  "another value of the newest key": { log: [put("b", { value: utf8("new") })] },
+  "a creation": { log: [update("c", 0), update("c", 4)] },
+  "an update": { log: [update("a", 2)] },
+  "a put, although a deletion follows": { log: [put("c"), DELETE, REVOKE] },
+  "a put before a restart": { log: [put("c"), "new term"] },
+  "a put of root": { log: [put("c")], prepare: withAuth, user: "root" },
+  "a put after a deletion": { log: [DELETE, put("c")], prepare: deleted },
+  "a put after a compaction": { log: [DELETE, COMPACT, put("c"), DELETE], prepare: compacted },
+  "the keys of an idle Kubernetes": { log: [...HEARTBEATS, REVOKE, COMPACT], prepare: compacted },
+};
+
+const SOUND: Readonly<Record<string, Case>> = {
+  "no further entry": { log: [] },
+  "failed compares": { log: [update("a", 0), update("a", 3), update("c", 2), ...HEARTBEATS] },
+  "another relation": { log: [update("a", 2, { result: pb.CompareCompareResult.LESS })] },
+  "a compare of a range": { log: [update("0", 0, { rangeEnd: utf8("z") })] },
+  "a compare of another field": { log: [update("a", 2, { target: 0 })] },
+  "puts that can fail": {
+    log: [{ lease: 1n }, { ignoreValue: true }, { ignoreLease: true }].map((how) => put("c", how)),
+  },
+  "a put that kept the newest value": {
+    log: [put("a"), put("b", { ignoreValue: true, value: utf8("ignored") })],
+  },
+  "a put without a permission": { log: [put("c")], prepare: withAuth, user: "guest" },
+  "a put with an old token": {
+    log: [put("c")],
+    prepare: (backend) => [withAuth, raiseAuthRevision].forEach((change) => change(backend)),
+    user: "root",
+  },
+  "a put before authentication ended": { log: [put("c"), { case: "authDisable", value: {} }] },
+  "a put during an alarm": {
+    log: [put("c")],
+    prepare: (backend) => writeAlarm(backend, { memberId: 1n, type: 1 }),
+  },
+  "a put before an alarm ended": { log: [put("c"), ALARM] },
+  "a deletion": { log: [DELETE], prepare: deleted },
+  "an expired lease": { log: [REVOKE], prepare: deleted },
+  "a compacted mass deletion": { log: [put("c"), DELETE, COMPACT], prepare: compacted },
+  "clients of an earlier history": {
+    log: [DELETE, COMPACT, ...HEARTBEATS.slice(1), ...HEARTBEATS],
+    prepare: compacted,
+  },
+  "a forced new cluster": { log: [put("c"), "conf change"] },
+  "a start of etcd on a short log": { log: [put("a"), "new term"] },
+  "a put that waits for a standby": {
+    log: [put("c")],
+    prepare: (backend) => writeSettings(backend, { ...readSettings(backend), features: [FEDERATION] }),
+  },
+};
+
+function append(backend: Backend, key: string, main: number, isTombstone = false): void {
+  const numbers = isTombstone ? {} : { createRevision: main, modRevision: main, version: 1 };
+  const bytes = encodeKeyValueToBytes({ ...createKeyValue(), key: utf8(key), ...numbers });
+  const target = newSpan();
+  backend.appendChange({ main, sub: 0, isTombstone }, bytes.length, target);
+  target.bytes.set(bytes, target.start);
+}
+
+function evidenceOf({ log, prepare, user = "" }: Case): string | null {
+  const backend = openMemoryBackend();
+  append(backend, "a", 2);
+  append(backend, "b", 3);
+  prepare?.(backend);
+  let term = 2;
+  const entries = [put("a"), put("b"), ...log].map((request, at): Entry => {
+    if (request === "new term") term += 1;
+    const entry = { type: EntryType.normal, term, index: at + 1, data: NO_DATA };
+    if (request === "new term") return entry;
+    if (request === "conf change") return { ...entry, type: EntryType.confChange };
+    const header = { id: 1n, username: user, authRevision: 1 };
+    const message = { ...pb.createInternalRaftRequest(), header, request };
+    return { ...entry, data: pb.encodeInternalRaftRequestToBytes(message) };
+  });
+  return inOneGo(findingLostWrite({ ...rebuildIndex(backend, 1, -1), reader: backend }, entries));
+}
+
+for (const [name, each] of Object.entries(LOST)) {
+  test(`the log shows the loss of ${name}`, () => assert.notEqual(evidenceOf(each), null));
+}
+for (const [name, each] of Object.entries(SOUND)) {
+  test(`a database is sound after ${name}`, () => assert.equal(evidenceOf(each), null));
+}

@@ -1,0 +1,188 @@
+// Finds out whether a database lacks its newest changes, although all its pages are well-formed.
+// That happens when a disk loses the write of a page, and the page's old contents fit in its place.
+//
+// In a sound database, no entry that was applied after the newest change has changed a key. So all
+// those entries met the keys as they are now. If one of them must write when it meets these keys,
+// its write is lost.
+
+import type { Sliced } from "../../base/sliced.ts";
+import { copyOfSpan, newSpan } from "../../base/span.ts";
+import { compareBytes } from "../../base/text.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
+import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
+import type { LogRequest } from "../../proto/log-request.ts";
+import { peekV2Method } from "../../proto/v2-request.ts";
+import { type Entry, EntryType } from "../../raft/types.ts";
+import type { KeyIndex } from "../../state/mvcc/index/key-index.ts";
+import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
+import type { RestoredIndex } from "../../state/mvcc/store/restore.ts";
+import { newKeyState } from "../../state/mvcc/types.ts";
+import type { BackendReader } from "../../storage/backend/backend.ts";
+import { readAlarms } from "../../storage/schema/alarms.ts";
+import { isAuthEnabled, readAuthRevision } from "../../storage/schema/auth.ts";
+import { readSettings } from "../../storage/schema/settings.ts";
+
+/** Requests that do not change whether a put without a lease is allowed. */
+const NEUTRAL_REQUESTS: ReadonlySet<LogRequest["case"]> = new Set([
+  ...(["put", "deleteRange", "txn", "compaction", "authenticate"] as const),
+  ...(["leaseGrant", "leaseRevoke", "leaseCheckpoint", "clusterMemberAttrSet"] as const),
+]);
+
+/**
+ * After a restore, each client may expect one revision of the old history. This many rising
+ * revisions of one key are more than such clients explain.
+ */
+const RISING_REVISIONS = 8;
+
+/** The fields of a key that the index has, by their number in `Compare.target`. */
+const INDEXED_TARGETS = ["version", "createRevision", "modRevision"] as const;
+
+/** Entries that are decoded between two pauses. */
+const PAUSE_ENTRIES = 64;
+
+/** The newest stored change. The value is null for a deletion. */
+interface NewestChange {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array | null;
+}
+
+/** What a database has. */
+export interface StoredKeys extends RestoredIndex {
+  readonly reader: BackendReader;
+}
+
+/**
+ * Returns the evidence that the database lacks a write, or null. `applied` are the last log entries
+ * up to the consistent index, without gaps. A sound database usually costs one decoded entry.
+ */
+export function* findingLostWrite(
+  stored: StoredKeys,
+  applied: readonly Entry[],
+): Sliced<string | null> {
+  const { reader, lastMain } = stored;
+  // With an opt-in feature, an entry can be applied later than its index says, or never.
+  if (readSettings(reader).features.length > 0) return null;
+  const compacted = readCompactionMarks(reader).scheduled;
+  const lost = yield* findingCertainWrite(stored, applied, compacted);
+  const end = `its changes end at revision ${lastMain}`;
+  if (lost !== null) return `${end}, without the write of log entry ${lost.index}`;
+  if (lastMain >= compacted) return null;
+  const seen = yield* findingSeenRevision(applied, compacted);
+  if (seen === null) return null;
+  return `${end}, but it was compacted at ${compacted}, and its clients have seen ${seen}`;
+}
+
+/** Goes back through the log, up to the first entry that may have made the newest change. */
+function* findingCertainWrite(
+  { reader, index, lastMain }: StoredKeys,
+  applied: readonly Entry[],
+  compacted: number,
+): Sliced<Entry | null> {
+  if (readAlarms(reader).length > 0) return null;
+  // Old releases of etcd remove a deletion when they compact at its revision.
+  const isRemoved = lastMain < compacted;
+  const newest = isRemoved ? null : newestChange(reader, lastMain);
+  const authRevision = isAuthEnabled(reader) ? readAuthRevision(reader) : null;
+  let isAfterRemoval = isRemoved;
+  for (const entry of applied.toReversed()) {
+    if (entry.index % PAUSE_ENTRIES === 0) yield;
+    // etcd's --force-new-cluster replaces applied entries with changes of the membership.
+    if (entry.type !== EntryType.normal) return null;
+    const { header, request } = requestOf(entry);
+    if (request === undefined) continue;
+    if (!NEUTRAL_REQUESTS.has(request.case)) return null;
+    if (request.case === "compaction") isAfterRemoval = false;
+    if (!isAfterRemoval && mayHaveMade(request, newest)) return null;
+    const isAllowed =
+      authRevision === null || (header?.username === "root" && header.authRevision >= authRevision);
+    // An etcd that has started on a short log may have replaced the entry of the newest change.
+    // So an entry of an earlier term counts only if its key has left no trace at all.
+    const isLost = ({ key }: pb.PutRequest): boolean =>
+      entry.term === applied.at(-1)!.term || index.find(newSpan(key)) === 0;
+    if (isAllowed && certainPuts(request, index).some(isLost)) return entry;
+  }
+  return null;
+}
+
+/**
+ * An idle Kubernetes only updates keys, and all those transactions would fail on a store without
+ * keys. But each expects the revision that the previous one was answered with. Returns the end of
+ * such a chain above `revision`, or null.
+ */
+function* findingSeenRevision(applied: readonly Entry[], revision: number): Sliced<number | null> {
+  const chains = new Map<string, { readonly last: number; readonly length: number }>();
+  for (const entry of applied) {
+    if (entry.index % PAUSE_ENTRIES === 0) yield;
+    const { request } = requestOf(entry);
+    const compare = request?.case === "txn" ? request.value.compare[0] : undefined;
+    if (compare?.targetUnion?.case !== "modRevision" || !isEquality(compare)) continue;
+    const key = compare.key.join();
+    const expected = compare.targetUnion.value;
+    const { last, length } = chains.get(key) ?? { last: revision, length: 0 };
+    if (expected <= last) continue;
+    if (length + 1 === RISING_REVISIONS) return expected;
+    chains.set(key, { last: expected, length: length + 1 });
+  }
+  return null;
+}
+
+function requestOf({ type, data }: Entry): Partial<pb.InternalRaftRequest> {
+  if (type !== EntryType.normal || peekV2Method(data, 0, data.length) !== undefined) return {};
+  return pb.decodeInternalRaftRequest(data, 0, data.length);
+}
+
+function newestChange(reader: BackendReader, lastMain: number): NewestChange | null {
+  const changes = reader.changes();
+  changes.seek(lastMain, 0);
+  if (!changes.next()) return null;
+  const bytes = copyOfSpan(changes.value);
+  const { key, value } = decodeKeyValue(bytes, 0, bytes.length);
+  return { key, value: changes.isTombstone ? null : value };
+}
+
+/** Whether any branch of `request` can make `change`. Null stands for an unknown deletion. */
+function mayHaveMade(
+  request: LogRequest | pb.RequestOp["request"],
+  change: NewestChange | null,
+): boolean {
+  if (request?.case === "txn" || request?.case === "requestTxn") {
+    const { success, failure } = request.value;
+    return [...success, ...failure].some((op) => mayHaveMade(op.request, change));
+  }
+  if (change === null || change.value === null) {
+    return ["deleteRange", "requestDeleteRange", "leaseRevoke"].includes(request?.case ?? "");
+  }
+  if (request?.case !== "put" && request?.case !== "requestPut") return false;
+  const { key, value, ignoreValue } = request.value;
+  const isSameValue = ignoreValue || compareBytes(value, change.value) === 0;
+  return isSameValue && compareBytes(key, change.key) === 0;
+}
+
+/** The puts that an allowed request makes on the keys of `index`; none if that is not certain. */
+function certainPuts(request: LogRequest, index: KeyIndex): pb.PutRequest[] {
+  if (request.case === "put") return cannotFail(request.value) ? [request.value] : [];
+  if (request.case !== "txn") return [];
+  const { compare, success } = request.value;
+  if (!compare.every((each) => certainlyHolds(each, index))) return [];
+  const puts = success.flatMap(({ request: op }) => (op?.case === "requestPut" ? [op.value] : []));
+  return puts.length === success.length && puts.every(cannotFail) ? puts : [];
+}
+
+function cannotFail({ lease, ignoreLease, ignoreValue }: pb.PutRequest): boolean {
+  return lease === 0n && !ignoreLease && !ignoreValue;
+}
+
+function certainlyHolds(compare: pb.Compare, index: KeyIndex): boolean {
+  const { target, targetUnion: expected } = compare;
+  const field = INDEXED_TARGETS[target];
+  if (!isEquality(compare) || field === undefined || expected?.case !== field) return false;
+  const state = newKeyState();
+  const record = index.find(newSpan(compare.key));
+  const exists = record !== 0 && index.stateAt(record, Number.MAX_SAFE_INTEGER, state);
+  return expected.value === (exists ? state[field] : 0);
+}
+
+/** True for a compare of one key with `=`. */
+function isEquality({ result, rangeEnd }: pb.Compare): boolean {
+  return result === pb.CompareCompareResult.EQUAL && rangeEnd.length === 0;
+}
