@@ -1,6 +1,6 @@
 // Turns steps into lines that can be pasted into the shell in which the doctor ran.
 
-import { maskControls } from "../base/terminal/escape.ts";
+import { quoted } from "../base/terminal/shell.ts";
 import type { Step } from "./texts.ts";
 
 /** How the user has connected. It has no password and no token. */
@@ -9,12 +9,6 @@ export interface ConnectionFlags {
   readonly flags: Readonly<Record<string, string>>;
   /** The flags that the environment sets. skeinctl refuses to get one of them as a flag too. */
   readonly inEnvironment: readonly string[];
-}
-
-/** Names and URLs come from the cluster, and must not be able to run anything in a shell. */
-export function quoted(word: string): string {
-  if (/^[\w@%+=:,./-]+$/.test(word)) return word;
-  return `'${maskControls(word).replaceAll("'", "'\\''")}'`;
 }
 
 function assignment(flag: string, value: string): string {

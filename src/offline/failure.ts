@@ -1,6 +1,7 @@
 import { DamagedStoreError } from "../state/mvcc/store/restore.ts";
 import { DiskError } from "../platform/disk.ts";
 import { BoltError } from "../storage/bolt/pages/error.ts";
+import { DAMAGED_FILE_REMEDY } from "../storage/damage-remedy.ts";
 import { DamagedDatabaseError } from "../storage/restore/defragment.ts";
 import { SnapshotFileError } from "../storage/restore/snapshot-file.ts";
 import { SchemaError } from "../storage/schema/error.ts";
@@ -48,10 +49,10 @@ function failureText(error: unknown): string | null {
     if (error.code === "locked") return error.message;
     return `${error.message.slice(0, -error.remedy.length).trimEnd()} ${TAKE_ANOTHER}`;
   }
+  if (error instanceof SchemaError) return error.message.replace(DAMAGED_FILE_REMEDY, TAKE_ANOTHER);
   const isOurs =
     error instanceof BackupError ||
     error instanceof SnapshotFileError ||
-    error instanceof SchemaError ||
     error instanceof WalError ||
     error instanceof DamagedStoreError ||
     error instanceof DamagedDatabaseError;

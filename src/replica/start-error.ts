@@ -39,13 +39,14 @@ export class PlannedRepairError extends DamageError {
  * looks the same as a lost disk, so only `--rejoin` allows a repair.
  */
 export class MissingDataError extends StartError {
-  constructor(message: string) {
+  /** `lastResort` ends the remedy, for a directory that still has a part of the data. */
+  constructor(message: string, lastResort = "") {
     super(
       message,
       "Give it the data directory that it had: check --data-dir, --wal-dir and the volume. If " +
         "its data is lost and the other members are a healthy majority, start it once with " +
         "--rejoin. Or remove the member from the cluster, add it again, and start it with " +
-        "--initial-cluster-state existing.",
+        `--initial-cluster-state existing. ${lastResort}`.trimEnd(),
     );
   }
 }

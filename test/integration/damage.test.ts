@@ -13,7 +13,6 @@ import { nodePlatform } from "../../src/platform/node/platform.ts";
 import { BoltError } from "../../src/storage/bolt/pages/error.ts";
 import { waitFor } from "../until.ts";
 import { ctl } from "../../src/cli/ctl/testing/ctl.ts";
-import { explainStartFailure } from "../../src/cli/server/start-failure.ts";
 
 const MIB = 1024 * 1024;
 /** Number of values of 1 MiB; more than the cache for large pages holds (16 MiB). */
@@ -141,7 +140,7 @@ function singleMember(t: TestContext) {
     const damaged = readFileSync(file, "latin1").replaceAll(MARKER, `e${MARKER.slice(1)}`);
     writeFileSync(file, damaged, { encoding: "latin1", flag: "r+" });
   };
-  return { start, stop, flip };
+  return { start, flip };
 }
 
 for (const finder of ["the doctor", "a snapshot", "a list"]) {
@@ -179,17 +178,3 @@ for (const finder of ["the doctor", "a snapshot", "a list"]) {
     assert.equal((await run.ctl("get", "victim")).out, "victim\nnew\n");
   });
 }
-
-test("the command that a refused start prints copies the intact keys", async (t) => {
-  const member = singleMember(t);
-  const { client } = await member.start();
-  for (const key of ["a", MARKER, "z"]) await client.kv.put(key, "v".repeat(3990));
-  await member.stop();
-  member.flip();
-  const { remedy } = explainStartFailure(await member.start().catch((error: unknown) => error));
-  const words = /skeinctl (undo .*) \(/u.exec(remedy)![1]!.replaceAll('"', "").split(" ");
-  const fresh = await singleMember(t).start();
-  const { code, err } = await fresh.ctl(...words, "--yes");
-  assert.equal(code, 7, err);
-  assert.equal((await fresh.ctl("get", "", "--prefix", "--keys-only")).out, "a\n\nz\n\n");
-});

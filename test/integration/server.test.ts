@@ -74,7 +74,7 @@ const FAILURES: readonly {
       writeFileSync(path.join(dir, "data", "member", "snap", "db"), "not a database");
     },
     error: /invalid database \(.*member.snap.db\)/,
-    remedy: /Restore the member from a snapshot/,
+    remedy: /skeinutl recover --data-dir .*data recovered.db/,
   },
 ];
 

@@ -105,7 +105,7 @@ export async function runServer(
   const logger = await openLog(log);
   // A closed stdout pipe must not stop the server.
   process.stdout.on("error", () => {});
-  process.on("uncaughtException", (error) => crash(error, logger));
+  process.on("uncaughtException", (error) => crash(error, config, logger));
   for (const note of notes) logger.log(note.level, note.message, note.fields);
   logger.log("info", "starting an etcd server", startFields(config));
   const signal = nextStopSignal();
@@ -117,7 +117,7 @@ export async function runServer(
   logMemoryBudget(logger, limitBytes, io?.reservedBytes ?? 0);
   const v2 = enableV2 ? await import("./member-with-v2.ts") : undefined;
   const starting = startWithKeys(v2?.startMemberWithV2 ?? startMember, config, platform);
-  const started = starting.catch((error: unknown) => failToStart(error, logger, io));
+  const started = starting.catch((error: unknown) => failToStart(error, config, logger, io));
   const member = await Promise.race([signal, started]);
   if (typeof member === "string") {
     // Startup may wait indefinitely for a quorum. Exiting now is safe: the files are always
@@ -139,7 +139,7 @@ export async function runServer(
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();
-    const { message, remedy } = explainStartFailure(end ?? "closed");
+    const { message, remedy } = explainStartFailure(end ?? "closed", config);
     const fields = { error: message, remedy: remedy || undefined };
     if (end instanceof RemovedError) logger.log("warn", "the member stopped", fields);
     else logger.fatal("the member stopped", fields);
@@ -158,9 +158,9 @@ export async function runServer(
 }
 
 /** Ends the process after an exception that nothing has caught. */
-function crash(error: Error, logger: NodeLogger): never {
+function crash(error: Error, config: MemberConfig, logger: NodeLogger): never {
   restoreDefaultSignals();
-  const fault = explainFault(error);
+  const fault = explainFault(error, config);
   if (fault === null) {
     logger.fatal("a bug of Skein stops the process", { error: error.stack ?? error.message });
   } else logger.fatal("the member stopped", { error: fault.message, remedy: fault.remedy });
@@ -237,9 +237,14 @@ function signalText(signal: "SIGINT" | "SIGTERM"): string {
   return signal === "SIGINT" ? "interrupt" : "terminated";
 }
 
-async function failToStart(error: unknown, logger: NodeLogger, io?: IoThreads): Promise<never> {
+async function failToStart(
+  error: unknown,
+  config: MemberConfig,
+  logger: NodeLogger,
+  io?: IoThreads,
+): Promise<never> {
   restoreDefaultSignals();
-  const { message, remedy } = explainStartFailure(error);
+  const { message, remedy } = explainStartFailure(error, config);
   logger.fatal("cannot start", { error: message, remedy: remedy === "" ? undefined : remedy });
   await io?.flush();
   await logger.close();

@@ -1,7 +1,14 @@
+import { existsSync } from "node:fs";
+import path from "node:path";
+import { quoted } from "../../base/terminal/shell.ts";
+import type { MemberConfig } from "../../replica/config.ts";
 import { diskFault } from "../../replica/disk-fault.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { DiskError } from "../../platform/disk.ts";
-import { BoltError, isPageDamage } from "../../storage/bolt/pages/error.ts";
+import { BoltError } from "../../storage/bolt/pages/error.ts";
+import { RECOVER_COMMAND, RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
+import { shardsDirOf } from "../../storage/member-dirs.ts";
+import { WalError } from "../../storage/wal/wal.ts";
 import { reasonOf } from "../../replica/repair/damage.ts";
 
 /** Why a start has failed, and what the operator can do. */
@@ -11,36 +18,50 @@ export interface StartFailure {
   readonly remedy: string;
 }
 
-/** The message and the remedy for the error of a failed start. */
-export function explainStartFailure(error: unknown): StartFailure {
-  if (error instanceof StartError) return { message: error.message, remedy: error.remedy };
-  const fault = explainFault(error);
-  if (fault !== null) return fault;
-  return { message: error instanceof Error ? error.message : String(error), remedy: "" };
-}
+/** `skeinutl recover` reads neither shards nor federations, so they have their own last resorts. */
+const SHARDS_REMEDY =
+  "If the others cannot be a healthy majority, stop all members, run skeinutl shard export on " +
+  "the intact data directories, and restore its snapshot or a backup with skeinutl snapshot " +
+  "restore --shards.";
+const FEDERATION_REMEDY =
+  "If this cluster cannot have a healthy majority, use another cluster of its federation: if " +
+  "that is a standby, run skeinctl federation promote there. Then start this cluster on new " +
+  "directories with --standby-of.";
 
 /**
- * The recovery advice for a member that has stopped at a damaged page. It begins with the option
- * that loses the least data.
+ * The message and the remedy for the error of a failed start. With `config`, the remedy has the
+ * command for that member's files.
  */
-function pageRemedy({ file, remedy }: BoltError): string {
-  return (
-    "Keep this data directory. If the other members can be a majority, bring them up, and start " +
-    "this member with self-repair on: nothing is lost. If they cannot, stop them, start the " +
-    "intact one with the newest data with --force-new-cluster, and add the others as new " +
-    "members. If no member is intact, restore a continuous backup. Without one, start a new " +
-    'cluster, and copy the intact keys into it: skeinctl undo "" --prefix --only-create ' +
-    `--other-cluster --allow-damaged --from ${file} (keys of the damaged page may be missing ` +
-    "or outdated; users, leased keys and the writes of the last seconds, which only the WAL has, " +
-    "are not copied). A snapshot lacks all later " +
-    `writes, so it is the last resort: ${remedy}`
-  );
+export function explainStartFailure(error: unknown, config?: MemberConfig): StartFailure {
+  const fault =
+    error instanceof StartError ? withRemedy(error, config) : explainFault(error, config);
+  return fault ?? { message: error instanceof Error ? error.message : String(error), remedy: "" };
 }
 
-/** Explains a disk failure or database corruption. Returns null for any other error. */
-export function explainFault(error: unknown): StartFailure | null {
-  if (isPageDamage(error)) return { message: reasonOf(error), remedy: pageRemedy(error) };
-  if (error instanceof BoltError) return { message: error.message, remedy: error.remedy };
+function withRemedy(error: Error & StartFailure, config?: MemberConfig): StartFailure {
+  const lastResort = (): string => (config === undefined ? RECOVER_REMEDY : lastResortOf(config));
+  return { message: reasonOf(error), remedy: error.remedy.replace(RECOVER_REMEDY, lastResort) };
+}
+
+function lastResortOf(config: MemberConfig): string {
+  const { dataDir, walDir, encryptionKey, federation } = config;
+  if (existsSync(shardsDirOf(config))) return SHARDS_REMEDY;
+  if (federation.standbyOf.length > 0) return FEDERATION_REMEDY;
+  const words = ["skeinutl", "recover", "--data-dir", path.resolve(dataDir)];
+  if (walDir !== `${dataDir}/member/wal`) words.push("--wal-dir", path.resolve(walDir));
+  if (encryptionKey.file !== "")
+    words.push("--encryption-key-file", path.resolve(encryptionKey.file));
+  // The command that prints the key may have a secret in it, and this text goes to the log.
+  if (encryptionKey.command !== "") words.push("--encryption-key-command", "COMMAND");
+  const command = [...words, "recovered.db"].map(quoted).join(" ");
+  const remedy = RECOVER_REMEDY.replace(RECOVER_COMMAND, () => command);
+  // A name alone does not show whether a standby has ever joined.
+  return federation.name === "" ? remedy : `${FEDERATION_REMEDY} Without a federation: ${remedy}`;
+}
+
+/** Explains a disk failure or a damaged file. Returns null for any other error. */
+export function explainFault(error: unknown, config?: MemberConfig): StartFailure | null {
+  if (error instanceof BoltError || error instanceof WalError) return withRemedy(error, config);
   if (!(error instanceof DiskError)) return null;
   const { kind, remedy } = diskFault(error);
   return { message: kind === "other" ? error.message : `${error.message} (${kind})`, remedy };

@@ -160,7 +160,7 @@ export function snapFileMembers(
   dataDir: string,
 ): readonly ClusterMember[] {
   try {
-    const { snapshot } = new SnapDirectory(disk, `${dataDir}/member/snap`).loadNewest(() => true);
+    const snapshot = new SnapDirectory(disk, `${dataDir}/member/snap`).peekNewest(() => true);
     return snapshot === null ? [] : decodeV2Tree(snapshot.data).members;
   } catch (error) {
     if (error instanceof SnapError) return [];

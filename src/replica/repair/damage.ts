@@ -17,6 +17,7 @@ import {
   StartError,
 } from "../start-error.ts";
 import { makeDurableDirectory } from "../storage/directories.ts";
+import { RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
 import { Marks } from "./marks.ts";
 import { quorumOf } from "./member-hashes.ts";
 
@@ -101,7 +102,7 @@ export function pendingDamage(disk: Disk, config: MemberConfig): DamageError | n
   const remedy =
     "Start it again when a majority of the other members is healthy, or remove it from the " +
     "cluster and add it again. If only its hash differs, one start with --self-repair=false " +
-    "uses its data as it is.";
+    `uses its data as it is. ${RECOVER_REMEDY}`;
   if (marks.has("rejoining")) {
     return new DamageError("log", "this member has lost its log, and has not rejoined yet", remedy);
   }
@@ -136,7 +137,9 @@ export function noteWalPlace(disk: Disk, config: MemberConfig): void {
  */
 export function unlessMisplaced(disk: Disk, config: MemberConfig, error: Error): Error {
   const isAsBefore = hasSeparateWal(config) === new Marks(disk, config.dataDir).has("separate-wal");
-  return error instanceof DamageError && !isAsBefore ? new MissingDataError(error.message) : error;
+  return error instanceof DamageError && !isAsBefore
+    ? new MissingDataError(error.message, RECOVER_REMEDY)
+    : error;
 }
 
 /**

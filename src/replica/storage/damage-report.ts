@@ -8,7 +8,7 @@ const REMEDY =
   "voters, it repairs itself once all the others are up and agree. Otherwise write each " +
   "unreadable key again, and run skeinctl compaction at the current revision. That removes a " +
   "page that has only values above 4 KiB. If the damage stays, replace this member. If it is the " +
-  "only one, copy its readable keys to a new cluster, or restore a snapshot";
+  "only one, stop it, run skeinutl recover, and restore the result";
 
 const DAMAGED_PAGE: Refusal = {
   name: "DAMAGED_PAGE",

@@ -7,6 +7,7 @@ import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
 import type { SnapFile } from "../../storage/snap/snap-file.ts";
 import type { MemberConfig } from "../config.ts";
 import { DamageError, StartError } from "../start-error.ts";
+import { DAMAGED_FILE_REMEDY } from "../../storage/damage-remedy.ts";
 import { type FoundLog, type StartState, termAt } from "./open-log.ts";
 import { membershipTree } from "./snapshotter.ts";
 
@@ -75,7 +76,7 @@ export function refuseDatabaseAhead(
   const isReplaced = index > start.hardState.commit && logged > 0 && logged < term;
   if (index <= start.lastIndex && !isReplaced) return;
   const end = isReplaced ? "has an entry of an earlier leader there" : `ends at ${start.lastIndex}`;
-  const missing = "Acknowledged writes are missing in the log: put the segments back, or restore.";
+  const missing = `The log has lost its end. ${DAMAGED_FILE_REMEDY}`;
   const finding = `${path} has entries up to ${index}, and the log in ${walDir} ${end}`;
   const message = isForced ? `${FORCED_AHEAD}: ${finding}` : finding;
   if (wasOurs || !isOneOfSeveral(start, schema)) throw new DamageError("log", message, missing);

@@ -100,7 +100,8 @@ const SOUND: Readonly<Record<string, Case>> = {
   "a start of etcd on a short log": { log: [put("a"), "new term"] },
   "a put that waits for a standby": {
     log: [put("c")],
-    prepare: (backend) => writeSettings(backend, { ...readSettings(backend), features: [FEDERATION] }),
+    prepare: (backend) =>
+      writeSettings(backend, { ...readSettings(backend), features: [FEDERATION] }),
   },
 };
 

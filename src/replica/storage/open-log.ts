@@ -1,3 +1,4 @@
+import { DAMAGED_FILE_REMEDY } from "../../storage/damage-remedy.ts";
 import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
@@ -108,7 +109,7 @@ function foundLog(platform: Platform, config: MemberConfig, content: WalContent)
       "log",
       `the log in ${config.walDir} ends at entry ${lastIndex}; ` +
         `${hardState.commit} entries were committed`,
-      "Acknowledged writes are missing: put the segments back, or restore from a backup.",
+      DAMAGED_FILE_REMEDY,
     );
   }
   const { nodeId, clusterId: cluster } = decodeMetadata(content.metadata);

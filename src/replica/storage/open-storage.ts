@@ -38,6 +38,7 @@ import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
 import { DamageError, MissingDataError, RemovedError, StartError } from "../start-error.ts";
+import { DAMAGED_FILE_REMEDY, RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
 import { isReceivedAhead, joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
 import { findingLostWrite, type StoredKeys } from "./lost-writes.ts";
@@ -197,10 +198,7 @@ export function* openingLessor(
  */
 export function namingDatabase(error: unknown, config: MemberConfig): unknown {
   if (!(error instanceof SchemaError || error instanceof DamagedStoreError)) return error;
-  const remedy =
-    error instanceof SchemaError
-      ? error.remedy
-      : "Restore the member from a snapshot, or remove it from the cluster and add it again.";
+  const remedy = error instanceof SchemaError ? error.remedy : DAMAGED_FILE_REMEDY;
   return new StartError(`${databasePath(config)}: ${error.message}`, remedy, error);
 }
 
@@ -253,6 +251,7 @@ function refuseWithoutLog(path: string, walDir: string, consistentIndex: number)
   if (consistentIndex === 0) return;
   throw new MissingDataError(
     `${path} has entries up to ${consistentIndex}, and ${walDir} has no log`,
+    RECOVER_REMEDY,
   );
 }
 
@@ -273,7 +272,7 @@ function newestSnapshot(
         throw new DamageError(
           "log",
           `the log in ${walDir} does not reach back to its beginning, and names no snapshot`,
-          "Segments are missing: put them back, or restore the member from a snapshot.",
+          `If you have the missing segments, put them back. ${DAMAGED_FILE_REMEDY}`,
         );
       }
       if (consistentIndex >= newest.index) return newest;
@@ -282,7 +281,7 @@ function newestSnapshot(
         `database file (${path} index ${consistentIndex}) does not match with snapshot ` +
           `(index ${newest.index}): ` +
           "failed to find database snapshot file (snap: snapshot file doesn't exist)",
-        "The database is older than its log: put the right one back, or restore from a snapshot.",
+        `The database is older than its log. ${DAMAGED_FILE_REMEDY}`,
       );
     },
   };
@@ -300,6 +299,6 @@ function refuseOtherMember(schema: SchemaState, start: FoundLog, config: MemberC
   throw new StartError(
     `${path} belongs to a cluster of the members ${ids}, ` +
       `the log to member ${start.memberId.toString(16)}`,
-    "Put the two that belong together into one directory.",
+    `Check --data-dir and --wal-dir. If they are right, a file is damaged. ${DAMAGED_FILE_REMEDY}`,
   );
 }

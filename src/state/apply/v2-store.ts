@@ -10,6 +10,7 @@ import type { ConfChange } from "../../raft/conf-change.ts";
 import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
+import { DAMAGED_FILE_REMEDY } from "../../storage/damage-remedy.ts";
 import { SnapError } from "../../storage/snap/snap-error.ts";
 import { decodeV2Tree } from "../../storage/snap/v2-decode.ts";
 import { type SiftedWal, siftingWal } from "../../storage/wal/sift.ts";
@@ -59,7 +60,8 @@ export function* readingV2Store(directories: Directories): Sliced<V2Finding> {
   } catch (error) {
     if (isTooLarge(error)) return { kind: "refused", obstacle: v2DataObstacle(dataDir, []) };
     if (!(error instanceof SnapError || error instanceof WalError)) throw error;
-    return unreadable(dataDir, error.message.replace(`. ${error.remedy}`, ""));
+    const remedy = error instanceof WalError ? error.remedy : NEW_SNAP_REMEDY;
+    return unreadable(dataDir, error.message.replace(`. ${error.remedy}`, ""), remedy);
   }
 }
 
@@ -161,10 +163,12 @@ function isTooLarge(error: unknown): boolean {
   return error instanceof SnapError && error.code === "too-large";
 }
 
-function unreadable(dataDir: string, reason: string): V2Finding {
+/** etcd can write a new `.snap` file. But a start can also damage its files further. */
+const NEW_SNAP_REMEDY =
+  "Copy the directory, and run the old etcd on it once with --snapshot-count=1. If that fails, " +
+  `put the copy back. ${DAMAGED_FILE_REMEDY}`;
+
+function unreadable(dataDir: string, reason: string, remedy = NEW_SNAP_REMEDY): V2Finding {
   const message = `cannot read the members that etcd has recorded in ${dataDir}: ${reason}`;
-  const remedy =
-    "Run the old etcd on it once with --snapshot-count=1. If that fails, remove this member " +
-    "from the cluster and add it again, or restore it from a snapshot.";
   return { kind: "unreadable", obstacle: { message, remedy } };
 }

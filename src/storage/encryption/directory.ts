@@ -1,5 +1,6 @@
 // The files of a member as a whole. `disk` is always the disk that holds the ciphertext.
 
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import { type Disk, DiskError } from "../../platform/disk.ts";
 import { dataFolderOf, type MemberDirs, replicaDirsOf } from "../member-dirs.ts";
 import { listSegments } from "../wal/segments.ts";
@@ -101,10 +102,7 @@ export function checkFile(
     );
   }
   if (keys.ids.includes(header.keyId)) {
-    throw new EncryptionError(
-      `${message}, but its header is damaged`,
-      "Restore the member from a snapshot, or remove it from the cluster and add it again.",
-    );
+    throw new EncryptionError(`${message}, but its header is damaged`, DAMAGED_FILE_REMEDY);
   }
   throw new EncryptionError(
     `${message}, which is not among the given keys (${keys.ids.join(", ")})`,

@@ -65,7 +65,7 @@ test("what no log can reach is refused, and named", () => {
         assert.equal(error.bucket, "meta");
         assert.equal(error.key, key);
         assert.match(error.problem, problem);
-        assert.match(error.message, /\(bucket meta, key \w+\)\. Restore /u);
+        assert.match(error.message, /\(bucket meta, key \w+\)\. Keep /u);
         return true;
       },
     );

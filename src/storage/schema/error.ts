@@ -1,10 +1,8 @@
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import type { PlainBucket } from "../backend/backend.ts";
 
 /** Keys in messages are truncated to this length. Only a hostile file has longer ones. */
 const KEY_SHOWN_BYTES = 64;
-
-const RESTORE =
-  "Restore the member from a snapshot, or remove it from the cluster and add it again.";
 
 /** Names an entry of the database, or a whole bucket when `key` is empty. */
 export interface Place {
@@ -25,7 +23,7 @@ export class SchemaError extends Error {
   readonly problem: string;
   readonly remedy: string;
 
-  constructor(place: Place, problem: string, remedy: string = RESTORE) {
+  constructor(place: Place, problem: string, remedy: string = DAMAGED_FILE_REMEDY) {
     const key = shownKey(place.key);
     const where = key === "" ? `bucket ${place.bucket}` : `bucket ${place.bucket}, key ${key}`;
     super(`${problem} (${where}). ${remedy}`);

@@ -10,7 +10,7 @@ import {
   plainEntryTerm,
 } from "./codec.ts";
 import { RecordType } from "./format.ts";
-import { LOST, type RecordReader } from "./record-reader.ts";
+import type { RecordReader } from "./record-reader.ts";
 import type { WalContent, WalError, WalSnapshot, WalStart } from "./types.ts";
 
 /**
@@ -139,7 +139,7 @@ export function* scanLog(
     bytesUntilPause = PAUSE_BYTES;
     yield;
   }
-  if (metadata === null) throw reader.refuse("corrupt", "no metadata record", LOST);
+  if (metadata === null) throw reader.refuse("corrupt", "no metadata record");
   entries.settle();
   const { kept, last: lastEntry, gap, received, abandoned } = entries;
   const lastIndex = Math.max(lastEntry, snapshotIndex);

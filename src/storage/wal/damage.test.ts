@@ -135,7 +135,7 @@ test("damage in an earlier segment is never repaired, even when it looks torn", 
   zeroed.fill(0, 1024, 1536);
   const found = reopen(rig, zeroed);
   assert.ok(found instanceof WalError && found.code === "corrupt");
-  assert.match(found.message, /at byte \d+\)\. Restore/);
+  assert.match(found.message, /at byte \d+\)\. Keep/);
 });
 
 test("a tear that swallowed committed entries is refused, not cut", () => {
@@ -154,7 +154,7 @@ test("a tear that swallowed committed entries is refused, not cut", () => {
     const found = reopen(rig, damaged);
     if (found instanceof WalError) {
       refused++;
-      assert.match(found.message, /wal at byte \d+\)\. Restore/);
+      assert.match(found.message, /wal at byte \d+\)\. Keep/);
       assert.deepEqual(rig.readFile(FIRST), damaged, "left as it was found");
       continue;
     }
@@ -185,7 +185,7 @@ test("only an empty last segment is refused with the advice to move it away, whi
   const { rig, entries } = smallLog();
   const [second, third] = [1, 2].map((at) => `000000000000000${at}-000000000000000d.wal`);
   for (const [bytes, remedy] of [
-    [new Uint8Array(300_000).fill(1, -1), /^Restore/u],
+    [new Uint8Array(300_000).fill(1, -1), /^Keep/u],
     [new Uint8Array(300_000), /only member.*move this file.*are then lost/u],
     [new Uint8Array(0), /only member.*move this file.*are then lost/u],
   ] as const) {
@@ -193,7 +193,7 @@ test("only an empty last segment is refused with the advice to move it away, whi
     assert.throws(() => rig.open(), { code: "corrupt", file: `${rig.dir}/${second}`, remedy });
   }
   rig.writeFile(third, new Uint8Array(0));
-  assert.throws(() => rig.open(), { remedy: /^Restore/u });
+  assert.throws(() => rig.open(), { remedy: /^Keep/u });
   for (const name of [second, third]) rig.disk.unlinkSync(`${rig.dir}/${name}`);
   assert.deepEqual(rig.open().entries, entries);
 });

@@ -1,10 +1,11 @@
 import { DiskWait } from "../../platform/disk-reads.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
 import type { Entry } from "../../raft/types.ts";
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import { decodeEntry, decodeSnapshot, plainEntryIndex } from "./codec.ts";
 import { decode, Slabs } from "./content.ts";
 import { RecordType, type SegmentName } from "./format.ts";
-import { DAMAGED, RecordReader } from "./record-reader.ts";
+import { RecordReader } from "./record-reader.ts";
 import { type EntryId, TermTable } from "./term-table.ts";
 import { type EntryReader, WalError } from "./types.ts";
 
@@ -161,6 +162,6 @@ function gone({ dir }: SegmentDirectory, which: string): WalError {
     message: `wal: no segment ${which}`,
     file: dir,
     offset: -1,
-    remedy: DAMAGED,
+    remedy: DAMAGED_FILE_REMEDY,
   });
 }

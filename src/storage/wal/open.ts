@@ -1,12 +1,13 @@
 import { type Disk, type FileId, syncParentIfAllowed } from "../../platform/disk.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import { type Collected, contentFrom, newestOf, scanLog, type StartChoice } from "./content.ts";
 import { encodeSnapshot } from "./codec.ts";
 import { RecordType, type SegmentName, segmentName } from "./format.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import { GROW_BYTES } from "./next-segment.ts";
 import { commitInTail } from "./tail-scan.ts";
-import { DAMAGED, RecordReader } from "./record-reader.ts";
+import { RecordReader } from "./record-reader.ts";
 import type { Ending } from "./record-reader.ts";
 import { cutTornTail, rewriteRange, zeroTail } from "./repair.ts";
 import { chooseSegment, listSegments, lockSegment, requireGapless } from "./segments.ts";
@@ -203,7 +204,7 @@ function refuseLoss(
     message: `records are lost: entry ${lastIndex} is followed by a commit of entry ${commit}`,
     file: `${dir}/${name}`,
     offset: endOffset,
-    remedy: DAMAGED,
+    remedy: DAMAGED_FILE_REMEDY,
   });
 }
 

@@ -1,5 +1,6 @@
 import { crc32cOfView } from "../../base/crc32c.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import { RecordType, SECTOR_BYTES, WORD_BYTES } from "./format.ts";
 import type { WalErrorCode } from "./types.ts";
 import { WalError } from "./types.ts";
@@ -16,27 +17,13 @@ export interface ReadableSegment {
 /** "torn": the last segment ends in the middle of a write that was never acknowledged. */
 export type Ending = "clean" | "torn";
 
-/** What the operator of a damaged log can do. */
-export const DAMAGED =
-  "Restore this member from a backup, or remove it from the cluster and add it anew; " +
-  "its other files stay untouched.";
-
-const FROM_DATABASE =
-  "skeinutl snapshot restore --skip-hash-check makes a new data directory from member/snap/db, " +
-  "which may lack the last acknowledged writes.";
-
-/** What the operator can do if the log has no usable segment. */
-export const LOST = `${DAMAGED} If there is no other member and no backup, ${FROM_DATABASE}`;
-
 /**
  * A segment gets its name only when its head is durable, so an empty one has lost its records. A
  * member of a larger cluster must not go on without them, because they may include its vote.
  */
 const EMPTY_LAST =
-  "If the cluster has other members, remove this one and add it anew. If it is the only " +
-  "member, restore it from a backup, or move this file out of the directory and start again. " +
-  "Any acknowledged writes that the file once held are then lost. If that start is refused " +
-  `too, ${FROM_DATABASE}`;
+  "If this is the only member, move this file out of the directory and start again. Any " +
+  `acknowledged writes that the file once held are then lost. Otherwise: ${DAMAGED_FILE_REMEDY}`;
 
 /**
  * Reads the records of consecutive segments, verifying frames and the CRC chain. It tells a torn
@@ -146,7 +133,7 @@ export class RecordReader {
   }
 
   /** An error that names the record read last. */
-  refuse(code: WalErrorCode, message: string, remedy = DAMAGED): WalError {
+  refuse(code: WalErrorCode, message: string, remedy = DAMAGED_FILE_REMEDY): WalError {
     return this.#error({ code, message, offset: this.#recordOffset, remedy });
   }
 
@@ -296,7 +283,7 @@ export class RecordReader {
       code: "corrupt",
       message,
       offset: this.#recordOffset,
-      remedy: DAMAGED,
+      remedy: DAMAGED_FILE_REMEDY,
     });
   }
 

@@ -1,5 +1,6 @@
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import { parseSegmentName } from "./format.ts";
 import type { SegmentName } from "./format.ts";
 import { WalError } from "./types.ts";
@@ -47,7 +48,7 @@ function missing(dir: string, code: "not-found" | "file-gap", which: string): Wa
     message: `wal: file not found: no segment ${which}`,
     file: dir,
     offset: -1,
-    remedy: "Put the missing segments back, or restore this member from a backup.",
+    remedy: `If you have the missing segments, put them back. ${DAMAGED_FILE_REMEDY}`,
   });
 }
 

@@ -1,5 +1,6 @@
 /** The public interface of the write-ahead log, which uses etcd's format. */
 import { retrying } from "../../platform/disk-reads.ts";
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import { PayloadError, decodeMetadataFields } from "./codec.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { contentFrom, scanLog, validOf } from "./content.ts";
@@ -132,7 +133,7 @@ export function decodeMetadata(bytes: Uint8Array): { nodeId: bigint; clusterId: 
       message: `metadata record: ${error.message}`,
       file: "",
       offset: -1,
-      remedy: "Restore this member from a backup.",
+      remedy: DAMAGED_FILE_REMEDY,
     });
   }
 }

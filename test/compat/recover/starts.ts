@@ -1,4 +1,5 @@
 /** What servers and etcd's own tools make of a damaged directory. */
+import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { rmSync } from "node:fs";
 import path from "node:path";
@@ -7,6 +8,7 @@ import { launchServer, type ServerProgram } from "../ctl/servers.ts";
 import { databaseOf, QUICK_START } from "../handover/programs.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import type { Damage } from "./damage.ts";
+import { changedFiles } from "./files.ts";
 import { isTrueList } from "./judge.ts";
 import { etcdVersionOf, programOf, type ServerRecord } from "./record.ts";
 import { ROOT_LOGIN } from "./workload.ts";
@@ -74,6 +76,14 @@ export async function tryStart(program: ServerProgram, trial: Trial): Promise<St
     await server.kill();
   }
   return { outcome, log: server.log() };
+}
+
+/** Checks that Skein has named the way out, and has left the damaged files as they were. */
+export function checkRefusal({ damage, dataDir }: Trial, { log }: Start): void {
+  // Without checksums, some damage shows only after the storage has opened.
+  if (log.includes("read the log")) return;
+  assert.ok(log.includes(`skeinutl recover --data-dir ${dataDir} recovered.db`), log);
+  assert.deepEqual(changedFiles(damage.files, dataDir), [], log);
 }
 
 /** Lets etcd try to start several times, which can damage the directory further. */

@@ -14,7 +14,14 @@ import { variantsFor } from "../../sample.ts";
 import { cut, singleDamages } from "./damage.ts";
 import { writeFiles } from "./files.ts";
 import { nameOf, programOf, recordIn, type RecordPlan, WRITERS } from "./record.ts";
-import { attemptEtcd, messageOf, type Trial, tryEtcdTools, tryStart } from "./starts.ts";
+import {
+  attemptEtcd,
+  checkRefusal,
+  messageOf,
+  type Trial,
+  tryEtcdTools,
+  tryStart,
+} from "./starts.ts";
 
 const RECORD_SIZES = {
   ci: { objects: 400, seconds: 24, snapshotCount: 200 },
@@ -108,6 +115,7 @@ async function startServers(trial: Trial, group: string, tally: Tally): Promise<
   const owner = trial.record.writer === "skein" ? "its own" : "etcd's";
   tally.add(`${group}, Skein on ${owner} files`, skein.outcome);
   assert.doesNotMatch(skein.log, /TypeError|RangeError/, "damage is no bug of Skein");
+  if (skein.outcome === "nothing") checkRefusal(trial, skein);
   writeFiles(trial.damage.files, trial.dataDir);
   const restored = await tryEtcdTools(trial);
   const starts = await attemptEtcd(trial);

@@ -111,7 +111,7 @@ test("a log that ends with an entry before the database's last is refused", () =
     const leader = world.leader!;
     leaveLogBehind(world, leader, () => putSome(world, leader));
     passAsEtcds(leader.disk);
-    const remedy = size === 1 ? /^Acknowledged writes are missing/ : /^An etcd that crashes/;
+    const remedy = size === 1 ? /^The log has lost its end/ : /^An etcd that crashes/;
     assert.throws(() => world.start([leader]), { message: /the log .* ends at/, remedy });
   }
 });

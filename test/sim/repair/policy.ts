@@ -187,7 +187,7 @@ class PolicyRun {
   #refusesToStart(damaged: readonly RepairHost[]): void {
     this.#until("the refusal", () => damaged.every(({ exit }) => exit !== null));
     for (const { exit } of damaged) {
-      assert.match(explainStartFailure(exit).remedy, /self-repair.*force-new-cluster.*restore/u);
+      assert.match(explainStartFailure(exit).remedy, /self-repair.*skeinutl recover/u);
     }
   }
 

@@ -1,3 +1,5 @@
+import { DAMAGED_FILE_REMEDY } from "../../damage-remedy.ts";
+
 /** What is wrong with a database file. */
 export type BoltErrorCode =
   /** Not a database, or both of its meta pages are damaged. */
@@ -33,7 +35,7 @@ export class BoltError extends Error {
     const page = about.page ?? -1;
     const offset = page >= 0 && about.pageBytes !== undefined ? page * about.pageBytes : -1;
     const place = page >= 0 ? `, page ${page} at byte ${offset}` : "";
-    const remedy = about.remedy ?? RESTORE;
+    const remedy = about.remedy ?? DAMAGED_FILE_REMEDY;
     super(`${about.message} (${about.file}${place}). ${remedy}`);
     this.code = about.code;
     this.file = about.file;
@@ -60,9 +62,6 @@ export function unlessDamaged<T>(read: () => T): T | "damaged" {
     return "damaged";
   }
 }
-
-const RESTORE =
-  "Restore the member from a snapshot, or remove it from the cluster and add it again.";
 
 /** The error message for a checksum mismatch. */
 export const WRONG_CHECKSUM = "page does not match its checksum";
