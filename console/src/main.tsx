@@ -195,7 +195,7 @@ function Banner() {
   if (isSnapshot.value || status.value === null || status.value.leader !== undefined) return null;
   return (
     <Notice tone="bad" title={t("No leader")}>
-      {t("Writes fail until a majority of the members can reach each other. Reads may be stale.")}
+      {t("Writes through this member fail until it reaches a majority. Reads may be stale.")}
     </Notice>
   );
 }

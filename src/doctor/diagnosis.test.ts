@@ -69,9 +69,24 @@ table("a member is down only if the cluster misses it too", [
   ["!member-unjoined", factsOf([MISSES_C, {}, { ...GONE, endpoint: "", name: "third" }])],
   ["!member-unstarted", factsOf([MISSES_C, {}, { ...GONE, endpoint: "" }])],
   ["!no-answer ?space", factsOf([GONE, FROZEN]), "none"],
-  ["!no-quorum !member-silent !member-silent", factsOf([LEADERLESS, GONE, GONE])],
+  ["!cut-off !member-silent !member-silent", factsOf([LEADERLESS, GONE, GONE])],
+  ["!cut-off ?members", factsOf([LEADERLESS], { listError: "x" })],
+  ["!no-quorum !member-silent", factsOf([LEADERLESS, { state: { leader: "" } }, FROZEN])],
+  ["!no-quorum !quorum-unstarted two-voters", factsOf([LEADERLESS, { ...GONE, endpoint: "" }])],
   ["!no-quorum ?status", factsOf([{ state: null, vitals: { hasLeader: false } }])],
 ]);
+
+test("without a leader, no finding prints a command that needs one", () => {
+  const alarms = ["memberID:10 alarm:NOSPACE", "memberID:11 alarm:CORRUPT"];
+  const alarmed: Patch = { state: { leader: "", errors: alarms, fileBytes: 999 * MB } };
+  const voters = [LEADERLESS, alarmed, GONE, FROZEN, { ...GONE, endpoint: "" }];
+  const kinds = voters.flatMap((each) => [each, { ...each, isLearner: true }]);
+  for (const others of kinds.flatMap((b) => [[b], ...kinds.map((c) => [b, c])])) {
+    for (const { id, steps } of diagnose(factsOf([LEADERLESS, ...others]), spaceOf()).findings) {
+      for (const { words } of steps) assert.match(words[0]!, /^endpoint$/, id);
+    }
+  }
+});
 
 table("a running member must serve, keep up, and match the others", [
   ["!member-stuck", third({ state: { leader: "" } })],

@@ -6,6 +6,7 @@ import {
   type Database,
   databasesOf,
   type Facts,
+  isLeaderless,
   isRunning,
   memberToSurvey,
   revisionOf,
@@ -13,6 +14,7 @@ import {
 import { memberFindings } from "./member-rules.ts";
 import { spaceFindings, type Storage, uncheckedOfSpace } from "./space-rules.ts";
 import type { Space } from "./space/tally.ts";
+import { withoutLeader } from "./steps.ts";
 import { critical, type Finding, FINDINGS, type Unchecked } from "./texts.ts";
 
 /** The result of an examination. */
@@ -58,7 +60,10 @@ export function diagnose(facts: Facts, measured: Space | string): Diagnosis {
     findings.push(...spaceFindings(storage));
     unchecked.push(...uncheckedOfSpace(storage));
   }
-  return { findings: worstFirst(findings), unchecked };
+  const fitting = isLeaderless(facts)
+    ? findings.map((each) => withoutLeader(each, facts))
+    : findings;
+  return { findings: worstFirst(fitting), unchecked };
 }
 
 /** The time since the last compaction, or the least age of a store that never had one. */

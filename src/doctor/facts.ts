@@ -92,6 +92,12 @@ export function hasLeader({ state, vitals }: ExaminedMember): boolean | undefine
   return state === null ? vitals?.hasLeader : state.leader !== "";
 }
 
+/** True if some member says that it has no leader, and none knows one. */
+export function isLeaderless({ members }: Facts): boolean {
+  const opinions = members.map(hasLeader);
+  return opinions.includes(false) && !opinions.includes(true);
+}
+
 /** Whether other members are connected to `member`; undefined without their metrics. */
 export function isHeard(facts: Facts, member: ExaminedMember): boolean | undefined {
   const leader = leaderOf(facts);

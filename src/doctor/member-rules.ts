@@ -10,7 +10,9 @@ import {
   failuresTolerated,
   hasLeader,
   isHeard,
+  isLeaderless,
   isRunning,
+  spareOf,
 } from "./facts.ts";
 import { at, othersThan, statusTable } from "./steps.ts";
 import { critical, type Finding, warning } from "./texts.ts";
@@ -50,13 +52,12 @@ export function memberFindings(facts: Facts): Finding[] {
   const { members } = facts;
   const certificates = facts.certificates.flatMap((each) => expiry(each, facts));
   const health = at(members, "endpoint", "health");
-  const opinions = members.map(hasLeader);
-  const lacksQuorum = opinions.includes(false) && !opinions.includes(true);
+  const lacksQuorum = isLeaderless(facts);
   if (!lacksQuorum && members.every(({ contact }) => contact !== "answers")) {
     return [critical("no-answer", { error: members[0]!.error }, health), ...certificates];
   }
   return [
-    ...(lacksQuorum ? [critical("no-quorum", {}, health)] : []),
+    ...(lacksQuorum ? [missingLeader(facts)] : []),
     ...members.flatMap((member) =>
       isRunning(facts, member) ? service(member, facts, lacksQuorum) : absence(member, facts),
     ),
@@ -70,6 +71,18 @@ export function memberFindings(facts: Facts): Finding[] {
   ];
 }
 
+/** The cluster has no leader only if the voters that did not say so are too few to elect one. */
+function missingLeader({ members, listError }: Facts): Finding {
+  const health = at(members, "endpoint", "health");
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const unheard = voters.filter((each) => hasLeader(each) === undefined);
+  if (listError === "" && spareOf(unheard.length, voters.length) < 0) {
+    return critical("no-quorum", {}, health);
+  }
+  const names = members.filter((each) => hasLeader(each) === false).map(({ name }) => name);
+  return critical("cut-off", { names: names.join(", ") }, health);
+}
+
 function absence(member: ExaminedMember, facts: Facts): Finding[] {
   const { id, name, error, isLearner } = member;
   const spare = failuresTolerated(facts) ?? 0;
@@ -81,7 +94,12 @@ function absence(member: ExaminedMember, facts: Facts): Finding[] {
   if (member.endpoint === "" && name !== id) {
     return [finding("member-unjoined", { name }, at(others, "member", "list"))];
   }
-  if (member.endpoint === "") return [finding("member-unstarted", { name }, remove)];
+  if (member.endpoint === "") {
+    // Of two voters, each has every committed write. So the other one can go on alone.
+    const isNeeded = !isLearner && facts.members.filter((each) => !each.isLearner).length === 2;
+    if (isNeeded) return [critical("quorum-unstarted", { name }, statusTable(facts))];
+    return [finding("member-unstarted", { name }, remove)];
+  }
   // Only the cluster's own word justifies a removal, and a removal needs a quorum.
   const isDown = member.contact === "unreachable" && isHeard(facts, member) === false;
   if (!isDown || others.length === 0 || facts.listError !== "") {

@@ -1,7 +1,16 @@
 // The commands that several rules print.
 
 import type { ExaminedMember, Facts } from "./facts.ts";
-import type { Step } from "./texts.ts";
+import type { Finding, Step } from "./texts.ts";
+
+/** The commands of skeinctl that write to the log, or need a leader for another reason. */
+const NEEDS_LEADER = /^(member|alarm|compaction|defrag|move-leader)$/;
+
+/** For a cluster without a leader: replaces the steps of `finding` if one of them would fail. */
+export function withoutLeader(finding: Finding, facts: Facts): Finding {
+  const wouldFail = finding.steps.some(({ words }) => NEEDS_LEADER.test(words[0] ?? ""));
+  return wouldFail ? { ...finding, steps: [statusTable(facts)] } : finding;
+}
 
 /** A command for these members. Unlike `--cluster`, it needs no quorum to find them. */
 export function at(members: readonly ExaminedMember[], ...words: string[]): Step {

@@ -14,6 +14,16 @@ export const FINDINGS = {
     "The cluster has no leader, and takes no writes",
     "A majority of the members must run and reach each other. Start them with their data.",
   ],
+  "cut-off": [
+    "No leader is known to {names}. The other members may have one, and take writes",
+    `Examine the other members from their own machines. If they have stopped, start them with \
+their data. Never force a new cluster while they may be running.`,
+  ],
+  "quorum-unstarted": [
+    "Member {name} has never started, and the quorum needs it",
+    `Start it with --initial-cluster-state=existing. It cannot be removed without a quorum. To \
+give it up, restart the only other voter once with --force-new-cluster.`,
+  ],
   "other-cluster": [
     "{endpoints} belongs to another cluster",
     "Clients with these endpoints see two different stores. Correct their endpoints.",
@@ -62,11 +72,12 @@ none before you have compared the copies.`,
   ],
   "member-silent": [
     "{name} does not answer: {error}",
-    "Check its process, its disk and the network, and start it if it has stopped.",
+    `If it hangs, stop it, so that its clients move on. Check its disk and the network, and \
+start it again.`,
   ],
   "member-unstarted": [
     "Member {name} was added, but has never started",
-    "Start it with --initial-cluster-state=existing, or remove it.",
+    "Start it with --initial-cluster-state=existing, or remove it while there is a leader.",
   ],
   "member-unjoined": [
     "{name} is one of the first members, but has never joined this cluster",
@@ -75,7 +86,8 @@ keys. Keep its directory, and run the doctor on it before you write here. Otherw
   ],
   "member-stuck": [
     "{name} runs, but serves no current reads: {error}",
-    "Check its disk, and its connections to the peer URLs of the other members.",
+    `Check its disk, and its connections to the peer URLs of the other members. If they are a \
+healthy majority, stop it meanwhile, so that its clients move on.`,
   ],
   "member-lagging": [
     "{name} is {entries} entries behind",

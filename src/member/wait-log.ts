@@ -7,6 +7,8 @@ import type { Refusal } from "../rpc/refusal.ts";
 import { STARTING } from "../rpc/waiting-calls.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import type { Replica } from "../replica/replica.ts";
+import { majorityRecovery } from "../replica/start-error.ts";
+import { type MovedUrls, movedUrls } from "./moved-urls.ts";
 
 const CHECK_MS = 1000;
 /** An ordinary election or start is over after fewer checks. */
@@ -16,7 +18,10 @@ const CAUSES_MAX = 5;
 
 /** The parts of a member that know why it does not serve. */
 export interface WaitSources {
-  readonly config: Pick<MemberConfig, "listenPeerUrls" | "initialCluster">;
+  readonly config: Pick<
+    MemberConfig,
+    "listenPeerUrls" | "initialAdvertisePeerUrls" | "initialCluster" | "clusterLayout"
+  >;
   readonly host: { readonly isOpen: boolean; readonly replica: Replica };
   readonly transport: Transport;
   readonly dispatcher: { refusals(): readonly Refusal[] };
@@ -49,6 +54,7 @@ export function logWaits(
       if (hasServed || !sources.host.isOpen) return;
       hasServed = true;
       warnIfAlone(logger, sources);
+      warnIfMoved(logger, sources);
     } else if (checks >= CHECKS_MIN) {
       const causes = logged.get(wait.message) ?? new Set();
       if (causes.has(wait.cause) || causes.size === CAUSES_MAX) return;
@@ -70,6 +76,16 @@ function warnIfAlone(logger: Platform["logger"], { config, host }: WaitSources):
     remedy:
       "The data directory decides who the members are. After a restore, stop all members, and " +
       "restore each again with its --name, --initial-advertise-peer-urls and --initial-cluster.",
+  });
+}
+
+/** A single member serves at any address. But no new member could join it. */
+function warnIfMoved(logger: Platform["logger"], { config, host }: WaitSources): void {
+  const { membership, start } = host.replica;
+  const moved = movedUrls(membership.get(start.memberId), config);
+  if (moved === null) return;
+  logger.log("warn", "the flags differ from this member's stored peer URL", {
+    remedy: `${moved.finding} If the flag is right, run: ${moved.command}`,
   });
 }
 
@@ -103,11 +119,21 @@ function quorumWait({ config, host, transport }: WaitSources): Wait {
   const remedy =
     schemeRemedy(ownUrls, config) ??
     mismatchRemedy(unreachable) ??
+    movedRemedy(movedUrls(own, config), config) ??
     (reached < needed
       ? "Start the unreachable members, or correct what keeps this member from connecting to them."
       : `Check that the other members can connect to ${ownUrls.join()}, and read their logs.`);
   const fields = { voters: voters.length, needed, reached, unreachable, remedy };
   return { message: "waiting for a quorum to elect a leader", fields, cause: unreachable.join() };
+}
+
+function movedRemedy(moved: MovedUrls | null, config: WaitSources["config"]): string | null {
+  if (moved === null) return null;
+  return (
+    `${moved.finding} Start a majority at its stored addresses. Only if those are gone for good, ` +
+    `keep the other members stopped, and ${majorityRecovery(config)}, as the runbook says for a ` +
+    `lost quorum. If this member then still has the old URL, run: ${moved.command}`
+  );
 }
 
 /** The first start fixes the cluster id, so the flags of a later start cannot correct it. */

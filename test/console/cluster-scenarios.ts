@@ -162,7 +162,7 @@ async function leaderLoss(world: World): Promise<void> {
   await seeRole(page, await leaderOf(world), "Leader");
   await see(page, "Degraded");
   await world.cluster.end(other, "SIGKILL");
-  await see(page, "Writes fail until a majority");
+  await see(page, "Writes through this member fail");
   await world.look(page, "no-leader");
   await world.cluster.end(world.home, "SIGKILL");
   await see(page, "Disconnected");

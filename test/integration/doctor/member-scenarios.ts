@@ -45,7 +45,7 @@ export async function failures(maker: Maker): Promise<void> {
   await clinic.follow(promotion);
   await clinic.expect();
   for (const at of [1, 2]) await cluster.end(clinic.member(at), "SIGKILL");
-  const minority = await clinic.expect("no-quorum", "member-silent", "member-silent");
+  const minority = await clinic.expect("cut-off", "member-silent", "member-silent");
   assert.equal(minority.space!.total.keys, 1);
   await cluster.end(clinic.member(0), "SIGKILL");
   const none = await clinic.expect("no-answer");

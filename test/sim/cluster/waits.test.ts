@@ -52,7 +52,7 @@ for (const preVote of [true, false]) {
       const { host, transport, dispatcher } = first.run!;
       logWaits(
         { clock: world.clock, logger },
-        { config: world.configOf(first), host, transport, dispatcher },
+        { config: { clusterLayout: "", ...world.configOf(first) }, host, transport, dispatcher },
       );
       enter(world);
       world.clock.runFor(25_000);
