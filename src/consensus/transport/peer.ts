@@ -114,7 +114,7 @@ export class Peer {
     this.log = new StreamLog(options.logger, options.identity, id);
     this.#options = options;
     const { urls } = this;
-    const onRemoved = (): void => events.onRemoved(this.id);
+    const onRemoved = (from: bigint | null): void => events.onRemoved(from ?? this.id);
     const onChange = (kind: StreamKind, isUp: boolean, reason: string, runId?: string): void => {
       this.failure = reason;
       if (isUp) this.log.established("reader", kind);

@@ -7,6 +7,7 @@ import { type Identity, identityFields } from "./identity.ts";
 import { encodeMessage, isNumberedBatch } from "./message-codec.ts";
 import { dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
+import { PeerAnswer } from "./removal.ts";
 
 /** Numbered batches of proposals are posted to this path, so that etcd would answer with 404. */
 export const BATCH_PATH = "/raft/proposals";
@@ -15,14 +16,6 @@ export const BATCH_PATH = "/raft/proposals";
 const QUEUE_MAX = 64;
 /** A POST without a response after this time has failed. */
 const RESPONSE_TIMEOUT_MS = 5000;
-
-/**
- * etcd answers 403 both to a removed member and to a message for another member id. This text marks
- * the second case, in which this member must not shut down.
- */
-const MISDIRECTED = "to mismatch member";
-/** The rest of a response body is ignored. */
-const RESPONSE_BYTES_MAX = 1024;
 
 export interface PipelineOptions {
   readonly clock: Clock;
@@ -35,8 +28,8 @@ export interface PipelineOptions {
   readonly onBytes: (count: number) => void;
   /** Reports whether the peer accepted a message. */
   readonly onResult: (isTaken: boolean, reason: string) => void;
-  /** The peer says that this member was removed from the cluster. */
-  readonly onRemoved: () => void;
+  /** A member says that this member was removed from the cluster. See `PeerAnswer.from`. */
+  readonly onRemoved: (from: bigint | null) => void;
 }
 
 function isAcknowledgement({ type, reject }: Message): boolean {
@@ -125,7 +118,7 @@ export class Pipeline {
       return;
     }
     let status = "";
-    let body = "";
+    let answer: PeerAnswer | null = null;
     let hasFailed = false;
     const fail = (reason: string): void => {
       if (this.#socket !== socket) return;
@@ -136,16 +129,14 @@ export class Pipeline {
     };
     const reader = new Http1Reader(
       {
-        onHead: ({ line }) => {
+        onHead: ({ line, fields }) => {
           status = line[1];
-          body = "";
+          answer = new PeerAnswer(Number(status), fields);
         },
-        onBody: (bytes, start, end) => {
-          const last = Math.min(end, start + RESPONSE_BYTES_MAX - body.length);
-          for (let at = start; at < last; at += 1) body += String.fromCharCode(bytes[at]!);
-        },
+        onBody: (bytes, start, end) => void answer!.addBody(bytes, start, end),
         onEnd: () => {
-          if (status === "403" && !body.includes(MISDIRECTED)) this.#options.onRemoved();
+          const { identity, onRemoved } = this.#options;
+          if (answer!.saysRemoved(identity.clusterId)) onRemoved(answer!.from);
           this.#answered(status, fail);
         },
         onMalformed: fail,

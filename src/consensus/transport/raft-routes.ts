@@ -10,6 +10,7 @@ import {
 import { decodeMessage } from "./message-codec.ts";
 import type { Traffic } from "./peer-metrics.ts";
 import { BATCH_PATH } from "./pipeline.ts";
+import { REMOVED_TEXTS } from "./removal.ts";
 import { StreamKind } from "./stream-dialer.ts";
 import type { Transport } from "./transport.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -112,6 +113,11 @@ export class RaftRoutes {
 
   #clusterField(): HeadField {
     return ["X-Etcd-Cluster-ID", this.#identity.clusterId.toString(16)];
+  }
+
+  /** Names this member to a removed caller, which may have expected another one at this URL. */
+  #fromField(): HeadField {
+    return ["X-Server-From", this.#identity.memberId.toString(16)];
   }
 
   /** Accepts callers that this member does not know yet: the others may already have added them. */
@@ -222,10 +228,10 @@ export class RaftRoutes {
   #accepts(exchange: Exchange, message: Message): boolean {
     const caller = callerOf(exchange.request);
     if (this.#isRemoved(caller ?? message.from)) {
-      const json = '{"message":"cannot process message from removed member"}';
+      const json = JSON.stringify({ message: REMOVED_TEXTS[403] });
       exchange.reply({
         status: 403,
-        headers: [this.#clusterField(), ["Content-Type", "application/json"]],
+        headers: [this.#clusterField(), this.#fromField(), ["Content-Type", "application/json"]],
         body: json,
       });
       return false;
@@ -251,7 +257,7 @@ export class RaftRoutes {
     if (!isKnown || from === null) {
       this.#refuse(exchange, 404, isKnown ? "invalid from" : "invalid path");
     } else if (this.#isRemoved(from)) {
-      this.#refuse(exchange, 410, "removed member");
+      this.#refuse(exchange, 410, REMOVED_TEXTS[410], [this.#fromField()]);
     } else if (to !== this.#identity.memberId.toString(16)) {
       const wantedId = hexId(to);
       if (wantedId !== null) this.#transport.noteMisdirected(from, wantedId);
@@ -277,10 +283,10 @@ export class RaftRoutes {
     return body;
   }
 
-  #refuse(exchange: Exchange, status: number, text: string): void {
+  #refuse(exchange: Exchange, status: number, text: string, fields: HeadField[] = []): void {
     const { headers, body } = errorReply(status, text);
     const version: HeadField = ["X-Server-Version", this.#identity.serverVersion];
-    exchange.reply({ status, headers: [version, this.#clusterField(), ...headers], body });
+    exchange.reply({ status, headers: [version, this.#clusterField(), ...fields, ...headers], body });
   }
 }
 

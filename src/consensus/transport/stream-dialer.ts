@@ -9,6 +9,7 @@ import { capabilityRefusal, FAILOVER_FIELD, type Identity, identityFields } from
 import { MessageDecoder, type StreamDecoder, StreamError } from "./message-stream.ts";
 import { closedEarly, dialPeer, hostField } from "./peer-address.ts";
 import type { PeerUrls } from "./peer-urls.ts";
+import { PeerAnswer } from "./removal.ts";
 
 /** The two streams on which members receive messages. */
 export const StreamKind = { append: "msgapp", message: "message" } as const;
@@ -23,6 +24,7 @@ const REFUSED = /ECONNREFUSED|ECONNRESET|ENOENT/u;
 /** What the refusal of a stream usually means. */
 const STATUS_CAUSES: Readonly<Record<string, string>> = {
   400: "; it may expect https",
+  403: "; this is not the peer port of a member, or a proxy refuses the request",
   404: "; it does not know this member, or this is not its peer port",
   409: "; it has left this cluster with --force-new-cluster",
   412:
@@ -56,8 +58,8 @@ export interface StreamDialerOptions {
   readonly onChange: (isUp: boolean, reason: string, runId?: string) => void;
   /** The server has refused the stream, and names another cluster, in hexadecimal. */
   readonly onOtherCluster: (clusterId: string) => void;
-  /** The peer says that this member was removed from the cluster. */
-  readonly onRemoved: () => void;
+  /** A member says that this member was removed from the cluster. See `PeerAnswer.from`. */
+  readonly onRemoved: (from: bigint | null) => void;
 }
 
 /**
@@ -151,10 +153,21 @@ export class StreamDialer {
       reader.stop();
       socket.destroy();
     };
+    /** An answer with status 410. Its body tells whether this member was removed. */
+    let gone: PeerAnswer | null = null;
+    const readGone = (answer: PeerAnswer): void => {
+      const isRemoved = answer.saysRemoved(identity.clusterId);
+      if (isRemoved) this.#options.onRemoved(answer.from);
+      if (isRemoved || answer.isFull) abort("answered 410");
+    };
     const reader = new Http1Reader(
       {
-        onHead: (head) => this.#answered(head, abort),
+        onHead: (head) => {
+          if (head.line[1] === "410") gone = new PeerAnswer(410, head.fields);
+          else this.#answered(head, abort);
+        },
         onBody: (bytes, start, end) => {
+          if (gone !== null) return readGone(gone.addBody(bytes, start, end));
           onBytes(end - start);
           try {
             decoder.push(bytes, start, end, onMessage);
@@ -164,7 +177,7 @@ export class StreamDialer {
             abort(error.message);
           }
         },
-        onEnd: () => abort("the stream ended"),
+        onEnd: () => abort(gone === null ? "the stream ended" : "answered 410"),
         onMalformed: abort,
       },
       true,
@@ -189,7 +202,6 @@ export class StreamDialer {
   #answered({ line, fields }: Head, abort: (reason: string) => void): void {
     const status = line[1];
     const refusal = capabilityRefusal(this.#options.features?.() ?? [], fields);
-    if (status === "410") this.#options.onRemoved();
     const clusterId = fields.get("x-etcd-cluster-id") ?? "";
     const isOurs = clusterId === this.#options.identity.clusterId.toString(16);
     if (status === "412" && !isOurs && /^[0-9a-f]{1,16}$/u.test(clusterId)) {

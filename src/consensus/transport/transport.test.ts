@@ -77,19 +77,29 @@ test("what waits behind a post without an answer goes out once the stream is the
   transport.stop();
 });
 
-test("a member id mismatch is not mistaken for a removal", () => {
-  // The two 403 responses of etcd.
-  for (const [reason, removals] of [
-    ["to mismatch member", 0],
-    ["from removed member", 1],
+test("only a member of this cluster is believed that this member was removed", () => {
+  const removal = '{"message":"cannot process message from removed member"}';
+  for (const [method, status, cluster, body, isBelieved] of [
+    ["POST", 403, "own", removal, true],
+    ["POST", 403, "own", '{"message":"cannot process message to mismatch member"}', false],
+    ["POST", 403, "own", "Forbidden", false],
+    ["POST", 403, "other", removal, false],
+    ["POST", 403, "none", removal, false],
+    ["POST", 500, "own", removal, false],
+    ["GET", 410, "own", "removed member\n", true],
+    ["GET", 410, "own", "Gone", false],
+    ["GET", 410, "other", "removed member\n", false],
+    ["GET", 410, "none", "removed member\n", false],
   ] as const) {
     const clock = new VirtualClock();
     const net = new VirtualSwitch({ clock, seed: 1 });
-    const body = `{"message":"cannot process message ${reason}"}`;
-    const answer = `HTTP/1.1 403 Forbidden\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
     const accept = (socket: ByteSocket): void => {
       const onData = (chunk: Uint8Array): void => {
-        if (Buffer.from(chunk).toString().startsWith("POST")) socket.write(Buffer.from(answer));
+        if (!Buffer.from(chunk).toString().startsWith(method)) return;
+        const id = cluster === "own" ? transport.identity.clusterId.toString(16) : "bad";
+        const field = cluster === "none" ? "" : `X-Etcd-Cluster-Id: ${id}\r\n`;
+        const head = `HTTP/1.1 ${status} No\r\n${field}Content-Length: ${body.length}\r\n\r\n`;
+        socket.write(Buffer.from(head + body));
       };
       socket.attach({ onData, onDrain: () => {}, onEnd: () => {}, onClose: () => {} });
     };
@@ -100,7 +110,7 @@ test("a member id mismatch is not mistaken for a removal", () => {
     transport.setMembers([{ id: 2n, peerUrls: ["http://b:2380"] }]);
     transport.send([new Message(MessageType.heartbeat, 2n)]);
     clock.runFor(1000);
-    assert.equal(removed, removals, reason);
+    assert.equal(removed > 0, isBelieved, `${status} of cluster ${cluster}: ${body}`);
     transport.stop();
   }
 });

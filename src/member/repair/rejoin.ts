@@ -7,6 +7,7 @@ import { assert } from "../../base/assert.ts";
 import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
 import { identityFields } from "../../consensus/transport/identity.ts";
 import { encodeMessage } from "../../consensus/transport/message-codec.ts";
+import { PeerAnswer } from "../../consensus/transport/removal.ts";
 import type { Disk } from "../../platform/disk.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { encodeConfChange } from "../../raft/conf-change-codec.ts";
@@ -230,7 +231,10 @@ function* propose(
   const answer = yield* routine.request<PeerResponse | null>((scoped, done) => {
     sendRequest(scoped, { ...post, fields: identityFields(identity), timeoutMs }, done);
   });
-  if (answer?.status === 403) abandon(context, "its new member id has been removed");
+  if (answer === null) return;
+  if (new PeerAnswer(answer.status, answer.fields).addBody(answer.body).saysRemoved(clusterId)) {
+    abandon(context, "its new member id has been removed");
+  }
 }
 
 /** Forgets a plan that can never succeed, so that the next start decides anew. */

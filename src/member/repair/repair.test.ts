@@ -236,9 +236,17 @@ test("a rejoin that cannot go on says why and what to do, and goes on when it ca
   assert.deepEqual(ends, [null]);
 });
 
+test("a bare 403 does not end a plan", () => {
+  const { rig, ends } = waiting();
+  rig.peers = { 2: { raftStatus: 403 }, 3: { raftStatus: 403 } };
+  rig.clock.runFor(3000);
+  assert.deepEqual(ends, []);
+  assert.ok(rig.marks.has("rejoining"));
+});
+
 test("a plan that can never succeed is forgotten", () => {
   for (const [peer, reason] of [
-    [{ raftStatus: 403 }, /cannot rejoin.*has been removed/u],
+    [{ raftStatus: 403, raftText: "cannot process message from removed member" }, /cannot rejoin.*has been removed/u],
     [{ members: [member(1, { id: 7n }), ...OTHERS] }, /cannot rejoin.*has taken/u],
   ] as const) {
     const { rig, ends } = waiting();

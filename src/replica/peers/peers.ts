@@ -342,6 +342,8 @@ export class Peers {
    * here yet, it waits a moment, so that it can answer the client that asked for the removal.
    */
   #toldRemoved(teller: bigint): void {
+    // A member of the former cluster may still run at the URL of a member that was added since.
+    if (this.forks.hasLeftBehind(teller)) return;
     if (this.forks.stopsIfRemovedBy(teller)) return;
     const { platform, group } = this.#options;
     const isApplying = group()

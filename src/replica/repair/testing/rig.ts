@@ -43,6 +43,7 @@ const HEALTHY = {
   history: HISTORY,
   clusterId: 0xc1n,
   raftStatus: 204,
+  raftText: "",
 };
 
 /** How a peer differs from a healthy Skein member. */
@@ -163,7 +164,7 @@ export class RepairRig {
         const change = decodeV1(decodeMessage(body, 0, body.length)!.entries[0]!.data);
         const isTaken = peer.raftStatus === 204 && refusalOfChange(membership, change, 9) === null;
         if (isTaken) applyChange(membership, change);
-        return { status: peer.raftStatus, headers: [], body: "" };
+        return { status: peer.raftStatus, headers: [["X-Etcd-Cluster-ID", cluster]], body: peer.raftText };
       }
       default:
         return { status: 503, headers: [], body: "" };
