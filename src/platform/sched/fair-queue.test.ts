@@ -10,8 +10,7 @@ function rig(...first: string[]) {
     for (const client of clients) queue.add(count, client.split(" "), count++);
   };
   add(...first);
-  const drain = (take: "takeLightest" | "takeHeaviest" = "takeLightest") =>
-    Array.from({ length: queue.size }, () => queue[take]());
+  const drain = () => Array.from({ length: queue.size }, () => queue.takeLightest());
   return { queue, add, drain };
 }
 
@@ -22,9 +21,9 @@ for (const [rule, clients, served, dropped] of [
   ["connections of different hosts are counted apart", "a 1,a 2,b 1,b 1,b 1", "01234", "23401"],
 ] as const) {
   test(rule, () => {
-    const order = (take?: "takeHeaviest") => rig(...clients.split(",")).drain(take);
-    assert.equal(order().join(""), served);
-    assert.equal(order("takeHeaviest").join(""), dropped);
+    const { queue, drain } = rig(...clients.split(","));
+    assert.equal(queue.heaviestFirst().join(""), dropped);
+    assert.equal(drain().join(""), served);
   });
 }
 
@@ -33,7 +32,7 @@ test("a deleted entry is neither served nor dropped", () => {
   queue.delete(0);
   assert.deepEqual(drain(), [1]);
   assert.equal(queue.takeLightest(), undefined);
-  assert.equal(queue.takeHeaviest(), undefined);
+  assert.deepEqual(queue.heaviestFirst(), []);
 });
 
 test("served entries count against their client until the queue is empty", () => {

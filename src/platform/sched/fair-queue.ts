@@ -7,6 +7,12 @@ interface Counter {
   arrivals: number;
 }
 
+interface Entry<Key, Value> {
+  readonly key: Key;
+  readonly value: Value;
+  readonly counters: readonly Counter[];
+}
+
 /**
  * A queue in which the client that has added the fewest entries goes first. A client is described
  * by a list of names from general to specific, such as its host and its connection. The counts
@@ -14,7 +20,7 @@ interface Counter {
  */
 export class FairQueue<Key, Value> {
   /** Oldest first. */
-  readonly #entries = new Map<Key, { readonly value: Value; readonly counters: Counter[] }>();
+  readonly #entries = new Map<Key, Entry<Key, Value>>();
   readonly #counters = new Map<string, Counter>();
 
   get size(): number {
@@ -31,32 +37,32 @@ export class FairQueue<Key, Value> {
       counter.arrivals += 1;
       return counter;
     });
-    this.#entries.set(key, { value, counters });
+    this.#entries.set(key, { key, value, counters });
   }
 
-  delete(key: Key): void {
+  /** Removes an entry, and returns its value if it was in the queue. */
+  delete(key: Key): Value | undefined {
+    const entry = this.#entries.get(key);
     this.#entries.delete(key);
+    return entry?.value;
   }
 
   /** Removes the entry to serve next. */
   takeLightest(): Value | undefined {
     const isOverloaded = this.size > OVERLOAD_LENGTH;
-    return this.#take((order) => order < 0 || (order === 0 && isOverloaded));
-  }
-
-  /** Removes the entry to refuse when the queue is too long: the oldest of the heaviest client. */
-  takeHeaviest(): Value | undefined {
-    return this.#take((order) => order > 0);
-  }
-
-  #take(isBetter: (order: number) => boolean): Value | undefined {
-    let [best] = this.#entries;
+    let [best] = this.#entries.values();
     if (best === undefined) return undefined;
-    for (const each of this.#entries) {
-      if (isBetter(compare(each[1].counters, best[1].counters))) best = each;
+    for (const each of this.#entries.values()) {
+      const order = compare(each.counters, best.counters);
+      if (order < 0 || (order === 0 && isOverloaded)) best = each;
     }
-    this.#entries.delete(best[0]);
-    return best[1].value;
+    return this.delete(best.key);
+  }
+
+  /** The keys in the order of refusal: the oldest entry of the heaviest client comes first. */
+  heaviestFirst(): Key[] {
+    const entries = [...this.#entries.values()];
+    return entries.sort((a, b) => compare(b.counters, a.counters)).map(({ key }) => key);
   }
 }
 

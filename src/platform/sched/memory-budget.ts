@@ -41,6 +41,10 @@ const ACCOUNTS = {
   v2: { max: 256, min: 16 },
   /** Streams without a login while authentication is enabled, such as health watches: 16,384. */
   anonymousStreams: { max: 16, min: 4 },
+  /** Calls that wait for a password to be checked or hashed: some 15,000. */
+  passwordChecks: { max: 32, min: 8 },
+  /** JWTs that wait for their signature to be checked: some 6,000. */
+  tokenChecks: { max: 16, min: 8 },
   /** Incomplete HTTP/2 header blocks. */
   headers: { max: 64, min: 2 },
   /** Linearizable reads that wait for a read index. */

@@ -73,9 +73,9 @@ export class AuthService {
   #appliedIndex = 0;
 
   constructor(options: AuthServiceOptions) {
-    const { authStore, tokens, metrics, scheduler } = options;
+    const { authStore, tokens, metrics, scheduler, memory } = options;
     this.#options = options;
-    this.#queue = new CryptoQueue(scheduler, BCRYPT_THREADS);
+    this.#queue = new CryptoQueue(scheduler, memory.account("passwordChecks"), BCRYPT_THREADS);
     this.#failedLogins = metrics.counter({
       name: "skein_auth_failed_logins_total",
       help: "Authenticate calls with an unknown user or a wrong password.",
@@ -289,6 +289,7 @@ export class AuthService {
     const { address } = sink.caller(callId);
     // Guesses at one user's password do not delay other users of the same host.
     this.#queue.add<T | Error>(callId, [hostOf(address), name, address], {
+      textBytes: name.length + PASSWORD_BYTES_MAX,
       run,
       done: (result) => {
         if (result instanceof Error) sink.finish(callId, Code.unknown, result.message);

@@ -1,7 +1,7 @@
 import { hostOf } from "../../base/address.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Jwt, JwtClaims } from "../../platform/crypto.ts";
-import type { Scheduler } from "../../platform/sched/scheduler.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Credential } from "../../rpc/rpc.ts";
 import { CryptoQueue } from "./crypto-queue.ts";
 
@@ -25,11 +25,11 @@ export class JwtTokens {
   readonly #pending = new Map<string, Verified[]>();
   #cachedBytes = 0;
 
-  constructor(platform: { clock: Clock; scheduler: Scheduler }, jwt: Jwt, ttlMs: number) {
+  constructor(platform: Pick<ProcessPlatform, "clock" | "scheduler" | "memory">, jwt: Jwt, ttlMs: number) {
     this.#clock = platform.clock;
     this.#jwt = jwt;
     this.#ttlMs = ttlMs;
-    this.#queue = new CryptoQueue(platform.scheduler, 1);
+    this.#queue = new CryptoQueue(platform.scheduler, platform.memory.account("tokenChecks"), 1);
   }
 
   /** Returns the credential of a token that was verified before. It may have expired. */
@@ -53,6 +53,7 @@ export class JwtTokens {
       for (const waiter of waiters) waiter(result);
     };
     this.#queue.add<JwtClaims | null>(token, [hostOf(address), address], {
+      textBytes: token.length,
       run: (finish) => this.#jwt.verify(token, this.#clock.wallMs(), finish),
       done: (claims) => settle(claims === null ? undefined : this.#cache(token, claims)),
       refused: () => settle("authBusy"),

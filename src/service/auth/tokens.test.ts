@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Jwt } from "../../platform/crypto.ts";
+import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { CACHED_TOKEN_BYTES_MAX, JwtTokens } from "./jwt-tokens.ts";
@@ -39,7 +40,8 @@ test("a JWT is verified once, expires in the cache, and the cache is bounded", (
       clock.defer(() => done({ username: "ann", revision: 1, expiresMs: wallMs + 5000 }));
     },
   };
-  const tokens = new JwtTokens({ clock, scheduler: new Scheduler(clock) }, jwt, 0);
+  const platform = { clock, scheduler: new Scheduler(clock), memory: new MemoryBudget() };
+  const tokens = new JwtTokens(platform, jwt, 0);
   const results: unknown[] = [];
   for (let i = 0; i < 2; i += 1) tokens.verify("t", (result) => results.push(result));
   clock.runFor(10);

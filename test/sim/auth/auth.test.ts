@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MemoryBudget } from "../../../src/platform/sched/memory-budget.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import * as election from "../../../src/proto/gen/v3electionpb.ts";
 import { encodeLockRequestToBytes } from "../../../src/proto/gen/v3lockpb.ts";
 import { METHODS } from "../../../src/rpc/methods.ts";
-import { QUEUED_JOBS_MAX } from "../../../src/service/auth/crypto-queue.ts";
+import { JOB_BYTES } from "../../../src/service/auth/crypto-queue.ts";
 import { putBytes } from "../cluster/world.ts";
 import {
   AuthWorld,
@@ -139,16 +140,23 @@ test("a login fails if the password changes while it is checked", () => {
   assert.match(world.first.member!.metricsText(), /failed_logins_total 1\n/u);
 });
 
+test("1,200 logins at once all succeed", () => {
+  const world = new AuthWorld(7, 1);
+  world.addUser("ann");
+  const logins = Array.from({ length: 1200 }, () => world.nobody.start("Authenticate", LOGIN_ANN));
+  world.clock.runFor(60_000);
+  assert.deepEqual(new Set(logins.map(({ status }) => status)), new Set(["ok"]));
+});
+
 test("a flood of logins is bounded, does not delay writes, and can be cancelled", () => {
   const world = new AuthWorld(7, 1);
   const ann = world.newUser("ann");
-  const flood = Array.from({ length: QUEUED_JOBS_MAX + 3 }, () =>
-    ann.start("Authenticate", LOGIN_ANN),
-  );
-  // Two checks are running. The oldest of those that wait is refused.
-  assert.match(flood.splice(2, 1)[0]!.status, /too many passwords/u);
+  const length = new MemoryBudget().capBytes("passwordChecks") / JOB_BYTES;
+  const flood = Array.from({ length }, () => ann.start("Authenticate", LOGIN_ANN));
+  // Two checks are running. The oldest of those that wait are refused.
+  assert.match(flood[2]!.status, /too many passwords/u);
   assert.equal(ann.put("a"), "ok");
-  assert.ok(flood.every(({ status }) => status === "open"));
+  assert.ok(flood.slice(length / 8).every(({ status }) => status === "open"));
   for (const { id } of flood) world.first.member!.cancel(id);
   world.login("ann");
 });
