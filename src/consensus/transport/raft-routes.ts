@@ -236,7 +236,7 @@ export class RaftRoutes {
       });
       return false;
     }
-    // etcd answers 403 here, but an etcd sender would take that as its own removal.
+    // Not 403, which an etcd sender would take as its own removal.
     if (message.to !== this.#identity.memberId) {
       this.#refuse(exchange, 412, "cannot process message to mismatch member");
       return false;
@@ -286,7 +286,11 @@ export class RaftRoutes {
   #refuse(exchange: Exchange, status: number, text: string, fields: HeadField[] = []): void {
     const { headers, body } = errorReply(status, text);
     const version: HeadField = ["X-Server-Version", this.#identity.serverVersion];
-    exchange.reply({ status, headers: [version, this.#clusterField(), ...fields, ...headers], body });
+    exchange.reply({
+      status,
+      headers: [version, this.#clusterField(), ...fields, ...headers],
+      body,
+    });
   }
 }
 

@@ -1,7 +1,10 @@
 // The answer by which a peer tells this member that it was removed. It stops the member, and an
 // only voter for good. Any server may listen at a peer's URL, so a status alone proves nothing.
 
-/** The texts in etcd's answers to a removed member: 403 for a message, and 410 for a stream. */
+/**
+ * The texts in the answers to a removed member: 403 for a message, and 410 for a stream. etcd 3.5
+ * to 3.7 send only the second. Their code prepares the first, but they answer a message with 500.
+ */
 export const REMOVED_TEXTS = {
   403: "cannot process message from removed member",
   410: "removed member",
@@ -40,9 +43,8 @@ export class PeerAnswer {
   }
 
   /**
-   * True if a member of cluster `clusterId` says that the caller was removed. etcd 3.5 to 3.7 send
-   * the cluster's id and the text with both statuses. The text is needed too: etcd also answers 403
-   * to a message for another member, and a web server may repeat the fields of the request.
+   * True if a member of cluster `clusterId` says that the caller was removed. The cluster's id is
+   * not enough, because a web server may repeat the fields of the request.
    */
   saysRemoved(clusterId: bigint): boolean {
     const status = this.#status;

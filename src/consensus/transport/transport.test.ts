@@ -86,6 +86,8 @@ test("only a member of this cluster is believed that this member was removed", (
     ["POST", 403, "other", removal, false],
     ["POST", 403, "none", removal, false],
     ["POST", 500, "own", removal, false],
+    // The next two are the answers of etcd 3.5.35, 3.6.16 and 3.7.4 to a removed member.
+    ["POST", 500, "own", "error processing raft message\n", false],
     ["GET", 410, "own", "removed member\n", true],
     ["GET", 410, "own", "Gone", false],
     ["GET", 410, "other", "removed member\n", false],

@@ -246,7 +246,10 @@ test("a bare 403 does not end a plan", () => {
 
 test("a plan that can never succeed is forgotten", () => {
   for (const [peer, reason] of [
-    [{ raftStatus: 403, raftText: "cannot process message from removed member" }, /cannot rejoin.*has been removed/u],
+    [
+      { raftStatus: 403, raftText: "cannot process message from removed member" },
+      /cannot rejoin.*has been removed/u,
+    ],
     [{ members: [member(1, { id: 7n }), ...OTHERS] }, /cannot rejoin.*has taken/u],
   ] as const) {
     const { rig, ends } = waiting();

@@ -25,7 +25,11 @@ export class JwtTokens {
   readonly #pending = new Map<string, Verified[]>();
   #cachedBytes = 0;
 
-  constructor(platform: Pick<ProcessPlatform, "clock" | "scheduler" | "memory">, jwt: Jwt, ttlMs: number) {
+  constructor(
+    platform: Pick<ProcessPlatform, "clock" | "scheduler" | "memory">,
+    jwt: Jwt,
+    ttlMs: number,
+  ) {
     this.#clock = platform.clock;
     this.#jwt = jwt;
     this.#ttlMs = ttlMs;

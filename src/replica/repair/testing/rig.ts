@@ -164,7 +164,11 @@ export class RepairRig {
         const change = decodeV1(decodeMessage(body, 0, body.length)!.entries[0]!.data);
         const isTaken = peer.raftStatus === 204 && refusalOfChange(membership, change, 9) === null;
         if (isTaken) applyChange(membership, change);
-        return { status: peer.raftStatus, headers: [["X-Etcd-Cluster-ID", cluster]], body: peer.raftText };
+        return {
+          status: peer.raftStatus,
+          headers: [["X-Etcd-Cluster-ID", cluster]],
+          body: peer.raftText,
+        };
       }
       default:
         return { status: 503, headers: [], body: "" };
