@@ -104,14 +104,15 @@ export const WIRE_ERRORS = {
     "skein: DAMAGED_PAGE: this member cannot read a page of its database; " +
       "skeinctl endpoint status shows the remedy",
   ),
-  /**
-   * The write was applied, but its reply needs a damaged page. The code is DataLoss because clients
-   * do not retry it. A retry would apply the write twice.
-   */
-  replyDamaged: failure(
+  replyDamaged: damagedReply("the request was applied"),
+  replyDamagedUnwritten: damagedReply("the transaction's compares held and it wrote nothing"),
+  elseReplyDamaged: damagedReply("a compare failed and the writes of the else branch were applied"),
+  elseReplyDamagedUnwritten: damagedReply("a compare failed and the transaction wrote nothing"),
+  /** Clients must not repeat this write at another member, because this one cannot apply it. */
+  writeDamaged: failure(
     Code.dataLoss,
-    "skein: DAMAGED_PAGE: the request was applied, but this member cannot read a value for its " +
-      "reply; skeinctl endpoint status shows the remedy",
+    "skein: DAMAGED_PAGE: nothing was written, because the request compares or keeps a value or " +
+      "lease in a damaged page; overwrite that key with a plain put, or delete it",
   ),
   /**
    * This member has met a damaged page, and another member may be able to answer. The code is
@@ -313,4 +314,16 @@ const OTHER_LIMITS: ReadonlySet<string> = new Set(
 export function limitOf(code: Code, message: string): string | null {
   if (code !== Code.resourceExhausted && !OTHER_LIMITS.has(message)) return null;
   return /--rate-limit-per-\w+$/u.exec(message)?.[0] ?? message.split(/;| \(/u, 1)[0]!;
+}
+
+/**
+ * The error of an applied entry whose reply needs a damaged page. The code is DataLoss because
+ * clients do not retry it. A retry would apply the entry twice.
+ */
+function damagedReply(outcome: string): WireError {
+  return failure(
+    Code.dataLoss,
+    `skein: DAMAGED_PAGE: ${outcome}, but this member cannot read a value for its reply; ` +
+      "skeinctl endpoint status shows the remedy",
+  );
 }

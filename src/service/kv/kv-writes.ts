@@ -1,5 +1,5 @@
 // The checks of Put, DeleteRange and Txn, in etcd's order. Every key space uses them.
-import type { Sliced } from "../../base/sliced.ts";
+import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { type ByteSpan, copyOfSpan, newSpan } from "../../base/span.ts";
 import { RequestField } from "../../proto/log-request.ts";
 import { ProtoError } from "../../proto/wire.ts";
@@ -22,6 +22,7 @@ import type { NoSpaceAlarm } from "../maintenance/no-space-alarm.ts";
 import type { RangeContext } from "../range/range-service.ts";
 import { Code, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { checkDeleteRange, checkPut, checkTxn } from "./check.ts";
+import { putNeedsDamage, txnNeedsDamage } from "./damage-check.ts";
 import { LongTxns } from "./long-txns.ts";
 import { mayBeLong } from "./read-txns.ts";
 import { TxnWork } from "./txn-work.ts";
@@ -83,7 +84,7 @@ export class KvWrites {
   }
 
   put(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { access, gate, quota } = this.#options;
+    const { access, gate, quota, store } = this.#options;
     const value = decodePutRequest(bytes, start, end);
     const denial = access.isEnabled ? gate.denialOf(callId, { case: "put", value }) : null;
     // etcd looks at the quota before it looks at the request.
@@ -93,6 +94,7 @@ export class KvWrites {
     const error = checkPut(value);
     if (error !== null) this.#fail(callId, error);
     else if (denial !== null) gate.refuse(callId, denial, { bytes, start, end });
+    else if (putNeedsDamage(store, value)) this.#fail(callId, "writeDamaged");
     else this.#target.write(callId, RequestField.put, { bytes, start, end }, value);
   }
 
@@ -106,7 +108,7 @@ export class KvWrites {
   }
 
   txn(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { access, gate, maxTxnOps } = this.#options;
+    const { access, gate, maxTxnOps, store } = this.#options;
     const raw = { bytes, start, end };
     if (isLongTxn(bytes, start, end)) return this.#startLong(callId, raw);
     const value = decodeTxnRequest(bytes, start, end);
@@ -118,6 +120,9 @@ export class KvWrites {
     if (!mayBeLong(value)) {
       const denial = access.isEnabled ? gate.denialOf(callId, { case: "txn", value }) : null;
       if (denial !== null) return gate.refuse(callId, denial, raw);
+      if (store.hasDamage && inOneGo(txnNeedsDamage(store, value))) {
+        return this.#fail(callId, "writeDamaged");
+      }
       return this.#writeTxn(callId, cost, raw, value);
     }
     const steps = this.#route(callId, value, cost, raw);
@@ -160,6 +165,8 @@ export class KvWrites {
     else if (!work.hasWrites) this.#target.readNested(callId, raw, work.parts);
     else if (keysMax > 0 && (yield* work.repeatsMoreThan(keysMax)))
       this.#fail(callId, "tooMuchWork");
+    else if (store.hasDamage && (yield* txnNeedsDamage(store, txn)))
+      this.#fail(callId, "writeDamaged");
     else this.#writeTxn(callId, cost, raw, null);
   }
 

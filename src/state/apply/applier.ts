@@ -39,7 +39,7 @@ import { Executor, hasSeveralOperations, readsFirst, type TxnRun } from "../kv/t
 import { type LongTxnEntry, readLongTxnEntry } from "../kv/txn/long-entry.ts";
 import { LongTxn } from "../kv/txn/long-txn.ts";
 import { prescanTxn } from "../kv/txn/prescan.ts";
-import { PlanChecker, planTxn } from "../kv/txn/plan.ts";
+import { PlanChecker, planTxn, type TxnPlan } from "../kv/txn/plan.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
 import { readV2Entry } from "./v2-entry.ts";
 import type { Authorizer } from "../kv/authorizer.ts";
@@ -342,9 +342,11 @@ export class Applier implements StateMachine {
     store.begin();
     const run = this.#newRun(isWanted);
     const result = yield* this.#executor.runInSteps(plan, run);
+    const hasWritten = store.pendingChanges > 0;
     const revision = store.end();
     if (hasSeveralOperations(plan)) store.counts.txns += 1;
     if (!hasCapacity) this.#overQuota(requestId);
+    else if (result === "replyDamaged") this.#fail(requestId, damagedReplyOf(plan, hasWritten));
     else if (typeof result === "string") this.#fail(requestId, result);
     else this.#results.txn(requestId, revision, result);
   }
@@ -434,4 +436,10 @@ export class Applier implements StateMachine {
     this.#options.events.onOverQuota();
     this.#results.overQuota(requestId);
   }
+}
+
+/** The error that tells a client what its transaction has done, in place of the damaged reply. */
+function damagedReplyOf({ succeeded }: TxnPlan, hasWritten: boolean): RequestError {
+  if (succeeded) return hasWritten ? "replyDamaged" : "replyDamagedUnwritten";
+  return hasWritten ? "elseReplyDamaged" : "elseReplyDamagedUnwritten";
 }

@@ -239,8 +239,8 @@ export interface Backend extends BackendReader {
   longLeaf?(page: number): LongLeaf;
   /** The error of a page that a read has found damaged and that is still in use, or null. */
   readonly damage?: Error | null;
-  /** Reads a change only if its page is known to be damaged, and throws if that read fails. */
-  probeChange?(main: number, sub: number): void;
+  /** True if the change's leaf is known to be damaged. Throws at a damaged branch above it. */
+  isInDamagedLeaf?(main: number, sub: number): boolean;
 
   /**
    * Closes the open batch and returns its number. Numbers rise by one; an empty batch has one, too.

@@ -106,3 +106,22 @@ for (const [name, [method, request, key, value]] of Object.entries(REPLIES)) {
     assert.equal(world.get(host.machine, key), value);
   });
 }
+
+for (const [holds, writes, text] of [
+  [true, true, /the request was applied/u],
+  [true, false, /compares held and it wrote nothing/u],
+  [false, true, /compare failed and the writes of the else branch were applied/u],
+  [false, false, /compare failed and the transaction wrote nothing/u],
+] as const) {
+  test(`the error for a transaction's damaged reply says: ${text.source}`, () => {
+    const { world, host } = damagedMember();
+    const get = { request: { case: "requestRange", value: GET } } as const;
+    const put = { request: { case: "requestPut", value: { ...PUT, key: utf8("z") } } } as const;
+    const taken = writes ? [get, put] : [get];
+    const compare = [{ ...pb.createCompare(), key: utf8(holds ? "absent" : KEY) }];
+    const txn = { compare, success: holds ? taken : [put], failure: holds ? [put] : taken };
+    const outcome = world.call(host.machine, "Txn", pb.encodeTxnRequestToBytes(txn));
+    assert.match(outcome.ok ? "" : outcome.text, text);
+    assert.equal(world.get(host.machine, "z"), writes ? "new" : undefined);
+  });
+}

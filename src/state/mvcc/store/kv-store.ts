@@ -161,8 +161,13 @@ class IndexedStore implements KvStore, StoreData {
     return (this.backend.damage ?? null) !== null;
   }
 
-  probeKeyValue({ modRevision, sub }: Pick<KeyState, "modRevision" | "sub">): void {
-    this.backend.probeChange?.(modRevision, sub);
+  isInDamagedLeaf({ modRevision, sub }: Pick<KeyState, "modRevision" | "sub">): boolean {
+    return this.backend.isInDamagedLeaf?.(modRevision, sub) === true;
+  }
+
+  probeKeyValue(state: Pick<KeyState, "modRevision" | "sub">): void {
+    if (this.isInDamagedLeaf(state))
+      this.backend.getChange(state.modRevision, state.sub, newSpan());
   }
 
   newChangeCursor(): ChangeCursor {

@@ -103,6 +103,8 @@ export interface KvStore {
 
   /** True while the backend knows of a damaged page. */
   readonly hasDamage: boolean;
+  /** See `Backend.isInDamagedLeaf`. */
+  isInDamagedLeaf(state: Pick<KeyState, "modRevision" | "sub">): boolean;
   /** Throws if `readKeyValue` would meet damage that is already known. It reads no intact leaf. */
   probeKeyValue(state: Pick<KeyState, "modRevision" | "sub">): void;
 

@@ -323,11 +323,13 @@ class FileBackend implements BoltBackend, BatchView {
     return true;
   }
 
-  probeChange(main: number, sub: number): void {
-    if (this.#damage.size === 0) return;
+  isInDamagedLeaf(main: number, sub: number): boolean {
+    if (this.#damage.size === 0 || this.appended.get(main, sub, newSpan())) return false;
     const leaf = this.stored.lookup.leafOf(main, sub);
-    // A leaf that is the root has no number here.
-    if (leaf < 0 || this.#damage.has(leaf)) this.getChange(main, sub, newSpan());
+    if (leaf >= 0) return this.#damage.has(leaf);
+    // The root is the only leaf.
+    const root = this.#trees.get(KEY_BUCKET);
+    return root !== undefined && "page" in root && this.#damage.has(root.page);
   }
 
   longLeaf(page: number): LongLeaf {
