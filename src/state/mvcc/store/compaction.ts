@@ -65,6 +65,8 @@ const GONE_COST = 1 / 64;
  * Invariant C1: nothing that an open view can read is removed.
  * Invariant C2: `finishedCompactRev` is never committed before the deletes that it covers.
  * Invariant C3: finished <= scheduled, and neither decreases.
+ * Invariant C4: nothing is deleted behind a page whose keys are unknown. That page may have the put
+ * of a deleted key, which would exist again without its tombstone.
  */
 export class Compaction {
   readonly #backend: Backend;

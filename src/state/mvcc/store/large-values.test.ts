@@ -15,10 +15,12 @@ import { newChangeBatch } from "../../../storage/backend/backend.ts";
 import { type BoltOptions, openBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { KeyIndex } from "../index/key-index.ts";
+import { newKeyState } from "../types.ts";
 import { EventScan } from "../watch/event-scan.ts";
 import { WatchFlag } from "../watch/watcher.ts";
 import { readOutlines, readTable, writeCheckpoint } from "./checkpoint.ts";
 import { openStore } from "./kv-store.ts";
+import { IndexBuilder } from "./restore.ts";
 import { UNREAD_BYTES_MIN } from "./revision-key.ts";
 import type { KvStore } from "./store.ts";
 import { gapsText, type HashGaps, readGaps } from "./hash-gaps.ts";
@@ -43,7 +45,7 @@ class World {
     };
   }
 
-  open(checkpoint: Pick<BoltOptions, "known" | "readOutlines" | "survivesDamage"> = {}) {
+  open(checkpoint: Pick<BoltOptions, "known" | "sink" | "readOutlines" | "survivesDamage"> = {}) {
     return openBolt({
       ...checkpoint,
       disk: this.disk,
@@ -202,11 +204,14 @@ function checkpointed({ backend, disk }: World) {
   return { known, table, readOutlines: () => readOutlines(disk, file, table) };
 }
 
-function flipValue({ disk }: World, revision: number): void {
+/** Returns the offset of the flipped bit's byte. */
+function flipValue({ disk }: World, revision: number): number {
   const file = disk.openSync("/db", {});
   const content = Buffer.alloc(disk.sizeSync(file));
   disk.readSync(file, content, 0);
-  disk.flip("/db", content.indexOf(Buffer.alloc(1000, revision)) + 500, 1);
+  const offset = content.indexOf(Buffer.alloc(1000, revision)) + 500;
+  disk.flip("/db", offset, 1);
+  return offset;
 }
 
 test("a start from saved outlines reads no large value, and never serves a damaged one", () => {
@@ -216,6 +221,50 @@ test("a start from saved outlines reads no large value, and never serves a damag
   const backend = world.open(checkpoint);
   assert.ok(backend.getChange(6, 0, newSpan()));
   assert.throws(() => backend.getChange(7, 0, newSpan()), /checksum/u);
+});
+
+for (const [place, offset] of [
+  ["header", 14],
+  ["key", 40],
+  ["value", 5000],
+] as const) {
+  test(`a start from saved outlines reports known damage in a ${place} until it is gone`, () => {
+    const world = new World().fill();
+    const cursor = world.backend.changes();
+    cursor.next();
+    const page = cursor.longLeafPage!;
+    world.disk.flip("/db", page * 4096 + offset, 1);
+    assert.throws(() => world.backend.longLeaf!(page).verify(), /checksum/u);
+    const checkpoint = checkpointed(world);
+    const backend = world.open(checkpoint);
+    assert.equal(backend.damage?.page, page);
+    backend.close();
+    world.disk.flip("/db", page * 4096 + offset, 1);
+    assert.equal(world.open(checkpoint).damage, null);
+  });
+}
+
+test("a compaction does not pass a page whose keys are unknown, so no deleted key returns", () => {
+  const world = new World();
+  for (let at = 0; at < 40; at += 1) world.write({ key: `k${at}`, bytes: 1100 });
+  world.write({ key: "k5", bytes: 0 });
+  world.write({ key: "last", bytes: 1 });
+  world.commit();
+  world.backend.close();
+  const sink = new IndexBuilder(1);
+  const backend = world.open({ sink });
+  const store = openStore({ backend, hashSeed: 1, restored: inOneGo(sink.finish(-1)) });
+  const flipped = flipValue(world, 7);
+  store.compact(store.currentRevision);
+  assert.throws(() => {
+    while (store.compactStep(64) !== "idle");
+  }, /checksum/u);
+  backend.commit();
+  world.clock.runUntil(() => backend.isIdle, 10_000);
+  backend.close();
+  world.disk.flip("/db", flipped, 1);
+  const healed = openStore({ backend: world.open(), hashSeed: 1 });
+  assert.equal(healed.find(newSpan(utf8("k5")), healed.currentRevision, newKeyState()), false);
 });
 
 test("saved outlines are not used if they are damaged, or belong to another commit", () => {

@@ -1,6 +1,6 @@
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { ByteSpan } from "../../../base/span.ts";
-import { BoltError } from "./error.ts";
+import { BoltError, unlessDamaged } from "./error.ts";
 import {
   branchChild,
   branchKeyBytes,
@@ -157,7 +157,11 @@ class Check {
   #read(id: number): Uint8Array | null {
     // Only a checkpoint can have brought this outline. The values are verified when they are read.
     const outline = this.#file.outlines?.get(id) ?? null;
-    if (outline?.hasChecksums === true) return outline.keysPage(this.#buffer);
+    if (outline?.hasChecksums === true) {
+      // The file reports the leaf again if it is still damaged. The outline has its keys.
+      if (outline.isSuspect) unlessDamaged(() => this.#file.readUncached(id, this.#buffer));
+      return outline.keysPage(this.#buffer);
+    }
     try {
       const bytes = this.#file.viewRaw(id, this.#buffer);
       const problem = this.#file.problem(id, bytes);

@@ -359,6 +359,7 @@ export class PageFile implements PageSource {
       pageBytes: this.pageBytes,
     });
     if (this.damage.size < DAMAGED_PAGES_MAX) this.damage.set(id, error);
+    this.outlines?.get(id)?.markSuspect();
     return error;
   }
 

@@ -47,6 +47,8 @@ const TOMBSTONE_BIT = 1 << 24;
  * checksums. It is stored in `mainHigh` of the first record.
  */
 const NO_CHECKSUMS_BIT = 1 << 25;
+/** The flag for a leaf in which a read has found damage. It is stored like NO_CHECKSUMS_BIT. */
+const SUSPECT_BIT = 1 << 26;
 const WORD_SHIFT = 2;
 /** The table from pages to outlines grows by this many pages: 64 KiB for 64 MiB of the file. */
 const CHUNK_PAGES = 16 * 1024;
@@ -91,6 +93,16 @@ export class LeafOutline {
   /** Makes `hasChecksums` false until the next `describe`. */
   forgetChecksums(): void {
     this.#set(0, Field.mainHigh, this.#get(0, Field.mainHigh) | NO_CHECKSUMS_BIT);
+  }
+
+  /** True if a read has found damage in the leaf. A start from a checkpoint reads it again. */
+  get isSuspect(): boolean {
+    return (this.#get(0, Field.mainHigh) & SUSPECT_BIT) !== 0;
+  }
+
+  /** Makes `isSuspect` true until the next `describe`. */
+  markSuspect(): void {
+    this.#set(0, Field.mainHigh, this.#get(0, Field.mainHigh) | SUSPECT_BIT);
   }
 
   main(index: number): number {
