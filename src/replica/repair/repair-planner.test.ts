@@ -4,7 +4,10 @@ import { repairObstacle } from "./repair-planner.ts";
 import { member } from "./testing/rig.ts";
 
 /** The obstacle for member 2. Each text has the words that describe one member, from id 1 on. */
-function obstacleAmong(states: readonly string[], countsCopies = true): string {
+function obstacleAmong(
+  states: readonly string[],
+  { countsCopies = true, waitsForAll = true } = {},
+): string {
   const all = states.map((state, at) => {
     const is = (word: string): boolean => state.includes(word);
     const own = member(at + 1, { isLearner: is("learner") });
@@ -20,6 +23,7 @@ function obstacleAmong(states: readonly string[], countsCopies = true): string {
     present: up.filter((each) => each.member.id !== 2n),
     hashes: up.filter(({ is }) => !is("no hash")),
     countsCopies,
+    waitsForAll,
   });
   return obstacle ?? "none";
 }
@@ -52,5 +56,19 @@ for (const [expected, ...states] of [
 }
 
 test("a copy does not count where no checksum proves the damage", () => {
-  assert.match(obstacleAmong(["well", "well", "copy"], false), /one hash/u);
+  assert.match(obstacleAmong(["well", "well", "copy"], { countsCopies: false }), /one hash/u);
 });
+
+for (const [expected, ...states] of [
+  [/none/u, "well", "damaged", "down", "well", "well"],
+  [/none/u, "well", "damaged learner", "down", "well"],
+  [/m3 is down/u, "well", "damaged", "down", "learner"],
+  [/m3 is down/u, "well", "damaged", "down", "well"],
+  [/m3 is down/u, "well", "damaged", "down", "down", "well"],
+  [/one hash/u, "well", "damaged", "down", "differs", "well"],
+  [/m1 is repaired first/u, "damaged", "damaged", "down", "well", "well"],
+] as const) {
+  test(`after the wait, the obstacle is ${expected} among: ${states.join("; ")}`, () => {
+    assert.match(obstacleAmong(states, { waitsForAll: false }), expected);
+  });
+}

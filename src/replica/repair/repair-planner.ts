@@ -7,12 +7,18 @@ import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 import type { MemberConfig } from "../config.ts";
 import { PlannedRepairError, RecheckError } from "../start-error.ts";
 import { damagedPart, hasMajorityWithout, reasonOf } from "./damage.ts";
-import { healthyMajority, isDonor, type MemberHash } from "./member-hashes.ts";
+import { healthyMajority, isDonor, type MemberHash, quorumOf } from "./member-hashes.ts";
 import { Routine, type Steps } from "./routine.ts";
 import { compareText } from "../../service/maintenance/hash-messages.ts";
 
 /** The pause between two attempts, in election timeouts. It lets a returning member catch up. */
 const RETRY_ELECTIONS = 2;
+
+/**
+ * How long a repair waits for an absent voter, in election timeouts. That is enough for a restart.
+ * The wait must end, because the voter may never return.
+ */
+const ABSENCE_ELECTIONS = 10;
 
 /** What a damaged member has learned about its cluster. */
 export interface RepairFacts {
@@ -27,17 +33,27 @@ export interface RepairFacts {
    * member, and no comparison has confirmed that copy yet.
    */
   readonly countsCopies: boolean;
+  /** True if the repair waits for an absent voter even if the others are a majority. */
+  readonly waitsForAll: boolean;
+}
+
+type Presence = Pick<RepairFacts, "ownId" | "members" | "present">;
+
+function absentVoters({ ownId, members, present }: Presence): ClusterMember[] {
+  const ids = new Set([ownId, ...present.map(({ member }) => member.id)]);
+  return members.filter(({ id, isLearner }) => !isLearner && !ids.has(id));
 }
 
 /** Why the cluster cannot do without this member now, or null if it can. */
-function whyNeeded(facts: Pick<RepairFacts, "ownId" | "members" | "present">): string | null {
-  const { ownId, members, present } = facts;
+function whyNeeded(facts: Presence & Pick<RepairFacts, "waitsForAll">): string | null {
+  const { ownId, members, present, waitsForAll } = facts;
   if (!hasMajorityWithout(members, ownId)) return "the other members are too few for a majority";
-  // All voters must be present. An absent one may be in repair, and only one repair may run at
-  // once.
-  const ids = new Set([ownId, ...present.map(({ member }) => member.id)]);
-  const absent = members.find(({ id, isLearner }) => !isLearner && !ids.has(id));
-  if (absent !== undefined) return `member ${absent.name} is down or has no leader`;
+  // An absent voter may be in a repair or a restart, after which this repair is less of a risk.
+  const [absent] = absentVoters(facts);
+  const isMajority = present.filter(({ member }) => !member.isLearner).length >= quorumOf(members);
+  if (absent !== undefined && (waitsForAll || !isMajority)) {
+    return `member ${absent.name} is down or has no leader`;
+  }
   return present.some(isDonor) ? null : "no other member can send an intact database";
 }
 
@@ -48,7 +64,7 @@ function whyNeeded(facts: Pick<RepairFacts, "ownId" | "members" | "present">): s
  */
 function losesNothing(
   id: bigint,
-  { members, hashes, countsCopies }: Omit<RepairFacts, "ownId" | "present">,
+  { members, hashes, countsCopies }: Pick<RepairFacts, "members" | "hashes" | "countsCopies">,
 ): boolean {
   const own = hashes.find(({ member }) => member.id === id);
   if (own === undefined || !countsCopies) return false;
@@ -85,10 +101,15 @@ export interface RepairPlannerOptions {
   readonly damage: () => Error | null;
   /** True while the CORRUPT alarm says that members differ. */
   readonly isDisputed: () => boolean;
+  /** True if this member uses up its quota while it waits. It then waits only for a majority. */
+  readonly isUrgent: () => boolean;
   /** Collects `RepairFacts.present`. */
   readonly askPresent: (routine: Routine) => Steps<readonly MemberHash[]>;
-  /** Collects `RepairFacts.hashes`. */
-  readonly askHashes: (routine: Routine) => Steps<readonly MemberHash[]>;
+  /** Collects `RepairFacts.hashes` from this member and `peers`. */
+  readonly askHashes: (
+    routine: Routine,
+    peers: readonly ClusterMember[],
+  ) => Steps<readonly MemberHash[]>;
   /** Transfers the leadership to another member, if this member has it. */
   readonly handOver: (done: (result: unknown) => void) => void;
   /** Stops the replica. */
@@ -130,13 +151,19 @@ export class RepairPlanner {
   }
 
   *#attempts(): Steps<void> {
-    const { config, ownId, members, damage, askPresent } = this.#options;
+    const { platform, config, ownId, members, damage, isUrgent, askPresent } = this.#options;
+    let absentSinceMs: number | null = null;
     for (let found = damage(); found !== null; found = damage()) {
       let pauseMs = RETRY_ELECTIONS * config.electionTimeoutMs;
       const present = yield* askPresent(this.#routine);
-      let obstacle = whyNeeded({ ownId, members: members(), present });
+      const nowMs = platform.clock.monotonicMs();
+      if (absentVoters({ ownId, members: members(), present }).length === 0) absentSinceMs = null;
+      else absentSinceMs ??= nowMs;
+      const absentMs = nowMs - (absentSinceMs ?? nowMs);
+      const waitsForAll = absentMs < ABSENCE_ELECTIONS * config.electionTimeoutMs && !isUrgent();
+      let obstacle = whyNeeded({ ownId, members: members(), present, waitsForAll });
       if (obstacle === null) {
-        obstacle = yield* this.#tryToLeave(found, present);
+        obstacle = yield* this.#tryToLeave(found, present, waitsForAll);
         pauseMs *= 2 ** this.#hashedAttempts;
         this.#hashedAttempts += 1;
       }
@@ -149,12 +176,13 @@ export class RepairPlanner {
    * Compares hashes, and throws the error that stops this member for its repair. If the member must
    * not stop yet, it returns the reason instead.
    */
-  *#tryToLeave(damage: Error, present: readonly MemberHash[]): Steps<string> {
+  *#tryToLeave(damage: Error, present: readonly MemberHash[], waitsForAll: boolean): Steps<string> {
     const { ownId, members, isDisputed, askPresent, askHashes, handOver } = this.#options;
-    const hashes = yield* askHashes(this.#routine);
+    const peers = present.map(({ member }) => member);
+    const hashes = yield* askHashes(this.#routine, peers);
     const countsCopies = isPageDamage(damage) && !isDisputed();
     const obstacleWith = (present: readonly MemberHash[]): string | null =>
-      repairObstacle({ ownId, members: members(), present, hashes, countsCopies });
+      repairObstacle({ ownId, members: members(), present, hashes, countsCopies, waitsForAll });
     const early = obstacleWith(present);
     if (early !== null) return early;
     yield* this.#routine.request<unknown>((_platform, done) => handOver(done));

@@ -11,7 +11,7 @@ import type { RepairHelper, Reporter } from "../../service/maintenance/hash-mess
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { Service } from "../../service/service.ts";
-import type { Membership } from "../../state/membership/membership.ts";
+import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
 import { raiseCorrupt } from "../corruption/monitor.ts";
 import { DamageError } from "../start-error.ts";
@@ -177,8 +177,9 @@ export class SelfCheck implements RepairHelper {
       members: () => membership.list(),
       damage: () => storage.backend.damage ?? this.#fileDamage,
       isDisputed: () => alarms.list(AlarmType.corrupt).length > 0,
-      askPresent: (routine) => this.#askPeers(routine, { revision: -1 }),
-      askHashes: (routine) => this.#allHashes(routine),
+      isUrgent: () => storage.damageReport.blocksCompaction,
+      askPresent: (routine) => this.#askPeers(routine, { revision: -1 }, this.#connectedPeers()),
+      askHashes: (routine, peers) => this.#allHashes(routine, peers),
       handOver: (done) => service.cluster.leader.handOver(done),
       onFatal: this.#options.onFatal,
     });
@@ -267,11 +268,23 @@ export class SelfCheck implements RepairHelper {
     return { ...asked, clusterId: start.clusterId, timeoutMs };
   }
 
-  /** Requests the hashes of all other members, and waits for each answer or failure. */
-  *#askPeers(routine: Routine, asked: AskedHash): Steps<readonly MemberHash[]> {
+  #peers(): readonly ClusterMember[] {
     const { membership, start } = this.#options;
+    return membership.list().filter(({ id }) => id !== start.memberId);
+  }
+
+  /** Leaves out the members that are known to be away. A request to them could only time out. */
+  #connectedPeers(): readonly ClusterMember[] {
+    return this.#peers().filter(({ id }) => this.#options.transport.activeSinceMs(id) !== null);
+  }
+
+  /** Requests the hashes of `peers`, and waits for each answer or failure. */
+  *#askPeers(
+    routine: Routine,
+    asked: AskedHash,
+    peers = this.#peers(),
+  ): Steps<readonly MemberHash[]> {
     const query = this.#query(asked);
-    const peers = membership.list().filter(({ id }) => id !== start.memberId);
     return yield* routine.request<readonly MemberHash[]>((platform, done) => {
       collectHashes(platform, peers, query, (hashes, isComplete) => {
         if (isComplete) done(hashes);
@@ -279,13 +292,13 @@ export class SelfCheck implements RepairHelper {
     });
   }
 
-  /** The hashes of all members that can compute one, at one revision. */
-  *#allHashes(routine: Routine): Steps<readonly MemberHash[]> {
+  /** The hashes of this member and those `peers` that can compute one, at one revision. */
+  *#allHashes(routine: Routine, peers: readonly ClusterMember[]): Steps<readonly MemberHash[]> {
     const { membership, start, storage } = this.#options;
     const applied = storage.store.currentRevision;
     const own = yield* this.#ownHash(routine, "unreadable");
     const asked = { revision: own?.hashRevision ?? applied, gaps: "unreadable" } as const;
-    const hashes = [...(yield* this.#askPeers(routine, asked))];
+    const hashes = [...(yield* this.#askPeers(routine, asked, peers))];
     const member = membership.get(start.memberId);
     if (own !== null && member !== undefined) {
       hashes.unshift({ ...own, member, reporter: this.reporter() });
@@ -323,7 +336,7 @@ export class SelfCheck implements RepairHelper {
     if (this.#fileDamage === null) return;
     this.#options.platform.logger.log("error", "a file of this member is damaged", {
       error: reasonOf(this.#fileDamage),
-      remedy: "It is repaired when all other voters are up, and are a healthy majority.",
+      remedy: "It is repaired when the other voters are a healthy majority.",
     });
     this.#planner.check();
   }

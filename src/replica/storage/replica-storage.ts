@@ -98,7 +98,7 @@ export class ReplicaStorage {
   constructor(options: ReplicaStorageOptions) {
     const { platform, config, opened, membership } = options;
     const { start, backend, schema, restored } = opened;
-    const { clock, disk, logger, random } = platform;
+    const { disk, logger, random } = platform;
     this.#platform = platform;
     this.#walMemory = platform.memory.account("wal");
     this.#batchMemory = platform.memory.account("backendBatch");
@@ -119,7 +119,7 @@ export class ReplicaStorage {
     this.quota = new Quota(backend, config.quotaBackendBytes, this.#reserve);
     logQuota(logger, config.quotaBackendBytes);
     this.#version = new StorageVersionMark(backend, membership, logger);
-    const { onLeaseChange, onPublish, onCompacted: onFinished } = options;
+    const { onLeaseChange, onPublish } = options;
     const hashSeed = random.uint32();
     this.store = openStore({ backend, hashSeed, restored, onLeaseChange, onPublish });
     const index = schema?.consistentIndex ?? 0;
@@ -133,7 +133,7 @@ export class ReplicaStorage {
       waitsForPages: true,
       wal: start.wal,
     });
-    const { store, committer } = this;
+    const { committer } = this;
     this.#snapshotter = new Snapshotter({
       disk,
       logger,
@@ -148,17 +148,24 @@ export class ReplicaStorage {
       segmentsMax: config.maxWals,
       times: this.#times.snapshots,
     });
-    this.#compaction = new CompactionDriver({
+    this.#compaction = this.#newCompaction(options);
+    this.#defragmentation = this.#newDefragmentation(platform);
+  }
+
+  #newCompaction({ platform, config, onCompacted }: ReplicaStorageOptions): CompactionDriver {
+    return new CompactionDriver({
       scheduler: platform.scheduler,
-      clock,
-      store,
-      committer,
-      onFinished,
+      clock: platform.clock,
+      store: this.store,
+      committer: this.committer,
+      onFinished: (damage) => {
+        this.damageReport.compactionEnded(damage);
+        onCompacted(damage);
+      },
       batchRevisions: config.compactionBatchLimitRevisions,
       sleepMs: config.compactionSleepIntervalMs,
       observer: loggedCompaction(platform, this, this.#times.compaction),
     });
-    this.#defragmentation = this.#newDefragmentation(platform);
   }
 
   #newDefragmentation(platform: ProcessPlatform): DefragmentationDriver {
@@ -280,9 +287,14 @@ export class ReplicaStorage {
     return this.#compaction.isWorking;
   }
 
-  /** Makes the database file as short as possible; calls `done` at the end. */
+  /**
+   * Makes the database file as short as possible. `done` gets the damage that has stopped the work,
+   * or that keeps compacted revisions in the file.
+   */
   defragment(done: (damage?: Error) => void): void {
-    this.#defragmentation.request(done);
+    this.#defragmentation.request((damage) => {
+      done(this.damageReport.blocksCompaction ? this.backend.damage! : damage);
+    });
   }
 
   /** True while the database file is being made shorter. */

@@ -2,6 +2,9 @@ import { test } from "node:test";
 import { caseName, type PolicyCase, policyCases, runPolicyCase } from "./policy.ts";
 
 const LARGE = "an old large value";
+const SMALL = "an old small value";
+const FILL = "writes past the quota";
+const READ = "writes that read the key";
 /** Each finder, place and state occurs at least once. The first four cases were found in trials. */
 const SAMPLE: readonly PolicyCase[] = [
   { finder: "HashKV", place: LARGE, state: "three members, one down" },
@@ -23,8 +26,22 @@ const SAMPLE: readonly PolicyCase[] = [
   { finder: "a compaction", place: "a current medium value", state: "a single member" },
   { finder: "an election", place: "a current large value", state: "a single member" },
   { finder: "a backup", place: "a branch page", state: "two members" },
+  { finder: "a get", place: SMALL, state: "five members, one down" },
+  {
+    finder: "a get",
+    place: SMALL,
+    state: "five members, one down",
+    isFollower: true,
+    sequel: FILL,
+  },
+  { finder: "a get", place: SMALL, state: "five members, one frozen", sequel: FILL },
+  { finder: "a get", place: SMALL, state: "five members, two down", sequel: FILL },
+  { finder: "a get", place: SMALL, state: "five members, one down, two damaged" },
+  { finder: "a get", place: "a current large value", state: "a single member", sequel: READ },
+  { finder: "a get", place: "a current small value", state: "two members", sequel: READ },
+  { finder: "a get", place: LARGE, state: "a single member", sequel: "restarts" },
 ];
 
-// With ALL_CASES=1, this file runs all combinations, which takes about five minutes.
+// With ALL_CASES=1, this file runs all combinations, which takes about fifteen minutes.
 const cases = process.env["ALL_CASES"] === "1" ? policyCases() : SAMPLE;
 for (const [at, each] of cases.entries()) test(caseName(each), () => runPolicyCase(each, at + 1));

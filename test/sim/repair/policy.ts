@@ -1,5 +1,6 @@
 // Crosses the place of a flipped bit, the work that finds it, and the state of the cluster. Each
-// case follows the remedy until a write succeeds. See docs/decisions/0083-one-policy-for-damage.md.
+// case follows the remedy until a write succeeds. In some cases the cluster first lives with the
+// damage for a while. See docs/decisions/0083-one-policy-for-damage.md.
 
 import assert from "node:assert/strict";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
@@ -10,6 +11,8 @@ import { RepairCluster, replicaOf } from "./cluster.ts";
 import { contentOf, DATABASE } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 import { flipBranch, flipValue } from "./damage.ts";
+import { writesThatRead } from "./needy-writes.ts";
+import { OUTLINED_PAGES_MIN } from "../../../src/replica/storage/index-file.ts";
 import { Remedies } from "./remedies.ts";
 import { explainStartFailure } from "../../../src/cli/server/start-failure.ts";
 import { encodeLeaderRequestToBytes } from "../../../src/proto/gen/v3electionpb.ts";
@@ -41,19 +44,27 @@ const FINDERS = [
   "a Raft snapshot",
 ] as const;
 const STATES = {
-  "a single member": 1,
-  "two members": 2,
-  "three members": 3,
-  "three members, one down": 3,
-  "three members, two damaged": 3,
-  "five members, two damaged": 5,
+  "a single member": { voters: 1, away: 0, damaged: 1 },
+  "two members": { voters: 2, away: 0, damaged: 1 },
+  "three members": { voters: 3, away: 0, damaged: 1 },
+  "three members, one down": { voters: 3, away: 1, damaged: 1 },
+  "three members, two damaged": { voters: 3, away: 0, damaged: 2 },
+  "five members, two damaged": { voters: 5, away: 0, damaged: 2 },
+  "five members, one down": { voters: 5, away: 1, damaged: 1 },
+  "five members, one frozen": { voters: 5, away: 1, damaged: 1 },
+  "five members, two down": { voters: 5, away: 2, damaged: 1 },
+  "five members, one down, two damaged": { voters: 5, away: 1, damaged: 2 },
 } as const;
+/** What happens after the damage was found, and before an operator acts. */
+const SEQUELS = ["writes past the quota", "writes that read the key", "restarts"] as const;
 
-/** One combination. The damaged member is the leader. */
+/** One combination. The damaged member is the leader, unless `isFollower` is set. */
 export interface PolicyCase {
   readonly place: keyof typeof PLACES;
   readonly finder: (typeof FINDERS)[number];
   readonly state: keyof typeof STATES;
+  readonly sequel?: (typeof SEQUELS)[number];
+  readonly isFollower?: boolean;
 }
 
 /** The key is also that of the leader of an election. */
@@ -68,25 +79,49 @@ const BRANCH_LEAVES = 160;
 const SCRUB_MS = 3000;
 /** Longer than two repairs, and shorter than the default interval of the scrubber. */
 const PATIENCE_MS = 60_000;
+const QUOTA_BYTES = 4 * 1024 * 1024;
+/** Clients write the size of the quota in this many rounds, and compact after each. */
+const QUOTA_ROUNDS = 20;
+/** The quota is then reached before the wait for an absent voter ends by its time limit. */
+const ROUND_MS = 400;
 const LEADER_REQUEST = encodeLeaderRequestToBytes({ name: Buffer.from(ELECTION) });
 const EMPTY = new Uint8Array(0);
 
-/** All combinations in which the finder reads the damaged bytes. */
+/** All combinations in which the finder reads the damaged bytes. Sequels have one finder. */
 export function policyCases(): PolicyCase[] {
   const places = Object.keys(PLACES) as PolicyCase["place"][];
   const states = Object.keys(STATES) as PolicyCase["state"][];
-  return places
+  const found = places
     .flatMap((place) =>
       FINDERS.flatMap((finder) => states.map((state) => ({ place, finder, state }))),
     )
     .filter(({ place, finder }) => finder !== "a compaction" || !/large|old medium/u.test(place))
     .filter(({ place, finder }) => finder !== "an election" || PLACES[place].isCurrent)
-    .filter(({ finder, state }) => finder !== "a Raft snapshot" || state.endsWith("one down"));
+    .filter(
+      ({ finder, state }) => finder !== "a Raft snapshot" || state === "three members, one down",
+    );
+  const lasting = found
+    .filter(({ finder }) => finder === "a get")
+    .flatMap((each) => SEQUELS.map((sequel) => ({ ...each, sequel })))
+    .filter(({ sequel, state }) => sequel === "writes past the quota" || isNeededIn(state))
+    .filter(({ sequel, place }) => sequel !== "restarts" || /large|medium/u.test(place))
+    .filter(({ sequel, place }) => sequel !== "writes that read the key" || PLACES[place].isCurrent)
+    .flatMap((each) => [each, { ...each, isFollower: true }])
+    .filter((each: PolicyCase) => each.isFollower !== true || STATES[each.state].voters > 1);
+  return [...found, ...lasting];
+}
+
+/** True if the running voters are no majority without `stopped` of them. */
+function isNeededIn(state: PolicyCase["state"], stopped = 1): boolean {
+  const { voters, away } = STATES[state];
+  return voters - away - stopped <= voters / 2;
 }
 
 /** A case as a sentence. */
-export function caseName({ place, finder, state }: PolicyCase): string {
-  return `${finder} finds damage in ${place} of ${state}`;
+export function caseName({ place, finder, state, sequel, isFollower }: PolicyCase): string {
+  const role = isFollower === true ? ", on a follower" : "";
+  const later = sequel === undefined ? "" : `, and ${sequel} follow`;
+  return `${finder} finds damage in ${place} of ${state}${role}${later}`;
 }
 
 /** Runs one case. @throws AssertionError, Violation */
@@ -101,15 +136,17 @@ class PolicyRun {
   readonly #value: string;
   readonly #remedies: Remedies;
   #current: string;
+  #isOutOfSpace = false;
 
   constructor(given: PolicyCase, seed: number) {
     const config = {
+      quotaBackendBytes: QUOTA_BYTES,
       snapshotCount: 5,
       snapshotCatchupEntries: given.finder === "a Raft snapshot" ? 1 : 500,
       selfRepairIntervalMs: given.finder === "the scrubber" ? SCRUB_MS : 5 * PATIENCE_MS,
     };
     this.#case = given;
-    this.#world = new ClusterWorld(seed, STATES[given.state], { config });
+    this.#world = new ClusterWorld(seed, STATES[given.state].voters, { config });
     this.#world.hasColdReads = seed % 2 === 0;
     this.#cluster = new RepairCluster(this.#world);
     this.#remedies = new Remedies(this.#cluster);
@@ -118,45 +155,151 @@ class PolicyRun {
   }
 
   run(): void {
-    const { state, finder, place } = this.#case;
+    const { state, finder, place, isFollower } = this.#case;
     const cluster = this.#cluster;
-    const away = state.endsWith("one down") ? cluster.machines.at(-1) : undefined;
+    const { voters } = STATES[state];
+    const away = cluster.machines.slice(voters - STATES[state].away);
+    // A returning member applies the writes that it has missed faster than it compacts them.
+    this.#world.flagsOf = (name) =>
+      away.some((host) => host.name === name) ? { quotaBackendBytes: 2 * QUOTA_BYTES } : {};
     this.#prepare(away);
     const leader = cluster.leader()!;
-    const damaged = [leader];
-    if (state.endsWith("two damaged")) damaged.push(cluster.machines.find((it) => it !== leader)!);
-    const snapshot = contentOf(leader.disk, DATABASE);
+    const followers = cluster.machines.filter((host) => host !== leader);
+    const candidates = isFollower === true ? followers : [leader, ...followers];
+    const damaged = candidates.slice(0, STATES[state].damaged);
+    const first = damaged[0]!;
+    const snapshot = contentOf(first.disk, DATABASE);
     for (const host of damaged) (place === "a branch page" ? flipBranch : flipValue)(host, MARKER);
     if (finder === "a start") this.#restart(damaged);
     else for (const host of damaged) this.#find(host);
     const isLong = /large|medium/u.test(place);
-    const isNeeded = STATES[state] < 3 || (away !== undefined && finder !== "a Raft snapshot");
     if (finder === "a start" && !isLong) {
-      const isStuck = STATES[state] < 3 || state === "three members, two damaged";
-      if (isNeeded || isStuck) this.#refusesToStart(damaged);
-      away?.start();
-      if (!isStuck) this.#awaitRepairs(damaged, isNeeded);
-      else if (STATES[state] === 1) this.#remedies.restore(leader, snapshot);
+      const isStuck = voters - damaged.length <= voters / 2;
+      const isRefused = isNeededIn(state, damaged.length);
+      if (isRefused) this.#refusesToStart(damaged);
+      if (isRefused) this.#bringBack(away);
+      if (!isStuck) this.#awaitRepairs(damaged, isRefused);
+      else if (voters === 1) this.#remedies.restore(first, snapshot);
       else this.#remedies.forceWithout(damaged);
     } else {
-      if (isNeeded) this.#servesAndReports(leader);
-      away?.start();
-      if (STATES[state] >= 3) this.#repairOrReplace(damaged);
-      else this.#compactAway(leader, isLong, snapshot);
+      // A member with a damaged branch has no hash, so it confirms no other member.
+      const isNeeded = isNeededIn(state, place === "a branch page" ? damaged.length : 1);
+      if (isNeeded && finder !== "a Raft snapshot") this.#servesAndReports(first);
+      const isCured = this.#liveWith(damaged, isNeeded);
+      if (isNeeded) this.#bringBack(away);
+      if (!isCured && voters >= 3) this.#repairOrReplace(damaged);
+      else if (!isCured) this.#compactAway(first, isLong, snapshot);
     }
+    this.#bringBack(away);
+    this.#until("all members", () => cluster.machines.every((host) => host.isServing));
+    if (this.#isOutOfSpace) this.#disarm();
     for (const host of damaged) this.#assertIntact(host);
     this.#put("last", "write");
-    for (const host of cluster.machines) assert.deepEqual(replicaOf(host)!.alarms.list(0), []);
+    for (const host of cluster.machines)
+      assert.deepEqual(replicaOf(host)?.alarms.list(0) ?? [], []);
+  }
+
+  #bringBack(away: readonly RepairHost[]): void {
+    for (const host of away) {
+      host.resume();
+      host.start();
+    }
+  }
+
+  /** Runs the sequel of the case. Returns true if the damage is gone afterwards. */
+  #liveWith(damaged: readonly RepairHost[], isNeeded: boolean): boolean {
+    const { sequel } = this.#case;
+    if (sequel === "restarts") this.#restartOften(damaged[0]!);
+    if (sequel === "writes that read the key") this.#refusesWrites(damaged[0]!);
+    if (sequel !== "writes past the quota") return false;
+    this.#writePastQuota(damaged[0]!, isNeeded);
+    return damaged.every((host) => replicaOf(host)?.store.hasDamage === false);
+  }
+
+  /** Space may run out only if the cluster needs the member, and only after an early warning. */
+  #writePastQuota(host: RepairHost, isNeeded: boolean): void {
+    const value = "q".repeat(QUOTA_BYTES / QUOTA_ROUNDS);
+    let hasWarned = false;
+    for (let round = 0; round < 1.5 * QUOTA_ROUNDS; round += 1) {
+      const { machine } =
+        this.#cluster.machines.findLast(
+          (each) => each.isServing && !each.isStalled && !replicaOf(each)!.store.hasDamage,
+        ) ?? host;
+      const outcome = this.#world.put(machine, "churn", value);
+      if (!outcome.ok) {
+        assert.match(outcome.text, /database space exceeded/u);
+        assert.ok(isNeeded, "a member that can be spared does not stop the cluster's writes");
+        assert.ok(hasWarned, "the status has warned");
+        assert.ok(!this.#world.call(host.machine, "Maintenance/Defragment", EMPTY).ok);
+        this.#isOutOfSpace = true;
+        return;
+      }
+      const revision = machine.member!.replica.store.currentRevision;
+      const request = pb.encodeCompactionRequestToBytes({ revision, physical: false });
+      assert.ok(this.#world.call(machine, "Compact", request).ok);
+      this.#cluster.run(ROUND_MS);
+      if (round === 0 && isNeeded) hasWarned = this.#warnsOfSpace(host);
+    }
+    assert.ok(!hasWarned, "the status does not warn without a cause");
+  }
+
+  #warnsOfSpace({ machine }: RepairHost): boolean {
+    const status = this.#world.call(machine, "Maintenance/Status", EMPTY);
+    assert.ok(status.ok);
+    const { errors } = pb.decodeStatusResponse(status.message, 0, status.message.length);
+    return /space will run out.*alarm disarm/u.test(errors.join());
+  }
+
+  #disarm(): void {
+    const leader = this.#world.newLeader();
+    for (const { memberId: memberID, type: alarm } of leader.member!.replica.alarms.list(0)) {
+      const action = pb.AlarmRequestAlarmAction.DEACTIVATE;
+      const request = pb.encodeAlarmRequestToBytes({ action, memberID, alarm });
+      assert.ok(this.#world.call(leader, "Maintenance/Alarm", request).ok);
+    }
+    this.#cluster.run(500);
+  }
+
+  /** The member refuses the writes that it could not apply, and takes them for an intact key. */
+  #refusesWrites(host: RepairHost): void {
+    const { group } = replicaOf(host)!;
+    const { lastIndex } = group;
+    for (const { name, method, request } of writesThatRead(KEY)) {
+      const outcome = this.#world.call(host.machine, method, request);
+      assert.match(outcome.ok ? "" : outcome.text, /DAMAGED_PAGE: nothing was written/u, name);
+    }
+    assert.equal(group.lastIndex, lastIndex);
+    for (const { name, method, request } of writesThatRead("during")) {
+      assert.ok(this.#world.call(host.machine, method, request).ok, name);
+    }
+  }
+
+  /** The member reports its damage after each kind of restart, before any read. */
+  #restartOften(host: RepairHost): void {
+    for (const end of ["shutdown", "shutdown", "power", "shutdown", "kill"] as const) {
+      if (end === "shutdown") {
+        // As with a database of over 1 GiB, the next start does not read the large values.
+        replicaOf(host)!.storage.backend.outlines.pages += OUTLINED_PAGES_MIN;
+        let isClosed = false;
+        host.machine.member!.close(() => (isClosed = true));
+        this.#until("the shutdown", () => isClosed);
+        assert.ok(host.disk.existsSync("data/member/db.index"));
+      }
+      host.crash(end === "power" ? end : "kill");
+      host.start();
+      this.#until("the restart", () => host.isServing);
+      assert.match(this.#probe(host, "/health"), /^503.*DAMAGED_PAGE/u, `after ${end}`);
+    }
   }
 
   /** Writes the keys, and restarts the members so that none has a page in memory. */
-  #prepare(away: RepairHost | undefined): void {
+  #prepare(away: readonly RepairHost[]): void {
     const { machines } = this.#cluster;
     const { bytes, isCurrent } = PLACES[this.#case.place];
-    const up = machines.filter((host) => host !== away);
+    const up = machines.filter((host) => !away.includes(host));
     for (const host of machines) host.start();
     this.#until("the start", () => machines.every((host) => host.isServing));
-    away?.crash("kill");
+    for (const host of away) host.crash("kill");
     const other = "n".repeat(Math.min(bytes, 5000));
     // A defragmentation moves the damaged page into the space that the first value leaves.
     const isMoved = this.#case.finder === "a defragmentation";
@@ -177,6 +320,11 @@ class PolicyRun {
     for (const host of up) host.crash("kill");
     for (const host of up) host.start();
     this.#until("the restart", () => up.every((host) => host.isServing));
+    if (!this.#case.state.endsWith("frozen")) return;
+    for (const host of away) host.start();
+    this.#until("the last member", () => away.every((host) => host.isServing));
+    for (const host of away) host.stall();
+    this.#cluster.run(3 * SCRUB_MS);
   }
 
   #restart(hosts: readonly RepairHost[]): void {
@@ -270,6 +418,7 @@ class PolicyRun {
 
   /** The remedy of a member that no majority can repair. */
   #compactAway(host: RepairHost, isCurable: boolean, snapshot: Uint8Array): void {
+    if (this.#isOutOfSpace) return this.#giveUp(host, snapshot);
     if (PLACES[this.#case.place].isCurrent) {
       this.#compact(host);
       this.#servesAndReports(host);
@@ -280,9 +429,7 @@ class PolicyRun {
     assert.equal(store.checkRevision(REVISION), "compacted");
     if (!isCurable) {
       this.#servesAndReports(host);
-      if (this.#cluster.machines.length > 1) return this.#remedies.replace(host);
-      if (PLACES[this.#case.place].isCurrent) this.#current = this.#value;
-      return this.#remedies.restore(host, snapshot);
+      return this.#giveUp(host, snapshot);
     }
     assert.equal(store.compactedHash(store.compactRevision), null);
     this.#cluster.run(500);
@@ -292,12 +439,19 @@ class PolicyRun {
     this.#until("a start on the cured file", () => host.isServing);
   }
 
+  /** The last remedy: replaces the member, or restores a single one. */
+  #giveUp(host: RepairHost, snapshot: Uint8Array): void {
+    if (this.#cluster.machines.length > 1) return this.#remedies.replace(host);
+    if (PLACES[this.#case.place].isCurrent) this.#current = this.#value;
+    this.#remedies.restore(host, snapshot);
+  }
+
   /** A member with a damaged branch has no hash. Only intact originals can then repair it. */
   #repairOrReplace(damaged: readonly RepairHost[]): void {
     const { place, finder, state } = this.#case;
     const lacksOriginals = finder === "a Raft snapshot" || state === "three members, two damaged";
     if (place !== "a branch page" || !lacksOriginals) return this.#awaitRepairs(damaged);
-    this.#servesAndReports(damaged[0]!);
+    if (!this.#isOutOfSpace) this.#servesAndReports(damaged[0]!);
     for (const host of damaged) this.#remedies.replace(host);
   }
 
@@ -309,7 +463,7 @@ class PolicyRun {
       const repairing = damaged.filter((host) => host.isRepairing).length;
       assert.ok(repairing <= 1 || !canServe, "one member goes first");
       const repairs = cluster.tally.counts.get("database replaced");
-      return repairs === damaged.length && cluster.machines.every((host) => host.isServing);
+      return repairs === damaged.length && damaged.every((host) => host.isServing);
     });
     assert.equal(cluster.tally.counts.has("repair refused"), wasRefused);
   }
@@ -333,7 +487,8 @@ class PolicyRun {
   }
 
   #put(key: string, value: string): void {
-    assert.ok(this.#world.put(this.#world.newLeader(), key, value).ok, `the put of ${key}`);
+    const outcome = this.#world.put(this.#world.newLeader(), key, value);
+    if (!outcome.ok) assert.fail(`the put of ${key}: ${outcome.text}`);
   }
 
   #probe({ machine }: RepairHost, path: string): string {
