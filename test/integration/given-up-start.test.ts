@@ -20,11 +20,11 @@ const QUESTION_MS = 10_000;
 async function withLonely(
   state: MemberConfig["initialClusterState"],
   use: (config: MemberConfig) => Promise<void>,
-  answer = "",
+  answer?: (request: string) => string,
 ): Promise<void> {
   const silent = net.createServer((socket) => {
     socket.on("error", () => {});
-    if (answer !== "") socket.once("data", () => socket.end(answer));
+    if (answer) socket.once("data", (request) => socket.end(answer(request.toString())));
   });
   silent.listen(0, "127.0.0.1");
   await once(silent, "listening");
@@ -77,7 +77,10 @@ test("a start that is already aborted does not begin", async () => {
 });
 
 test("a start says what ended it in its midst", async () => {
-  const removed = "HTTP/1.1 410 Gone\r\nContent-Length: 0\r\n\r\n";
+  const removed = (request: string): string => {
+    const cluster = /X-Etcd-Cluster-ID: \w+\r\n/u.exec(request)?.[0] ?? "";
+    return `HTTP/1.1 410 Gone\r\n${cluster}Content-Length: 15\r\n\r\nremoved member\n`;
+  };
   const use = (config: MemberConfig): Promise<void> =>
     assert.rejects(runMember(config), /has been permanently removed from the cluster/u);
   await withLonely("new", use, removed);
