@@ -17,6 +17,8 @@ import { ctl } from "../../src/cli/ctl/testing/ctl.ts";
 const MIB = 1024 * 1024;
 /** Number of values of 1 MiB; more than the cache for large pages holds (16 MiB). */
 const VALUES = 24;
+/** The first value that no client reads, so that only apply finds its damage. */
+const UNREAD = 10;
 /**
  * Reads of the database from here on are damaged. The pages before are meta pages and small ones.
  */
@@ -78,7 +80,7 @@ test("a damaged page fails a read; in apply it stops its member, not the process
   t.after(() => client.close());
   for (let i = 0; i < VALUES; i += 1) await client.kv.put(`k${i}`, Buffer.alloc(MIB, i));
   isDamaged = true;
-  const reads = Array.from({ length: VALUES }, (_, i) => client.kv.get(`k${i}`));
+  const reads = Array.from({ length: UNREAD }, (_, i) => client.kv.get(`k${i}`));
   const outcomes = await Promise.allSettled(reads);
   for (const [i, outcome] of outcomes.entries()) {
     if (outcome.status === "rejected") assert.match(String(outcome.reason), /DAMAGED_PAGE/u);
@@ -88,7 +90,9 @@ test("a damaged page fails a read; in apply it stops its member, not the process
   await waitFor("log line", async () => said.length > 0);
   assert.match(JSON.stringify(said.shift()), /a file of this member is damaged/u);
   const damaged = outcomes.findIndex(({ status }) => status === "rejected");
-  const write = client.kv.put(`k${damaged}`, "", { ignoreValue: true }).catch(() => null);
+  const touch = (at: number) => client.kv.put(`k${at}`, "", { ignoreValue: true });
+  await assert.rejects(touch(damaged), /DAMAGED_PAGE: nothing was written/u);
+  const write = touch(UNREAD).catch(() => null);
   const reason = await member.closed;
   assert.ok(reason instanceof BoltError, String(reason));
   assert.match(reason.message, /page does not match its checksum \(.*snap\/db, page \d+ at byte/);
