@@ -7,6 +7,8 @@ import {
   type CheckStage,
   type SnapshotReport,
 } from "../storage/restore/snapshot-check.ts";
+import { lostTreeProblem } from "../storage/salvage/lost-tree.ts";
+import { Survey } from "../storage/salvage/survey.ts";
 import { newProgress, type World } from "./world.ts";
 
 /** How the progress of each stage is shown. */
@@ -28,7 +30,13 @@ export function checkWithProgress(world: World, file: FileId, path: string): Sna
   const onProgress = (stage: CheckStage, done: number, total: number): void =>
     progress.show(STAGE_TEXTS[stage], done, total);
   try {
-    return checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf });
+    const report = checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf });
+    // A server copies a snapshot while it writes to the free pages, so these tell nothing there.
+    if (report.problems.length > 0 || report.digest !== "absent") return report;
+    const onSearch = (done: number, total: number): void =>
+      progress.show("searching free pages", done, total);
+    const problem = lostTreeProblem(new Survey({ disk, file, path }, { onProgress: onSearch }));
+    return problem === null ? report : { ...report, problems: [problem] };
   } finally {
     progress.end();
   }

@@ -6,7 +6,7 @@ import {
   type User,
   type UserAddOptions,
 } from "../../proto/gen/authpb.ts";
-import type { Backend } from "../../storage/backend/backend.ts";
+import type { PlainBackend } from "../../storage/backend/backend.ts";
 import { KEY_BYTES_MAX } from "../../storage/bolt/pages/format.ts";
 import {
   isAuthEnabled,
@@ -78,13 +78,13 @@ export function isNameTooLong(name: string): boolean {
  * Invariant: a method that returns an error has changed nothing.
  */
 export class AuthStore {
-  readonly #backend: Backend;
+  readonly #backend: PlainBackend;
   /** Existing users that were looked up since the last change. */
   readonly #accounts = new Map<string, Account>();
   #revision: number;
   #isEnabled: boolean;
 
-  constructor(backend: Backend) {
+  constructor(backend: PlainBackend) {
     this.#backend = backend;
     this.#revision = readAuthRevision(backend);
     this.#isEnabled = isAuthEnabled(backend);

@@ -275,6 +275,9 @@ export interface Backend extends BackendReader {
   maintain(maxBytes: number): boolean;
 }
 
+/** The part of a `Backend` that code needs to read and write plain buckets. */
+export type PlainBackend = BackendReader & Pick<Backend, "put" | "delete">;
+
 /** Identifies a change in the `key` bucket. */
 export interface ChangeId {
   readonly main: number;

@@ -13,7 +13,7 @@ import {
   pageId,
   pageOverflow,
 } from "../bolt/pages/format.ts";
-import { type Meta, META_PAGE_BYTES, readMeta } from "../bolt/pages/meta.ts";
+import { type Meta, META_PAGE_BYTES, readMark, readMeta } from "../bolt/pages/meta.ts";
 import { newestMeta } from "../bolt/pages/newest-meta.ts";
 import { pageProblem } from "../bolt/pages/page.ts";
 import { checksumsPathOf } from "../member-dirs.ts";
@@ -44,36 +44,45 @@ export class DamagedPages {
   readonly pageBytes: number;
   /** The first page of which the file has no byte. */
   readonly endPage: number;
-  /** The newest valid meta page. */
-  readonly meta: Meta | null;
-  /** If not, `meta` may be that of the commit before the last one. */
-  readonly hasBothMetaPages: boolean;
+  /** The valid meta pages, newest first. If there is only one, the last commit may be lost. */
+  readonly metas: readonly Meta[];
   readonly #source: OpenFile;
-  readonly #checksums = new PageChecksums();
+  readonly #checksums = new Map<Meta, PageChecksums>();
 
   /** @throws DiskError */
   constructor(source: OpenFile) {
-    const { disk, file, path } = source;
+    const { disk, file } = source;
     this.#source = source;
-    const newest = this.#newestMeta();
-    this.meta = newest?.meta ?? null;
-    this.pageBytes = this.meta?.pageBytes ?? this.#likeliestPageBytes();
+    this.pageBytes = this.#newestMeta()?.meta.pageBytes ?? this.#likeliestPageBytes();
     this.endPage = Math.ceil(disk.sizeSync(file) / this.pageBytes);
-    this.hasBothMetaPages = [0, 1].every((id) => {
-      const bytes = this.#bytesAt(id * this.pageBytes, META_PAGE_BYTES);
-      return typeof readMeta(bytes, 0) !== "string";
-    });
-    // The checksums of an older commit would reject the pages of the last one.
-    if (newest === null || !this.hasBothMetaPages) return;
+    this.metas = [0, 1].flatMap((id) => this.#loadMeta(id) ?? []).sort((a, b) => b.txid - a.txid);
+  }
+
+  #loadMeta(id: number): Meta | null {
+    const { disk, path } = this.#source;
+    const bytes = this.#bytesAt(id * this.pageBytes, META_PAGE_BYTES);
+    const meta = readMeta(bytes, 0);
+    if (typeof meta === "string") return null;
+    const checksums = new PageChecksums();
     const loaded = loadChecksums(
-      { disk, path: checksumsPathOf(path), checksums: this.#checksums, isReadOnly: true },
-      { ...newest.meta, mark: newest.mark },
+      { disk, path: checksumsPathOf(path), checksums, isReadOnly: true },
+      { ...meta, mark: readMark(bytes, 0) },
     );
-    if (loaded !== null && "file" in loaded) disk.closeSync(loaded.file);
+    if (loaded !== null && "file" in loaded) {
+      disk.closeSync(loaded.file);
+      this.#checksums.set(meta, checksums);
+    }
+    return meta;
+  }
+
+  /** As `readUnchecked`, but null also for a page that `isRefuted`. */
+  read(id: number): Uint8Array | null {
+    const page = this.readUnchecked(id);
+    return page === null || this.isRefuted(id, this.checksumOf(page)) ? null : page;
   }
 
   /** A branch or leaf with its overflow pages, in a new buffer; null unless it is well-formed. */
-  read(id: number): Uint8Array | null {
+  readUnchecked(id: number): Uint8Array | null {
     const { pageBytes } = this;
     if (id < META_PAGES || id >= this.endPage) return null;
     let bytes = this.#bytesAt(id * pageBytes, pageBytes);
@@ -82,10 +91,25 @@ export class DamagedPages {
     if (pages * pageBytes > PAGE_BYTES_MAX) return null;
     if (pages > 1) bytes = this.#bytesAt(id * pageBytes, pages * pageBytes);
     // A page remains useful if some of its children are cut off.
-    if (pageProblem(bytes, 0, bytes.length, { id, endPage: Infinity }) !== null) return null;
-    const known = this.#checksums.get(id);
-    const isWrong = known !== UNKNOWN_CHECKSUM && known !== pageChecksum(paddedWithZeros(bytes));
-    return isWrong ? null : bytes;
+    return pageProblem(bytes, 0, bytes.length, { id, endPage: Infinity }) === null ? bytes : null;
+  }
+
+  /** The checksum of a page that was read here; it is not computed if the file has none. */
+  checksumOf(page: Uint8Array): number {
+    return this.#checksums.size === 0 ? UNKNOWN_CHECKSUM : pageChecksum(paddedWithZeros(page));
+  }
+
+  /** The checksums of the pages of a commit. Only Skein writes them, and they may be lost. */
+  checksumsOf(meta: Meta): PageChecksums | undefined {
+    return this.#checksums.get(meta);
+  }
+
+  /** True if the last commit knows another checksum for the page, and so does the one before. */
+  isRefuted(id: number, checksum: number): boolean {
+    // The checksums of an older commit alone would reject the pages of the last one.
+    if (this.metas.length < META_PAGES) return false;
+    const known = this.metas.map((meta) => this.#checksums.get(meta)?.get(id) ?? UNKNOWN_CHECKSUM);
+    return known[0] !== UNKNOWN_CHECKSUM && !known.includes(checksum);
   }
 
   /** Fewer bytes at the end of the file, and none if the device cannot read them. */

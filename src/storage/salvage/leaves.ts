@@ -2,7 +2,12 @@
 // look for everything that none of its writers would have written.
 
 import { newSpan } from "../../base/span.ts";
-import { decodeKeyValue, encodeKeyValueToBytes } from "../../proto/gen/mvccpb.ts";
+import {
+  createKeyValue,
+  decodeKeyValue,
+  type KeyValue,
+  sizeKeyValue,
+} from "../../proto/gen/mvccpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { ChangeId } from "../backend/backend.ts";
 import { SECTOR_BYTES } from "../bolt/checksums/page-checksum.ts";
@@ -42,12 +47,15 @@ export interface Pair {
 
 /** A pair of the `key` bucket. */
 export interface SalvagedChange extends ChangeId, Pair {
-  /** The client's value. */
-  readonly userValue: Uint8Array;
+  /** The decoded value. Its key is empty if the change only marks a revision. */
+  readonly kv: KeyValue;
 }
 
+/** The position of a change in the `key` bucket. */
+export type Revision = Pick<ChangeId, "main" | "sub">;
+
 /** Orders revisions. */
-export function byRevision(a: Omit<ChangeId, "isTombstone">, b: typeof a): number {
+export function byRevision(a: Revision, b: Revision): number {
   return a.main - b.main || a.sub - b.sub;
 }
 
@@ -69,32 +77,37 @@ export function pairsOf({ page, start }: Leaf): Pair[] {
  * The changes in a leaf; null if it is damaged, or is not of the `key` bucket. One bad change
  * rejects the leaf, because the same damage may have reached into the value before it.
  */
-export function changesOf(leaf: Leaf, pageBytes: number): SalvagedChange[] | null {
+export function changesOf(leaf: Leaf): SalvagedChange[] | null {
   const changes: SalvagedChange[] = [];
   for (const pair of pairsOf(leaf)) {
     const change = changeOf(pair);
     if (change === null) return null;
     changes.push(change);
   }
-  const last = changes.at(-1)?.value;
-  if (last === undefined) return changes;
-  const usedBytes = last.byteOffset + last.length;
-  const isDamaged = hasLostSector(leaf, usedBytes) || isOverwritten(leaf, usedBytes, pageBytes);
-  return isDamaged ? null : changes;
+  return changes;
 }
 
-function changeOf(pair: Pair): SalvagedChange | null {
-  const id = pair.isBucket ? null : readRevisionKey(newSpan(pair.key));
+/** True if a part of a leaf that decodes looks lost or overwritten. A value may look like that. */
+export function looksDamaged(leaf: Leaf, last: Pair, pageBytes: number): boolean {
+  const usedBytes = last.value.byteOffset + last.value.length;
+  const unused = leaf.page.subarray(usedBytes, Math.ceil(usedBytes / pageBytes) * pageBytes);
+  if (leaf.start === 0 && !isZero(unused)) return true;
+  return hasLostSector(leaf, usedBytes) || isOverwritten(leaf, usedBytes, pageBytes);
+}
+
+function changeOf({ key, value, isBucket }: Pair): SalvagedChange | null {
+  const id = isBucket ? null : readRevisionKey(newSpan(key));
   if (id === null || id.main === 0 || id.sub >= SUB_END) return null;
-  const userValue = userValueOf(id, pair.value);
-  return userValue && { ...id, ...pair, userValue };
+  const { main, sub, isTombstone } = id;
+  const kv = keyValueOf(id, value);
+  return kv && { main, sub, isTombstone, key, value, isBucket, kv };
 }
 
-/** Null unless `stored` is exactly what a server stores for this change. */
-function userValueOf({ main, isTombstone }: ChangeId, stored: Uint8Array): Uint8Array | null {
+/** Null unless `stored` is what a server stores for this change. */
+function keyValueOf({ main, isTombstone }: ChangeId, stored: Uint8Array): KeyValue | null {
   // `--bump-revision` and sharded clusters mark a revision by a change without a key.
   const isMark = isTombstone ? stored.length === 2 && stored[1] === 0 : stored.length === 0;
-  if (isMark) return stored.length === 0 || stored[0] === 0x0a ? stored.subarray(0, 0) : null;
+  if (isMark) return stored.length === 0 || stored[0] === 0x0a ? createKeyValue() : null;
   try {
     const kv = decodeKeyValue(stored, 0, stored.length);
     const isPossible = isTombstone
@@ -105,7 +118,7 @@ function userValueOf({ main, isTombstone }: ChangeId, stored: Uint8Array): Uint8
         kv.version > 0 &&
         Number.isSafeInteger(kv.version);
     if (!isPossible || kv.key.length === 0) return null;
-    return Buffer.compare(encodeKeyValueToBytes(kv), stored) === 0 ? kv.value : null;
+    return sizeKeyValue(kv) === stored.length ? kv : null;
   } catch (error) {
     if (!(error instanceof ProtoError)) throw error;
     return null;

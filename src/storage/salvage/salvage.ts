@@ -4,30 +4,27 @@
 import { newSpan } from "../../base/span.ts";
 import type { FileId } from "../../platform/disk.ts";
 import {
-  BUCKET_HEADER_BYTES,
-  ElementFlag,
-  META_PAGES,
-  NO_PAGE,
-  writeU64,
-} from "../bolt/pages/format.ts";
-import { writeMeta } from "../bolt/pages/meta.ts";
-import {
   KEY_BUCKET,
   readRevisionKey,
   REVISION_BYTES,
   writeRevisionKey,
 } from "../bolt/pages/revision-key.ts";
-import { PageOutput, TreeCopy } from "../restore/tree-copy.ts";
-import { DamagedPages, type OpenFile } from "./damaged-pages.ts";
-import { findChanges, type Search } from "./find-changes.ts";
-import { type Pair, pairsOf } from "./leaves.ts";
+import type { DamagedPages, OpenFile } from "./damaged-pages.ts";
+import { DatabaseWriter } from "./database-writer.ts";
+import { findChanges } from "./find-changes.ts";
+import { lostTreeProblem } from "./lost-tree.ts";
+import { Survey } from "./survey.ts";
+import { type Pair, pairsOf, type SalvagedChange } from "./leaves.ts";
 import { bucketsOf, leavesOf, type Root } from "./walk.ts";
 
 /** The keys in the bucket `meta` that hold the revision of the last compaction. */
 const COMPACTION_MARKS = ["finishedCompactRev", "scheduledCompactRev"];
 
 /** What to copy, and where to. */
-export interface Salvage extends Pick<Search, "isDamagedValue" | "onProgress"> {
+export interface Salvage {
+  /** Tells from the format of a client's value that it is damaged. Its change is then left out. */
+  readonly isDamagedValue: (value: Uint8Array) => boolean;
+  readonly onProgress: (stage: "searching" | "copying", done: number, total: number) => void;
   readonly source: OpenFile;
   /** An empty file on the source's disk. */
   readonly target: FileId;
@@ -74,61 +71,40 @@ function withMarksUpTo(pairs: readonly Pair[], lastRevision: number): Pair[] {
   });
 }
 
-function add(tree: TreeCopy, { key, value, isBucket }: Pair): void {
-  const bytes = Buffer.concat([key, value]);
-  const flags = isBucket ? ElementFlag.bucket : ElementFlag.pair;
-  tree.add(bytes, { keyStart: 0, keyEnd: key.length, end: bytes.length, flags });
-}
-
-/** Returns the root page. */
-function writeTree(output: PageOutput, pairs: readonly Pair[]): number {
-  const tree = new TreeCopy(output);
-  for (const pair of pairs) add(tree, pair);
-  return tree.finish();
-}
-
-function bucketPair(name: string, rootPage: number): Pair {
-  const value = new Uint8Array(BUCKET_HEADER_BYTES);
-  writeU64(value, 0, rootPage);
-  return { key: Buffer.from(name), value, isBucket: true };
-}
-
 /**
  * Writes a database with the intact changes, alarms, members and metadata of `source`. It holds
  * some 200 bytes of memory for each leaf. @throws DiskError
  */
 export function salvage({ source, target, isDamagedValue, onProgress }: Salvage): Salvaged {
-  const pages = new DamagedPages(source);
-  const { pageBytes } = pages;
-  const rootLeaves = [...leavesOf(pages, pages.meta?.rootPage)];
+  const survey = new Survey(source, {
+    onProgress: (done, total) => onProgress("searching", done, total),
+  });
+  const { pages } = survey;
+  const rootLeaves = [...leavesOf(pages, pages.metas[0]?.rootPage)];
   const roots = new Map(rootLeaves.flatMap((leaf) => (leaf === null ? [] : bucketsOf(leaf))));
   const bucket = (name: string): Bucket => readBucket(pages, roots.get(name));
   const metadata = bucket("meta");
   const compactRevision = compactRevisionOf(metadata);
 
-  const output = new PageOutput(source.disk, target, pageBytes);
-  const changes = new TreeCopy(output);
+  const writer = new DatabaseWriter(source.disk, target, pages.pageBytes);
   let count = 0;
   let lastRevision = 1;
-  const root = roots.get(KEY_BUCKET);
-  const search = { pages, root, compactRevision, isDamagedValue, onProgress };
-  for (const change of findChanges(search)) {
-    add(changes, change);
+  let shownPage = 0;
+  const root = lostTreeProblem(survey) === null ? roots.get(KEY_BUCKET) : undefined;
+  const rejects = ({ kv }: SalvagedChange): boolean => isDamagedValue(kv.value);
+  for (const { change } of findChanges({ survey, root, compactRevision, rejects })) {
+    if (writer.endPage > shownPage) {
+      shownPage = writer.endPage;
+      onProgress("copying", Math.min(shownPage, pages.endPage), pages.endPage);
+    }
+    writer.addChange(change);
     count++;
     lastRevision = change.main;
   }
-  const rootPage = writeTree(output, [
-    bucketPair("alarm", writeTree(output, bucket("alarm").pairs)),
-    bucketPair(KEY_BUCKET, changes.finish()),
-    bucketPair("members", writeTree(output, bucket("members").pairs)),
-    bucketPair("meta", writeTree(output, withMarksUpTo(metadata.pairs, lastRevision))),
+  writer.finish([
+    ["alarm", bucket("alarm").pairs],
+    ["members", bucket("members").pairs],
+    ["meta", withMarksUpTo(metadata.pairs, lastRevision)],
   ]);
-  output.flush();
-  for (let id = 0; id < META_PAGES; id++) {
-    const page = new Uint8Array(pageBytes);
-    const { endPage } = output;
-    writeMeta(page, id, { pageBytes, rootPage, freeListPage: NO_PAGE, endPage, txid: id });
-    source.disk.writeSync(target, page, id * pageBytes);
-  }
   return { changes: count, revision: lastRevision };
 }

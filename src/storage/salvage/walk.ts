@@ -15,7 +15,7 @@ import type { DamagedPages } from "./damaged-pages.ts";
 import { type Leaf, pairsOf } from "./leaves.ts";
 
 /** With two children in each branch, a deeper tree would fit into no file. */
-const DEPTH_MAX = 48;
+export const DEPTH_MAX = 48;
 
 /** The root page of a tree, or the leaf of an inline bucket. */
 export type Root = number | Leaf;
@@ -30,7 +30,10 @@ interface Bounds {
  * Yields the leaves of a tree, and null in the place of each part that is lost.
  * Invariant: the keys ascend, also if a branch has wrong keys or children.
  */
-export function* leavesOf(pages: DamagedPages, root: Root | undefined): Generator<Leaf | null> {
+export function* leavesOf(
+  pages: Pick<DamagedPages, "read">,
+  root: Root | undefined,
+): Generator<Leaf | null> {
   if (typeof root !== "number") return yield root ?? null;
   const branches = new Set<number>();
   function* below(id: number, bounds: Bounds, depth: number): Generator<Leaf | null> {
@@ -60,7 +63,8 @@ export function bucketsOf(leaf: Leaf): [string, Root][] {
   });
 }
 
-function branchKey(page: Uint8Array, index: number): Uint8Array {
+/** The key of an element of a branch, as a view of its page. */
+export function branchKey(page: Uint8Array, index: number): Uint8Array {
   const element = elementAt(0, index);
   const start = branchKeyStart(page, element);
   return page.subarray(start, start + branchKeyBytes(page, element));

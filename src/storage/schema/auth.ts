@@ -8,7 +8,7 @@ import {
   type User,
 } from "../../proto/gen/authpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
-import type { Backend, BackendReader } from "../backend/backend.ts";
+import type { PlainBackend, BackendReader } from "../backend/backend.ts";
 import {
   deleteEntry,
   keysOf,
@@ -30,7 +30,7 @@ const FIRST = 1;
  * Writes the initial auth revision if none is stored, as etcd does at every start. Without it,
  * Maintenance.Hash would differ from etcd's.
  */
-export function beginAuthRevision(backend: Backend): void {
+export function beginAuthRevision(backend: PlainBackend): void {
   if (readEntry(backend, AUTH_REVISION) !== null) return;
   writeEntry(backend, AUTH_REVISION, numberBytes(FIRST));
 }
@@ -45,7 +45,7 @@ export function readAuthRevision(reader: BackendReader): number {
 }
 
 /** Increments the auth revision in the open batch. */
-export function raiseAuthRevision(backend: Backend): void {
+export function raiseAuthRevision(backend: PlainBackend): void {
   writeEntry(backend, AUTH_REVISION, numberBytes(readAuthRevision(backend) + 1));
 }
 
@@ -61,7 +61,7 @@ export function isAuthEnabled(reader: BackendReader): boolean {
 }
 
 /** Enables or disables authentication in the open batch. */
-export function writeAuthEnabled(backend: Backend, isEnabled: boolean): void {
+export function writeAuthEnabled(backend: PlainBackend, isEnabled: boolean): void {
   writeEntry(backend, AUTH_ENABLED, Uint8Array.of(isEnabled ? 1 : 0));
 }
 
@@ -87,12 +87,12 @@ export function readUser(reader: BackendReader, name: string): User | null {
 }
 
 /** Puts the user into the open batch, in place of the one with that name. */
-export function writeUser(backend: Backend, user: User): void {
+export function writeUser(backend: PlainBackend, user: User): void {
   backend.put("authUsers", user.name, encodeUserToBytes(user));
 }
 
 /** Deletes the user in the open batch; false when there was none. */
-export function removeUser(backend: Backend, name: string): boolean {
+export function removeUser(backend: PlainBackend, name: string): boolean {
   return deleteEntry(backend, { bucket: "authUsers", key: name });
 }
 
@@ -102,12 +102,12 @@ export function readRole(reader: BackendReader, name: string): Role | null {
 }
 
 /** Puts the role into the open batch, in place of the one with that name. */
-export function writeRole(backend: Backend, role: Role): void {
+export function writeRole(backend: PlainBackend, role: Role): void {
   backend.put("authRoles", role.name, encodeRoleToBytes(role));
 }
 
 /** Deletes the role in the open batch; false when there was none. */
-export function removeRole(backend: Backend, name: string): boolean {
+export function removeRole(backend: PlainBackend, name: string): boolean {
   return deleteEntry(backend, { bucket: "authRoles", key: name });
 }
 

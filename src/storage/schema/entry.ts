@@ -1,5 +1,5 @@
 import { copyOfSpan, newSpan } from "../../base/span.ts";
-import type { Backend, BackendReader } from "../backend/backend.ts";
+import type { PlainBackend, BackendReader } from "../backend/backend.ts";
 import { SchemaError } from "./error.ts";
 import type { Place } from "./error.ts";
 
@@ -36,12 +36,12 @@ function refuseLongerKey(reader: BackendReader, place: Place): void {
 }
 
 /** Puts the value into the open batch; a text as UTF-8. */
-export function writeEntry(backend: Backend, place: Place, value: Uint8Array | string): void {
+export function writeEntry(backend: PlainBackend, place: Place, value: Uint8Array | string): void {
   backend.put(place.bucket, keyBytes(place), toBytes(value));
 }
 
 /** Deletes the entry in the open batch; false when there was none. */
-export function deleteEntry(backend: Backend, place: Place): boolean {
+export function deleteEntry(backend: PlainBackend, place: Place): boolean {
   return backend.delete(place.bucket, keyBytes(place));
 }
 

@@ -3,7 +3,7 @@ import type { Sliced } from "../../base/sliced.ts";
 import { copyOfSpan } from "../../base/span.ts";
 import { decodeLease, encodeLeaseToBytes } from "../../proto/gen/leasepb.ts";
 import { ProtoError } from "../../proto/wire.ts";
-import type { Backend, BackendReader } from "../backend/backend.ts";
+import type { PlainBackend, BackendReader } from "../backend/backend.ts";
 import { SchemaError } from "./error.ts";
 
 const KEY_BYTES = 8;
@@ -36,12 +36,12 @@ export function* readLeases(
 }
 
 /** Puts the lease into the open batch, in place of the one stored under its id. */
-export function writeLease(backend: Backend, { id, ttl, remaining }: LeaseRecord): void {
+export function writeLease(backend: PlainBackend, { id, ttl, remaining }: LeaseRecord): void {
   backend.put("lease", keyOf(id), encodeLeaseToBytes({ id, ttl, remainingTTL: remaining }));
 }
 
 /** Deletes the lease in the open batch; it must be there. */
-export function removeLease(backend: Backend, id: bigint): void {
+export function removeLease(backend: PlainBackend, id: bigint): void {
   assert(backend.delete("lease", keyOf(id)), "schema: no such lease");
 }
 

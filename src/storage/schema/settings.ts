@@ -15,7 +15,7 @@ import {
   encodeClusterSettingsToBytes,
 } from "../../proto/gen/skeinpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
-import type { Backend, BackendReader } from "../backend/backend.ts";
+import type { PlainBackend, BackendReader } from "../backend/backend.ts";
 import { deleteEntry, readEntry, writeEntry } from "./entry.ts";
 import { SchemaError } from "./error.ts";
 
@@ -54,7 +54,7 @@ export function checkSettings(reader: BackendReader): void {
 }
 
 /** Puts the settings into the open batch, or deletes the record if no feature is enabled. */
-export function writeSettings(backend: Backend, settings: ClusterSettings): void {
+export function writeSettings(backend: PlainBackend, settings: ClusterSettings): void {
   if (settings.features.length > 0) {
     writeEntry(backend, SETTINGS, joinBytes([MAGIC, encodeClusterSettingsToBytes(settings)]));
     return;

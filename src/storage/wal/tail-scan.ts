@@ -44,7 +44,7 @@ export function commitInTail(disk: Disk, file: FileId, endOffset: number): numbe
 }
 
 /** Parses the frame at `at` into `head` and returns the record's length; 0 if it is not a frame. */
-function frameAt(bytes: Uint8Array, at: number, end: number, head: RecordHead): number {
+export function frameAt(bytes: Uint8Array, at: number, end: number, head: RecordHead): number {
   const length = u32(bytes, at);
   const high = u32(bytes, at + 4);
   if (length === 0) return 0;

@@ -13,6 +13,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import { variantsFor } from "../../sample.ts";
 import { cut, singleDamages } from "./damage.ts";
 import { writeFiles } from "./files.ts";
+import { tryRecovery } from "./recovery.ts";
 import { nameOf, programOf, recordIn, type RecordPlan, WRITERS } from "./record.ts";
 import {
   attemptEtcd,
@@ -81,7 +82,15 @@ export async function run(options: LongOptions): Promise<LongResult> {
       try {
         writeFiles(damage.files, dataDir);
         const hasStarts = (at + options.seed) % Number(values["starts-every"]) === 0;
-        if (hasStarts) await startServers(trial, group, tally);
+        const outcome = await tryRecovery(trial);
+        tally.add(`${group}, recover`, outcome);
+        if (group === "cuts") tally.add(`cuts, recover, ${nameOf(plan)}`, outcome);
+        if (group === "cuts" && !damage.hasCompaction)
+          tally.add("cuts without a compaction, recover", outcome);
+        if (hasStarts) {
+          await startServers(trial, group, tally);
+          tally.add(`${group}, recover after etcd's attempts`, await tryRecovery(trial));
+        }
         result.passed += 1;
       } catch (error) {
         result.failed += 1;

@@ -40,6 +40,7 @@ const COMMANDS: readonly Command[] = [
   extension("encrypt", async () => (await import("./convert.ts")).ENCRYPT),
   lazy("hashkv", async () => keyed((await import("./hashkv.ts")).HASHKV)),
   lazy("migrate", async () => keyed((await import("./migrate.ts")).MIGRATE)),
+  extension("recover", async () => keyed((await import("./recover.ts")).RECOVER)),
   {
     name: "shard",
     summary: "Commands about the data directories of a sharded cluster",

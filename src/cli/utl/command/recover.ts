@@ -1,0 +1,70 @@
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { recover } from "../../../offline/recover/recover.ts";
+import type { FlagSpec } from "../../common/flags.ts";
+import { KEY_FLAGS } from "../../common/key-flags.ts";
+import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { formatOf } from "../print/print.ts";
+import { recoveryText, restoreCommands } from "../print/recovery.ts";
+
+const FLAGS: readonly FlagSpec[] = [
+  {
+    name: "data-dir",
+    type: "string",
+    fallback: "",
+    usage: "damaged data directory, which is only read",
+  },
+  {
+    name: "wal-dir",
+    type: "string",
+    fallback: "",
+    usage: "WAL directory, if outside the data directory",
+  },
+  {
+    name: "base",
+    type: "string",
+    fallback: "",
+    usage: "older snapshot of this cluster, for the WAL to continue",
+  },
+  {
+    name: "allow-partial",
+    type: "bool",
+    fallback: "false",
+    usage: "also write a result that is not proven consistent",
+  },
+];
+
+async function run({ args, flags, world }: Invocation): Promise<number> {
+  const isJson = formatOf(textFlag(flags, "write-out")) === "json";
+  const dataDir = textFlag(flags, "data-dir");
+  if (dataDir === "") throw new ToolError(Exit.badArgs, 'required flag(s) "data-dir" not set');
+  const walDir = textFlag(flags, "wal-dir");
+  const base = textFlag(flags, "base");
+  const allowsPartial = flags.flag("allow-partial");
+  const report = await recover(world, { dataDir, walDir, base, output: args[0]!, allowsPartial });
+  const keyFlags = KEY_FLAGS.flatMap(({ name }) =>
+    textFlag(flags, name) === "" ? [] : [`--${name}`, textFlag(flags, name)],
+  );
+  const suffix = world.hashSeed.toString(16).padStart(8, "0");
+  const hasMember = world.disk.existsSync(`${dataDir}/member`);
+  const commands = restoreCommands(report, { dataDir, walDir, keyFlags, suffix, hasMember });
+  world.out(
+    isJson ? `${JSON.stringify({ ...report, commands })}\n` : recoveryText(report, commands),
+  );
+  if (report.verdict === "consistent") return Exit.ok;
+  const next =
+    report.output === null
+      ? ", so no file was written. If you have an older snapshot, " +
+        "give it with --base. To take the result as it is, add --allow-partial."
+      : `. Check the keys in ${report.output} before you rely on them.`;
+  throw new ToolError(Exit.error, `the result is partial${next}`);
+}
+
+/** The command `recover`, which etcdutl does not have. */
+export const RECOVER: Command = {
+  name: "recover",
+  args: "<output file>",
+  summary: "Makes a snapshot from a data directory on which no server starts",
+  argCount: 1,
+  flags: FLAGS,
+  run,
+};

@@ -1,0 +1,166 @@
+// The report of `skeinutl recover`, and the commands that follow it.
+
+import { resolve } from "node:path";
+import { maskControls } from "../../../base/terminal/escape.ts";
+import { quoted } from "../../../base/terminal/shell.ts";
+import type { RecoveryReport } from "../../../offline/recover/report.ts";
+
+/** More revisions than clients can have seen beyond the newest trace. etcd's guide uses it too. */
+const REVISION_BUMP = 1_000_000_000;
+/** Longer lists are complete only in JSON. */
+const SHOWN_MAX = 10;
+const LABEL_COLUMNS = 16;
+
+/** Where the old member was. */
+export interface RestorePlace {
+  readonly dataDir: string;
+  /** Empty for the default. */
+  readonly walDir: string;
+  /** False if the data directory has lost its folder `member`. */
+  readonly hasMember: boolean;
+  /** The flags for encryption keys, with their values. */
+  readonly keyFlags: readonly string[];
+  /** Makes the cluster token and the names of the new directories unique. */
+  readonly suffix: string;
+}
+
+/**
+ * Shell commands that restore the result, and only then move the old files aside. They leave the
+ * data directory itself in place, which may be a mount point or have other files.
+ */
+export function restoreCommands(report: RecoveryReport, place: RestorePlace): string[] {
+  const { output, member } = report;
+  if (output === null) return [];
+  const dataDir = resolve(place.dataDir);
+  const fresh = `${dataDir}.new-${place.suffix}`;
+  const kept = `${dataDir}.damaged-${place.suffix}`;
+  const name = member?.name || "NAME";
+  const urls = member?.peerUrls ?? ["PEER_URL"];
+  const flags = {
+    "--data-dir": fresh,
+    "--name": name,
+    "--initial-cluster": urls.map((url) => `${name}=${url}`).join(),
+    "--initial-advertise-peer-urls": urls.join(),
+    "--initial-cluster-token": `recovered-${place.suffix}`,
+    "--bump-revision": String(REVISION_BUMP + report.newestRevision - report.revision),
+  };
+  const walDir = resolve(place.walDir || `${dataDir}/member/wal`);
+  const commands = [
+    [
+      "skeinutl",
+      "snapshot",
+      "restore",
+      resolve(output),
+      ...Object.entries(flags).flat(),
+      "--mark-compacted",
+      ...place.keyFlags,
+    ],
+    ["mkdir", kept],
+  ];
+  const isWalApart = walDir !== `${dataDir}/member/wal`;
+  if (isWalApart) commands.push(["mv", walDir, `${kept}/wal`]);
+  if (place.hasMember) commands.push(["mv", `${dataDir}/member`, kept]);
+  commands.push(["mv", `${fresh}/member`, dataDir], ["rmdir", fresh]);
+  if (isWalApart) commands.push(["mv", `${dataDir}/member/wal`, walDir]);
+  return commands.map((words) => words.map(quoted).join(" "));
+}
+
+function section(label: string, lines: readonly string[]): string[] {
+  const shown = lines.slice(0, SHOWN_MAX);
+  if (lines.length > SHOWN_MAX)
+    shown.push(`and ${lines.length - SHOWN_MAX} more, which -w json lists`);
+  return shown.map((line, at) => `${(at === 0 ? `${label}:` : "").padEnd(LABEL_COLUMNS)}${line}`);
+}
+
+function missingLines(report: RecoveryReport): string[] {
+  const { unusedEntries, newestRevision, revision, partialRevision, otherHistory } = report;
+  const lines: string[] = [];
+  if (unusedEntries > 0)
+    lines.push(`later log entries that could not be used: at least ${unusedEntries}`);
+  if (newestRevision > revision)
+    lines.push(
+      `the revisions ${revision + 1} to ${newestRevision}, of which the database has traces`,
+    );
+  if (partialRevision !== null)
+    lines.push(
+      `(--allow-partial reaches revision ${partialRevision}, ` +
+        "with long values that cannot be checked)",
+    );
+  if (otherHistory !== null) lines.push(otherHistory);
+  return [...lines, "the last writes before the damage, which can vanish without a trace"];
+}
+
+function peerAdvice({ otherMembers, uncommittedEntries, member }: RecoveryReport): string[] {
+  if (otherMembers.length === 0 && member !== null) return [];
+  const names = otherMembers.map(({ name, peerUrls }) => name || peerUrls.join()).join(", ");
+  const lines = [
+    "",
+    names === ""
+      ? "The cluster may have had other members."
+      : `The cluster had ${member === null ? "these" : "other"} members: ${names}.`,
+    "If they are a healthy majority, do not use this result. Remove this member with",
+    "skeinctl member remove, add it again, and start it with an empty data directory.",
+    "Otherwise stop them for good, run this command on the directory of each, and restore only",
+    "the consistent result with the highest term, and then the highest entry.",
+  ];
+  if (uncommittedEntries > 0)
+    lines.push(
+      `The last ${uncommittedEntries} entries of this result may never have been committed.`,
+    );
+  return lines;
+}
+
+function restoreAdvice(report: RecoveryReport, commands: readonly string[]): string[] {
+  if (report.output === null) return [];
+  const lines = [
+    "",
+    "To keep the old files, and restore this member as a new cluster:",
+    "",
+    ...commands.map((command, at) => `  ${command}${at + 1 < commands.length ? " &&" : ""}`),
+    "",
+  ];
+  if (!report.member?.name)
+    lines.push("First replace the words in capitals with the values of this member's flags.");
+  lines.push("Give the new files to the user that runs the server, and start it as before.");
+  if (report.verdict === "partial" && report.isKubernetes) {
+    lines.push(
+      "Start Kubernetes without kube-controller-manager, and check its objects first.",
+      "Controllers delete what has lost its owner, and may delete volumes.",
+    );
+  }
+  return lines;
+}
+
+/** The report for a person. */
+export function recoveryText(report: RecoveryReport, commands: readonly string[]): string {
+  const { index, term, revision, keys, leases, users, damage, output } = report;
+  const verdict =
+    report.verdict === "consistent"
+      ? `consistent: all evidence agrees on the state after log entry ${index} (term ${term})`
+      : "partial: the store may never have been in this state";
+  const lines = [
+    ...section("Verdict", [verdict]),
+    ...section("Damage", damage.length > 0 ? damage : ["none was found"]),
+    ...section("Recovered", [
+      `revision ${revision}; keys: ${keys}, leases: ${leases}, users: ${users}`,
+      `from ${report.source}`,
+    ]),
+    ...section("Checked", report.verdict === "consistent" ? report.checked : []),
+    ...section("Doubts", report.doubts),
+    ...section(
+      "Lost revisions",
+      report.lostRevisions.map(({ from, to }) => (from === to ? `${from}` : `${from} to ${to}`)),
+    ),
+    ...section("Keys in doubt", report.keysInDoubt),
+    ...section("May be missing", missingLines(report)),
+    ...section(
+      "Written",
+      output === null
+        ? []
+        : [report.isEncrypted ? `${output}, encrypted with the given key` : output],
+    ),
+    ...peerAdvice(report),
+    ...restoreAdvice(report, commands),
+  ];
+  return `${lines.map(maskControls).join("\n")}\n`;
+}

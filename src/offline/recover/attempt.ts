@@ -1,0 +1,269 @@
+// Builds a database from one base, replays the log on it, and runs every check. This is the only
+// place where a result can become consistent: by ending without a doubt. ADR 0092 has the proof.
+
+import { newSpan } from "../../base/span.ts";
+import type { ProgressBar } from "../../base/terminal/progress.ts";
+import { MAINTAIN_BYTES } from "../../state/apply/committer.ts";
+import { OfflineState } from "../../state/apply/offline-state.ts";
+import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
+import { allKeys } from "../../state/mvcc/store/kv-store.ts";
+import { PLAIN_BUCKETS } from "../../storage/backend/backend.ts";
+import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
+import { readBuckets, unlessMalformed } from "../../storage/salvage/bucket-lists.ts";
+import { DatabaseWriter } from "../../storage/salvage/database-writer.ts";
+import type { PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
+import { isAuthEnabled } from "../../storage/schema/auth.ts";
+import { deleteEntry, writeEntry } from "../../storage/schema/entry.ts";
+import { writeLease } from "../../storage/schema/leases.ts";
+import { readSchema } from "../../storage/schema/open-schema.ts";
+import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
+import { storedRange } from "../snapshot-reader.ts";
+import type { World } from "../world.ts";
+import type { Base } from "./base.ts";
+import { CheckedReplay } from "./checked-replay.ts";
+import { changesOfBase, type UncheckedValues } from "./copy-base.ts";
+import type { Evidence } from "./evidence.ts";
+import { Findings } from "./findings.ts";
+import { LastWrites } from "./last-writes.ts";
+import { findLeases, type Leases } from "./leases.ts";
+import { keyAt, LookBack } from "./look-back.ts";
+import {
+  checkLaterChanges,
+  checkLostChanges,
+  checkSurvivors,
+  checkVersions,
+  type Trial,
+} from "./other-pages.ts";
+import type { Contents } from "./report.ts";
+import { salvagedChanges } from "./salvaged-base.ts";
+import { findUsers } from "./users.ts";
+
+/** Stored changes that one step of a compaction handles. */
+const STEP_CHANGES = 10_000;
+/** The page size of the result. bbolt reads it on every machine. */
+const PAGE_BYTES = 4096;
+/** The TTL of a lease whose record is lost: that of Kubernetes' events. */
+const GUESSED_TTL_S = 3600;
+const KUBERNETES_KEYS = { key: Buffer.from("/registry/"), rangeEnd: Buffer.from("/registry0") };
+
+/** The doubt of a result in which all else is proven. */
+export const UNCHECKED_VALUES =
+  "some long values cannot be compared with the log, and may be damaged";
+
+/** What all attempts share. */
+export interface Workplace {
+  readonly world: World;
+  readonly evidence: Evidence;
+  readonly progress: ProgressBar;
+}
+
+/** The outcome of an attempt. */
+export interface Attempt {
+  readonly base: Base;
+  readonly path: string;
+  readonly findings: Findings;
+  /** Null if the attempt was given up. The file is then of no use. */
+  readonly contents: Contents | null;
+  /** If the replay ran into the entries of a start on damaged files: the last entry before them. */
+  readonly forkIndex: number | null;
+  /** The number of its keys and changes that the log or the database has confirmed. */
+  readonly confirmations: number;
+}
+
+interface Written {
+  readonly usersIndex: number;
+  readonly leases: Leases;
+  readonly unchecked: UncheckedValues;
+}
+
+/** Creates the file `path`. @throws DiskError; SchemaError for a version that is not supported. */
+export function attempt(place: Workplace, base: Base, path: string): Attempt {
+  const { world, evidence, progress } = place;
+  const findings = new Findings();
+  const isOver = (): boolean => findings.isRefuted && base.trust !== "salvaged";
+  const failure = { base, path, findings, contents: null, forkIndex: null, confirmations: 0 };
+  const { usersIndex, leases, unchecked } = writeBase(place, base, path, findings);
+  if (isOver()) return failure;
+  const disk = new BlockingDisk(world.disk);
+  const state = new OfflineState({ disk, path }, world.hashSeed);
+  try {
+    const trial = { evidence, base, state, findings };
+    const onApplied = (index: number): void => {
+      progress.show("replaying the log", index - base.index, base.end - base.index);
+      settle(state, disk);
+    };
+    const replay = new CheckedReplay(trial, {
+      clock: world.clock,
+      usersIndex,
+      leases,
+      unchecked,
+      onApplied,
+    });
+    replay.catchUpUsers();
+    const lookBack = new LookBack(state, base, findings);
+    lookBack.run((done, total) => progress.show("comparing keys with the log", done, total));
+    checkVersions(trial);
+    checkLostChanges(trial, lookBack);
+    if (base.trust !== "salvaged") checkLeasesOfKeys(trial);
+    if (isOver()) return failure;
+    replay.run();
+    const { agreedTerm, agreements } = replay.history;
+    const forkIndex = Math.max(base.index, base.run.endOfTerm(agreedTerm));
+    if ((findings.hasTwoHistories || evidence.hasRegressed) && replay.index > forkIndex)
+      return { ...failure, forkIndex };
+    if (!isOver()) checkResult(trial, replay, unchecked);
+    if (isOver()) return failure;
+    findings.checked.push(
+      `${lookBack.confirmedKeys} keys against the entries before the replay`,
+      `${agreements} stored changes against the replay of ${replay.index - base.index} entries`,
+      `leases and users against ${replay.comparedLists} commits`,
+    );
+    const term = base.run.termAt(replay.index) || ((base.list ?? evidence.lists.at(-1))?.term ?? 0);
+    state.committer.advance(replay.index, term);
+    settle(state, disk);
+    state.committer.commit();
+    const contents = contentsOf(state, replay.index, term);
+    return { ...failure, contents, confirmations: lookBack.confirmedKeys + agreements };
+  } finally {
+    disk.settle();
+    if (state.backend.isIdle) state.backend.close();
+  }
+}
+
+function writeBase(
+  { world: { disk }, evidence, progress }: Workplace,
+  base: Base,
+  path: string,
+  findings: Findings,
+): Written {
+  const file = disk.openSync(path, { write: true, create: true, exclusive: true });
+  try {
+    const writer = new DatabaseWriter(disk, file, PAGE_BYTES);
+    const unchecked: UncheckedValues = new Map();
+    const named = new Set<bigint>();
+    const read = base.trust === "salvaged" ? salvagedChanges : changesOfBase;
+    for (const change of read(evidence, base, unchecked, findings)) {
+      progress.show("copying keys", change.main, base.revision);
+      writer.addChange(change);
+      if (change.kv.lease !== 0n) named.add(change.kv.lease);
+    }
+    const { buckets, index: usersIndex } = findUsers(evidence, base, findings);
+    const hasAuth = isAuthEnabled(buckets) || base.run.authRevisions.length > 0;
+    const leases = findLeases(evidence, base, { named, hasAuth }, findings);
+    for (const record of leases.records) writeLease(buckets, record);
+    addMetadata(buckets, evidence, base);
+    writer.finish(PLAIN_BUCKETS.map((name) => [name, buckets.pairs(name)]));
+    return { usersIndex, leases, unchecked };
+  } finally {
+    disk.closeSync(file);
+  }
+}
+
+/**
+ * Adds the versions and the compaction mark. At an anchor a put has succeeded, so no alarm was on.
+ */
+function addMetadata(buckets: PlainBuckets, { lists }: Evidence, base: Base): void {
+  const names =
+    base.list === null ? (["meta", "cluster"] as const) : (["meta", "cluster", "alarm"] as const);
+  for (const list of base.list === null ? lists.toReversed() : [base.list]) {
+    const stored = readBuckets(list, names);
+    if (stored === null || unlessMalformed(() => readSchema(stored)) === null) continue;
+    for (const name of names) buckets.set(name, stored.pairs(name));
+    break;
+  }
+  for (const key of ["consistent_index", "finishedCompactRev", "scheduledCompactRev"])
+    deleteEntry(buckets, { bucket: "meta", key });
+  if (base.compactRevision === 0) return;
+  writeEntry(
+    buckets,
+    { bucket: "meta", key: "scheduledCompactRev" },
+    encodeRevision(base.compactRevision, 0, false),
+  );
+}
+
+/** Does what a member does in the background, which keeps the file and the memory small. */
+function settle({ store, committer }: OfflineState, disk: BlockingDisk): void {
+  disk.settle();
+  while (store.finishedCompactRevision !== store.compactRevision) {
+    store.compactStep(STEP_CHANGES);
+    committer.commit();
+    disk.settle();
+    while (committer.maintain() || store.maintain(MAINTAIN_BYTES));
+  }
+}
+
+/** A key without its lease would never expire, so a partial result gets a lease for it. */
+function checkLeasesOfKeys({ base, state: { store, lessor, backend }, findings }: Trial): void {
+  const cursor = store.newCursor();
+  const stored = newSpan();
+  const lost = new Set<bigint>();
+  for (cursor.open(allKeys(), store.currentRevision); cursor.next();) {
+    if (!cursor.hasLease || !store.readKeyValue(cursor, stored)) continue;
+    const { key, lease } = decodeKeyValue(stored.bytes, stored.start, stored.end);
+    if (lessor.has(lease) || base.trust === "exact") continue;
+    findings.refute("the leases of some keys are lost or were revoked", key);
+    lost.add(lease);
+  }
+  for (const id of lost) {
+    lessor.restore({ id, ttl: GUESSED_TTL_S, remaining: 0 });
+    writeLease(backend, { id, ttl: GUESSED_TTL_S, remaining: 0 });
+  }
+}
+
+function checkResult(trial: Trial, { history }: CheckedReplay, unchecked: UncheckedValues): void {
+  const {
+    evidence,
+    base,
+    state: { store },
+    findings,
+  } = trial;
+  const isSalvaged = base.trust === "salvaged";
+  if (isSalvaged) {
+    findings.doubt(
+      "no tree of the database is proven whole, " +
+        "so keys may be missing, and deleted keys may be back",
+    );
+    checkLeasesOfKeys(trial);
+    new LastWrites(evidence, base.end).compareWith(store, findings);
+  }
+  if (!findings.hasTwoHistories) checkLaterChanges(trial);
+  if (base.trust !== "exact" && store.currentRevision >= evidence.compactRevision)
+    checkSurvivors(trial);
+  // A compaction after the base may have removed changes from its pages. The replay shows that
+  // only if it passes the changes that replaced them.
+  if (base.trust === "linked" && history.anchoredRevision < evidence.compactRevision)
+    findings.doubt(
+      "a compaction has run beyond the part of the log that can be checked, so keys may be missing",
+    );
+  for (const [name, revision] of unchecked) {
+    const key = Buffer.from(name, "latin1");
+    if (keyAt(store, key)?.modRevision === revision)
+      findings.doubt(
+        isSalvaged ? "some keys come from pages that cannot be checked" : UNCHECKED_VALUES,
+        key,
+      );
+  }
+  // A value that may be damaged must not remain in the history either.
+  if (unchecked.size > 0) store.compact(store.currentRevision);
+}
+
+function contentsOf(
+  { store, lessor, authStore }: OfflineState,
+  index: number,
+  term: number,
+): Contents {
+  const revision = store.currentRevision;
+  const cursor = store.newCursor();
+  let keys = 0;
+  for (cursor.open(allKeys(), revision); cursor.next();) keys++;
+  return {
+    index,
+    term,
+    revision,
+    compactRevision: Math.max(0, store.compactRevision),
+    keys,
+    leases: lessor.size,
+    users: authStore.users().length,
+    isKubernetes: storedRange(store, KUBERNETES_KEYS, revision).next().done !== true,
+  };
+}

@@ -1,0 +1,198 @@
+// Everything that the WAL and the database of a directory still tell, read once.
+
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import type { ProgressBar } from "../../base/terminal/progress.ts";
+import { FEDERATION } from "../../proto/features.ts";
+import { isKeySpaceRequest } from "../../proto/log-request.ts";
+import { type Entry, EntryType } from "../../raft/types.ts";
+import {
+  type BucketList,
+  findLists,
+  isDated,
+  readBuckets,
+  unlessMalformed,
+} from "../../storage/salvage/bucket-lists.ts";
+import { type Commit, commitOf } from "../../storage/salvage/commits.ts";
+import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
+import { Stitcher } from "../../storage/salvage/stitch.ts";
+import { Survey } from "../../storage/salvage/survey.ts";
+import { readAuthRevision } from "../../storage/schema/auth.ts";
+import { readSettings } from "../../storage/schema/settings.ts";
+import type { DamagedLog } from "./log.ts";
+import { LongValues } from "./long-values.ts";
+import { type Anchor, fingerprintOf, PutIndex } from "./put-index.ts";
+import { changesAuth, type LoggedRequest, requestOf, writesOf } from "./requests.ts";
+import type { Run } from "./run.ts";
+
+/** The error for a member of a federation, whose log does not alone decide its state. */
+export function federationRefusal(): ToolError {
+  return new ToolError(
+    Exit.error,
+    "this member belongs to a federation, which recover does not support. " +
+      "Promote another cluster of the federation, or restore a backup.",
+  );
+}
+
+/** The auth revision of a list; null if it is lost. */
+export function authRevisionOf(list: BucketList): number | null {
+  const buckets = readBuckets(list, ["auth"]);
+  return buckets && unlessMalformed(() => readAuthRevision(buckets));
+}
+
+/** The facts against which each possible result is checked. */
+export class Evidence {
+  readonly log: DamagedLog;
+  readonly puts: PutIndex;
+  readonly longValues = new LongValues();
+  /** The log's changes of membership. */
+  readonly confChanges: Entry[] = [];
+  readonly survey: Survey;
+  readonly stitcher: Stitcher;
+  /** One for each valid meta page, newest first; null for a commit that is not whole. */
+  readonly commits: readonly (Commit | null)[];
+  /** By ascending index, without those that have gone back in time. */
+  readonly lists: readonly BucketList[];
+  /** True if a later list lacks what an earlier one had, as after a start on a damaged file. */
+  readonly hasRegressed: boolean;
+  /** The highest revision and the highest log index of which there is a trace. */
+  readonly newestRevision: number;
+  readonly newestIndex: number;
+  /** The highest revision at which a compaction is known to have begun; 0 if there was none. */
+  readonly compactRevision: number;
+  /** The lowest revision that is known to come from an entry of the log; else Infinity. */
+  readonly #firstAnchored: number = Infinity;
+
+  /** @throws ToolError for a federation; DiskError */
+  constructor(log: DamagedLog, database: OpenFile, progress: ProgressBar) {
+    this.log = log;
+    this.puts = this.#readRequests(progress);
+    let lastGap = 0;
+    const survey = new Survey(database, {
+      onProgress: (done, total) => progress.show("searching the database", done, total),
+      isImitation: (page) => log.imitations.has(page),
+      onLeaf: (changes) => {
+        this.longValues.noteLeaf(changes.at(-1)!);
+        for (const [at, { main, isTombstone, kv }] of changes.entries()) {
+          if (!isTombstone) this.puts.noteStored(kv);
+          if (at > 0 && main > changes[at - 1]!.main + 1) lastGap = Math.max(lastGap, main - 1);
+        }
+      },
+    });
+    this.survey = survey;
+    this.stitcher = new Stitcher(survey);
+    this.commits = survey.pages.metas.map((meta) => commitOf(survey, this.stitcher, meta));
+    const found = this.#listsOfThisCluster();
+    this.lists = withoutRegressions(found);
+    this.hasRegressed = this.lists.length < found.length;
+    const newest = this.lists.at(-1);
+    if (newest !== undefined) refuseFederation(newest);
+    this.compactRevision = Math.max(lastGap, newest?.compactRevision ?? 0);
+    this.newestRevision = [...survey.leaves, ...survey.branches].reduce(
+      (max, { last }) => Math.max(max, last.main),
+      this.compactRevision,
+    );
+    this.newestIndex = log.runs.reduce(
+      (max, { last }) => Math.max(max, last),
+      Math.max(log.commitIndex, found.at(-1)?.index ?? 0),
+    );
+    for (const { revision } of this.puts.anchors()) {
+      this.#firstAnchored = Math.min(this.#firstAnchored, revision);
+    }
+  }
+
+  /**
+   * About the revision at which the log begins, if the store had `revision` at `index`. Without a
+   * log, nothing shows how far back writes may have been lost, and the last compaction stands in.
+   */
+  firstLoggedRevision({ index, revision }: Anchor): number {
+    const [run] = this.log.runs;
+    if (run === undefined) return this.compactRevision + 1;
+    // An entry makes at most one revision.
+    const lowest = revision - (index - run.first);
+    return this.#firstAnchored === Infinity ? lowest : Math.max(lowest, this.#firstAnchored);
+  }
+
+  /** The free pages of a restored file have lists with the indexes of the former cluster. */
+  #listsOfThisCluster(): BucketList[] {
+    const lists = findLists(this.survey).filter(({ index }) => index > 0);
+    if (!this.log.isRestored) return lists;
+    const { metas } = this.survey.pages;
+    const last = lists.find(({ id }) => id === metas[0]?.rootPage);
+    return lists.filter(
+      (list) =>
+        list === last ||
+        (list.id === metas[1]?.rootPage && list.index <= (last?.index ?? Infinity)),
+    );
+  }
+
+  #readRequests(progress: ProgressBar): PutIndex {
+    const fingerprints: number[] = [];
+    const indexes: number[] = [];
+    for (const run of this.log.runs) {
+      for (let index = run.first; index <= run.last; index++) {
+        progress.show("reading requests", index - run.first, run.length);
+        const entry = run.entry(index);
+        if (entry.type === EntryType.confChange && run.isAuthentic)
+          this.confChanges.push(copyOf(entry));
+        const logged = requestOf(entry);
+        if (logged === null) continue;
+        noteRequest(run, entry, logged);
+        const { puts, deletes } = writesOf(logged.request);
+        if (puts.length + deletes.length > 0) run.lastWrite = index;
+        for (const { put } of puts) {
+          if (put.ignoreValue) continue;
+          fingerprints.push(fingerprintOf(put));
+          indexes.push(index);
+        }
+      }
+    }
+    return new PutIndex(fingerprints, indexes);
+  }
+}
+
+/** A copy that does not keep the buffer of the read alive. */
+function copyOf(entry: Entry): Entry {
+  return { ...entry, data: new Uint8Array(entry.data) };
+}
+
+function noteRequest(run: Run, entry: Entry, { index, header, request }: LoggedRequest): void {
+  if (isKeySpaceRequest(request) && run.isAuthentic) throw federationRefusal();
+
+  if (header.authRevision > (run.authRevisions.at(-1)?.revision ?? 0))
+    run.authRevisions.push({ index, revision: header.authRevision });
+  if (request.case === "leaseGrant" || request.case === "leaseRevoke") {
+    const ttl = request.case === "leaseGrant" ? request.value.ttl : null;
+    run.leaseEvents.push({ index, id: request.value.id, ttl, username: header.username });
+    run.lastWrite = index;
+    return;
+  }
+  // Health checks list the alarms through the log, with the action 0.
+  const changesAlarms = request.case === "alarm" && request.value.action !== 0;
+  if (!changesAlarms && request.case !== "compaction" && !changesAuth(request)) return;
+  run.events.push(requestOf(copyOf(entry))!);
+  run.lastWrite = index;
+}
+
+/** In one history, the compaction mark and the auth revision never fall, and members remain. */
+function withoutRegressions(lists: readonly BucketList[]): BucketList[] {
+  const kept: BucketList[] = [];
+  let authRevision = 0;
+  let hadMembers = false;
+  for (const list of lists) {
+    const before = kept.findLast(({ index }) => index < list.index);
+    const revision: number = (isDated(list, "auth") ? authRevisionOf(list) : null) ?? authRevision;
+    const members = readBuckets(list, ["members"])?.pairs("members").length;
+    if (list.compactRevision < (before?.compactRevision ?? 0)) continue;
+    if (revision < authRevision || (hadMembers && members === 0)) continue;
+    authRevision = revision;
+    hadMembers ||= (members ?? 0) > 0;
+    kept.push(list);
+  }
+  return kept;
+}
+
+function refuseFederation(list: BucketList): void {
+  const buckets = readBuckets(list, ["members"]);
+  const settings = buckets && unlessMalformed(() => readSettings(buckets));
+  if (settings?.features.includes(FEDERATION) === true) throw federationRefusal();
+}

@@ -1,0 +1,155 @@
+// Opens the files that a recovery reads. Nothing here opens one for writing.
+
+import { existsSync, realpathSync } from "node:fs";
+import { dirname, resolve } from "node:path";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import { commitOf } from "../../storage/salvage/commits.ts";
+import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
+import { Stitcher } from "../../storage/salvage/stitch.ts";
+import { Survey } from "../../storage/salvage/survey.ts";
+import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
+import { listSegments } from "../../storage/wal/segments.ts";
+import { type MemberDirs, shardsDirOf } from "../../storage/member-dirs.ts";
+import { checkWithProgress } from "../check.ts";
+import { lockFile, matchesKeys } from "../open-database.ts";
+import { openSource } from "../source/open-source.ts";
+import type { World } from "../world.ts";
+import type { Workplace } from "./attempt.ts";
+import type { Base } from "./base.ts";
+import { commitBase } from "./bases.ts";
+import { membersIn } from "./describe.ts";
+import type { Segment } from "./log.ts";
+
+/** Another reader holds the lock only for a moment, and a server holds it for good. */
+const LOCK_TIMEOUT_MS = 1000;
+
+function refusal(text: string): ToolError {
+  return new ToolError(Exit.error, text);
+}
+
+function realPath(path: string): string {
+  return existsSync(path) ? realpathSync(path) : resolve(path);
+}
+
+/** @throws ToolError if the directories or the output are not suitable. */
+export function checkPaths({ disk }: World, { dataDir, walDir }: MemberDirs, output: string): void {
+  // Unlike `existsSync`, this tells a missing directory from one that this user may not read.
+  if (disk.listSync(dataDir).includes("member")) disk.listSync(`${dataDir}/member`);
+  if (disk.existsSync(shardsDirOf({ dataDir })))
+    throw refusal(
+      `${dataDir} belongs to a sharded cluster, which recover does not support. ` +
+        "Use skeinutl shard export, or restore a backup.",
+    );
+  if (!disk.existsSync(`${dataDir}/member/snap`) && listSegments(disk, walDir).length === 0)
+    throw refusal(
+      `${dataDir} is not a data directory. Give the directory that has the folder member in it.`,
+    );
+  if (disk.existsSync(output))
+    throw refusal(`${output} exists already. Give the name of a new file.`);
+  const parent = dirname(output);
+  if (!disk.existsSync(parent))
+    throw refusal(`the directory ${parent} does not exist. Create it, or give another output.`);
+  const outer = [dataDir, walDir].find((dir) =>
+    `${realPath(parent)}/`.startsWith(`${realPath(dir)}/`),
+  );
+  if (outer !== undefined)
+    throw refusal(
+      `${output} is inside ${outer}, which must stay as it is. Give a file in another directory.`,
+    );
+}
+
+/** Opens and locks the database; null if it is missing. @throws ToolError if a server uses it. */
+export async function openDatabase(
+  world: World,
+  dataDir: string,
+  files: DisposableStack,
+): Promise<OpenFile | null> {
+  const { disk } = world;
+  const dir = `${dataDir}/member/snap`;
+  const path = `${dir}/db`;
+  if (!disk.existsSync(dir) || !disk.listSync(dir).includes("db")) return null;
+  matchesKeys(world, path);
+  try {
+    const file = await lockFile(world, { path, timeoutMs: LOCK_TIMEOUT_MS });
+    files.defer(() => disk.closeSync(file));
+    return { disk, file, path };
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    throw refusal(
+      `${dataDir} is in use by a server or another tool. ` +
+        "Stop the server and its restarts, and try again.",
+    );
+  }
+}
+
+/** @throws EncryptionError, DiskError */
+export function openSegments(world: World, walDir: string, files: DisposableStack): Segment[] {
+  return listSegments(world.disk, walDir).map(({ name }) =>
+    openFile(world, `${walDir}/${name}`, files),
+  );
+}
+
+function openFile(world: World, path: string, files: DisposableStack): OpenFile {
+  const { disk } = world;
+  matchesKeys(world, path);
+  return { disk, path, file: files.adopt(disk.openSync(path, {}), (file) => disk.closeSync(file)) };
+}
+
+/** The base in a file of its own, or what is wrong with that file. */
+function baseIn({ world, evidence, progress }: Workplace, source: OpenFile): Base | string {
+  progress.end();
+  const { problems, digest } = checkWithProgress(world, source.file, source.path);
+  if (problems[0] !== undefined) return problems[0];
+  const survey = new Survey(source, {
+    onProgress: (done, total) => progress.show("reading a snapshot", done, total),
+  });
+  const commit = commitOf(survey, new Stitcher(survey), survey.pages.metas[0]!);
+  if (commit === null) return "its pages do not fit together";
+  return commitBase(evidence, survey, commit, {
+    source: source.path,
+    trust: digest === "right" ? "exact" : "intact",
+  });
+}
+
+/** The databases that a leader has sent, and that the member had not put in place yet. */
+export function receivedBases(place: Workplace, dataDir: string, files: DisposableStack): Base[] {
+  const { disk } = place.world;
+  const dir = `${dataDir}/member/snap`;
+  const names = disk.existsSync(dir) ? disk.listSync(dir) : [];
+  return names
+    .filter((name) => parseSnapDatabaseName(name) !== null)
+    .map((name) => baseIn(place, openFile(place.world, `${dir}/${name}`, files)))
+    .filter((base) => typeof base !== "string")
+    .reverse();
+}
+
+/**
+ * The snapshot of `--base`. @throws ToolError if it is damaged, or if the log cannot continue it.
+ */
+export async function givenBase(
+  place: Workplace,
+  path: string,
+  files: DisposableStack,
+): Promise<Base> {
+  const {
+    world,
+    evidence: { log },
+  } = place;
+  matchesKeys(world, path);
+  const { file } = files.use(await openSource(world, { path }));
+  const base = baseIn(place, { disk: world.disk, file, path });
+  const remedy = "Give another --base, or none.";
+  if (typeof base === "string")
+    throw refusal(
+      `${path} is damaged, or is not a snapshot: ${base.replace(/\.$/u, "")}. ${remedy}`,
+    );
+  if (log.memberId !== null && !membersIn(base.list!).some(({ id }) => id === log.memberId))
+    throw refusal(`${path} is from another cluster, or from before this member joined. ${remedy}`);
+  if (base.run.length === 0)
+    throw refusal(
+      `${path} ends with entry ${base.index} of term ` +
+        `${base.list!.term}, which the WAL does not have. ` +
+        `${remedy} To use the snapshot alone, run skeinutl snapshot restore.`,
+    );
+  return base;
+}

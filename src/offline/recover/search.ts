@@ -1,0 +1,172 @@
+// Tries the bases, and keeps the consistent result that leads furthest.
+
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import { isDated } from "../../storage/salvage/bucket-lists.ts";
+import type { Commit } from "../../storage/salvage/commits.ts";
+import { type Attempt, attempt, UNCHECKED_VALUES, type Workplace } from "./attempt.ts";
+import type { Base } from "./base.ts";
+import { alignedBase, commitBase, emptyBase, intactCommit, linkedBases } from "./bases.ts";
+import type { Contents } from "./report.ts";
+import type { Run } from "./run.ts";
+import { salvagedBase } from "./salvaged-base.ts";
+import { AUTH_BUCKETS } from "./users.ts";
+
+/** A run with this share of the longest one's entries is not just a remnant of the lost seconds. */
+const LONG_RUN_SHARE = 0.25;
+
+/** An attempt that has left a database. */
+export type Result = Attempt & { readonly contents: Contents };
+
+/** Owns the files of the attempts, in a directory that its caller removes. */
+export class BaseSearch {
+  consistent: Result | null = null;
+  /** The furthest result that lacks a proof, but that nothing contradicts. */
+  unproven: Result | null = null;
+  /** The last entry before a start on damaged files, if one was found. */
+  forkIndex = Infinity;
+  /** The reasons for which the first base failed. */
+  firstDoubts: readonly string[] = [];
+  readonly #place: Workplace;
+  readonly #dir: string;
+  #attempts = 0;
+
+  constructor(place: Workplace, dir: string) {
+    this.#place = place;
+    this.#dir = dir;
+  }
+
+  /** The result that is further than `consistent`, and has only values in doubt; or null. */
+  get further(): Result | null {
+    const { unproven, consistent } = this;
+    if (
+      unproven === null ||
+      consistent === null ||
+      unproven.contents.revision <= consistent.contents.revision
+    )
+      return null;
+    return [...unproven.findings.doubts].every((doubt) => doubt === UNCHECKED_VALUES)
+      ? unproven
+      : null;
+  }
+
+  /** Tries the snapshot that the user gave. @throws ToolError unless it is of this history. */
+  tryGiven(base: Base): void {
+    const { findings, confirmations } = this.#attempt(base);
+    const isUntested = confirmations === 0 && (base.tree !== null || base.run.first !== 1);
+    if (!findings.isRefuted && !isUntested) return;
+    const reason = findings.isRefuted ? [...findings.doubts][0] : "none of its keys is in the log";
+    throw new ToolError(
+      Exit.error,
+      `${base.source} does not fit the history of this directory: ` +
+        `${reason}. Give another --base, or none.`,
+    );
+  }
+
+  /** Tries what the directory has. `received`: the snapshots that a leader has sent. */
+  tryDirectory(received: readonly Base[]): void {
+    const { evidence } = this.#place;
+    const runs = evidence.log.runs.filter(({ isAuthentic }) => isAuthentic);
+    const longest = runs.reduce((max, { length }) => Math.max(max, length), 0);
+    const intact = intactCommit(evidence);
+    // The bases that compare most with the log come first, since they find a second history.
+    let isIntactRefuted = !this.#isPossible(emptyBase(evidence), intact);
+    for (const run of runs) {
+      const isLong =
+        run.length === longest ||
+        (evidence.log.runs.length <= 2 && run.length >= longest * LONG_RUN_SHARE);
+      if (intact !== null && !isIntactRefuted && (isLong || this.#mayCrossHoles(intact)))
+        isIntactRefuted = !this.#tryAligned(run, intact);
+      if (isLong) this.#tryLinked(run);
+    }
+    for (const commit of evidence.commits) {
+      if (commit?.isVerified === true)
+        this.#try(
+          commitBase(evidence, evidence.survey, commit, {
+            source: "a commit of the database that matches its checksums",
+            trust: "exact",
+          }),
+        );
+    }
+    for (const base of received) this.#try(base);
+    if (intact === null || isIntactRefuted) return;
+    const base = commitBase(evidence, evidence.survey, intact, {
+      source: "the last commit of the database",
+      trust: "intact",
+    });
+    // Only the commit itself tells its index. That is believed if the log shows one fault at most.
+    const faults = evidence.log.runs.length - 1 + Number(base.run.length === 0);
+    if (faults <= 1) this.#try(base);
+  }
+
+  /** The best result that is not consistent. */
+  partial(): Result {
+    if (this.unproven !== null) return this.unproven;
+    const base = salvagedBase(this.#place.evidence);
+    const found = this.#attempt(base);
+    return { ...found, contents: found.contents! };
+  }
+
+  /** An entry in a hole may have changed a bucket whose page is outdated. */
+  #mayCrossHoles({ list }: Commit): boolean {
+    return (
+      this.#place.evidence.log.runs.length <= 2 ||
+      [...AUTH_BUCKETS, "lease" as const].every((name) => isDated(list, name))
+    );
+  }
+
+  /** Returns what `#isPossible` does. */
+  #tryAligned(run: Run, commit: Commit): boolean {
+    const { evidence } = this.#place;
+    const first = alignedBase(evidence, run, commit, "first");
+    if (this.#isPossible(first, commit)) return true;
+    // A long replay can fail by a wrong assumption. A short one would not find a second history,
+    // which needs a restart.
+    if (this.consistent?.base.run === run || run.termAt(first!.index + 1) !== run.termAt(run.last))
+      return false;
+    return this.#isPossible(alignedBase(evidence, run, commit, "last"), commit);
+  }
+
+  #tryLinked(run: Run): void {
+    if (this.consistent?.base.run === run) return;
+    for (const base of linkedBases(this.#place.evidence, run)) {
+      const found = this.#try(base);
+      if (found === null || found.findings.doubts.size === 0) return;
+    }
+  }
+
+  /**
+   * Tries a base. Returns false if its replay shows that the commit is not as intact as it looks.
+   */
+  #isPossible(base: Base | null, commit: Commit | null): boolean {
+    const found = base && this.#try(base);
+    if (found === null || commit === null) return true;
+    if (found.contents === null) return found.base.trust === "exact";
+    const entries = commit.list.index - found.contents.index;
+    const revisions = commit.revision - found.contents.revision;
+    return (
+      found.findings.damage.size === 0 && entries >= 0 && revisions >= 0 && revisions <= entries
+    );
+  }
+
+  /** Returns null if the base cannot lead further than the result so far. */
+  #try(base: Base): Attempt | null {
+    const end = Math.min(base.end, this.forkIndex);
+    if (base.index > end || end <= (this.consistent?.contents.index ?? -1)) return null;
+    return this.#attempt({ ...base, end });
+  }
+
+  #attempt(base: Base): Attempt {
+    const { disk } = this.#place.world;
+    const found = attempt(this.#place, base, `${this.#dir}/${this.#attempts++}.db`);
+    const { contents, findings, forkIndex } = found;
+    if (this.firstDoubts.length === 0) this.firstDoubts = [...findings.doubts];
+    const kind = findings.doubts.size === 0 ? "consistent" : "unproven";
+    const isBetter = contents !== null && contents.index > (this[kind]?.contents.index ?? -1);
+    const dropped = isBetter ? this[kind] : found;
+    if (dropped !== null) disk.unlinkSync(dropped.path);
+    if (isBetter) this[kind] = { ...found, contents };
+    if (forkIndex === null) return found;
+    this.forkIndex = forkIndex;
+    return this.#attempt({ ...base, end: forkIndex });
+  }
+}

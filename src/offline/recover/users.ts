@@ -1,0 +1,169 @@
+// Finds users and roles whose place in the log is known. Their changes cannot be undone, so they
+// may be from a later index than the keys of the base.
+
+import { encodeRoleToBytes } from "../../proto/gen/authpb.ts";
+import { applyAuth, isAuthRequest, isPlainText } from "../../state/apply/auth-entries.ts";
+import { AuthStore } from "../../state/auth/auth-store.ts";
+import type { BackendReader } from "../../storage/backend/backend.ts";
+import {
+  allLeaves,
+  type BucketList,
+  isDated,
+  readBuckets,
+  unlessMalformed,
+} from "../../storage/salvage/bucket-lists.ts";
+import { byteText, PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
+import {
+  checkAuthBuckets,
+  isAuthEnabled,
+  readAuthRevision,
+  readNames,
+  readRole,
+  readUser,
+} from "../../storage/schema/auth.ts";
+import { readMembers } from "../../storage/schema/members.ts";
+import { readSettings } from "../../storage/schema/settings.ts";
+import { type Base, isWithin } from "./base.ts";
+import { authRevisionOf, type Evidence } from "./evidence.ts";
+import type { Findings } from "./findings.ts";
+import { changesAuth } from "./requests.ts";
+
+/** The buckets of users and roles. */
+export const AUTH_BUCKETS = ["auth", "authRoles", "authUsers"] as const;
+/** The auth revision of a store that never had a user or a role. */
+const UNUSED = 1;
+
+/** The auth buckets, and `members`, which has Skein's delete denials. */
+export interface Users {
+  readonly buckets: PlainBuckets;
+  /** They include the effects of the entries up to this one, and of no later one. */
+  readonly index: number;
+}
+
+/** A text that is equal for equal users and roles. @throws SchemaError */
+export function usersText(reader: BackendReader): string {
+  const users = readNames(reader, "authUsers").map((name) => {
+    const { password, roles } = readUser(reader, name)!;
+    return [name, byteText(password), roles];
+  });
+  const roles = readNames(reader, "authRoles").map((name) => {
+    const role = readRole(reader, name)!;
+    return [
+      name,
+      role.keyPermission
+        .map((each) => byteText(encodeRoleToBytes({ ...role, keyPermission: [each] })))
+        .sort(),
+    ];
+  });
+  return JSON.stringify([isAuthEnabled(reader), users, roles]);
+}
+
+/** The buckets of `Users` in a list; null if they are lost or malformed. */
+export function usersOf(list: BucketList): PlainBuckets | null {
+  const buckets = readBuckets(list, [...AUTH_BUCKETS, "members"]);
+  if (buckets === null) return null;
+  return unlessMalformed(() => {
+    checkAuthBuckets(buckets);
+    readSettings(buckets);
+    readMembers(buckets);
+    return buckets;
+  });
+}
+
+/** True if a list of a commit leads to a page of these buckets that fails its checksum. */
+export function failsChecksum({ pages, roots, id }: BucketList, names: readonly string[]): boolean {
+  if (!pages.metas.some(({ rootPage }) => rootPage === id)) return false;
+  return names.some((name) =>
+    allLeaves(pages, roots.get(name))?.some((leaf) => pages.read(leaf.id) === null),
+  );
+}
+
+/** The oldest users that are proven, or else the newest that can be read, with a doubt. */
+export function findUsers(evidence: Evidence, base: Base, findings: Findings): Users {
+  if (base.trust === "exact" && base.list === null)
+    return { buckets: new PlainBuckets(), index: 0 };
+  const lists = base.list === null ? evidence.lists : [base.list];
+  let unproven: PlainBuckets | null = null;
+  let unprovenIndex = 0;
+  for (const list of lists) {
+    const buckets = usersOf(list);
+    if (buckets === null) continue;
+    const upTo = Math.min(list.index, base.end);
+    const lastChange = base.run.events.findLast(
+      ({ index, request }) => index <= upTo && changesAuth(request),
+    );
+    unproven = buckets;
+    unprovenIndex = upTo;
+    if (base.trust === "exact" || isProven(evidence, base, list, buckets))
+      return { buckets, index: lastChange?.index ?? 0 };
+  }
+  findings.doubt(
+    unproven === null
+      ? "the users and roles are lost, so authentication may be off"
+      : "the users and roles may be from another moment than the keys",
+  );
+  // Users from a later time would refuse the requests of the log, so the replay must not ask them.
+
+  return { buckets: unproven ?? new PlainBuckets(), index: unprovenIndex };
+}
+
+function isProven(
+  evidence: Evidence,
+  base: Base,
+  list: BucketList,
+  buckets: PlainBuckets,
+): boolean {
+  if (list.index < base.run.first - 1 || failsChecksum(list, AUTH_BUCKETS)) return false;
+  const revision = readAuthRevision(buckets);
+  const isLast = base.trust === "intact" && list.index === evidence.lists.at(-1)?.index;
+  const mayBeLater = !isWithin(list, base) || (!isDated(list, "auth") && !isLast);
+  if (mayBeLater && !wasReached(evidence, base, list, buckets)) return false;
+  if (AUTH_BUCKETS.every((name) => isDated(list, name))) return true;
+  // One change frees the page of a bucket, and only a second one can write another version there.
+  const isOverwritten = evidence.lists.some((later) => (authRevisionOf(later) ?? 0) > revision + 1);
+  if (isOverwritten) return false;
+  return includesLog(base, list);
+}
+
+/** True if the store had these users no later than the list's index and the end of the log. */
+function wasReached(
+  { lists, log }: Evidence,
+  base: Base,
+  list: BucketList,
+  buckets: PlainBuckets,
+): boolean {
+  const revision = readAuthRevision(buckets);
+  if (revision === UNUSED) return true;
+  const upTo = Math.min(list.index - 1, base.end);
+  if (
+    log.runs.some((run) =>
+      run.authRevisions.some((seen) => seen.revision === revision && seen.index <= upTo),
+    )
+  )
+    return true;
+  // Turning authentication on does not raise the revision.
+  return lists.some(
+    (older) =>
+      older.index <= upTo &&
+      isDated(older, "auth") &&
+      authRevisionOf(older) === revision &&
+      isEnabledIn(older) === isAuthEnabled(buckets),
+  );
+}
+
+function isEnabledIn(list: BucketList): boolean | null {
+  return unlessMalformed(() => isAuthEnabled(readBuckets(list, ["auth"])!));
+}
+
+/** False if a page is an older version: applying the log's changes once more then has an effect. */
+function includesLog({ run, end }: Base, list: BucketList): boolean {
+  const buckets = usersOf(list)!;
+  const before = usersText(buckets);
+  const store = new AuthStore(buckets);
+  for (const { index, header, request } of run.events) {
+    if (index > Math.min(list.index, end) || !isAuthRequest(request)) continue;
+    if ("hashedPassword" in request.value && isPlainText(request.value)) continue;
+    if (store.account(header.username)?.isRoot !== false) applyAuth(store, index, request);
+  }
+  return usersText(buckets) === before;
+}
