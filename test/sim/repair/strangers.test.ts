@@ -18,7 +18,6 @@ function addAndOutlast(cluster: RepairCluster, host: RepairHost, name: string): 
   assert.ok(world.call(host.machine, "Cluster/MemberAdd", addition).ok);
   cluster.run(WATCHED_MS);
   host.crash("kill");
-  host.flags = {};
   host.start();
   cluster.run(3000);
   assert.equal(host.exit, null);
@@ -53,6 +52,8 @@ test("a forced member outlasts the answer of its former cluster, which has remov
   const accidents = new Accidents(cluster);
   accidents.found(false);
   accidents.strike(forced, "force", 0);
+  // Another forced start would clear the mark that stops the member.
+  forced.flags = {};
   cluster.run(7000);
   const removal = pb.encodeMemberRemoveRequestToBytes({ id: forced.id });
   assert.ok(cluster.world.call(former.machine, "Cluster/MemberRemove", removal).ok);
