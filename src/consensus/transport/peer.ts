@@ -218,6 +218,11 @@ export class Peer {
     this.#message?.body.end();
   }
 
+  /** True while a Raft snapshot is on its way to the peer. */
+  get isSendingSnapshot(): boolean {
+    return this.#snapshot !== null;
+  }
+
   /** Aborts the snapshot transfer in flight, if any. */
   stopSnapshot(): void {
     this.#snapshot?.stop();

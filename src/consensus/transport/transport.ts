@@ -185,6 +185,11 @@ export class Transport {
     return this.#peers.get(id)?.activeSinceMs ?? null;
   }
 
+  /** True while a Raft snapshot is on its way to member `id`. */
+  isSendingSnapshot(id: bigint): boolean {
+    return this.#peers.get(id)?.isSendingSnapshot === true;
+  }
+
   /** See `Peer.failure`; empty for an unknown `id`. */
   failureOf(id: bigint): string {
     return this.#peers.get(id)?.failure ?? "";

@@ -27,6 +27,7 @@ import {
 import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
 import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { type MemberStatuses, STATUS_PATH } from "../../service/cluster/member-statuses.ts";
+import { PADDED_PROBE_TARGET, PADDING_BYTES } from "../../service/cluster/round-trip.ts";
 import { TRANSFEREE_PATH, type TransfereeCheck } from "../../service/cluster/transferee-check.ts";
 import { FEATURES_PATH, ownReport } from "../../service/settings/member-reports.ts";
 import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
@@ -94,12 +95,13 @@ export class PeerRoutes {
     return { onBody: () => {}, onEnd: () => route(exchange) };
   }
 
-  #probing({ reply }: Exchange): void {
+  #probing({ request, reply }: Exchange): void {
+    const padding = request.target === PADDED_PROBE_TARGET ? " ".repeat(PADDING_BYTES) : "";
     const now = utcText(this.#options.clock.wallMs());
     reply({
       status: 200,
       headers: [["Content-Type", "application/json"]],
-      body: `{"OK":true,"Now":"${now}"}\n`,
+      body: `{"OK":true,"Now":"${now}"}${padding}\n`,
     });
   }
 

@@ -23,6 +23,7 @@ export interface ControlOptions {
   readonly timeoutMs: number;
   readonly leaderPriorityOf: (id: bigint) => number;
   readonly recentDelayMs: () => number | null;
+  readonly isBackingOff: () => boolean;
   /** Called before each transfer of leadership to member `to`. */
   readonly onTransfer: (to: bigint) => void;
 }
@@ -52,6 +53,7 @@ export function newControl(options: ControlOptions): ClusterControl {
     },
     leaderPriorityOf: options.leaderPriorityOf,
     recentDelayMs: options.recentDelayMs,
+    isBackingOff: options.isBackingOff,
     activeSinceMs: (id) => transport.activeSinceMs(id),
     promoteRemotely: (id, token, done) => promoteRemotely(options, id, token, done),
   };

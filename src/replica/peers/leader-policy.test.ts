@@ -43,6 +43,7 @@ function newLeader(delayMs: number, others: readonly Other[]) {
     membership: { list: () => members as ClusterMember[] },
     transport: {
       leaderPriorityOf: (id) => otherOf(id).priority ?? 0,
+      isSendingSnapshot: () => false,
       activeSinceMs: (id) => (otherOf(id).is === "down" ? null : 0),
     },
     group: () => ({
@@ -50,6 +51,7 @@ function newLeader(delayMs: number, others: readonly Other[]) {
       term: 1,
       isLeader: true,
       commitIndex: 9,
+      lastIndex: 9,
       diskLag,
       matchOf: (id) => (otherOf(id).is === "behind" ? 8 : 9),
       transferLeadership: (to) => void transfers.push(to),

@@ -1,5 +1,5 @@
-// Decides when a leader hands over by itself: for its health, or for `--leader-priority`.
-// docs/decisions/0082-a-slow-leader-gives-way.md has the reasons.
+// Decides when a leader hands over by itself: for its health, its reach, or `--leader-priority`.
+// ADRs 0072, 0082 and 0094 have the reasons.
 
 import { IdMap } from "../../base/id-map.ts";
 import type { DiskLag } from "../../consensus/group/disk-lag.ts";
@@ -9,6 +9,8 @@ import type { Transport } from "../../consensus/transport/transport.ts";
 import type { LogFields } from "../../platform/logger.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { Platform } from "../../platform/platform.ts";
+import { isTransfer } from "../../raft/core/election.ts";
+import { type Message, MessageType } from "../../raft/message.ts";
 import type { PeerPoll } from "../../service/cluster/peer-poll.ts";
 import {
   readDelayMs,
@@ -19,6 +21,7 @@ import {
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
 import { type Delay, DelayMeter } from "./delay-meter.ts";
+import { type BetterLeader, Reach } from "./reach.ts";
 import { TransferBackoff } from "./transfer-backoff.ts";
 
 /** A transfer for priority needs this many passed checks in a row, one election timeout apart. */
@@ -40,12 +43,15 @@ const MUCH_SLOWER = 4;
  * leader may pause during each round trip of a new TLS connection.
  */
 const CHECK_TIMEOUTS = { healthy: 2, slow: 5 };
+/** Raft gives a transfer up after one election timeout, and the election needs some time too. */
+const TRANSFER_TIMEOUTS = 2;
 
 /** The log line for each reason of a transfer. The reason is also the label of the metric. */
 const ANNOUNCEMENTS = {
   pauses: ["warn", "transferring leadership because this member keeps pausing"],
   "slow-disk": ["warn", "transferring leadership because this member's disk is slow"],
   "stuck-disk": ["warn", "transferring leadership because this member's disk is stuck"],
+  reach: ["warn", "transferring leadership because the link to a voter is broken"],
   priority: ["info", "transferring leadership to a member of higher priority"],
   request: ["info", "transferring leadership on request"],
 } as const;
@@ -70,10 +76,10 @@ export interface LeaderPolicyOptions {
   >;
   readonly memberId: bigint;
   readonly membership: Pick<Membership, "list">;
-  readonly transport: Pick<Transport, "leaderPriorityOf" | "activeSinceMs">;
+  readonly transport: Pick<Transport, "leaderPriorityOf" | "activeSinceMs" | "isSendingSnapshot">;
   readonly group: () => Pick<
     Group,
-    "leader" | "term" | "isLeader" | "commitIndex" | "matchOf" | "transferLeadership"
+    "leader" | "term" | "isLeader" | "commitIndex" | "lastIndex" | "matchOf" | "transferLeadership"
   > & { readonly diskLag: Pick<DiskLag, "waitTicks" | "successors"> };
   readonly check: () => Pick<
     TransfereeCheck,
@@ -83,9 +89,9 @@ export interface LeaderPolicyOptions {
 }
 
 /**
- * Transfers the leadership away from a stuck or slow leader, and else to a voter of higher
- * priority. A Skein leader decides for all members. Under an etcd leader, a member with a positive
- * priority decides for itself.
+ * Transfers the leadership away from a leader that is stuck, is slow or has a broken link, and else
+ * to a voter of higher priority. A Skein leader decides for all members. Under an etcd leader, a
+ * member with a positive priority decides for itself.
  *
  * Invariant: the policy never delays an election or changes a vote, so any member leads if it must.
  */
@@ -106,6 +112,12 @@ export class LeaderPolicy {
   #earlierCommitIndex = 0;
   /** The transfer that has been requested and has not succeeded yet. */
   #transfer: { readonly to: bigint; readonly reason: Reason; readonly endMs: number } | null = null;
+  /** The term and the time limit of this member's last transfer, if that was on request. */
+  #request: { readonly term: number; readonly endMs: number } | null = null;
+  /** The last term whose election was caused by a transfer. */
+  #handedOverTerm = 0;
+  /** Null unless this member leads. */
+  #reach: Reach | null = null;
 
   constructor(options: LeaderPolicyOptions) {
     this.#options = options;
@@ -129,14 +141,31 @@ export class LeaderPolicy {
     return id === memberId ? config.leaderPriority : (transport.leaderPriorityOf(id) ?? 0);
   }
 
+  /** True during the pause that follows a failure of this member as the leader. */
+  get isBackingOff(): boolean {
+    return this.#backoff.remainingMs(this.#options.memberId, this.#nowMs) > 0;
+  }
+
+  /** Call for each message of another member, before the Raft core gets it. */
+  heard(message: Message): void {
+    const { type, from, term } = message;
+    if (type === MessageType.heartbeatResp) this.#reach?.heard(from);
+    // Raft names the transferee as the sender of this message.
+    if (type === MessageType.transferLeader) this.requested(from);
+    if (type === MessageType.timeoutNow) this.#handedOverTerm = term + 1;
+    if (type === MessageType.vote && isTransfer(message)) this.#handedOverTerm = term;
+  }
+
   /**
    * Call before a transfer that this policy has not decided, as for `move-leader` or a shutdown.
    * The leader then does not take the leadership back for a while.
    */
   requested(to: bigint): void {
-    const { group, check, memberId } = this.#options;
+    const { config, group, check, memberId } = this.#options;
     if (!group().isLeader || to === memberId) return;
     check().holdBack();
+    const endMs = this.#nowMs + TRANSFER_TIMEOUTS * config.electionTimeoutMs;
+    this.#request = { term: group().term, endMs };
     this.#announce(to, "request", {});
   }
 
@@ -144,13 +173,16 @@ export class LeaderPolicy {
    * Measures delays, and begins any check or leadership transfer that is due. Call it each tick.
    */
   tick(): void {
-    const { leader, term, diskLag } = this.#options.group();
+    const { leader, term, isLeader, diskLag } = this.#options.group();
     const nowMs = this.#nowMs;
     this.delays.tick(nowMs, diskLag.waitTicks);
     if (leader !== 0n) {
-      this.#backoff.observe(leader, term, nowMs, (from) => this.#outranks(leader, from));
+      this.#backoff.observe(leader, term, nowMs, (from) => this.#wasPlanned(from));
     }
     if (term !== this.#term) this.#passed = new IdMap();
+    if (term !== this.#term || !isLeader) this.#reach = null;
+    if (isLeader)
+      this.#reach ??= new Reach(this.#options, (found) => this.#followReach(found, term));
     this.#term = term;
     if (leader === this.#transfer?.to) this.#transfer = null;
     const isStuck = diskLag.successors.length > 0;
@@ -158,6 +190,31 @@ export class LeaderPolicy {
     if (this.#transfer !== null && (isStuck || nowMs >= this.#transfer.endMs)) this.#failTransfer();
     if (isStuck) this.#leaveStuckDisk(diskLag.successors);
     else if (this.#transfer === null && nowMs >= this.#nextRoundMs) this.#beginRound(nowMs);
+    this.#reach?.tick();
+  }
+
+  /**
+   * Whether the leadership of member `from` has ended without a failure that this member must
+   * remember. Only a leader knows why it has handed over, so it keeps that record itself.
+   */
+  #wasPlanned(from: bigint): boolean {
+    const { leader, term } = this.#options.group();
+    if (this.#outranks(leader, from)) return true;
+    if (from === this.#options.memberId) return this.#request?.term === term - 1;
+    return this.#handedOverTerm === term;
+  }
+
+  /** Hands over to the voter of highest priority among those that a search in `term` has found. */
+  #followReach(found: readonly BetterLeader[], term: number): void {
+    const group = this.#options.group();
+    const nowMs = this.#nowMs;
+    if (!group.isLeader || group.term !== term || this.#transfer !== null) return;
+    if (this.#request?.term === term && nowMs < this.#request.endMs) return;
+    const [best] = found
+      .filter(({ id }) => this.#backoff.remainingMs(id, nowMs) === 0)
+      .sort((a, b) => this.priorityOf(b.id) - this.priorityOf(a.id));
+    if (best === undefined) return;
+    this.#transferTo(best.id, "reach", { "unreached-member-id": best.gained.toString(16) });
   }
 
   #outranks(id: bigint, other: bigint): boolean {
@@ -204,11 +261,12 @@ export class LeaderPolicy {
    */
   #candidates(): readonly ClusterMember[] {
     const { membership, memberId, transport, group, check } = this.#options;
-    const { leader, isLeader } = group();
+    const { leader, isLeader, term } = group();
     const hasEtcdLeader = transport.leaderPriorityOf(leader) === null;
     const mayAsk = hasEtcdLeader && this.#nowMs - this.#startedMs >= ETCD_LEADER_WAIT_MS;
     // A held-back leader chooses no voter, so that it does not redirect a requested transfer.
-    if (isLeader ? check().isHeldBack : !mayAsk) return [];
+    const isHeldBack = this.#request?.term === term && check().isHeldBack;
+    if (isLeader ? isHeldBack : !mayAsk) return [];
     const isSlow = this.#slowness !== null;
     return membership
       .list()
@@ -248,7 +306,10 @@ export class LeaderPolicy {
     for (const finding of findings) finding.problem = "it does not answer";
     pollPeers({
       // A slow leader checks the voter's applied index, because it would itself delay a read.
-      path: transfereeTarget(isSlow ? this.#earlierCommitIndex : null),
+      path: transfereeTarget(
+        isSlow ? this.#earlierCommitIndex : null,
+        this.#reach?.reached() ?? [],
+      ),
       members: findings.map(({ voter }) => voter),
       ownId: memberId,
       timeoutMs: CHECK_TIMEOUTS[isSlow ? "slow" : "healthy"] * config.electionTimeoutMs,
@@ -363,8 +424,12 @@ export class LeaderPolicy {
     const { config, group } = this.#options;
     this.#announce(to, reason, fields);
     this.#passed = new IdMap();
-    // Raft gives a transfer up after one election timeout, and the election needs some time too.
-    this.#transfer = { to, reason, endMs: this.#nowMs + 2 * config.electionTimeoutMs };
+    this.#request = null;
+    this.#transfer = {
+      to,
+      reason,
+      endMs: this.#nowMs + TRANSFER_TIMEOUTS * config.electionTimeoutMs,
+    };
     group().transferLeadership(to);
   }
 

@@ -120,6 +120,7 @@ export class Peers {
       timeoutMs,
       leaderPriorityOf: (id) => this.#policy.priorityOf(id),
       recentDelayMs: () => this.#policy.delays.worstMs,
+      isBackingOff: () => this.#policy.isBackingOff,
       onTransfer: (to) => this.#policy.requested(to),
     });
     this.#corruption = new CorruptionMonitor({
@@ -235,8 +236,7 @@ export class Peers {
     const { type, term, commit } = message;
     if (type === MessageType.prop && !message.entries.every(this.#isValid))
       this.#dropInvalid(message);
-    // Raft names the transferee as the sender of this message.
-    if (type === MessageType.transferLeader) this.#policy.requested(message.from);
+    this.#policy.heard(message);
     if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
       // If the start has cut off a torn tail, that was damage. An intact log was put here by

@@ -30,6 +30,8 @@ export interface ClusterControl {
   leaderPriorityOf(id: bigint): number;
   /** This member's longest recent pause or wait for its disk; null just after its start. */
   recentDelayMs(): number | null;
+  /** True during the pause that follows a failure of this member as the leader. */
+  isBackingOff(): boolean;
   /** Since when member `id` has been reachable, monotonic ms; null: it is not. */
   activeSinceMs(id: bigint): number | null;
   /**

@@ -9,6 +9,8 @@ const RESPONSE_BYTES_MAX = 64 * 1024;
 /** One GET request to every peer URL of `members`, except those of the member `ownId`. */
 export interface PeerPoll {
   readonly path: string;
+  /** The body of each request. Default: none. */
+  readonly body?: Uint8Array;
   readonly members: readonly ClusterMember[];
   readonly ownId: bigint;
   /** The time limit of each request. Default: 2 s. */
@@ -27,9 +29,10 @@ export function pollPeers(platform: Parameters<typeof sendRequest>[0], poll: Pee
   );
   let pending = targets.length;
   if (pending === 0) done();
+  const { body = new Uint8Array(0) } = poll;
   const limits = { timeoutMs, responseBytesMax: RESPONSE_BYTES_MAX };
   for (const { url, at } of targets) {
-    sendRequest(platform, { url, method: "GET", path, ...limits }, (response) => {
+    sendRequest(platform, { url, method: "GET", path, body, ...limits }, (response) => {
       onResponse(at, response);
       pending -= 1;
       if (pending === 0) done();

@@ -6,6 +6,8 @@ import type { HeadField } from "../../wire/http1/head.ts";
 import type { ClusterConsensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { ClusterControl } from "./cluster-control.ts";
+import type { PeerPoll } from "./peer-poll.ts";
+import { paddedRoundTrips } from "./round-trip.ts";
 
 /** The peer route that `TransfereeCheck.answer` serves. etcd answers 404. */
 export const TRANSFEREE_PATH = "/skein/transferee";
@@ -16,6 +18,9 @@ export const TRANSFEREE_PATH = "/skein/transferee";
 export const HELD_BACK_MS = 60_000;
 /** The response header with the member's longest recent delay, in whole ms. */
 const DELAY_FIELD = "x-skein-delay-ms";
+/** The problem that a member reports for `HELD_BACK_MS`. */
+export const HELD_BACK = "it has just given up the leadership on request";
+const BACKING_OFF = "its last leadership was short";
 const BEHIND = "it has not applied the log in time";
 
 /** The parts of a member that `TransfereeCheck` examines. */
@@ -26,7 +31,8 @@ export interface TransfereeCheckOptions {
   readonly alarms: Pick<Alarms, "has">;
   readonly dispatcher: Pick<Dispatcher, "refusals">;
   readonly reads: Pick<PendingReads<"cluster">, "add">;
-  readonly control: Pick<ClusterControl, "activeSinceMs" | "recentDelayMs">;
+  readonly control: Pick<ClusterControl, "activeSinceMs" | "recentDelayMs" | "isBackingOff">;
+  readonly pollPeers: (poll: PeerPoll) => void;
   readonly consensus: Pick<ClusterConsensus, "status">;
   readonly electionTimeoutMs: number;
 }
@@ -70,15 +76,34 @@ export class TransfereeCheck {
   /** Answers a request for a `transfereeTarget`. The body has one line for each problem. */
   answer(target: string, done: (body: string, fields: readonly HeadField[]) => void): void {
     const { consensus, control } = this.#options;
-    const reply = (problems: readonly string[]): void => {
-      const delayMs = control.recentDelayMs();
-      const body = problems.map((problem) => `${problem}\n`).join("");
-      done(body, delayMs === null ? [] : [[DELAY_FIELD, String(Math.round(delayMs))]]);
+    const reply = (known: readonly string[]): void => {
+      this.#probe(target, (unreached) => {
+        const problems = [...known, ...unreached];
+        if (control.isBackingOff()) problems.push(BACKING_OFF);
+        const delayMs = control.recentDelayMs();
+        const body = problems.map((problem) => `${problem}\n`).join("");
+        done(body, delayMs === null ? [] : [[DELAY_FIELD, String(Math.round(delayMs))]]);
+      });
     };
-    const index = /\?applied=(\d+)$/u.exec(target)?.[1];
+    const index = /[?&]applied=(\d+)/u.exec(target)?.[1];
     if (index === undefined) this.run(reply);
     else if (consensus.status().appliedIndex < Number(index)) reply([...this.problems(), BEHIND]);
     else reply(this.problems());
+  }
+
+  /**
+   * Makes a round trip to each other member that `target` names, and reports a problem for each
+   * failure. An open stream proves little: it outlives a dead member by some seconds.
+   */
+  #probe(target: string, done: (problems: readonly string[]) => void): void {
+    const { memberId, membership, electionTimeoutMs, pollPeers } = this.#options;
+    const named = [...target.matchAll(/[?&]reach=([\da-f]{1,16})/gu)];
+    const ids = named.map(([, hex]) => BigInt(`0x${hex}`)).filter((id) => id !== memberId);
+    const members = membership.list().filter(({ id }) => ids.includes(id));
+    const poll = paddedRoundTrips(members, electionTimeoutMs, (reached) => {
+      done(ids.filter((id) => !reached.has(id)).map(unreachedProblem));
+    });
+    pollPeers(poll);
   }
 
   /** The reasons that this member knows without asking the leader. */
@@ -86,7 +111,7 @@ export class TransfereeCheck {
     const { memberId, alarms, dispatcher } = this.#options;
     const problems = dispatcher.refusals().map(({ name }) => `it refuses requests with ${name}`);
     if (alarms.has(memberId, AlarmType.corrupt)) problems.push("it has the alarm CORRUPT");
-    if (this.isHeldBack) problems.push("it has just given up the leadership on request");
+    if (this.isHeldBack) problems.push(HELD_BACK);
     return [...problems, ...this.unreached()];
   }
 
@@ -96,16 +121,23 @@ export class TransfereeCheck {
     return membership
       .list()
       .filter(({ id }) => id !== memberId && control.activeSinceMs(id) === null)
-      .map(({ id }) => `it does not reach member ${id.toString(16)}`);
+      .map(({ id }) => unreachedProblem(id));
   }
+}
+
+/** The problem of a member that does not reach member `id`. */
+export function unreachedProblem(id: bigint): string {
+  return `it does not reach member ${id.toString(16)}`;
 }
 
 /**
  * The request target for a check. The member must have applied `appliedIndex`. With null, it must
- * complete a linearizable read instead.
+ * complete a linearizable read instead. It must also complete a round trip to each of `reach`.
  */
-export function transfereeTarget(appliedIndex: number | null): string {
-  return appliedIndex === null ? TRANSFEREE_PATH : `${TRANSFEREE_PATH}?applied=${appliedIndex}`;
+export function transfereeTarget(appliedIndex: number | null, reach: readonly bigint[]): string {
+  const query = reach.map((id) => `reach=${id.toString(16)}`);
+  if (appliedIndex !== null) query.push(`applied=${appliedIndex}`);
+  return `${TRANSFEREE_PATH}?${query.join("&")}`;
 }
 
 /** The member's longest recent delay from the headers of its answer; null if they have none. */
