@@ -104,6 +104,8 @@ export class RequestOutbox {
     const held = this.#held;
     this.#review();
     while (held.size > 0 && !this.#isWanted(held.peek()!)) held.shift();
+    // Without a leader, this member would not learn the results. Held requests can be sent back.
+    if (!this.#local.hasLeader()) return;
     const { writeError } = this.#refusals;
     const isLate = (): boolean => held.size > 0 && now() - held.peek()!.atMs > REJECT_AFTER_MS;
     if (writeError !== null) while (isLate()) this.#reject(held.shift()!.data, writeError);
@@ -116,8 +118,6 @@ export class RequestOutbox {
       if (isDue && this.#local.propose(data, hasPriority) !== null) return;
       held.shift();
     }
-    // Without a leader, this member would not learn the results. Held requests can be sent back.
-    if (!this.#local.hasLeader()) return;
     const remote = held.size > 0 && now() >= this.#retryMs ? this.#links.current : undefined;
     if (remote === undefined || this.#context.state.isPrimary || writeError !== null) return;
     while (held.size > 0 && this.#inFlight < BATCHES_MAX) this.#send(remote);

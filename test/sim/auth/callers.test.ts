@@ -75,8 +75,9 @@ test("a read-only user cannot fill the queue of proposals with cancelled or padd
   const { dispatcher, platform } = world.first.member!;
   const before = indexOf(world);
   for (let i = 0; i < 2 * READER_PROPOSALS_MAX; i++) dispatcher.cancel(reader.start("Alarm").id);
+  assert.equal(world.first.member!.replica.service.proposer.pending, READER_PROPOSALS_MAX);
   assert.equal(world.root.put("a"), "ok");
-  assert.equal(indexOf(world), before + READER_PROPOSALS_MAX + 1);
+  assert.equal(indexOf(world), before + 1, "the cancelled calls leave no entries");
   const padding = field(99, Buffer.alloc(1_400_000));
   const count = platform.memory.capBytes("proposals") / padding.length + 1;
   const calls = Array.from({ length: count }, () => reader.start("Alarm", padding));
