@@ -724,7 +724,9 @@ export const SUITES: Readonly<Record<string, Suite>> = {
       "files of etcd and Skein after a disk has lost synced writes, beside their true history",
     group: "Tools",
     module: "test/compat/recover/suite.ts",
-    options: "--records DIR, --cuts N, --starts-every N, --record REGEX, --only REGEX, --keep",
+    options:
+      "--records DIR, --cuts N, --histories N, --starts-every N, " +
+      "--record REGEX, --only REGEX, --keep",
     needs: ["oracles"],
     ci: "always",
     release: { size: "full", lane: "shared", minutes: 20 },

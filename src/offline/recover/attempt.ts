@@ -46,9 +46,14 @@ const PAGE_BYTES = 4096;
 const GUESSED_TTL_S = 3600;
 const KUBERNETES_KEYS = { key: Buffer.from("/registry/"), rangeEnd: Buffer.from("/registry0") };
 
-/** The doubt of a result in which all else is proven. */
-export const UNCHECKED_VALUES =
-  "some long values cannot be compared with the log, and may be damaged";
+const UNCHECKED_VALUES = "some long values cannot be compared with the log, and may be damaged";
+
+const UNCHECKED_END = "the log cannot confirm that the database has the keys of its last entries";
+
+/** True for a doubt that is only about what the log does not reach. */
+export function isUnchecked(doubt: string): boolean {
+  return doubt === UNCHECKED_VALUES || doubt === UNCHECKED_END;
+}
 
 /** What all attempts share. */
 export interface Workplace {
@@ -226,6 +231,7 @@ function checkResult(trial: Trial, { history }: CheckedReplay, unchecked: Unchec
     checkLeasesOfKeys(trial);
     new LastWrites(evidence, base.end).compareWith(store, findings);
   }
+  if (base.mayLag === true) findings.doubt(UNCHECKED_END);
   if (!findings.hasTwoHistories) checkLaterChanges(trial);
   if (base.trust !== "exact" && store.currentRevision >= evidence.compactRevision)
     checkSurvivors(trial);

@@ -30,6 +30,8 @@ export interface Base {
   readonly run: Run;
   /** The last entry to apply. Invariant: index <= end <= run.last. */
   readonly end: number;
+  /** True if nothing shows that `tree` is as new as `index`. */
+  readonly mayLag?: boolean;
 }
 
 /** True if a list was written between the start of the base's run and its end, in that history. */

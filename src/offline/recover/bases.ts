@@ -18,6 +18,11 @@ const COMPACTIONS_MAX = 4;
 /** Bounds the time to find different trees among the many old copies of a root. */
 const ROOTS_MAX = 200;
 
+/**
+ * A disk that has lost all of the log's writes for this many leaves has not kept all the leaves.
+ */
+const UNLOGGED_LEAVES_MIN = 4;
+
 /** A run without entries, for a state at `index` that the log does not reach. */
 export function emptyRun(index: number): Run {
   return new Run(index + 1, () => {
@@ -81,17 +86,39 @@ export function intactCommit({
   newestRevision,
   hasRegressed,
   log,
+  survey,
 }: Evidence): Commit | null {
   const [last, previous] = commits;
   if (!last || !previous || hasRegressed || newestRevision > last.revision) return null;
   if (last.meta.txid !== previous.meta.txid + 1 || last.list.index !== lists.at(-1)?.index)
     return null;
+  // The revision of a commit may come from its compaction mark alone.
+  const treeEnd = last.tree?.lastLeaf.last.main ?? 0;
+  if (survey.leaves.some((each) => each.last.main > treeEnd)) return null;
   const revisions = last.revision - previous.revision;
   if (revisions > last.list.index - previous.list.index && !log.isRestored) return null;
   // Only a new change or a compaction moves the last leaf. If neither shows, it is an old copy.
   const leaf = last.tree?.lastLeaf;
   const hasMoved = leaf?.start === 0 && leaf !== previous.tree?.lastLeaf && previous.tree !== null;
   return hasMoved && revisions === 0 && leaf.first.main > last.list.compactRevision ? null : last;
+}
+
+/**
+ * True if the trees of both commits could be older copies, while the log has lost the entries that
+ * would show it. `logged`: the last point of the log whose revision is known.
+ */
+export function mayLag({ commits, log }: Evidence, logged: Anchor | null): boolean {
+  const last = commits[0]!;
+  const logEnd = log.runs.at(-1)?.last;
+  if (logEnd === undefined || log.isCutOff) return false;
+  if (logged === null && last.list.index <= logEnd) return false;
+  // An entry makes at most one revision.
+  if (logged !== null && last.revision - logged.revision >= last.list.index - logged.index)
+    return false;
+  const lastLogged = logged?.revision ?? last.revision - (last.list.index - logEnd);
+  return (
+    leavesIn(last.tree).filter(({ first }) => first.main > lastLogged).length < UNLOGGED_LEAVES_MIN
+  );
 }
 
 /** The first anchor gives the longest replay, and so the most checks. */

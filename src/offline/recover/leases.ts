@@ -173,7 +173,7 @@ class LeaseSearch {
       const records = this.#withoutLater(leaves.flat());
       if (records === null || this.#lacksOldLease(records)) continue;
       if (leaves.every((leaf) => this.#isBeforeEnd(leaf))) return this.#atBase(records, null);
-      later = records;
+      if (!this.#mayLackRevoked(records)) later = records;
     }
     later ??= this.#fromLeaves();
     if (later === null) {
@@ -197,7 +197,8 @@ class LeaseSearch {
     const expected = [...this.#events.values()].map((events) => events.at(-1)!).filter(isExpected);
     if (expected.length === 0 || !expected.every(({ id }) => this.#seen.has(id))) return null;
     const records = this.#withoutLater([...this.#seen.values()]);
-    return records?.every(({ id }) => this.#events.has(id) || this.#afterStart.has(id))
+    return records?.every(({ id }) => this.#events.has(id) || this.#afterStart.has(id)) &&
+      !this.#mayLackRevoked(records)
       ? records
       : null;
   }
@@ -231,6 +232,22 @@ class LeaseSearch {
       earlier.flatMap(({ leaseEvents }) => leaseEvents.map((event) => [event.id, event])),
     );
     return records.some(({ id }) => lasts.get(id)?.ttl === null && this.#isCertain(lasts.get(id)!));
+  }
+
+  /**
+   * For a version that may be from after the log: true if it may lack an old lease that was revoked
+   * since. Keys would show that. So it needs a trace of the lease, or of others without a key.
+   */
+  #mayLackRevoked(records: readonly LeaseRecord[]): boolean {
+    const { log, newestIndex } = this.#evidence;
+    const { end } = this.#base;
+    const ids = new Set(records.map(({ id }) => id));
+    const isOld = (id: bigint): boolean =>
+      !this.#events.has(id) && this.#grantTimeOf(id) !== "after";
+    const later = log.runs.flatMap((run) => run.leaseEvents).filter(({ index }) => index > end);
+    if ([...this.#seen.values(), ...later].some(({ id }) => isOld(id) && !ids.has(id))) return true;
+    const hasLostEnd = newestIndex > end || log.damage.length > 0;
+    return hasLostEnd && records.some(({ id }) => isOld(id) && !this.#hints.named.has(id));
   }
 
   /** True if another page proves a lease that existed throughout the log. */

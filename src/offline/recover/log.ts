@@ -11,7 +11,8 @@ import {
   decodeState,
   PayloadError,
 } from "../../storage/wal/codec.ts";
-import { RecordType } from "../../storage/wal/format.ts";
+import { RecordType, WORD_BYTES } from "../../storage/wal/format.ts";
+import { u32 } from "../../storage/wal/record-reader.ts";
 import { type ValidRecord, validRecords } from "../../storage/wal/valid-records.ts";
 import type { World } from "../world.ts";
 import { Imitations } from "./imitations.ts";
@@ -44,6 +45,8 @@ export class DamagedLog {
   snapshotIndex = 0;
   /** True if the member came from a restore, so that it had data before its first entry. */
   isRestored = false;
+  /** True if the last file ends inside its first bad record. A lost write does not do that. */
+  isCutOff = false;
   readonly #disk: World["disk"];
   readonly #segments: readonly Segment[];
   /** True if records may have been lost since the last entry. */
@@ -78,6 +81,9 @@ export class DamagedLog {
       offsets.push(typeof found === "number" ? found : found.data.byteOffset);
       this.#followsDamage = true;
     }
+    const [offset] = offsets;
+    this.isCutOff =
+      offset !== undefined && offset + WORD_BYTES + u32(bytes, offset) > this.#disk.sizeSync(file);
     // Records inside a value would be followed by the rest of their request.
     if (endsWell && this.runs.length > 0) this.runs.at(-1)!.isAuthentic = true;
     if (offsets.length === 0) {

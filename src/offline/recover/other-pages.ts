@@ -63,7 +63,11 @@ export function checkLostChanges(trial: Trial, lookBack: LookBack): void {
   const sought = new Map<string, number>();
   const deleted = new Map<string, number>();
   const first = base.tree?.page.first ?? { main: Infinity, sub: 0 };
+  // A change of the previous commit can only be gone if a change in one of the two has replaced it.
+  const isLastCommit = base.trust === "intact" && base.survey === evidence.survey;
+  const previous = new Set(leavesIn(isLastCommit ? evidence.commits[1]!.tree : null));
   for (const leaf of otherLeaves(trial)) {
+    const mustBeExplained = base.trust === "linked" || previous.has(leaf);
     for (const change of evidence.survey.changesIn(leaf)) {
       const { main, kv } = change;
       if (main > base.revision || kv.key.length === 0) continue;
@@ -71,10 +75,14 @@ export function checkLostChanges(trial: Trial, lookBack: LookBack): void {
       if (live !== null && live.modRevision >= main) continue;
       if (!change.isTombstone && isOfLaterStart(trial, change)) findings.hasTwoHistories = true;
       else if (live !== null) findings.refute("keys lack a change that another page has", kv.key);
-      else if (base.trust !== "linked" || sought.size >= SOUGHT_KEYS_MAX) continue;
+      else if (!mustBeExplained || sought.size >= SOUGHT_KEYS_MAX) continue;
       else if (change.isTombstone) deleted.set(byteText(kv.key), main);
       // Any other change may have been deleted and compacted before the log began.
-      else if (byRevision(change, first) < 0 || main >= evidence.firstLoggedRevision(base)) {
+      else if (
+        previous.has(leaf) ||
+        byRevision(change, first) < 0 ||
+        main >= evidence.firstLoggedRevision(base)
+      ) {
         const isExplained =
           (kv.lease !== 0n && !state.lessor.has(kv.lease)) || lookBack.explainsAbsence(kv.key);
         if (!isExplained) sought.set(byteText(kv.key), main);

@@ -43,7 +43,7 @@ export interface RecoveryReport extends Contents {
   readonly uncommittedEntries: number;
   /** The highest revision of which the directory has a trace. */
   readonly newestRevision: number;
-  /** The later revision that a partial result would reach, with only some values in doubt. */
+  /** The later revision that a partial result would reach, in a part that the log cannot check. */
   readonly partialRevision: number | null;
   /** Set if a server ran on the damaged files. What it wrote then is not in the result. */
   readonly otherHistory: string | null;

@@ -3,9 +3,9 @@
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { isDated } from "../../storage/salvage/bucket-lists.ts";
 import type { Commit } from "../../storage/salvage/commits.ts";
-import { type Attempt, attempt, UNCHECKED_VALUES, type Workplace } from "./attempt.ts";
+import { type Attempt, attempt, isUnchecked, type Workplace } from "./attempt.ts";
 import type { Base } from "./base.ts";
-import { alignedBase, commitBase, emptyBase, intactCommit, linkedBases } from "./bases.ts";
+import { alignedBase, commitBase, emptyBase, intactCommit, linkedBases, mayLag } from "./bases.ts";
 import type { Contents } from "./report.ts";
 import type { Run } from "./run.ts";
 import { salvagedBase } from "./salvaged-base.ts";
@@ -35,7 +35,7 @@ export class BaseSearch {
     this.#dir = dir;
   }
 
-  /** The result that is further than `consistent`, and has only values in doubt; or null. */
+  /** The result that is further than `consistent`, and only lacks the log as a check; or null. */
   get further(): Result | null {
     const { unproven, consistent } = this;
     if (
@@ -44,9 +44,7 @@ export class BaseSearch {
       unproven.contents.revision <= consistent.contents.revision
     )
       return null;
-    return [...unproven.findings.doubts].every((doubt) => doubt === UNCHECKED_VALUES)
-      ? unproven
-      : null;
+    return [...unproven.findings.doubts].every(isUnchecked) ? unproven : null;
   }
 
   /** Tries the snapshot that the user gave. @throws ToolError unless it is of this history. */
@@ -95,7 +93,8 @@ export class BaseSearch {
     });
     // Only the commit itself tells its index. That is believed if the log shows one fault at most.
     const faults = evidence.log.runs.length - 1 + Number(base.run.length === 0);
-    if (faults <= 1) this.#try(base);
+    const logged = (this.consistent ?? this.unproven)?.contents ?? null;
+    if (faults <= 1) this.#try({ ...base, mayLag: mayLag(evidence, logged) });
   }
 
   /** The best result that is not consistent. */
@@ -152,6 +151,14 @@ export class BaseSearch {
   #try(base: Base): Attempt | null {
     const end = Math.min(base.end, this.forkIndex);
     if (base.index > end || end <= (this.consistent?.contents.index ?? -1)) return null;
+    // Starts that took no writes add entries, but nothing to the state.
+    const best = this.consistent;
+    if (
+      best?.base.run === base.run &&
+      best.contents.index >= base.run.lastWrite &&
+      best.contents.revision >= base.revision
+    )
+      return null;
     return this.#attempt({ ...base, end });
   }
 

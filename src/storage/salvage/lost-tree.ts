@@ -18,19 +18,20 @@ export function lostTreeProblem(survey: Survey): string | null {
   const [meta] = survey.pages.metas;
   const commit = meta === undefined ? null : commitOf(survey, new Stitcher(survey), meta);
   if (commit === null || commit.isVerified) return null;
-  const later = survey.leaves.filter(({ last }) => last.main > commit.revision);
+  const end = commit.tree?.lastLeaf.last.main ?? 1;
+  const later = survey.leaves.filter(({ last }) => last.main > end && last.main >= commit.revision);
   if (later.length === 0) return null;
   if (!lacksUpdatedKey(survey, commit, later) && !lacksSeveralCommits(survey, commit, later))
     return null;
   const newest = later.reduce((max, { last }) => Math.max(max, last.main), 0);
-  const end = commit.tree?.lastLeaf.last.main ?? 1;
+
   return (
     `the bucket \`key\` has lost its tree: it ends at revision ${end}, ` +
     `but free pages go on to revision ${newest}`
   );
 }
 
-/** True if a later change updates a key that must have existed at the commit, but is not in it. */
+/** True if a later put is of a key that must have existed at the commit, but is not in it. */
 function lacksUpdatedKey(
   survey: Survey,
   { tree, revision }: Commit,
@@ -40,7 +41,7 @@ function lacksUpdatedKey(
   for (const leaf of later) {
     if (sought.size >= SOUGHT_KEYS_MAX) break;
     for (const { main, kv } of survey.changesIn(leaf)) {
-      if (main > revision && kv.version > 1 && kv.createRevision <= revision)
+      if (main >= revision && kv.version > 0 && kv.createRevision <= revision)
         sought.add(byteText(kv.key));
     }
   }
@@ -52,12 +53,17 @@ function lacksUpdatedKey(
 }
 
 /** One unfinished commit writes each change once. Leaves that overlap are from several commits. */
-function lacksSeveralCommits(survey: Survey, { list }: Commit, later: readonly KeyPage[]): boolean {
+function lacksSeveralCommits(
+  survey: Survey,
+  { list, revision }: Commit,
+  later: readonly KeyPage[],
+): boolean {
   if (findLists(survey).some(({ index }) => index > list.index)) return false;
   return later.some(({ first, last }, at) => {
     const before = later[at - 1];
     return (
       before?.first.main === first.main &&
+      Math.min(before.last.main, last.main) > revision &&
       before.first.sub === first.sub &&
       before.last.main !== last.main
     );

@@ -4,17 +4,32 @@ import { readFileSync, rmSync } from "node:fs";
 import path from "node:path";
 import { realWorld } from "../../../src/cli/utl/program.ts";
 import { recover } from "../../../src/offline/recover/recover.ts";
+import { isUnchecked } from "../../../src/offline/recover/attempt.ts";
+import { recovered } from "../../../src/offline/recover/testing/directory.ts";
+import { RandomHistory } from "../../../src/offline/recover/testing/random-cuts.ts";
 import { changedFiles, readFiles } from "./files.ts";
-import { differenceAt, readStore } from "./judge.ts";
+import type { History } from "./history.ts";
+import { differenceAt, readStore, type Store } from "./judge.ts";
 import type { Trial } from "./starts.ts";
 
+const CUTS_OF_HISTORY = 15;
+/** A record has one election. */
+const RECORD_TERM = 2;
 const WORLD = { ...realWorld(), isTerminal: false };
 
 /**
  * "right" is consistent, and reaches the beginning of the lost seconds. "old" is consistent, and
- * does not. "unchecked" is old too, but `--allow-partial` gives the true state from there on.
+ * does not. "unchecked" reaches it truly, but only with `--allow-partial`.
  */
 export type Recovered = "right" | "old" | "unchecked" | "partial";
+
+/** The last index at which `store` was the true state; −1 if it never was. */
+function indexOfState(history: History, store: Store): number {
+  return history.states.findLastIndex(
+    ({ revision }, index) =>
+      revision === store.revision && differenceAt(history, index, store) === null,
+  );
+}
 
 /** The file that `tryRecovery` leaves. */
 export function outputOf({ dataDir }: Trial): string {
@@ -30,14 +45,39 @@ export async function tryRecovery(trial: Trial): Promise<Recovered> {
     rmSync(output, { force: true });
     const report = await recover(WORLD, { dataDir, output, allowsPartial });
     assert.deepEqual(changedFiles(before, dataDir), [], "the directory is only read");
+    // After the first term, the entries are those of etcd's attempts, and have other indexes.
+    const index =
+      report.term > RECORD_TERM && report.output !== null
+        ? indexOfState(record.history, readStore(readFileSync(output)))
+        : report.index;
     const difference =
-      report.output && differenceAt(record.history, report.index, readStore(readFileSync(output)));
+      report.output && differenceAt(record.history, index, readStore(readFileSync(output)));
     if (report.verdict === "consistent")
       assert.equal(difference, null, `${difference}: ${JSON.stringify(report)}`);
-    return { report, isRight: difference === null && report.index >= damage.floorIndex };
+    return { report, isRight: difference === null && index >= damage.floorIndex };
   };
   const { report, isRight } = await run(false);
-  if (report.verdict === "partial") return "partial";
+  if (report.verdict === "partial") {
+    const isComplete = report.doubts.every(isUnchecked);
+    return isComplete && (await run(true)).isRight ? "unchecked" : "partial";
+  }
   if (isRight) return "right";
   return report.partialRevision !== null && (await run(true)).isRight ? "unchecked" : "old";
+}
+
+/** Returns the verdict of each cut. @throws Error if a wrong result is called consistent. */
+export async function cutRandomHistory(seed: number): Promise<string[]> {
+  const history = new RandomHistory(seed);
+  const verdicts: string[] = [];
+  for (let cut = 0; cut <= CUTS_OF_HISTORY; cut++) {
+    try {
+      const files = cut === 0 ? history.sound() : history.cut();
+      verdicts.push((await recovered(history.recording, files)).verdict);
+    } catch (cause) {
+      if (!String(cause).includes("no key can be recovered"))
+        throw new Error(`cut ${cut} of --seed ${seed} --histories 1`, { cause });
+      verdicts.push("nothing");
+    }
+  }
+  return verdicts;
 }

@@ -116,6 +116,15 @@ export async function tryEtcdTools(trial: Trial): Promise<Start["outcome"]> {
   return "nothing";
 }
 
+/** Restores a snapshot with the release that wrote the record, and starts that etcd on it. */
+export async function tryRestored(trial: Trial, snapshot: string): Promise<Start["outcome"]> {
+  const etcdutl = oraclePath("etcdutl", etcdVersionOf(trial.record.writer))!;
+  const dataDir = path.join(trial.dataDir, "..", "restored");
+  rmSync(dataDir, { recursive: true, force: true });
+  if (!succeeds(etcdutl, "snapshot", "restore", snapshot, "--data-dir", dataDir)) return "nothing";
+  return (await tryStart(etcdOf(trial), { ...trial, dataDir })).outcome;
+}
+
 /** The known error text in the output of an etcd that did not start. */
 export function messageOf({ log }: Start): string {
   return MESSAGES.find((message) => log.includes(message)) ?? "another error";

@@ -13,7 +13,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import { variantsFor } from "../../sample.ts";
 import { cut, singleDamages } from "./damage.ts";
 import { writeFiles } from "./files.ts";
-import { tryRecovery } from "./recovery.ts";
+import { cutRandomHistory, outputOf, tryRecovery } from "./recovery.ts";
 import { nameOf, programOf, recordIn, type RecordPlan, WRITERS } from "./record.ts";
 import {
   attemptEtcd,
@@ -21,6 +21,7 @@ import {
   messageOf,
   type Trial,
   tryEtcdTools,
+  tryRestored,
   tryStart,
 } from "./starts.ts";
 
@@ -30,7 +31,10 @@ const RECORD_SIZES = {
 } as const;
 /** The cuts of each record with a purged WAL. A whole WAL is the easy case, and gets a tenth. */
 const CUTS = { ci: 10, full: 250 } as const;
+/** Small histories without a server, which their seeds fix completely. */
+const HISTORIES = { ci: 4, full: 200 } as const;
 const OPTIONS = {
+  histories: { type: "string" },
   /** A directory that keeps the records. With it, a seed makes the same cuts again. */
   records: { type: "string" },
   cuts: { type: "string" },
@@ -84,10 +88,12 @@ export async function run(options: LongOptions): Promise<LongResult> {
         const hasStarts = (at + options.seed) % Number(values["starts-every"]) === 0;
         const outcome = await tryRecovery(trial);
         tally.add(`${group}, recover`, outcome);
-        if (group === "cuts") tally.add(`cuts, recover, ${nameOf(plan)}`, outcome);
         if (group === "cuts" && !damage.hasCompaction)
           tally.add("cuts without a compaction, recover", outcome);
+        if (group !== "cuts" && options.size === "full") assert.match(outcome, /right|unchecked/);
         if (hasStarts) {
+          if (outcome === "right") assert.equal(await tryRestored(trial, outputOf(trial)), "right");
+          tally.add(`${group}, recover before etcd's attempts`, outcome);
           await startServers(trial, group, tally);
           tally.add(`${group}, recover after etcd's attempts`, await tryRecovery(trial));
         }
@@ -97,6 +103,12 @@ export async function run(options: LongOptions): Promise<LongResult> {
         console.log(`FAILED ${name}`, error);
       }
     }
+  }
+  const histories = Number(values.histories ?? HISTORIES[options.size]);
+  for (let at = 0; at < histories; at++) {
+    for (const verdict of await cutRandomHistory(options.seed + at))
+      tally.add("random histories, recover", verdict);
+    result.passed += 1;
   }
   tally.print();
   if (result.failed > 0) console.log(`To get the same files again, add --records ${records}`);

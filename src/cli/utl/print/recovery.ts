@@ -84,7 +84,7 @@ function missingLines(report: RecoveryReport): string[] {
   if (partialRevision !== null)
     lines.push(
       `(--allow-partial reaches revision ${partialRevision}, ` +
-        "with long values that cannot be checked)",
+        "which the WAL is too short to check)",
     );
   if (otherHistory !== null) lines.push(otherHistory);
   return [...lines, "the last writes before the damage, which can vanish without a trace"];

@@ -18,6 +18,7 @@ import { encodeMetadata } from "../../../storage/wal/codec.ts";
 import { RecordType, WORD_BYTES } from "../../../storage/wal/format.ts";
 import { storedRange } from "../../snapshot-reader.ts";
 import { usersText } from "../users.ts";
+import { put } from "./requests.ts";
 
 const ALL_KEYS = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 const MEMBER_ID = 7n;
@@ -190,4 +191,13 @@ export class Recording {
   wal(first = 2, last = this.index): Buffer {
     return segmentOf(this.entries.slice(first - 1, last));
   }
+}
+
+/** Puts the keys `PREFIX0` and so on, with five in each commit and about eight in each leaf. */
+export function fill(recording: Recording, count: number, prefix = "key"): Recording {
+  for (let at = 0; at < count; at++) {
+    recording.send(put(`${prefix}${at}`, `secret ${prefix} ${recording.index}`.padEnd(400, ".")));
+    if (at % 5 === 0) recording.commit();
+  }
+  return recording;
 }

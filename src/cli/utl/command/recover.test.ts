@@ -1,0 +1,121 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Prng } from "../../../base/prng.ts";
+import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
+import { PATHS, worldWith } from "../../../offline/recover/testing/directory.ts";
+import { Layout } from "../../../offline/recover/testing/pages.ts";
+import { fill, Recording } from "../../../offline/recover/testing/recording.ts";
+import { put } from "../../../offline/recover/testing/requests.ts";
+import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
+import type { World } from "../../../offline/world.ts";
+import { FEDERATION } from "../../../proto/features.ts";
+import { bytesOf } from "../../../storage/restore/testing/rig.ts";
+import { writeSettings } from "../../../storage/schema/settings.ts";
+import { runUtl } from "../run.ts";
+
+const RECOVER = "recover --data-dir /data /out";
+
+async function run(world: World, line: string): Promise<{ code: number; text: string }> {
+  let text = "";
+  const write = (more: string): void => void (text += more);
+  const code = await runUtl(line.split(" "), { ...world, out: write, err: write }, "1.0.0", false);
+  return { code, text };
+}
+
+function filesOf(member: Recording) {
+  return { db: member.commit(), wal: member.wal() };
+}
+
+test("the printed command restores the member as a new cluster", async () => {
+  const world = worldWith(filesOf(fill(new Recording(), 20)));
+  const { code, text } = await run(world, `${RECOVER} -w json`);
+  assert.equal(code, 0);
+  const [restore] = (JSON.parse(text) as { commands: [string] }).commands;
+  assert.match(restore, /m7=http:\/\/host7:2380 .*token recovered-\w+ --bump-revision \d+ --mark-/);
+  assert.equal((await run(world, restore.replace("skeinutl ", ""))).code, 0);
+  assert.equal((await run(world, "check /out")).code, 0);
+  assert.equal(world.disk.existsSync("/out.recovering"), false);
+});
+
+test("a member with peers is first told to rejoin them", async () => {
+  const member = fill(new Recording({ memberIds: [7n, 8n, 9n] }), 20);
+  const db = member.commit();
+  member.send(put("a", "1"), put("b", "1"));
+  const { text } = await run(worldWith({ db, wal: member.wal() }), RECOVER);
+  assert.match(text, /m8, m9.*healthy majority.*for good.*2 entries.*never.*snapshot restore/s);
+});
+
+test("a partial store is written only on request, with a warning for Kubernetes", async () => {
+  const member = fill(new Recording(), 40, "/registry/pods/");
+  const world = worldWith({ db: new Layout(member.commit()).without(12), wal: member.wal(30) });
+  const refused = await run(world, RECOVER);
+  assert.equal(refused.code, 1);
+  assert.match(refused.text, /Lost revisions: \d+ to \d+.*add --allow-partial/s);
+  assert.equal(world.disk.existsSync("/out"), false);
+  const written = await run(world, `${RECOVER} --allow-partial`);
+  assert.equal(written.code, 1);
+  assert.match(written.text, /without kube-controller-manager/);
+  assert.doesNotMatch(written.text, /secret/);
+  assert.equal((await run(world, "check /out")).code, 0);
+});
+
+test("an encrypted directory needs its key, and gives an encrypted result", async () => {
+  const plain = worldWith({});
+  const keyed = worldWith(filesOf(fill(new Recording(), 20)), withScratchKey(plain));
+  assert.match((await run(plain, RECOVER)).text, /no key was given/);
+  assert.match((await run(keyed, RECOVER)).text, /consistent.*encrypted with the given key/s);
+  assert.equal(Buffer.from(bytesOf(plain.disk, "/out")).includes("secret"), false);
+  assert.equal((await run(keyed, "check /out")).code, 0);
+});
+
+test("it refuses what it must not touch, or cannot judge", async () => {
+  const member = fill(new Recording(), 5);
+  const world = worldWith(filesOf(member));
+  const refusal = async (line = RECOVER, where = world): Promise<string> => {
+    const { code, text } = await run(where, line);
+    assert.notEqual(code, 0);
+    return text;
+  };
+  assert.match(await refusal("recover --data-dir /data /snap"), /exists already/);
+  assert.match(await refusal("recover --data-dir /data /data/member/out"), /is inside \/data/);
+  assert.match(await refusal("recover --data-dir /data/member /out"), /not a data directory/);
+  world.disk.tryLockSync(world.disk.openSync(PATHS.db, { write: true }), "flock");
+  assert.match(await refusal(), /in use by a server/);
+  world.disk.mkdirSync("/data/shards");
+  assert.match(await refusal(), /sharded cluster/);
+  writeSettings(member.state.backend, { features: [FEDERATION], deleteDenials: [] });
+  assert.match(await refusal(RECOVER, worldWith(filesOf(member))), /belongs to a federation/);
+});
+
+test("files with random bytes get a verdict or a clear error", async () => {
+  const files = filesOf(fill(new Recording(), 30));
+  const prng = new Prng(1);
+  for (let round = 0; round < 10; round++) {
+    const [db, wal] = [files.db, files.wal].map((file) => {
+      const bytes = Buffer.from(file);
+      for (let left = 2 ** round; left > 0; left--)
+        bytes[prng.below(bytes.length)] = prng.below(256);
+      return bytes;
+    });
+    assert.match((await run(worldWith({ db, wal }), RECOVER)).text, /^Verdict|no key can be/);
+  }
+});
+
+test("check and --allow-damaged notice a root that has become an old leaf", async () => {
+  for (const prefix of ["key", "new"]) {
+    const now = new Layout(fill(fill(new Recording(), 30), 30, prefix).commit());
+    const world = worldWith({ db: now.replaced(now.rootOf(), now, now.leafAt(2)) });
+    assert.match((await run(world, `check ${PATHS.db}`)).text, /has lost its tree/);
+    using file = await SnapshotFile.open(world, PATHS.db, { allowsDamage: true });
+    assert.equal(file.changeCount, 60);
+  }
+});
+
+test("check accepts the pages of a commit that a kill has interrupted", async () => {
+  const member = fill(new Recording(), 30);
+  const before = member.commit();
+  for (let at = 0; at < 30; at++) member.send(put(`key${at}`, "v".repeat(400)));
+  const db = member.commit();
+  before.copy(db, 0, 0, 2 * 4096);
+  assert.equal((await run(worldWith({ db }), `check ${PATHS.db}`)).code, 0);
+});
