@@ -111,11 +111,14 @@ function findMutants(seed: number, args: readonly string[]): Promise<LongResult>
 }
 
 async function search(root: string, seeds: readonly number[]): Promise<Failure<number> | null> {
+  let hasPassed = false;
   for (const seed of seeds) {
     const plan = { ...planOf(seed, 0), makers: ONLY_SKEIN, skein: skeinAt(root) };
     const { outcome, reason } = await playAndPrint(plan);
+    hasPassed ||= outcome === "passed";
     if (outcome !== "failed") continue;
     return { trial: seed, text: reason, isUnrelated: !reason.includes(LINEARIZATION) };
   }
-  return null;
+  // The control must not survive on a round that checked nothing.
+  return hasPassed ? null : { trial: seeds.at(-1)!, text: "no round counted", isUnrelated: true };
 }
