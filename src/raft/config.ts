@@ -49,6 +49,12 @@ export interface RaftConfig {
    * Maximum payload in flight to one peer; must be >= `bytesPerMessageMax`. Default 0: no limit.
    */
   readonly inflightBytesMax?: number;
+  /**
+   * A leader sends each entry once, also to a peer that it is probing, up to the inflight limits.
+   * It repeats entries only after a rejection or a reported loss. Repeated entries and snapshots
+   * wait for a growing number of ticks. etcd's library lacks this option. Default false.
+   */
+  readonly pacesRepetitions?: boolean;
   readonly checkQuorum?: boolean;
   readonly preVote?: boolean;
   /**

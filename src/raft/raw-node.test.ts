@@ -29,17 +29,6 @@ test("the election timer is advanced only without a leader", () => {
   assert.equal(node.core.state, StateType.candidate);
 });
 
-test("a repeated probe brings the commit index to a follower that has not answered", () => {
-  const lab = new Lab(3);
-  lab.isLost = ({ from }) => from === 3n;
-  const { node } = lab.elect(1);
-  const { log } = lab.testNode(3).node.core;
-  assert.equal(log.committed, 0);
-  node.repeatProbes();
-  lab.settle();
-  assert.equal(log.committed, 1);
-});
-
 test("the application's snapshot pauses only a follower that lacks its entries", () => {
   const lab = new Lab(3);
   lab.isolate(3);

@@ -13,7 +13,6 @@ import { type Status, statusOf } from "./status.ts";
 import { isLocalMessage, isResponseMessage, Message, MessageType } from "./message.ts";
 import { Outbox } from "./output/outbox.ts";
 import type { Ready } from "./output/ready.ts";
-import { ProgressState } from "./tracker/progress.ts";
 import {
   type ConfState,
   type Entry,
@@ -206,19 +205,6 @@ export class RawNode {
     const peer = this.core.tracker.progress(id);
     if (this.core.state !== StateType.leader || peer === undefined) return;
     while (sendAppend(this.core, peer, false));
-  }
-
-  /**
-   * Makes a leader repeat its append to each follower that it is probing, with the current commit
-   * index. Otherwise the leader waits for an answer from that follower.
-   */
-  repeatProbes(): void {
-    if (this.core.state !== StateType.leader) return;
-    for (const peer of this.core.tracker.peers) {
-      if (peer.state !== ProgressState.probe) continue;
-      peer.isFlowPaused = false;
-      sendAppend(this.core, peer, false);
-    }
   }
 
   /** Asks the leader to hand leadership to `to`. */

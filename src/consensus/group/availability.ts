@@ -44,6 +44,8 @@ export class Availability {
   /** The other voters that have answered this leader since a quorum was last complete. */
   readonly #answered = new Set<bigint>();
   #unreachedTicks = 0;
+  /** Ticks for which this member has had unsynced entries, and has received no append. */
+  #ticksWithoutAppend = 0;
   /** The highest commit index that a leader has announced. It can be beyond this member's log. */
   #announced = 0;
   /** `#announced` at each of the last ticks, oldest first. */
@@ -86,6 +88,7 @@ export class Availability {
   heard({ type, from, term, commit }: Message): void {
     const { core } = this.#node;
     if (term !== core.term) return;
+    if (type === MessageType.app) this.#ticksWithoutAppend = 0;
     if (type === MessageType.app || type === MessageType.heartbeat) {
       this.#silentTicks = 0;
       this.#announced = Math.max(this.#announced, commit);
@@ -117,9 +120,14 @@ export class Availability {
     const isBehindOthers = log.stableIndex < overdueIndex;
     if (walWaitTicks >= LATE_TICKS) this.#slowTicksLeft = settings.electionTicks;
     else if (this.#slowTicksLeft > 0) this.#slowTicksLeft -= 1;
-    const isSlow = isDiskHung || (this.#slowTicksLeft > 0 && isBehindOthers);
+    // The WAL is idle while a member that it has held up waits for a Raft snapshot.
+    const wasSlow = this.#slowTicksLeft > 0 || this.#isHeldByDisk;
+    const isSlow = isDiskHung || (wasSlow && isBehindOthers);
+    // A leader sends a lagging follower an append in each tick, unless it needs a Raft snapshot.
+    this.#ticksWithoutAppend = log.stableIndex < log.lastIndex() ? this.#ticksWithoutAppend + 1 : 0;
+    const isOutOfRoom = usedRoom > ROOM_FRACTION || this.#ticksWithoutAppend > LATE_TICKS;
     // A member may have to reject a new leader's first append, and that answer waits for its disk.
-    const mayStall = this.isLagging || usedRoom > ROOM_FRACTION || applied.term < term;
+    const mayStall = this.isLagging || isOutOfRoom || applied.term < term;
     // A leader's queue has the writes of all members. It hands over instead of holding them.
     this.#isHeldByDisk = isSlow && mayStall && state !== StateType.leader && this.isDiskOptional;
   }

@@ -26,6 +26,13 @@ export const RUNS_MAX = 256;
 const RESEND_TICKS = 5;
 /** The longest pause between two such attempts. Newer writes wait for it, and must not time out. */
 const RESEND_PAUSE_TICKS_MAX = 20;
+/**
+ * Large batches may only be slow, and a second copy would delay everything behind it. So a pause
+ * lasts at least one tick for so many unapplied bytes. By default that allows for 5 Mbit/s.
+ */
+const RESEND_BYTES_PER_TICK = 32 * 1024;
+/** The limit of that allowance. It leaves time for a second sending before a write times out. */
+const TRANSFER_TICKS_MAX = 30;
 
 export interface BatchSenderOptions {
   readonly memberId: bigint;
@@ -45,6 +52,8 @@ export class BatchSender {
   #stuckNumber = 0;
   #stuckTicks = 0;
   #resendTicks = RESEND_TICKS;
+  /** The value of `#stuckTicks` when the batches were last made due. */
+  #resentTicks = 0;
 
   constructor(options: BatchSenderOptions) {
     this.#options = options;
@@ -104,11 +113,15 @@ export class BatchSender {
     if (oldest !== this.#stuckNumber) {
       this.#stuckNumber = oldest;
       this.#stuckTicks = 0;
+      this.#resentTicks = 0;
       this.#resendTicks = RESEND_TICKS;
     }
     this.#stuckTicks += 1;
     if (this.#stuckTicks < this.#resendTicks) return;
-    this.#resendTicks += Math.min(this.#resendTicks, RESEND_PAUSE_TICKS_MAX);
+    const transferTicks = this.#options.sent.forwardedBytes / RESEND_BYTES_PER_TICK;
+    if (this.#stuckTicks - this.#resentTicks < Math.min(transferTicks, TRANSFER_TICKS_MAX)) return;
+    this.#resentTicks = this.#stuckTicks;
+    this.#resendTicks = this.#stuckTicks + Math.min(this.#stuckTicks, RESEND_PAUSE_TICKS_MAX);
     this.rewind(term);
   }
 

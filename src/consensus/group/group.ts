@@ -346,7 +346,7 @@ export class Group {
     if (type === MessageType.timeoutNow) this.#proposals.handedOver(term + 1);
     if (type === MessageType.vote && isTransfer(message)) this.#proposals.handedOver(term);
     if (type === MessageType.app && entries.length > 0 && this.#isFarBehind()) return;
-    // A new leader repeats its first append, with all later entries, until this disk has synced it.
+    // A leader that repeats entries begins with the first one that this disk has not acknowledged.
     if (this.commitIndex > this.durableIndex) this.#node.dropCommittedPrefix(message);
     this.#catchUps.heard(message.from, this.#node.core.log.applied);
     if (type === MessageType.prop) this.#proposals.addForwarded(message);
@@ -462,11 +462,7 @@ export class Group {
       this.#proposals.run();
       this.#work();
       const appliedBefore = this.appliedIndex;
-      const termBefore = this.appliedTerm;
       this.#applying.run();
-      // A follower holds back its proposals until it has applied an entry of this term (ADR 0080).
-      // So the leader announces its first commit also to followers that have not answered yet.
-      if (termBefore < this.term && this.appliedTerm === this.term) this.#node.repeatProbes();
       this.#proposals.afterApply();
       // Applied entries make room in the log.
       if (this.#proposals.isWaiting && this.appliedIndex > appliedBefore) this.#schedule();

@@ -53,6 +53,7 @@ export function newNode(options: GroupOptions, storage: RecentLog): RawNode {
     committedBytesPerReadyMax: APPLYING_BYTES_MAX,
     inflightMessagesMax: window.messages,
     inflightBytesMax: window.bytes,
+    pacesRepetitions: true,
     checkQuorum: true,
     preVote: options.preVote,
     logger: options.logger,

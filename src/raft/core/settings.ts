@@ -13,6 +13,7 @@ export interface Settings {
   readonly committedBytesPerReadyMax: number;
   readonly uncommittedBytesMax: number;
   readonly inflightLimits: InflightLimits;
+  readonly pacesRepetitions: boolean;
   readonly checkQuorum: boolean;
   readonly preVote: boolean;
   readonly answersOldLeaders: boolean;
@@ -56,6 +57,7 @@ export function checkedSettings(config: RaftConfig): Settings {
     committedBytesPerReadyMax: config.committedBytesPerReadyMax || bytesPerMessageMax || 1,
     uncommittedBytesMax: config.uncommittedBytesMax || UNLIMITED,
     inflightLimits: { inflightMax: config.inflightMessagesMax, inflightBytesMax },
+    pacesRepetitions: config.pacesRepetitions ?? false,
     checkQuorum,
     preVote: config.preVote ?? false,
     answersOldLeaders: config.answersOldLeaders ?? false,

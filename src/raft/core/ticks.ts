@@ -17,6 +17,7 @@ function tickOther(raft: Raft): void {
 }
 
 function tickLeader(raft: Raft): void {
+  if (raft.settings.pacesRepetitions) for (const { pacer } of raft.tracker.peers) pacer?.tick();
   raft.heartbeatElapsed += 1;
   raft.electionElapsed += 1;
   if (raft.electionElapsed >= raft.settings.electionTicks) {

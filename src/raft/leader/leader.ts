@@ -92,9 +92,11 @@ function stepAboutPeer(raft: Raft, message: Message): void {
  */
 function heartbeatAnswered(raft: Raft, peer: Progress, { from, context }: Message): void {
   peer.recentActive = true;
-  peer.isFlowPaused = false;
-  if (peer.match < raft.log.lastIndex() || peer.state === ProgressState.probe) {
-    sendAppend(raft, peer, true);
+  const isBehind = peer.match < raft.log.lastIndex() || peer.state === ProgressState.probe;
+  // Each round of reads is a heartbeat, so these answers come as often as clients read.
+  if (peer.pacer?.takeResume() ?? true) {
+    peer.isFlowPaused = false;
+    if (isBehind) sendAppend(raft, peer, true);
   }
   readsConfirmed(raft, from, context);
 }
@@ -105,6 +107,7 @@ function heartbeatAnswered(raft: Raft, peer: Progress, { from, context }: Messag
  */
 function snapshotReported(raft: Raft, peer: Progress, isFailed: boolean): void {
   if (peer.state !== ProgressState.snapshot) return;
+  peer.pacer?.snapshotEnded();
   if (isFailed) peer.pendingSnapshot = 0;
   peer.becomeProbe();
   raft.logger.debug(
@@ -117,6 +120,7 @@ function snapshotReported(raft: Raft, peer: Progress, isFailed: boolean): void {
 /** Handles MsgUnreachable. Pipelined appends were probably lost, so go back to probing. */
 function unreachableReported(raft: Raft, peer: Progress): void {
   if (peer.state === ProgressState.replicate) peer.becomeProbe();
+  else peer.lostProbes();
   raft.logger.debug(
     `${hex(raft.id)} failed to send message to ${hex(peer.id)} ` +
       `because it is unreachable [${peer}]`,

@@ -3,7 +3,8 @@ import { totalPayloadBytes } from "../log/sizes.ts";
 import { TERM_UNKNOWN } from "../log/storage.ts";
 import { hex } from "../logger.ts";
 import { Message, MessageType } from "../message.ts";
-import { type Progress, ProgressState } from "../tracker/progress.ts";
+import { Pacer } from "../tracker/pacer.ts";
+import type { Progress } from "../tracker/progress.ts";
 import { type Entry, NO_ENTRIES } from "../types.ts";
 import type { Raft } from "../core/raft.ts";
 
@@ -14,22 +15,28 @@ import type { Raft } from "../core/raft.ts";
  */
 export function sendAppend(raft: Raft, peer: Progress, sendIfEmpty: boolean): boolean {
   if (peer.isPaused) return false;
-  const { log } = raft;
-  const previous = peer.next - 1;
+  const { log, settings } = raft;
+  if (settings.pacesRepetitions) peer.pacer ??= new Pacer(settings.electionTicks);
+  const { previous } = peer;
   const previousTerm = log.term(previous);
   if (previousTerm === TERM_UNKNOWN) return sendSnapshot(raft, peer);
   const entries = entriesFor(raft, peer);
   if (entries === null) return sendIfEmpty && sendSnapshot(raft, peer);
   if (entries.length === 0 && !sendIfEmpty) return false;
-  const message = new Message(MessageType.app, peer.id);
-  message.index = previous;
-  message.logTerm = previousTerm;
+  const message = emptyAppend(raft, peer, previous, previousTerm);
   message.entries = entries;
-  message.commit = log.committed;
   raft.send(message);
   peer.sentEntries(entries.length, totalPayloadBytes(entries));
   peer.sentCommit(log.committed);
   return true;
+}
+
+function emptyAppend(raft: Raft, peer: Progress, index: number, logTerm: number): Message {
+  const message = new Message(MessageType.app, peer.id);
+  message.index = index;
+  message.logTerm = logTerm;
+  message.commit = raft.log.committed;
+  return message;
 }
 
 /**
@@ -37,11 +44,27 @@ export function sendAppend(raft: Raft, peer: Progress, sendIfEmpty: boolean): bo
  * full: the response to an empty MsgApp frees the window if the earlier messages were lost.
  */
 function entriesFor(raft: Raft, peer: Progress): readonly Entry[] | null {
-  if (peer.state === ProgressState.replicate && peer.inflights.isFull) return NO_ENTRIES;
-  return raft.log.entriesFrom(peer.next, raft.settings.bytesPerMessageMax);
+  const first = peer.previous + 1;
+  if (peer.inflights.isFull || peer.pacer?.holdsEntries(first) === true) return NO_ENTRIES;
+  return raft.log.entriesFrom(first, raft.settings.bytesPerMessageMax);
+}
+
+/**
+ * Sends an empty append in place of a snapshot. A peer that has not answered its appends may have a
+ * hung disk, and could not store a snapshot. Its rejection of this append shows that it can.
+ */
+function askBeforeSnapshot(raft: Raft, peer: Progress): boolean {
+  const index = raft.log.lastIndex();
+  raft.send(emptyAppend(raft, peer, index, raft.log.term(index)));
+  peer.isFlowPaused = true;
+  return true;
 }
 
 function sendSnapshot(raft: Raft, peer: Progress): boolean {
+  if (peer.pacer !== null) {
+    if (peer.inflights.count > 0) return askBeforeSnapshot(raft, peer);
+    if (peer.pacer.holdsSnapshot) return false;
+  }
   const { log, logger } = raft;
   const own = hex(raft.id);
   const to = hex(peer.id);

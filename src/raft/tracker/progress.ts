@@ -1,5 +1,6 @@
 import { assert } from "../../base/assert.ts";
 import type { Inflights } from "./inflights.ts";
+import type { Pacer } from "./pacer.ts";
 
 /** How a leader sends entries to a peer, with etcd's numbers. */
 export const ProgressState = { probe: 0, replicate: 1, snapshot: 2 } as const;
@@ -19,6 +20,8 @@ export interface ProgressOptions {
  * find where the logs match. In `replicate` it pipelines messages. In `snapshot` it sends no
  * entries until the peer responds or the transfer's result is reported.
  *
+ * With a `pacer`, probes are pipelined too. `next` then stays at the first of them.
+ *
  * Invariant: match < next.
  */
 export class Progress {
@@ -36,6 +39,10 @@ export class Progress {
   isFlowPaused = false;
   isLearner: boolean;
   readonly inflights: Inflights;
+  /** Exists only with `RaftConfig.pacesRepetitions`, from the leader's first append on. */
+  pacer: Pacer | null = null;
+  /** The last entry of the pipelined probes that are in flight; 0 when there are none. */
+  #probedIndex = 0;
   /** Highest commit index that the peer was told, or can infer. */
   #sentCommit = 0;
 
@@ -56,6 +63,8 @@ export class Progress {
     copy.recentActive = this.recentActive;
     copy.isFlowPaused = this.isFlowPaused;
     copy.#sentCommit = this.#sentCommit;
+    copy.pacer = this.pacer;
+    copy.#probedIndex = this.#probedIndex;
     return copy;
   }
 
@@ -65,12 +74,26 @@ export class Progress {
     this.match = 0;
     this.next = next;
     this.recentActive = false;
+    this.pacer = null;
     this.#sentCommit = 0;
   }
 
   /** True when no entries may be sent. */
   get isPaused(): boolean {
     return this.state === ProgressState.snapshot || this.isFlowPaused;
+  }
+
+  /** Index of the entry that precedes the next append. */
+  get previous(): number {
+    return Math.max(this.next - 1, this.#probedIndex);
+  }
+
+  /** Call when pipelined probes may be lost. They are repeated after the peer is heard from. */
+  lostProbes(): void {
+    if (this.#probedIndex === 0) return;
+    this.#enter(ProgressState.probe);
+    this.#capSentCommit();
+    this.isFlowPaused = true;
   }
 
   /** Enters the probe state, starting after `match` or after the snapshot that was sent. */
@@ -81,8 +104,15 @@ export class Progress {
     this.#capSentCommit();
   }
 
-  /** Sends without waiting for responses, from match + 1 on. */
+  /** Sends without waiting for responses, after `match` or after the pipelined probes. */
   becomeReplicate(): void {
+    if (this.#probedIndex > this.match) {
+      this.state = ProgressState.replicate;
+      this.next = this.#probedIndex + 1;
+      this.#probedIndex = 0;
+      this.inflights.freeTo(this.match);
+      return;
+    }
     this.#enter(ProgressState.replicate);
     this.next = this.match + 1;
   }
@@ -98,13 +128,16 @@ export class Progress {
   /** Call when a message with `count` entries of `bytes` payload is sent. */
   sentEntries(count: number, bytes: number): void {
     assert(this.state !== ProgressState.snapshot, "sending append in unhandled state");
-    if (this.state === ProgressState.probe) {
+    this.pacer?.sentEntries(this.previous + 1, count);
+    if (this.state === ProgressState.probe && this.pacer === null) {
       if (count > 0) this.isFlowPaused = true;
       return;
     }
     if (count > 0) {
-      this.next += count;
-      this.inflights.add(this.next - 1, bytes);
+      const last = this.previous + count;
+      if (this.state === ProgressState.probe) this.#probedIndex = last;
+      else this.next = last + 1;
+      this.inflights.add(last, bytes);
     }
     // Sending a message without entries does not end a pause; only a response does.
     this.isFlowPaused = this.inflights.isFull;
@@ -129,6 +162,7 @@ export class Progress {
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
+    this.pacer?.advanced();
     if (this.next <= index) this.next = index + 1;
     this.isFlowPaused = false;
     return true;
@@ -145,9 +179,11 @@ export class Progress {
       this.#capSentCommit();
       return true;
     }
-    // There is one probe at a time, so another index belongs to an earlier message.
-    if (rejected !== this.next - 1) return false;
-    this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1);
+    // Unless probes are pipelined, another index belongs to an earlier message.
+    const isLaterProbe = this.#probedIndex > 0 && rejected >= this.next;
+    if (rejected !== this.next - 1 && !isLaterProbe) return false;
+    this.next = Math.max(Math.min(rejected, hint + 1, this.next), this.match + 1);
+    this.lostProbes();
     this.#capSentCommit();
     this.isFlowPaused = false;
     return true;
@@ -174,6 +210,7 @@ export class Progress {
     this.state = state;
     this.isFlowPaused = false;
     this.pendingSnapshot = 0;
+    this.#probedIndex = 0;
     this.inflights.reset();
   }
 }

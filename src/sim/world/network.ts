@@ -41,6 +41,10 @@ export class VirtualSwitch implements Link {
   readonly prng: Prng;
   readonly copier = new SlabCopier();
   latencyMs: { readonly min: number; readonly max: number };
+  /** The bandwidth of each direction of each stream. */
+  bytesPerMs = Number.POSITIVE_INFINITY;
+  /** The bytes that all streams have sent. */
+  sentBytes = 0;
   readonly #trace: Trace | undefined;
   readonly #listeners = new Map<string, Listening>();
   readonly #sockets = new Set<VirtualSocket>();
@@ -70,6 +74,11 @@ export class VirtualSwitch implements Link {
   /** The network for one process on host `name`; each new process needs a new one. */
   host(name: string): VirtualNetwork {
     return new VirtualNetwork(this, name);
+  }
+
+  transmit(bytes: number): number {
+    this.sentBytes += bytes;
+    return bytes / this.bytesPerMs;
   }
 
   delayMs(from: string, to: string): number {

@@ -63,7 +63,8 @@ for (const [name, newWorld] of Object.entries(WORLDS)) {
         assert.match(answerOf(world, machine, "/livez"), /^200/u);
         const expected = machine === hung ? /^503.*DISK_HUNG/u : /^200/u;
         assert.match(answerOf(world, machine, "/health"), expected);
-        assert.equal(acceptsWrites(world, machine), machine !== hung);
+        // Only a member of a plain cluster can serve without its disk.
+        assert.equal(acceptsWrites(world, machine), machine !== hung || name === "three members");
       }
       assert.deepEqual([...new Set(faults.blockedCalls)], []);
 

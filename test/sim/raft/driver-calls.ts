@@ -18,12 +18,17 @@ export function callAsDriver(group: Group, prng: Prng, isLeaseBased: boolean): v
   const calls = [
     () => member.call((node) => node.forgetLeader()),
     () => member.call((node) => node.advanceElection(prng.below(2 * electionTicks))),
-    () => leader.call((node) => node.repeatProbes()),
+    () => reportLoss(leader, member),
     () => leader.call(() => leader.sendSnapshot(member.node.id)),
     () => tellCommit(other, member),
   ];
   if (!isLeaseBased) calls.push(() => member.call((node) => node.tickWithoutCampaign()));
   calls[prng.below(calls.length)]!();
+}
+
+/** Makes a leader probe again. With `Tuning.pacesRepetitions`, it gives up its pipelined probes. */
+function reportLoss(sender: Member, receiver: Member): void {
+  if (sender !== receiver) sender.call((node) => node.reportUnreachable(receiver.node.id));
 }
 
 function tellCommit(sender: Member, receiver: Member): void {

@@ -38,6 +38,7 @@ export interface Tuning {
   readonly commitLags: boolean;
   /** True to call also the methods of the core that etcd's library lacks. */
   readonly hasDriverCalls: boolean;
+  readonly pacesRepetitions: boolean;
 }
 
 function pick<T>(prng: Prng, choices: readonly T[]): T {
@@ -74,5 +75,7 @@ export function drawTuning(prng: Prng, seed: number): Tuning {
     gathersWrites: prng.chance(0.3),
     commitLags: prng.chance(0.3),
     hasDriverCalls: seed % 2 === 0,
+    // Two thirds of the runs with driver calls. Shards make such calls without this option.
+    pacesRepetitions: seed % 2 === 0 && seed % 3 !== 0,
   };
 }

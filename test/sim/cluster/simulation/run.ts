@@ -23,6 +23,7 @@ import { Operator } from "./operator.ts";
 import { probeMember } from "./final-probe.ts";
 import { SickMember, SICKNESSES } from "./sick-member.ts";
 import { SickMinority } from "./sick-minority.ts";
+import { boundTraffic } from "./traffic-checker.ts";
 import { Watchers } from "./watchers.ts";
 
 /** How long faults happen, in virtual ms. */
@@ -176,6 +177,7 @@ class ClusterSimulation {
 
   /** Shows the checker each entry and each revision that `replica` applies. */
   #observe({ service, history, start, store, group }: Replica): void {
+    boundTraffic(group, this.#world.clock, this.#checker.problems);
     const { watch } = service;
     const published = watch.published.bind(watch);
     watch.published = () => {
