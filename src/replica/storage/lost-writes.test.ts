@@ -43,7 +43,7 @@ const HEARTBEATS = Array.from({ length: 8 }, (_, at) => update("node", 10 + at))
 
 /** The store has the key `a` at revision 2, and `b` at 3. The log begins with their puts. */
 interface Case {
-  readonly log: readonly (LogRequest | "new term" | "conf change")[];
+  readonly log: readonly (LogRequest | "new term" | "conf change" | "unreadable")[];
   readonly prepare?: (backend: Backend) => void;
   readonly user?: string;
 }
@@ -96,6 +96,7 @@ const SOUND: Readonly<Record<string, Case>> = {
     log: [DELETE, COMPACT, ...HEARTBEATS.slice(1), ...HEARTBEATS],
     prepare: compacted,
   },
+  "an entry that only etcd can read": { log: [put("c"), "unreadable"] },
   "a forced new cluster": { log: [put("c"), "conf change"] },
   "a start of etcd on a short log": { log: [put("a"), "new term"] },
   "a put that waits for a standby": {
@@ -124,6 +125,7 @@ function evidenceOf({ log, prepare, user = "" }: Case): string | null {
     const entry = { type: EntryType.normal, term, index: at + 1, data: NO_DATA };
     if (request === "new term") return entry;
     if (request === "conf change") return { ...entry, type: EntryType.confChange };
+    if (request === "unreadable") return { ...entry, data: Uint8Array.of(0x22, 1, 0xff) };
     const header = { id: 1n, username: user, authRevision: 1 };
     const message = { ...pb.createInternalRaftRequest(), header, request };
     return { ...entry, data: pb.encodeInternalRaftRequestToBytes(message) };

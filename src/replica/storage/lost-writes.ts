@@ -12,6 +12,7 @@ import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import type { LogRequest } from "../../proto/log-request.ts";
 import { peekV2Method } from "../../proto/v2-request.ts";
+import { ProtoError } from "../../proto/wire.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import type { KeyIndex } from "../../state/mvcc/index/key-index.ts";
 import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
@@ -88,7 +89,9 @@ function* findingCertainWrite(
     if (entry.index % PAUSE_ENTRIES === 0) yield;
     // etcd's --force-new-cluster replaces applied entries with changes of the membership.
     if (entry.type !== EntryType.normal) return null;
-    const { header, request } = requestOf(entry);
+    const decoded = requestOf(entry);
+    if (decoded === null) return null;
+    const { header, request } = decoded;
     if (request === undefined) continue;
     if (!NEUTRAL_REQUESTS.has(request.case)) return null;
     if (request.case === "compaction") isAfterRemoval = false;
@@ -113,7 +116,7 @@ function* findingSeenRevision(applied: readonly Entry[], revision: number): Slic
   const chains = new Map<string, { readonly last: number; readonly length: number }>();
   for (const entry of applied) {
     if (entry.index % PAUSE_ENTRIES === 0) yield;
-    const { request } = requestOf(entry);
+    const request = requestOf(entry)?.request;
     const compare = request?.case === "txn" ? request.value.compare[0] : undefined;
     if (compare?.targetUnion?.case !== "modRevision" || !isEquality(compare)) continue;
     const key = compare.key.join();
@@ -126,9 +129,15 @@ function* findingSeenRevision(applied: readonly Entry[], revision: number): Slic
   return null;
 }
 
-function requestOf({ type, data }: Entry): Partial<pb.InternalRaftRequest> {
+/** Null for an entry that only an old etcd can decode, as with a name that is not UTF-8. */
+function requestOf({ type, data }: Entry): Partial<pb.InternalRaftRequest> | null {
   if (type !== EntryType.normal || peekV2Method(data, 0, data.length) !== undefined) return {};
-  return pb.decodeInternalRaftRequest(data, 0, data.length);
+  try {
+    return pb.decodeInternalRaftRequest(data, 0, data.length);
+  } catch (error) {
+    if (error instanceof ProtoError) return null;
+    throw error;
+  }
 }
 
 function newestChange(reader: BackendReader, lastMain: number): NewestChange | null {

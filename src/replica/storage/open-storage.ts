@@ -157,10 +157,11 @@ function* restoringIndex(
 function* checkingContents(keys: StoredKeys, schema: SchemaState, log: FoundLog): Sliced<void> {
   const { consistentIndex, term } = schema;
   yield* readLeases(keys.reader, () => {});
-  // Above the commit index, only the term shows that the log has the entries that were applied.
-  if (consistentIndex > log.hardState.commit && termAt(log, consistentIndex) !== term) return;
   const applied = log.entries.filter(({ index }) => index <= consistentIndex);
-  if (applied.at(-1)?.index !== consistentIndex) return;
+  const last = applied.at(-1);
+  if (last?.index !== consistentIndex) return;
+  // The log must have the very entries that were applied. etcd before 3.5 did not store the term.
+  if (term === 0 ? consistentIndex > log.hardState.commit : term !== last.term) return;
   const evidence = yield* findingLostWrite(keys, applied);
   if (evidence !== null) throw new DamagedStoreError(`the database has lost keys: ${evidence}`);
 }
