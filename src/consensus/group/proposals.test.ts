@@ -294,3 +294,15 @@ test("a proposal that a replaced etcd leader passes on can commit after a later 
   cluster.clock.runFor(10);
   assert.deepEqual(cluster.member(3).applied, [2, 1]);
 });
+
+test("a large batch gets time to cross a slow link, and is then sent again", () => {
+  const cluster = new TestCluster();
+  const data = new Uint8Array(1_200_000);
+  data.set([3, 1]);
+  cluster.drops = isProposal;
+  cluster.member(3).group.propose(data);
+  cluster.clock.runFor(2500);
+  assert.equal(cluster.dropped.length, 1);
+  cluster.clock.runFor(1000);
+  assert.equal(cluster.dropped.length, 2);
+});

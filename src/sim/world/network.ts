@@ -41,8 +41,6 @@ export class VirtualSwitch implements Link {
   readonly prng: Prng;
   readonly copier = new SlabCopier();
   latencyMs: { readonly min: number; readonly max: number };
-  /** The bandwidth of each direction of each stream. */
-  bytesPerMs = Number.POSITIVE_INFINITY;
   /** The bytes that all streams have sent. */
   sentBytes = 0;
   readonly #trace: Trace | undefined;
@@ -76,9 +74,8 @@ export class VirtualSwitch implements Link {
     return new VirtualNetwork(this, name);
   }
 
-  transmit(bytes: number): number {
+  countSent(bytes: number): void {
     this.sentBytes += bytes;
-    return bytes / this.bytesPerMs;
   }
 
   delayMs(from: string, to: string): number {

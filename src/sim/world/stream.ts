@@ -17,8 +17,8 @@ export interface Link {
   readonly prng: Prng;
   /** Allocates the copies that are passed to receivers. */
   readonly copier: SlabCopier;
-  /** Counts `bytes` that a stream sends, and returns for how many ms they occupy it. */
-  transmit(bytes: number): number;
+  /** Counts `bytes` that a stream sends. */
+  countSent(bytes: number): void;
   /** Returns a random latency for one packet. */
   delayMs(from: string, to: string): number;
   /** True while traffic in this direction is blocked. */
@@ -173,7 +173,7 @@ export class VirtualSocket implements ByteSocket {
     const peer = this.#peer!;
     const { clock } = this.#link;
     peer.#lastAtMs = Math.max(peer.#lastAtMs, clock.monotonicMs() + this.#delayMs());
-    peer.#lastAtMs += this.#link.transmit(bytes?.length ?? 0);
+    this.#link.countSent(bytes?.length ?? 0);
     peer.#incoming.push({ atMs: peer.#lastAtMs, bytes });
     peer.pump();
   }

@@ -145,8 +145,15 @@ test("a leader that is none any more sends no state: the next one's is all that 
   leader.member!.replica.group.transferLeadership(start.memberId);
   assert.ok(world.clock.runUntil(() => group.isLeader, 1000));
   // Wait for the data that was on its way to the disk.
-  world.clock.runFor(2500);
-  assert.equal(arriving(), 1);
+  assert.ok(
+    world.clock.runUntil(() => arriving() === 0, 3000),
+    "the old leader's state is dropped",
+  );
+  assert.ok(
+    world.clock.runUntil(() => arriving() === 1, 3000),
+    "the next leader's state arrives",
+  );
+  assert.equal(world.replaced, 0);
   const isThere = (): boolean => (late.member?.replica.store.currentRevision ?? 0) >= 52;
   assert.ok(world.clock.runUntil(isThere, 60_000), "it catches up");
   assert.deepEqual(world.fatal, []);

@@ -116,16 +116,6 @@ test("refused Raft snapshots back off, and the member that needs one redirects i
   assert.deepEqual(rig.ends(65), ["redirected"]);
 });
 
-test("a batch of proposals that is only slow is not sent again", () => {
-  const { world, writer } = new Rig("follower");
-  const valueBytes = 1_200_000;
-  // At 6 Mbit/s, the entry needs 1.6 s to come back from the leader.
-  world.network.bytesPerMs = 750;
-  const before = world.network.sentBytes;
-  assert.ok(world.put(writer, "large", "x".repeat(valueBytes)).ok);
-  assertSentOnce((world.network.sentBytes - before) / valueBytes);
-});
-
 test("a follower whose disk cannot keep up redirects its clients, and none times out", () => {
   const rig = new Rig("follower");
   rig.sick.disk.faults.syncDelayMs.log = 1000;

@@ -72,7 +72,7 @@ const SETTLED_MS = 20_000;
 /** The scenario of each seed, by the remainder of its division by the length of this list. */
 const SCENARIOS: readonly Scenario[] = [
   ...(["sick minority", "any faults", "any faults", "any faults"] as const),
-  ...(["sick minority", "long outage", "any faults", "any faults"] as const),
+  ...(["sick minority", "long outage", "sick member", "any faults"] as const),
 ];
 /** The election timeouts of members whose flags differ, as they do during a rollout. */
 const MIXED_TIMEOUTS_MS = [500, 1000, 2500] as const;
@@ -467,11 +467,6 @@ function show({ name, running }: Host): string {
 /** Runs one cluster simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
   return new ClusterSimulation(plan, { scenario: SCENARIOS[plan.seed % SCENARIOS.length]! }).run();
-}
-
-/** The same with one sick member, and clients that list all members. */
-export function runSickMemberPlan(plan: Plan): Outcome {
-  return new ClusterSimulation(plan, { scenario: "sick member" }).run();
 }
 
 /** The same with learners that serve reads and promote themselves, and with demotions. */

@@ -3,6 +3,7 @@ import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { runSeeds } from "../../seeds/suite.ts";
 import { CLUSTER_FAULTS } from "./faults.ts";
 import { LONG_OUTAGES } from "./long-outages.ts";
+import { SICKNESSES } from "./sick-member.ts";
 import { MINORITY_FAULTS } from "./sick-minority.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
@@ -18,7 +19,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     seeds: { ci: 80, full: 5000 },
     twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
-    faults: [...CLUSTER_FAULTS, ...MINORITY_FAULTS, ...LONG_OUTAGES],
+    faults: [...CLUSTER_FAULTS, ...MINORITY_FAULTS, ...LONG_OUTAGES, ...SICKNESSES],
     happenings: [
       ...["put", "create", "swap", "delete", "compact"],
       ...["get", "read", "read stale", "read the past"],
