@@ -374,3 +374,7 @@ test("commands are left out only if one earlier finding has each of them as a wh
   assert.equal(isRepeated(["a"], [["a --endpoints=b"]]), false);
   assert.equal(isRepeated(["a", "b"], [["a"], ["b"]]), false);
 });
+
+test("a member whose disk hangs is no reserve, although it serves", () => {
+  assert.equal(failuresTolerated(factsOf([errors("DISK_HUNG: x"), {}, {}])), 0);
+});

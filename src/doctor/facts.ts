@@ -118,11 +118,19 @@ export function spareOf(working: number, size: number): number {
   return working - (Math.floor(size / 2) + 1);
 }
 
+/** True for the error of a member whose disk hangs. It may serve, but it completes no quorum. */
+export function isHungDisk(error: string): boolean {
+  return error.startsWith("DISK_HUNG:");
+}
+
 /** How many more members can fail; null without a member list. */
 export function failuresTolerated(facts: Facts): number | null {
   if (facts.listError !== "") return null;
   const voters = facts.members.filter(({ isLearner }) => !isLearner);
-  const working = voters.filter((each) => isRunning(facts, each) && hasLeader(each) !== false);
+  const working = voters.filter(
+    (each) =>
+      isRunning(facts, each) && hasLeader(each) !== false && !each.state?.errors.some(isHungDisk),
+  );
   const spare = Math.min(spareOf(working.length, voters.length), facts.spareReplicas ?? Infinity);
   return Math.max(0, spare);
 }

@@ -12,6 +12,7 @@ import {
   isHeard,
   isLeaderless,
   isRunning,
+  isHungDisk,
   spareOf,
 } from "./facts.ts";
 import { at, othersThan, statusTable } from "./steps.ts";
@@ -153,6 +154,7 @@ function refusals({ members, federation }: Facts): Finding[] {
   const findings = [...new Set(members.flatMap(refusalsOf))].map((reason) => {
     const refusing = members.filter((each) => refusalsOf(each).includes(reason));
     const name = refusing.map((each) => each.name).join(", ");
+    if (isHungDisk(reason)) return critical("refusing", { name, reason }, SHOW_DISK_LOAD);
     const words = reason.startsWith("SHARD_") ? ["shard", "status"] : ["endpoint", "health"];
     return critical("refusing", { name, reason }, at(refusing, ...words));
   });

@@ -82,7 +82,7 @@ function Refusals({ members }: { members: readonly MemberStatus[] }) {
     const refusing = members.filter((each) => refusalsOf(each.status).includes(text));
     const names = refusing.map(({ member }) => memberName(member)).join(", ");
     return (
-      <Notice tone="bad" title={t("Requests are refused by {names}", { names })}>
+      <Notice tone="bad" title={t("Unhealthy: {names}", { names })}>
         {text}
       </Notice>
     );
