@@ -9,6 +9,7 @@ import { redirectStatus, repeatingClientOf } from "../rpc/redirect-status.ts";
 import type { CallId } from "../rpc/rpc.ts";
 import { redirectText } from "../wire/grpc/redirect.ts";
 import type { Proposer } from "./propose/proposer.ts";
+import type { WatchService } from "./watch/watch-service.ts";
 
 /**
  * A call waits for this long before it is sent elsewhere. The whole cluster may lack a quorum, and
@@ -41,6 +42,7 @@ export interface RedirectsOptions {
   readonly platform: Pick<Platform, "clock" | "logger" | "metrics">;
   readonly calls: CallTable;
   readonly proposer: Pick<Proposer, "withdraw">;
+  readonly watch: Pick<WatchService, "prepareResume">;
   /** The calls that wait for a read index, or until it is applied. */
   readonly readers: () => Iterable<CallId>;
 }
@@ -80,7 +82,7 @@ export class Redirects {
     const isFirst = this.#obstacle === null;
     if (obstacle !== this.#obstacle) this.#changeTo(obstacle);
     if (obstacle === null) return;
-    const { calls, proposer, readers } = this.#options;
+    const { calls, proposer, watch, readers } = this.#options;
     const due = this.#dueCalls(obstacle, isFirst);
     if (due.size === 0) return;
     const reading = new Set(readers());
@@ -89,6 +91,7 @@ export class Redirects {
       const call = calls.find(callId);
       if (call === null || !(withdrawn.has(callId) || waitsWithoutEffect(call, reading))) continue;
       this.#count.add(1);
+      watch.prepareResume(callId);
       calls.sendBack(callId, status);
     }
   }

@@ -119,6 +119,7 @@ export class Service implements RpcService {
       platform,
       calls: options.dispatcher.calls,
       proposer: shared.proposer,
+      watch: this.watch,
       readers: () => [...clusterReads.callIds(), ...keyReads.callIds(), ...kv.waitingRanges()],
     });
     this.#usualHandlers = bindHandlers(this.#parts);

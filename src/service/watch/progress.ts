@@ -39,6 +39,20 @@ export class WatchProgress {
     });
   }
 
+  /**
+   * Reports progress to the watchers whose last event is older than `compactRevision`, even if they
+   * have not asked for it. A client resumes after the last revision that it was told, so these
+   * watchers would otherwise end with the compaction error, although they have missed nothing.
+   */
+  prepareResume(stream: WatchStream, compactRevision: number): void {
+    for (const watcher of stream.watchers) {
+      if (watcher.state !== "live" || !stream.hasCapacity) continue;
+      const told = Math.max(watcher.deliveredRevision, watcher.startRevision - 1);
+      const position = this.#options.hub.positionOf(watcher);
+      if (told < Math.min(compactRevision, position)) stream.sendProgress(position, watcher);
+    }
+  }
+
   /** Makes the timer of a stream; it counts as if it had run since the stream began. */
   timer(stream: WatchStream): ProgressTimer {
     const { random, intervalMs } = this.#options;

@@ -133,6 +133,14 @@ export class WatchService implements Handler {
     if (stream.wantsProgress) this.#timers.get(callId)!.start();
   }
 
+  /** Call before a call is ended so that its client resumes it. Ignores calls of other methods. */
+  prepareResume(callId: CallId): void {
+    const stream = this.#streams.get(callId);
+    if (stream === undefined) return;
+    this.#progress.prepareResume(stream, this.#options.store.compactRevision);
+    this.#context.batch.flush();
+  }
+
   writable(callId: CallId): void {
     this.#streams.get(callId)?.writable();
   }

@@ -1,6 +1,7 @@
 // A member that cannot serve sends its clients elsewhere (ADR 0093). Each test is one trap.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { decodeWatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { isRedirect, REDIRECTS_KEY } from "../../../src/wire/grpc/redirect.ts";
 import { field, message } from "../../compat/errors/proto-writer.ts";
@@ -219,4 +220,23 @@ test("neither a pause of the member itself nor an election redirects its clients
   rig.world.stall(rig.world.leader!);
   rig.run(3000);
   assert.equal(watch.text, "waits");
+});
+
+test("a watcher that was idle since a compaction learns its revision before a redirect", () => {
+  const rig = new Rig("follower");
+  const member = rig.sick.member!;
+  const reports: string[] = [];
+  const onMessage = (bytes: Uint8Array): void => {
+    const { header, watchId, created, events } = decodeWatchResponse(bytes, 0, bytes.length);
+    if (!created && events.length === 0) reports.push(`watcher ${watchId} at ${header!.revision}`);
+  };
+  const callId = member.open("Watch/Watch", onMessage, () => {}, GO_METADATA);
+  const idle = field(1, field(1, "idle"));
+  const future = field(1, message([1, "idle"], [3, 100n]));
+  for (const request of [idle, WATCH, future]) member.send(callId, request);
+  for (const key of "kkkx") assert.ok(rig.world.put(rig.sick, key, "v").ok);
+  assert.ok(rig.world.call(rig.sick, "Compact", field(1, 3n)).ok);
+  rig.cut();
+  rig.run(2000);
+  assert.deepEqual(reports, ["watcher 0 at 5"]);
 });
