@@ -2,6 +2,7 @@
 // place where a result can become consistent: by ending without a doubt. ADR 0092 has the proof.
 
 import { newSpan } from "../../base/span.ts";
+import { printable } from "../../base/terminal/escape.ts";
 import type { ProgressBar } from "../../base/terminal/progress.ts";
 import { MAINTAIN_BYTES } from "../../state/apply/committer.ts";
 import { OfflineState } from "../../state/apply/offline-state.ts";
@@ -44,6 +45,8 @@ const STEP_CHANGES = 10_000;
 const PAGE_BYTES = 4096;
 /** The TTL of a lease whose record is lost: that of Kubernetes' events. */
 const GUESSED_TTL_S = 3600;
+/** A write is taken to be before the lost seconds if this much of the log after it is intact. */
+const SETTLED_LOG_BYTES = 64 * 1024;
 const KUBERNETES_KEYS = { key: Buffer.from("/registry/"), rangeEnd: Buffer.from("/registry0") };
 
 const UNCHECKED_VALUES = "some long values cannot be compared with the log, and may be damaged";
@@ -71,8 +74,6 @@ export interface Attempt {
   readonly contents: Contents | null;
   /** If the replay ran into the entries of a start on damaged files: the last entry before them. */
   readonly forkIndex: number | null;
-  /** The number of its keys and changes that the log or the database has confirmed. */
-  readonly confirmations: number;
 }
 
 interface Written {
@@ -86,7 +87,7 @@ export function attempt(place: Workplace, base: Base, path: string): Attempt {
   const { world, evidence, progress } = place;
   const findings = new Findings();
   const isOver = (): boolean => findings.isRefuted && base.trust !== "salvaged";
-  const failure = { base, path, findings, contents: null, forkIndex: null, confirmations: 0 };
+  const failure = { base, path, findings, contents: null, forkIndex: null };
   const { usersIndex, leases, unchecked } = writeBase(place, base, path, findings);
   if (isOver()) return failure;
   const disk = new BlockingDisk(world.disk);
@@ -113,6 +114,7 @@ export function attempt(place: Workplace, base: Base, path: string): Attempt {
     if (isOver()) return failure;
     replay.run();
     const { agreedTerm, agreements } = replay.history;
+    checkConfirmations(trial, lookBack.confirmedKeys + agreements);
     const forkIndex = Math.max(base.index, base.run.endOfTerm(agreedTerm));
     if ((findings.hasTwoHistories || evidence.hasRegressed) && replay.index > forkIndex)
       return { ...failure, forkIndex };
@@ -121,14 +123,15 @@ export function attempt(place: Workplace, base: Base, path: string): Attempt {
     findings.checked.push(
       `${lookBack.confirmedKeys} keys against the entries before the replay`,
       `${agreements} stored changes against the replay of ${replay.index - base.index} entries`,
-      `leases and users against ${replay.comparedLists} commits`,
     );
+    if (replay.comparedLists > 0)
+      findings.checked.push(`leases and users against ${replay.comparedLists} commits`);
     const term = base.run.termAt(replay.index) || ((base.list ?? evidence.lists.at(-1))?.term ?? 0);
     state.committer.advance(replay.index, term);
     settle(state, disk);
     state.committer.commit();
     const contents = contentsOf(state, replay.index, term);
-    return { ...failure, contents, confirmations: lookBack.confirmedKeys + agreements };
+    return { ...failure, contents };
   } finally {
     disk.settle();
     if (state.backend.isIdle) state.backend.close();
@@ -152,6 +155,12 @@ function writeBase(
       writer.addChange(change);
       if (change.kv.lease !== 0n) named.add(change.kv.lease);
     }
+    const { oldValues } = findings;
+    const suspects = mayHaveLostCompaction(evidence, base)
+      ? oldValues.revisions
+      : oldValues.withForeignBlock(evidence.log.runs);
+    for (const [name, revision] of suspects)
+      unchecked.set(name, Math.max(revision, unchecked.get(name) ?? 0));
     const { buckets, index: usersIndex } = findUsers(evidence, base, findings);
     const hasAuth = isAuthEnabled(buckets) || base.run.authRevisions.length > 0;
     const leases = findLeases(evidence, base, { named, hasAuth }, findings);
@@ -186,6 +195,18 @@ function addMetadata(buckets: PlainBuckets, { lists }: Evidence, base: Base): vo
   );
 }
 
+/** True if the file has lost writes, and its last compaction may be as recent as those. */
+function mayHaveLostCompaction(evidence: Evidence, base: Base): boolean {
+  const { compactRevision } = evidence;
+  const { trust, run, end } = base;
+  if (trust !== "linked" || compactRevision === 0) return false;
+  const entry = run.events.find(
+    ({ request }) => request.case === "compaction" && request.value.revision >= compactRevision,
+  );
+  if (entry !== undefined) return run.bytesIn(entry.index, end) < SETTLED_LOG_BYTES;
+  return compactRevision >= evidence.firstLoggedRevision(base);
+}
+
 /** Does what a member does in the background, which keeps the file and the memory small. */
 function settle({ store, committer }: OfflineState, disk: BlockingDisk): void {
   disk.settle();
@@ -213,6 +234,19 @@ function checkLeasesOfKeys({ base, state: { store, lessor, backend }, findings }
     lessor.restore({ id, ttl: GUESSED_TTL_S, remaining: 0 });
     writeLease(backend, { id, ttl: GUESSED_TTL_S, remaining: 0 });
   }
+}
+
+/** `count`: the keys and changes in which the log and the pages agree. */
+function checkConfirmations({ evidence, base, findings }: Trial, count: number): void {
+  const isEmptyStore = base.trust === "exact" && base.list === null;
+  if (isEmptyStore && count === 0 && evidence.survey.leaves.length > 0)
+    findings.refute("the database has none of the log's changes");
+  // A single put may repeat one from before the log.
+  if (
+    (base.trust === "linked" && count < 2) ||
+    (base.isGiven === true && count === 0 && base.tree !== null)
+  )
+    findings.doubt(`too few puts of the log confirm that it continues ${base.source}`);
 }
 
 function checkResult(trial: Trial, { history }: CheckedReplay, unchecked: UncheckedValues): void {
@@ -248,6 +282,10 @@ function checkResult(trial: Trial, { history }: CheckedReplay, unchecked: Unchec
         isSalvaged ? "some keys come from pages that cannot be checked" : UNCHECKED_VALUES,
         key,
       );
+  }
+  for (const [name, revision] of findings.oldValues.revisions) {
+    const key = Buffer.from(name, "latin1");
+    if (keyAt(store, key)?.modRevision === revision) findings.uncheckedKeys.push(printable(key));
   }
   // A value that may be damaged must not remain in the history either.
   if (unchecked.size > 0) store.compact(store.currentRevision);

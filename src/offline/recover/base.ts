@@ -32,6 +32,8 @@ export interface Base {
   readonly end: number;
   /** True if nothing shows that `tree` is as new as `index`. */
   readonly mayLag?: boolean;
+  /** True for a snapshot that the user gave, which may be of another history. */
+  readonly isGiven?: boolean;
 }
 
 /** True if a list was written between the start of the base's run and its end, in that history. */

@@ -15,6 +15,8 @@ import { Run } from "./run.ts";
 /** Each attempt copies the database, so only the likeliest trees and compactions are tried. */
 const TREES_MAX = 3;
 const COMPACTIONS_MAX = 4;
+/** Each look for the next anchor visits all puts of the log. */
+const FALSE_ANCHORS_MAX = 20;
 /** Bounds the time to find different trees among the many old copies of a root. */
 const ROOTS_MAX = 200;
 
@@ -71,11 +73,11 @@ export function commitBase(
 ): Base {
   const { index, term, compactRevision } = list;
   const fits = (run: Run): boolean =>
-    run.isAuthentic &&
-    run.reaches(index) &&
-    (index < run.first || term === 0 || run.termAt(index) === term);
-  const run = evidence.log.runs.findLast(fits) ?? emptyRun(index);
-  const end = Math.max(index, endOf(evidence, run));
+    run.reaches(index) && (index < run.first || term === 0 || run.termAt(index) === term);
+  const fitting = evidence.log.runs.filter(fits);
+  const run =
+    fitting.findLast(({ isAuthentic }) => isAuthentic) ?? fitting.at(-1) ?? emptyRun(index);
+  const end = run.isAuthentic ? Math.max(index, endOf(evidence, run)) : index;
   return { source, trust, survey, tree, index, revision, compactRevision, list, run, end };
 }
 
@@ -136,6 +138,14 @@ function anchorIn(
   let best: Anchor | null = null;
   for (const anchor of evidence.puts.anchors()) {
     if (anchor.revision < revision || anchor.index < run.first || anchor.index > end) continue;
+    // A commit from before the entry cannot have its change.
+    if (
+      evidence.commits.some(
+        (commit) =>
+          commit !== null && commit.list.index < anchor.index && commit.revision >= anchor.revision,
+      )
+    )
+      continue;
     if (
       best === null ||
       (choice === "first" ? anchor.index < best.index : anchor.revision > best.revision)
@@ -152,7 +162,13 @@ function baseAt(
   compactRevision: number,
   choice: AnchorChoice,
 ): Base | null {
-  const anchor = anchorIn(evidence, run, compactRevision, choice);
+  let anchor = anchorIn(evidence, run, compactRevision, choice);
+  for (let left = FALSE_ANCHORS_MAX; anchor !== null && left > 0; left--) {
+    // A refused put can equal an older change. The next anchor is then too many revisions ahead.
+    const next = anchorIn(evidence, run, anchor.revision + 1, "first");
+    if (next === null || next.revision - anchor.revision <= next.index - anchor.index) break;
+    anchor = next;
+  }
   if (anchor === null) return null;
   const back = anchor.revision > compactRevision ? 1 : 0;
   return {

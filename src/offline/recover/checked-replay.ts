@@ -16,6 +16,7 @@ import { readsEntry } from "../../state/kv/txn/compare.ts";
 import { type BucketList, isDated } from "../../storage/salvage/bucket-lists.ts";
 import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
 import { byteText } from "../../storage/salvage/plain-buckets.ts";
+import type { LeaseRecord } from "../../storage/schema/leases.ts";
 import { isWithin } from "./base.ts";
 import type { UncheckedValues } from "./copy-base.ts";
 import { authRevisionOf, federationRefusal } from "./evidence.ts";
@@ -34,6 +35,9 @@ import {
 } from "./requests.ts";
 import { StoredHistory } from "./stored-history.ts";
 import { AUTH_BUCKETS, failsChecksum, usersOf, usersText } from "./users.ts";
+
+/** A member raises a short TTL to 1.5 election timeouts, of at most 50 s each. */
+const RAISED_TTL_MAX_S = 75;
 
 export interface ReplayOptions {
   readonly clock: Clock;
@@ -272,7 +276,7 @@ export class CheckedReplay {
 
       if (
         leases !== undefined &&
-        (leases.length !== lessor.size || !leases.every(({ id }) => lessor.has(id)))
+        (leases.length !== lessor.size || !leases.every((lease) => this.#hasLease(lease)))
       )
         findings.refute("the leases differ from those that the database had");
       if (list.compactRevision > store.currentRevision)
@@ -282,6 +286,13 @@ export class CheckedReplay {
         findings.refute("the users differ from those that the database had");
       this.comparedLists += 1;
     }
+  }
+
+  #hasLease({ id, ttl }: LeaseRecord): boolean {
+    const { lessor } = this.#trial.state;
+    if (!lessor.has(id)) return false;
+    const own = lessor.ttlOf(lessor.find(id));
+    return own === ttl || Math.max(own, ttl) <= RAISED_TTL_MAX_S;
   }
 
   #hasUsersOf(list: BucketList): boolean {

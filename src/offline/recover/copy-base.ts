@@ -91,6 +91,14 @@ function chooseCopy(
     !copies.some((other) => other !== each && isSame(other.change.value, each.change.value));
   const isBelievable = (each: Copy): boolean =>
     isClean(each) && !(isRecent && longValues.mayHideOldBlock(each) && isAlone(each));
+  if (
+    !isRecent &&
+    longValues.mayHideOldBlock(copy) &&
+    isAlone(copy) &&
+    rivals.length === 0 &&
+    puts.firstEntryOf(change.kv) === 0
+  )
+    findings.oldValues.add(change);
   if (change.isTombstone || (rivals.length === 0 && isBelievable(copy))) return copy;
   const alike = copies.filter((other) => hasSameShape(other.change, change));
   const logged = alike.filter((other) => puts.firstEntryOf(other.change.kv) > 0);

@@ -55,7 +55,8 @@ export function describeDamage(evidence: Evidence): string[] {
   const first = log.runs[0];
   const last = log.runs.at(-1);
   const index = lists.at(-1)?.index ?? 0;
-  if (first === undefined || last === undefined) lines.push("the WAL has no entries");
+  if (first === undefined || last === undefined)
+    lines.push("no WAL was found; if the member has a --wal-dir, run this again with that flag");
   else if (index > last.last)
     lines.push(`the WAL ends at entry ${last.last}, but the database had reached entry ${index}`);
   else if (index > 0 && index < first.first - 1)
@@ -77,6 +78,7 @@ function databaseProblem(evidence: Evidence): string | null {
       `the database is at entry ${last.list.index}, ` +
       `but it had reached entry ${log.snapshotIndex}`
     );
+  if (survey.pages.hasLostChecksums) return "member/db.sums lacks the checksums of the last commit";
   if (last.isVerified || intactCommit(evidence) !== null) return null;
   return lostTreeProblem(survey) ?? "the database has pages that do not fit its last commit";
 }

@@ -19,10 +19,10 @@ import { Survey } from "../../storage/salvage/survey.ts";
 import { readAuthRevision } from "../../storage/schema/auth.ts";
 import { readSettings } from "../../storage/schema/settings.ts";
 import type { DamagedLog } from "./log.ts";
-import { LongValues } from "./long-values.ts";
+import { LongValues } from "./values/long-values.ts";
 import { type Anchor, fingerprintOf, PutIndex } from "./put-index.ts";
 import { changesAuth, type LoggedRequest, requestOf, writesOf } from "./requests.ts";
-import type { Run } from "./run.ts";
+import { LOST_REQUESTS_MAX, type Run } from "./run.ts";
 
 /** The error for a member of a federation, whose log does not alone decide its state. */
 export function federationRefusal(): ToolError {
@@ -162,7 +162,11 @@ function noteRequest(run: Run, entry: Entry, { index, header, request }: LoggedR
     run.authRevisions.push({ index, revision: header.authRevision });
   if (request.case === "leaseGrant" || request.case === "leaseRevoke") {
     const ttl = request.case === "leaseGrant" ? request.value.ttl : null;
-    run.leaseEvents.push({ index, id: request.value.id, ttl, username: header.username });
+    // A server takes the id of a lease from the counter of its requests.
+    const distance = BigInt.asIntN(63, header.id - request.value.id);
+    const isChosen =
+      ttl !== null && (distance > LOST_REQUESTS_MAX || -distance > LOST_REQUESTS_MAX);
+    run.leaseEvents.push({ isChosen, index, id: request.value.id, ttl, username: header.username });
     run.lastWrite = index;
     return;
   }

@@ -3,6 +3,8 @@
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import { readRemovedMembers } from "../../storage/schema/members.ts";
+import { readBuckets, unlessMalformed } from "../../storage/salvage/bucket-lists.ts";
 import { commitOf } from "../../storage/salvage/commits.ts";
 import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
 import { Stitcher } from "../../storage/salvage/stitch.ts";
@@ -18,6 +20,7 @@ import type { Workplace } from "./attempt.ts";
 import type { Base } from "./base.ts";
 import { commitBase } from "./bases.ts";
 import { membersIn } from "./describe.ts";
+import type { Evidence } from "./evidence.ts";
 import type { Segment } from "./log.ts";
 
 /** Another reader holds the lock only for a moment, and a server holds it for good. */
@@ -93,6 +96,20 @@ function openFile(world: World, path: string, files: DisposableStack): OpenFile 
   const { disk } = world;
   matchesKeys(world, path);
   return { disk, path, file: files.adopt(disk.openSync(path, {}), (file) => disk.closeSync(file)) };
+}
+
+/** @throws ToolError if the database does not know the member that wrote the WAL. */
+export function refuseOtherLog({ log: { memberId }, lists }: Evidence, walDir: string): void {
+  const list = lists.findLast((each) => membersIn(each).length > 0);
+  if (memberId === null || list === undefined) return;
+  const removed = readBuckets(list, ["members_removed"]);
+  if (removed === null || unlessMalformed(() => readRemovedMembers(removed))?.includes(memberId))
+    return;
+  if (membersIn(list).some(({ id }) => id === memberId)) return;
+  throw refusal(
+    `${walDir} is the WAL of member ${memberId.toString(16)}, which the database does not know. ` +
+      "Give the right --wal-dir, or recover a copy of the directory that has only one of the two.",
+  );
 }
 
 /** The base in a file of its own, or what is wrong with that file. */

@@ -2,7 +2,8 @@
 //
 // The log decides each lease that it grants or revokes. All other leases exist throughout the log,
 // so any version of the bucket from that time has exactly them. A later version also has leases
-// that were granted after the end of the log, and these must be told apart.
+// that were granted after the end of the log, and these must be told apart. All this holds only
+// for ids that are used once. If clients choose ids, a version must be of a known index.
 
 import { inOneGo } from "../../base/sliced.ts";
 import { TTL_MIN_S } from "../../state/apply/offline-state.ts";
@@ -22,13 +23,11 @@ import { type LeaseRecord, readLeases } from "../../storage/schema/leases.ts";
 import { type Base, isWithin } from "./base.ts";
 import type { Evidence } from "./evidence.ts";
 import type { Findings } from "./findings.ts";
-import type { LeaseEvent } from "./run.ts";
+import { type LeaseEvent, LOST_REQUESTS_MAX } from "./run.ts";
 import { failsChecksum } from "./users.ts";
 
 /** A server takes lease ids from the counter of its requests, which has this many bits. */
 const COUNTER_BITS = 48n;
-/** No server handles this many requests in the time that a disk can lose. */
-const LOST_REQUESTS_MAX = 2n ** 26n;
 
 /** The leases at the index of a base. */
 export interface Leases {
@@ -158,6 +157,7 @@ class LeaseSearch {
           : undefined;
       if (records !== undefined) return this.#atBase(records, list.index);
     }
+    if (this.#hasChosenIds()) return this.#ofCommit(lists);
     let later: LeaseRecord[] | null = null;
     for (const list of lists.toReversed()) {
       const leaves = leasesOf(list);
@@ -176,10 +176,7 @@ class LeaseSearch {
       if (!this.#mayLackRevoked(records)) later = records;
     }
     later ??= this.#fromLeaves();
-    if (later === null) {
-      this.#findings.doubt("the leases may be from another moment than the keys");
-      return this.#atBase([...this.#seen.values()], null);
-    }
+    if (later === null) return this.#unproven();
     // A lease that the log does not mention may have been revoked after its end.
     const { records, isAssumed } = this.#atBase(later, null);
     const ids = new Set(records.map(({ id }) => id));
@@ -203,12 +200,42 @@ class LeaseSearch {
       : null;
   }
 
+  #unproven(): Leases {
+    this.#findings.doubt("the leases may be from another moment than the keys");
+    return this.#atBase([...this.#seen.values()], null);
+  }
+
+  #hasChosenIds(): boolean {
+    if ([...this.#seen.keys()].some((id) => id >> COUNTER_BITS <= 0n)) return true;
+    return this.#evidence.log.runs.some((run) => run.leaseEvents.some(({ isChosen }) => isChosen));
+  }
+
+  /** The leases of a whole commit that fits the log, if no later write can have replaced them. */
+  #ofCommit(lists: readonly BucketList[]): Leases {
+    const { commits, newestIndex, log } = this.#evidence;
+    const base = this.#base;
+    const hasEnd =
+      base.trust === "intact" || (newestIndex <= base.run.last && log.damage.length === 0);
+    for (const list of hasEnd ? lists.toReversed() : []) {
+      const isOfCommit =
+        list === base.list || commits.some((commit) => commit?.list.id === list.id);
+      const records = isOfCommit && isWithin(list, base) ? leasesOf(list)?.flat() : undefined;
+      if (
+        records !== undefined &&
+        this.#fitsLogAt(records, list.index) &&
+        !this.#hasNewerVersion(records)
+      )
+        return this.#atBase(records, list.index);
+    }
+    return this.#unproven();
+  }
+
   /** True if a bucket has each lease as its last request up to `index` has left it. */
   #fitsLogAt(records: readonly LeaseRecord[], index: number): boolean {
     const ids = new Set(records.map(({ id }) => id));
     return [...this.#events].every(([id, events]) => {
       const last = events.findLast((event) => event.index <= index);
-      if (last === undefined) return events[0]!.ttl === null || !ids.has(id);
+      if (last === undefined) return events[0]!.ttl === null || events[0]!.isChosen || !ids.has(id);
       return ids.has(id) === (last.ttl !== null);
     });
   }
@@ -286,14 +313,16 @@ class LeaseSearch {
     const records = new Map(version.map((record) => [record.id, record]));
     const assumedUpTo = new Map<bigint, number>();
     const newest = this.#newestLeases();
+    const hasChosenIds = this.#hasChosenIds();
     for (const [id, events] of this.#events) {
       const isBetween = (event: LeaseEvent): boolean =>
         event.index <= index !== event.index <= exactAt!;
       if (exactAt !== null && !events.some(isBetween)) continue;
       const past = events.filter((event) => event.index <= index);
       const last = past.at(-1);
-      let exists = last === undefined ? events[0]!.ttl === null : last.ttl !== null;
-      if (last === undefined && exists && !this.#afterStart.has(id))
+      let exists =
+        last === undefined ? events[0]!.ttl === null || events[0]!.isChosen : last.ttl !== null;
+      if (last === undefined && exists && (hasChosenIds || !this.#afterStart.has(id)))
         assumedUpTo.set(id, events[0]!.index);
       if (last !== undefined && !this.#isCertain(last)) {
         if (past.length < events.length) assumedUpTo.set(id, events[past.length]!.index);
@@ -306,10 +335,16 @@ class LeaseSearch {
       }
       // A second grant of an existing lease fails.
       const grant = past[past.findLastIndex(({ ttl }) => ttl === null) + 1];
-      const isReused = events.some(({ ttl }, at) => ttl !== null && events[at - 1]?.ttl === null);
-      const stored = isReused ? undefined : (records.get(id) ?? this.#seen.get(id));
+      const isRevoked =
+        exactAt !== null && events.some((event) => event.ttl === null && isBetween(event));
+      const stored =
+        (isRevoked ? undefined : records.get(id)) ??
+        (hasChosenIds ? undefined : this.#seen.get(id));
       if (exists)
-        records.set(id, stored ?? { id, ttl: Math.max(TTL_MIN_S, grant?.ttl ?? 0), remaining: 0 });
+        records.set(
+          id,
+          stored ?? { id, ttl: Math.max(TTL_MIN_S, (grant ?? events[0]!).ttl ?? 0), remaining: 0 },
+        );
       else records.delete(id);
     }
     return {

@@ -17,7 +17,7 @@ import { type ValidRecord, validRecords } from "../../storage/wal/valid-records.
 import type { World } from "../world.ts";
 import { Imitations } from "./imitations.ts";
 import { Run } from "./run.ts";
-import { BLOCK_BYTES } from "./long-values.ts";
+import { BLOCK_BYTES } from "./values/long-values.ts";
 
 /** A segment has 64 MB and one further batch of entries. The rest of a longer file is not read. */
 const SEGMENT_BYTES_MAX = 512 * 2 ** 20;
@@ -53,6 +53,7 @@ export class DamagedLog {
   #followsDamage = false;
   #window: Uint8Array = new Uint8Array(0);
   #windowStart = 0;
+  #crc = 0;
   readonly #badBlocks = new Set<number>();
   #isScanned = false;
 
@@ -84,8 +85,6 @@ export class DamagedLog {
     const [offset] = offsets;
     this.isCutOff =
       offset !== undefined && offset + WORD_BYTES + u32(bytes, offset) > this.#disk.sizeSync(file);
-    // Records inside a value would be followed by the rest of their request.
-    if (endsWell && this.runs.length > 0) this.runs.at(-1)!.isAuthentic = true;
     if (offsets.length === 0) {
       if (!endsWell) this.damage.push(`${path} is empty`);
       return;
@@ -113,7 +112,14 @@ export class DamagedLog {
   }
 
   /** Returns false if the record is malformed. */
-  #take({ type, data, isFramed }: ValidRecord, segmentStart: number): boolean {
+  #take({ type, crc, data, isFramed }: ValidRecord, segmentStart: number): boolean {
+    // A client can put records into a value, but cannot know the checksum that ends the segment.
+    const last = this.runs.at(-1);
+    if (type === RecordType.crc && isFramed && last?.isAuthentic === false) {
+      last.isAuthentic = crc === this.#crc && !this.#followsDamage;
+      this.#followsDamage = !last.isAuthentic;
+    }
+    this.#crc = crc;
     try {
       if (type === RecordType.entry) {
         const entry = decodeEntry(data);
@@ -154,7 +160,8 @@ export class DamagedLog {
       if (isFramed && index <= current.last) for (const run of this.runs) run.truncate(index);
       else if (!followsDamage) current.truncate(index);
       // Within one term no entry is replaced, so the damaged record was no entry.
-      const isSafe = !followsDamage || (isFramed && current.termAt(index) === term);
+      const isSafe =
+        !followsDamage || (isFramed && current.isAuthentic && current.termAt(index) === term);
       if (isSafe && index === current.last + 1) return current;
     }
     const run = new Run(index, (position, length) => this.#entryAt(position, length));

@@ -11,7 +11,14 @@ import { newProgress, type World } from "../world.ts";
 import type { Workplace } from "./attempt.ts";
 import { describeDamage, describeMembers } from "./describe.ts";
 import { Evidence } from "./evidence.ts";
-import { checkPaths, givenBase, openDatabase, openSegments, receivedBases } from "./inputs.ts";
+import {
+  checkPaths,
+  givenBase,
+  openDatabase,
+  openSegments,
+  receivedBases,
+  refuseOtherLog,
+} from "./inputs.ts";
 import { DamagedLog } from "./log.ts";
 import type { RecoveryReport } from "./report.ts";
 import { BaseSearch, type Result } from "./search.ts";
@@ -43,11 +50,17 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
     checkPaths(world, { dataDir, walDir }, output);
     const database = await openDatabase(world, dataDir, files);
     const segments = openSegments(world, walDir, files);
+    if (recovery.walDir && segments.length === 0)
+      throw new ToolError(
+        Exit.error,
+        `${walDir} has no WAL. Check --wal-dir, or leave it out if the WAL is lost.`,
+      );
     const scratch = makeScratch(world, output, files);
     const log = new DamagedLog(disk, segments, (done, total) =>
       progress.show("reading the WAL", done, total),
     );
     const evidence = new Evidence(log, database ?? emptyFile(world, scratch, files), progress);
+    refuseOtherLog(evidence, walDir);
     const place = { world, evidence, progress };
     const search = new BaseSearch(place, scratch);
     if (recovery.base) search.tryGiven(await givenBase(place, recovery.base, files));
@@ -145,6 +158,7 @@ function reportOf(
         : base.source,
     damage: [...describeDamage(evidence), ...findings.damage],
     checked: findings.checked,
+    uncheckedKeys: findings.uncheckedKeys,
     doubts: [
       ...new Set([...findings.doubts, ...(base.trust === "salvaged" ? search.firstDoubts : [])]),
     ],

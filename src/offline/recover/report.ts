@@ -35,6 +35,8 @@ export interface RecoveryReport extends Contents {
   readonly source: string;
   readonly damage: readonly string[];
   readonly checked: readonly string[];
+  /** Keys whose long values are older than the log, so that a lost block in them cannot be seen. */
+  readonly uncheckedKeys: readonly string[];
   /** Why the result is partial. */
   readonly doubts: readonly string[];
   /** The entries after `index` of which the directory has a trace. There may have been more. */

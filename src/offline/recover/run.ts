@@ -1,6 +1,9 @@
 import type { Entry } from "../../raft/types.ts";
 import { type LoggedRequest, requestOf } from "./requests.ts";
 
+/** No server handles this many requests in the time that a disk can lose. */
+export const LOST_REQUESTS_MAX = 2n ** 26n;
+
 /** A request to grant or revoke a lease. */
 export interface LeaseEvent {
   readonly index: number;
@@ -8,6 +11,8 @@ export interface LeaseEvent {
   /** Seconds; null for a revocation. */
   readonly ttl: number | null;
   readonly username: string;
+  /** True for a grant whose id the client chose. Such an id may exist already, or come again. */
+  readonly isChosen: boolean;
 }
 
 /** Consecutive entries of a log, without a hole. The entries themselves stay in their files. */
@@ -72,6 +77,13 @@ export class Run {
       if (id !== 0n) return id;
     }
     return 0n;
+  }
+
+  /** The size of the entries from `first` to `last`. */
+  bytesIn(first: number, last: number): number {
+    return this.#lengths
+      .slice(first - this.first, last - this.first + 1)
+      .reduce((a, b) => a + b, 0);
   }
 
   /** The term of an entry; 0 before the first, and the last term after the last. */

@@ -49,10 +49,9 @@ export class BaseSearch {
 
   /** Tries the snapshot that the user gave. @throws ToolError unless it is of this history. */
   tryGiven(base: Base): void {
-    const { findings, confirmations } = this.#attempt(base);
-    const isUntested = confirmations === 0 && (base.tree !== null || base.run.first !== 1);
-    if (!findings.isRefuted && !isUntested) return;
-    const reason = findings.isRefuted ? [...findings.doubts][0] : "none of its keys is in the log";
+    const { findings } = this.#attempt({ ...base, isGiven: true });
+    if (!findings.isRefuted) return;
+    const [reason] = findings.doubts;
     throw new ToolError(
       Exit.error,
       `${base.source} does not fit the history of this directory: ` +
@@ -120,7 +119,10 @@ export class BaseSearch {
     if (this.#isPossible(first, commit)) return true;
     // A long replay can fail by a wrong assumption. A short one would not find a second history,
     // which needs a restart.
-    if (this.consistent?.base.run === run || run.termAt(first!.index + 1) !== run.termAt(run.last))
+    if (
+      this.consistent?.base.run === run ||
+      (this.unproven?.base.run !== run && run.termAt(first!.index + 1) !== run.termAt(run.last))
+    )
       return false;
     return this.#isPossible(alignedBase(evidence, run, commit, "last"), commit);
   }

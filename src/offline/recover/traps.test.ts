@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import { Prng } from "../../base/prng.ts";
 import { encodeSnapshot, encodeState } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
 import { type Files, recovered } from "./testing/directory.ts";
@@ -164,9 +165,11 @@ test("users and leases from after the end of the log are not taken for its own",
 
 test("the pages of leases and users are older versions", async () => {
   const member = new Recording();
-  for (let id = 1n; id < 50n; id++) member.send(grant(id), addUser(`user${id % 20n}`));
+  const firstId = member.nextRequestId;
+  for (let at = 1; at < 50; at++)
+    member.send(grant(member.nextRequestId), addUser(`user${at % 20}`));
   const old = new Layout(fill(member, 20).commit());
-  member.send(revoke(1n), grant(99n), deleteUser("user1"));
+  member.send(revoke(firstId), grant(member.nextRequestId), deleteUser("user1"));
   const now = new Layout(fill(member, 30, "more").commit());
   const files = (bucket: string): Files => ({
     db: now.replaced(now.rootOf(bucket), old, old.rootOf(bucket)),
@@ -264,6 +267,7 @@ test("--base is continued only if it is of this history", async () => {
     /does not fit the history/,
   );
   await refused({ base, wal: member.wal(15) }, /which the WAL does not have/);
+  await assertPartial(member, { base, wal: member.wal(11) });
   await refused({ base: zeroed(base, 3) }, /is damaged/);
 });
 
@@ -322,9 +326,21 @@ test("a value with the bytes of WAL records plants no entry", async () => {
   for (let shift = 0; shift < 8; shift++) {
     const member = fill(new Recording(), 20);
     const db = member.commit();
-    member.send(put("long", Buffer.concat([Buffer.alloc(shift), attacker.wal(21)])));
+    member.send(
+      put("long", Buffer.concat([Buffer.alloc(shift), attacker.wal(21), Buffer.alloc(99)])),
+    );
     const start = member.wal(2, 20).length;
-    await assertWhole(member, { db, wal: member.wal().fill(0, start, start + 16) }, 20);
+    await assertWhole(
+      member,
+      {
+        db,
+        wal: member
+          .wal()
+          .fill(0, start, start + 16)
+          .subarray(0, -50),
+      },
+      20,
+    );
   }
 });
 
@@ -336,6 +352,46 @@ test("a page that fails Skein's checksum is not used", async () => {
   db[db.indexOf("secret key 2.", new Layout(db).leafAt(2) * PAGE_BYTES)]! ^= 1;
   await assertPartial(member, { db, sums, wal: member.wal(20) });
   await assertWhole(member, { db, sums, wal: member.wal(1) });
+});
+
+test("the only put of the log repeats the last one before it", async () => {
+  const member = fill(new Recording(), 28);
+  member.send(put("a", "same"));
+  await assertPartial(member, {
+    db: withOldLastLeaf(member, put("a", "same")),
+    wal: member.wal(30),
+  });
+});
+
+test("a refused grant does not change the TTL of an old lease", async () => {
+  const member = new Recording();
+  member.send(grant(1n, 500));
+  fill(member, 10).send(grant(1n, 900));
+  await assertWhole(member, { db: fill(member, 30, "more").commit(), wal: member.wal(5) });
+});
+
+test("an old long value has lost a block when it was written again", async () => {
+  const [old, recent] = [1, 2].map((seed) => {
+    const value = Buffer.alloc(3 * PAGE_BYTES);
+    new Prng(seed).fill(value);
+    return value;
+  });
+  const member = new Recording();
+  member.send(put("old", old!));
+  fill(member, 30).send(put("recent", recent!), compact(20));
+  const now = new Layout(fill(member, 10, "more").commit());
+  const wal = member.wal(10);
+  assert.deepEqual((await assertWhole(member, { db: now.bytes, wal })).uncheckedKeys, ["old"]);
+  await assertPartial(member, { db: zeroed(now.bytes, now.leafAt(Infinity)), wal });
+  recent!.copy(now.bytes, (now.leafAt(2) + 1) * PAGE_BYTES, 77, 77 + PAGE_BYTES);
+  assert.deepEqual((await assertPartial(member, { db: now.bytes, wal })).keysInDoubt, ["old"]);
+});
+
+test("a WAL of another member, or a wrong --wal-dir, is refused", async () => {
+  const member = fill(new Recording({ memberIds: [8n] }), 5);
+  const files = { db: member.commit(), wal: member.wal(1) };
+  await assert.rejects(recovered(member, files), /which the database does not know/);
+  await assert.rejects(recovered(member, files, { walDir: "/typo" }), /has no WAL/);
 });
 
 // Each of these cuts was once wrongly called consistent.

@@ -46,6 +46,8 @@ export class DamagedPages {
   readonly endPage: number;
   /** The valid meta pages, newest first. If there is only one, the last commit may be lost. */
   readonly metas: readonly Meta[];
+  /** True if the file of checksums ends before one of the commits. */
+  hasLostChecksums = false;
   readonly #source: OpenFile;
   readonly #checksums = new Map<Meta, PageChecksums>();
 
@@ -71,7 +73,7 @@ export class DamagedPages {
     if (loaded !== null && "file" in loaded) {
       disk.closeSync(loaded.file);
       this.#checksums.set(meta, checksums);
-    }
+    } else if (loaded?.isLost === true) this.hasLostChecksums = true;
     return meta;
   }
 

@@ -92,7 +92,9 @@ export function looksDamaged(leaf: Leaf, last: Pair, pageBytes: number): boolean
   const usedBytes = last.value.byteOffset + last.value.length;
   const unused = leaf.page.subarray(usedBytes, Math.ceil(usedBytes / pageBytes) * pageBytes);
   if (leaf.start === 0 && !isZero(unused)) return true;
-  return hasLostSector(leaf, usedBytes) || isOverwritten(leaf, usedBytes, pageBytes);
+  // The change of `--bump-revision` has no value, and its key ends in zeros.
+  const valuesEnd = last.value.length === 0 ? last.key.byteOffset : usedBytes;
+  return hasLostSector(leaf, valuesEnd) || isOverwritten(leaf, usedBytes, pageBytes);
 }
 
 function changeOf({ key, value, isBucket }: Pair): SalvagedChange | null {

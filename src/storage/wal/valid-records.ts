@@ -8,6 +8,8 @@ import { frameAt } from "./tail-scan.ts";
 /** A record whose checksum continues that of the frame before it. */
 export interface ValidRecord {
   readonly type: number;
+  /** The running checksum after it. */
+  readonly crc: number;
   /** The payload, as a view of the segment. */
   readonly data: Uint8Array;
   /**
@@ -46,7 +48,7 @@ export function* validRecords(bytes: Uint8Array): Generator<ValidRecord | number
       if (isValid) {
         validEnd = at;
         isReported = false;
-        yield { type: head.type, data, isFramed };
+        yield { type: head.type, crc: head.crc, data, isFramed };
         continue;
       }
     }

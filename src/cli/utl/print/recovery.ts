@@ -26,7 +26,7 @@ export interface RestorePlace {
 
 /**
  * Shell commands that restore the result, and only then move the old files aside. They leave the
- * data directory itself in place, which may be a mount point or have other files.
+ * directories themselves in place, which may be mount points or have other files.
  */
 export function restoreCommands(report: RecoveryReport, place: RestorePlace): string[] {
   const { output, member } = report;
@@ -57,12 +57,16 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     ],
     ["mkdir", kept],
   ];
-  const isWalApart = walDir !== `${dataDir}/member/wal`;
-  if (isWalApart) commands.push(["mv", walDir, `${kept}/wal`]);
   if (place.hasMember) commands.push(["mv", `${dataDir}/member`, kept]);
   commands.push(["mv", `${fresh}/member`, dataDir], ["rmdir", fresh]);
-  if (isWalApart) commands.push(["mv", `${dataDir}/member/wal`, walDir]);
-  return commands.map((words) => words.map(quoted).join(" "));
+  const lines = commands.map((words) => words.map(quoted).join(" "));
+  const usual = `${dataDir}/member/wal`;
+  if (walDir === usual) return lines;
+  if (walDir.startsWith(`${dataDir}/member/`))
+    return [...lines, `mv ${quoted(usual)} ${quoted(walDir)}`];
+  const moveSegments = (from: string, to: string): string =>
+    `mv ${quoted(from)}/*.wal ${quoted(to)}`;
+  return [...lines, moveSegments(walDir, kept), moveSegments(usual, walDir)];
 }
 
 function section(label: string, lines: readonly string[]): string[] {
@@ -99,7 +103,7 @@ function peerAdvice({ otherMembers, uncommittedEntries, member }: RecoveryReport
       ? "The cluster may have had other members."
       : `The cluster had ${member === null ? "these" : "other"} members: ${names}.`,
     "If they are a healthy majority, do not use this result. Remove this member with",
-    "skeinctl member remove, add it again, and start it with an empty data directory.",
+    "etcdctl member remove, add it again, and start it with an empty data directory.",
     "Otherwise stop them for good, run this command on the directory of each, and restore only",
     "the consistent result with the highest term, and then the highest entry.",
   ];
@@ -134,6 +138,7 @@ function restoreAdvice(report: RecoveryReport, commands: readonly string[]): str
 /** The report for a person. */
 export function recoveryText(report: RecoveryReport, commands: readonly string[]): string {
   const { index, term, revision, keys, leases, users, damage, output } = report;
+  const unchecked = report.uncheckedKeys.length;
   const verdict =
     report.verdict === "consistent"
       ? `consistent: all evidence agrees on the state after log entry ${index} (term ${term})`
@@ -146,6 +151,15 @@ export function recoveryText(report: RecoveryReport, commands: readonly string[]
       `from ${report.source}`,
     ]),
     ...section("Checked", report.verdict === "consistent" ? report.checked : []),
+    ...section(
+      "Not checked",
+      unchecked > 0
+        ? [
+            `the insides of ${unchecked} long values that ` +
+              "are older than the WAL; -w json lists them",
+          ]
+        : [],
+    ),
     ...section("Doubts", report.doubts),
     ...section(
       "Lost revisions",

@@ -2,7 +2,7 @@
 // again for another version of itself, which is the hardest case.
 
 import { Prng } from "../../../base/prng.ts";
-import { BLOCK_BYTES } from "../long-values.ts";
+import { BLOCK_BYTES } from "../values/long-values.ts";
 import { keyAt } from "../look-back.ts";
 import type { Files } from "./directory.ts";
 import { Recording } from "./recording.ts";
@@ -117,7 +117,7 @@ export class RandomHistory {
   #grant(): void {
     this.#leases.push(
       this.kind.choosesLeaseIds
-        ? BigInt(this.#prng.between(1, 2 ** 30))
+        ? BigInt(this.#prng.between(1, 3 * this.kind.leases))
         : this.recording.nextRequestId,
     );
     this.recording.send(request.grant(this.#leases.at(-1)!, this.#prng.between(10, 99)));

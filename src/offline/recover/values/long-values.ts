@@ -1,6 +1,6 @@
-import { REVISION_BYTES } from "../../storage/bolt/pages/revision-key.ts";
-import { byRevision, type SalvagedChange } from "../../storage/salvage/leaves.ts";
-import type { Copy } from "../../storage/salvage/merge.ts";
+import { REVISION_BYTES } from "../../../storage/bolt/pages/revision-key.ts";
+import { byRevision, type SalvagedChange } from "../../../storage/salvage/leaves.ts";
+import type { Copy } from "../../../storage/salvage/merge.ts";
 
 /** The unit in which a file system writes, and in which a disk loses writes. */
 export const BLOCK_BYTES = 4096;
