@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { hash } from "node:crypto";
 import { test } from "node:test";
 import { copyOfSpan } from "../../src/base/span.ts";
 import {
@@ -381,11 +382,11 @@ test("a start finds a snapshot that is much older than it expects", () => {
   }
 });
 
-function contentsOf(disk: VirtualDisk): Map<string, Uint8Array> {
+function digestsOf(disk: VirtualDisk): Map<string, string> {
   const paths = [WAL, "data/member/snap"].flatMap((dir) =>
     disk.listSync(dir).map((name) => `${dir}/${name}`),
   );
-  return new Map(paths.map((path) => [path, bytesOf(disk, path)]));
+  return new Map(paths.map((path) => [path, hash("sha256", bytesOf(disk, path))]));
 }
 
 const REFUSALS: Readonly<Record<string, Parameters<World["edit"]>[0]>> = {
@@ -405,8 +406,8 @@ for (const [message, damage] of Object.entries(REFUSALS)) {
       disk.writeSync(file, Buffer.from("behind a hole"), 20_000);
       disk.closeSync(file);
     }
-    const before = contentsOf(disk);
+    const before = digestsOf(disk);
     assert.throws(() => world.start(), new RegExp(message));
-    assert.deepEqual(contentsOf(disk), before);
+    assert.deepEqual(digestsOf(disk), before);
   });
 }

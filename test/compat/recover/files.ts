@@ -97,5 +97,7 @@ export function changedFiles(files: Files, dir: string): string[] {
 function isSame(a: FileImage | undefined, b: FileImage | undefined): boolean {
   if (a === undefined || a.sizeBytes !== b?.sizeBytes) return false;
   const length = Math.min(a.sizeBytes, Math.max(a.blocks.length, b.blocks.length) * BLOCK_BYTES);
-  return Buffer.concat(a.blocks, length).equals(Buffer.concat(b.blocks, length));
+  // Buffer.concat does not pad an empty list.
+  const padded = ({ blocks }: FileImage): Buffer => Buffer.concat([...blocks, ZERO_BLOCK], length);
+  return padded(a).equals(padded(b));
 }
