@@ -15,7 +15,7 @@ import { writeAlarm } from "../../storage/schema/alarms.ts";
 import { raiseAuthRevision, writeAuthEnabled } from "../../storage/schema/auth.ts";
 import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { findingLostWrite } from "./lost-writes.ts";
+import { endsWithForeignChange, findingLostWrite, type StoredKeys } from "./lost-writes.ts";
 
 function put(key: string, more: Partial<pb.PutRequest> = {}) {
   return { case: "put", value: { ...pb.createPutRequest(), key: utf8(key), ...more } } as const;
@@ -114,7 +114,11 @@ function append(backend: Backend, key: string, main: number, isTombstone = false
   target.bytes.set(bytes, target.start);
 }
 
-function evidenceOf({ log, prepare, user = "" }: Case): string | null {
+function evidenceOf(each: Case): string | null {
+  return inOneGo(findingLostWrite(...filesOf(each)));
+}
+
+function filesOf({ log, prepare, user = "" }: Case): [StoredKeys, Entry[]] {
   const backend = openMemoryBackend();
   append(backend, "a", 2);
   append(backend, "b", 3);
@@ -130,7 +134,7 @@ function evidenceOf({ log, prepare, user = "" }: Case): string | null {
     const message = { ...pb.createInternalRaftRequest(), header, request };
     return { ...entry, data: pb.encodeInternalRaftRequestToBytes(message) };
   });
-  return inOneGo(findingLostWrite({ ...rebuildIndex(backend, 1, -1), reader: backend }, entries));
+  return [{ ...rebuildIndex(backend, 1, -1), reader: backend }, entries];
 }
 
 for (const [name, each] of Object.entries(LOST)) {
@@ -139,3 +143,10 @@ for (const [name, each] of Object.entries(LOST)) {
 for (const [name, each] of Object.entries(SOUND)) {
   test(`a database is sound after ${name}`, () => assert.equal(evidenceOf(each), null));
 }
+
+test("only the whole log shows that the newest change came from elsewhere", () => {
+  const [edited, entries] = filesOf({ log: [], prepare: (backend) => append(backend, "x", 4) });
+  assert.equal(inOneGo(endsWithForeignChange(edited, entries)), true);
+  assert.equal(inOneGo(endsWithForeignChange(edited, entries.slice(1))), false);
+  assert.equal(inOneGo(endsWithForeignChange(...filesOf({ log: [put("c")] }))), false);
+});

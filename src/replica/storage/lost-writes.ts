@@ -73,6 +73,23 @@ export function* findingLostWrite(
   return `${end}, but it was compacted at ${compacted}, and its clients have seen ${seen}`;
 }
 
+/**
+ * True if `applied` is the whole log, and none of its entries has made the newest change. That
+ * change was then restored or edited, so the log does not show which entries came after it.
+ */
+export function* endsWithForeignChange(
+  { reader, lastMain }: StoredKeys,
+  applied: readonly Entry[],
+): Sliced<boolean> {
+  const newest = newestChange(reader, lastMain);
+  if (newest === null || applied[0]?.index !== 1) return false;
+  for (const entry of applied) {
+    if (entry.index % PAUSE_ENTRIES === 0) yield;
+    if (mayHaveMade(requestOf(entry)?.request, newest)) return false;
+  }
+  return true;
+}
+
 /** Goes back through the log, up to the first entry that may have made the newest change. */
 function* findingCertainWrite(
   { reader, index, lastMain }: StoredKeys,

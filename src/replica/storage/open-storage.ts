@@ -41,7 +41,7 @@ import { DamageError, MissingDataError, RemovedError, StartError } from "../star
 import { DAMAGED_FILE_REMEDY, RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
 import { isReceivedAhead, joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { IndexFile } from "./index-file.ts";
-import { findingLostWrite, type StoredKeys } from "./lost-writes.ts";
+import { endsWithForeignChange, findingLostWrite, type StoredKeys } from "./lost-writes.ts";
 import { type FoundLog, openingLog, type StartState, termAt } from "./open-log.ts";
 import { adoptSeed } from "./seed.ts";
 import {
@@ -163,7 +163,10 @@ function* checkingContents(keys: StoredKeys, schema: SchemaState, log: FoundLog)
   // The log must have the very entries that were applied. etcd before 3.5 did not store the term.
   if (term === 0 ? consistentIndex > log.hardState.commit : term !== last.term) return;
   const evidence = yield* findingLostWrite(keys, applied);
-  if (evidence !== null) throw new DamagedStoreError(`the database has lost keys: ${evidence}`);
+  if (evidence === null) return;
+  // Intact data that differs from the peers' is a case for their hashes and the CORRUPT alarm.
+  if (schema.members.length > 1 && (yield* endsWithForeignChange(keys, applied))) return;
+  throw new DamagedStoreError(`the database has lost keys: ${evidence}`);
 }
 
 /** Puts a received database into place, if there is one. Returns the v2 store of the result. */
