@@ -4,7 +4,7 @@ import type { Platform } from "../platform/platform.ts";
 import type { CallTable } from "../rpc/call-table.ts";
 import type { Call } from "../rpc/call.ts";
 import type { WireError } from "../rpc/errors.ts";
-import type { MethodPath } from "../rpc/methods.ts";
+import type { MethodPath, RpcMethod } from "../rpc/methods.ts";
 import { redirectStatus, repeatingClientOf } from "../rpc/redirect-status.ts";
 import type { CallId } from "../rpc/rpc.ts";
 import { redirectText } from "../wire/grpc/redirect.ts";
@@ -18,6 +18,11 @@ import type { WatchService } from "./watch/watch-service.ts";
 const HOLD_MS = 600;
 /** The wait if another member is known to serve, or if a lease could expire meanwhile. */
 const SHORT_HOLD_MS = 100;
+/**
+ * The wait of a Go client's stream that has a token. That client logs in before each new stream,
+ * so a short outage would end in a storm of password checks. A renewal times out after as long.
+ */
+const LOGIN_HOLD_MS = 7000;
 
 const CAUSES: Readonly<Record<Obstacle, string>> = {
   "no-quorum": "this member has no contact with a quorum",
@@ -119,17 +124,27 @@ export class Redirects {
       const client = repeatingClientOf(calls, callId);
       const status = client && redirectStatus(client, method, message);
       if (status === null) continue;
-      const isShort =
-        method.effect === "renewal" || (obstacle === "own-disk" && !method.isLongLived);
       const sinceMs = this.#seenMs.get(callId) ?? nowMs;
       seenMs.set(callId, sinceMs);
-      // The calls of the first tick have been waiting while the obstacle became a lasting one.
-      if (isFirst || nowMs - sinceMs >= (isShort ? SHORT_HOLD_MS : HOLD_MS))
+      const logsIn = client === "go" && calls.metadata(callId, "token") !== undefined;
+      if (nowMs - sinceMs >= holdMsOf(method, obstacle, { logsIn, isFirst }))
         due.set(callId, status);
     }
     this.#seenMs = seenMs;
     return due;
   }
+}
+
+function holdMsOf(
+  { kind, effect }: RpcMethod,
+  obstacle: Obstacle,
+  { logsIn, isFirst }: { readonly logsIn: boolean; readonly isFirst: boolean },
+): number {
+  if (logsIn && kind !== "unary" && obstacle === "no-quorum") return LOGIN_HOLD_MS;
+  // The calls of the first tick have been waiting while the obstacle became a lasting one.
+  if (isFirst) return 0;
+  const isShort = effect === "renewal" || (obstacle === "own-disk" && kind === "unary");
+  return isShort ? SHORT_HOLD_MS : HOLD_MS;
 }
 
 function waitsWithoutEffect({ id, method }: Call, reading: ReadonlySet<CallId>): boolean {

@@ -52,6 +52,8 @@ export class Availability {
   readonly #earlierAnnounced = new Array<number>(LATE_TICKS).fill(0);
   /** For this many further ticks the disk counts as slow. They bridge the gap between two syncs. */
   #slowTicksLeft = 0;
+  /** Ticks for which this log has had uncommitted entries, and nothing was committed. */
+  #ticksWithoutCommit = 0;
   #isHeldByDisk = false;
   #obstacleTicks = 0;
   /** True if an entry is not applied although it was committed several ticks ago. */
@@ -126,8 +128,12 @@ export class Availability {
     // A leader sends a lagging follower an append in each tick, unless it needs a Raft snapshot.
     this.#ticksWithoutAppend = log.stableIndex < log.lastIndex() ? this.#ticksWithoutAppend + 1 : 0;
     const isOutOfRoom = usedRoom > ROOM_FRACTION || this.#ticksWithoutAppend > LATE_TICKS;
+    // If another member fails too, the quorum needs this disk after all.
+    const isUncommitted = log.committed === overdueIndex && log.committed < log.lastIndex();
+    this.#ticksWithoutCommit = isUncommitted ? this.#ticksWithoutCommit + 1 : 0;
+    const isNeeded = isDiskHung && this.#ticksWithoutCommit > settings.electionTicks;
     // A member may have to reject a new leader's first append, and that answer waits for its disk.
-    const mayStall = this.isLagging || isOutOfRoom || applied.term < term;
+    const mayStall = this.isLagging || isOutOfRoom || isNeeded || applied.term < term;
     // A leader's queue has the writes of all members. It hands over instead of holding them.
     this.#isHeldByDisk = isSlow && mayStall && state !== StateType.leader && this.isDiskOptional;
   }

@@ -240,3 +240,22 @@ test("a watcher that was idle since a compaction learns its revision before a re
   rig.run(2000);
   assert.deepEqual(reports, ["watcher 0 at 5"]);
 });
+
+test("a short outage does not end the streams of a Go client that would log in again", () => {
+  const rig = new Rig("follower");
+  const watch = rig.call("Watch/Watch", WATCH, new Map([...GO_METADATA, ["token", "t"]]));
+  rig.cut();
+  rig.run(7000);
+  assert.equal(watch.text, "waits");
+  rig.run(2000);
+  assertRedirected(watch, Code.unavailable, 9000);
+});
+
+test("a member whose hung disk the quorum needs refuses writes, and does not forward them", () => {
+  const rig = new Rig("follower");
+  const { machines, leader } = rig.world;
+  for (const machine of machines) if (machine !== leader) machine.disk.faults.hang();
+  rig.call("Put", PUT);
+  rig.run(7000);
+  assert.match(rig.call("Put", PUT, new Map()).text, /disk does not complete its writes/u);
+});
