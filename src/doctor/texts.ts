@@ -64,7 +64,7 @@ none before you have compared the copies.`,
     "The file is damaged: {error}",
     "Keys may be missing, outdated or wrongly present. The sizes count only what is intact.",
   ],
-  refusing: ["{name} is unhealthy", "{reason}"],
+  refusing: ["Unhealthy: {name}", "{reason}"],
   federation: ["The federation has a problem", "{reason}"],
   "member-down": [
     "{name} is down. Further failures that the cluster can take: {spare}",
