@@ -49,7 +49,9 @@ export class WatchProgress {
       if (watcher.state !== "live" || !stream.hasCapacity) continue;
       const told = Math.max(watcher.deliveredRevision, watcher.startRevision - 1);
       const position = this.#options.hub.positionOf(watcher);
-      if (told < Math.min(compactRevision, position)) stream.sendProgress(position, watcher);
+      // Without any event, etcd's Go client would resume with one from before the watch began.
+      const isAtRisk = told < compactRevision || (told === 0 && watcher.startRevision === 0);
+      if (isAtRisk && told < position) stream.sendProgress(position, watcher);
     }
   }
 

@@ -222,7 +222,8 @@ test("neither a pause of the member itself nor an election redirects its clients
   assert.equal(watch.text, "waits");
 });
 
-test("a watcher that was idle since a compaction learns its revision before a redirect", () => {
+/** The progress notifications that four watchers get before they are redirected. */
+function reportsBeforeRedirect(compacts: boolean): string[] {
   const rig = new Rig("follower");
   const member = rig.sick.member!;
   const reports: string[] = [];
@@ -232,13 +233,19 @@ test("a watcher that was idle since a compaction learns its revision before a re
   };
   const callId = member.open("Watch/Watch", onMessage, () => {}, GO_METADATA);
   const idle = field(1, field(1, "idle"));
+  const past = field(1, message([1, "idle"], [3, 2n]));
   const future = field(1, message([1, "idle"], [3, 100n]));
-  for (const request of [idle, WATCH, future]) member.send(callId, request);
+  for (const request of [idle, WATCH, future, past]) member.send(callId, request);
   for (const key of "kkkx") assert.ok(rig.world.put(rig.sick, key, "v").ok);
-  assert.ok(rig.world.call(rig.sick, "Compact", field(1, 3n)).ok);
+  if (compacts) assert.ok(rig.world.call(rig.sick, "Compact", field(1, 3n)).ok);
   rig.cut();
   rig.run(2000);
-  assert.deepEqual(reports, ["watcher 0 at 5"]);
+  return reports;
+}
+
+test("an idle watcher that would resume at a wrong revision is told the right one", () => {
+  assert.deepEqual(reportsBeforeRedirect(true), ["watcher 0 at 5", "watcher 3 at 5"]);
+  assert.deepEqual(reportsBeforeRedirect(false), ["watcher 0 at 5"]);
 });
 
 test("a short outage does not end the streams of a Go client that would log in again", () => {
