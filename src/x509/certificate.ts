@@ -1,6 +1,6 @@
 // A certificate as Go sees it (RFC 5280 §4.1).
 
-import { createHash, type KeyObject, type X509Certificate } from "node:crypto";
+import type { KeyObject, X509Certificate } from "node:crypto";
 import { isSecureAlgorithm, type KeyAbilities, readKeyAbilities } from "./algorithms.ts";
 import { check, Der, encodeDer, Tag } from "./der.ts";
 import { type Extensions, readExtensions } from "./extensions.ts";
@@ -33,6 +33,8 @@ const TIME = /^(\d{4})(\d\d)(\d\d)(\d\d)(\d\d)(\d\d)(Z|[+-](?!0000)\d{4})$/u;
 
 /** Reads what the verifier needs. @throws Error if Go would not parse the certificate. */
 export function readCertificate(x509: X509Certificate): Certificate {
+  // A probe without TLS imports this file too, and must not pay for loading the module.
+  const { createHash } = process.getBuiltinModule("node:crypto");
   const outer = new Der(x509.raw).next(Tag.sequence);
   const signed = outer.next(Tag.sequence);
   const version = 1 + (signed.optional(Tag.constructedField)?.next(Tag.integer).asNumber() ?? 0);
