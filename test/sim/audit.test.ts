@@ -56,8 +56,13 @@ test("records have the revision and the branch, also for responses that are pull
 test("an abandoned write has an unknown outcome, unless it never started", () => {
   const { world, member, expectRecords } = newRig();
   const put = () => member.call("Put", pb.encodePutRequestToBytes(PUT), () => {});
-  member.cancel(put());
-  member.dispatcher.cancel(put(), Code.deadlineExceeded, "context deadline exceeded");
+  const first = put();
+  const second = put();
+  const { group } = member.replica;
+  const { lastIndex } = group;
+  assert.ok(world.clock.runUntil(() => group.lastIndex === lastIndex + 2, 1000));
+  member.cancel(first);
+  member.dispatcher.cancel(second, Code.deadlineExceeded, "context deadline exceeded");
   world.put("k", 99n);
   assert.equal(member.replica.store.currentRevision, 3, "both were applied");
   put();
