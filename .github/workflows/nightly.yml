@@ -40,6 +40,15 @@ jobs:
         run: npm run oracles -- kubernetes
       - run: npm run long -- ${{ matrix.suite }}
 
+  # CI leaves out a few slow test files.
+  tests:
+    needs: list
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v5
+      - uses: ./.github/actions/setup
+      - run: npm test -- --all
+
   # The page of a failed run shows the new entries for test/seeds.json.
   sweep:
     needs: list

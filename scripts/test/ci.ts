@@ -58,7 +58,7 @@ export function stepsOf(seeds: readonly KeptSeed[]): string[] {
 
 function commandOf(step: string, seed: number): string[] {
   if (step === "check") return ["npm", "run", "check"];
-  if (step === "test") return ["npm", "test", "--", "--all", "--times"];
+  if (step === "test") return ["npm", "test", "--", "--all", "--ci", "--times"];
   const isSuite = RUNS.some(({ name }) => name === step);
   return commandOfRun(isSuite ? sampleOf(step, seed) : step);
 }

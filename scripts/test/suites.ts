@@ -102,7 +102,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Other projects' tests and clients",
     module: "test/compat/clients/suite.ts",
     needs: ["oracles", "Go", "Java"],
-    ci: "always",
+    ci: "never",
     release: { size: "full", lane: "shared", minutes: 11 },
   },
   "cluster-sim": {
@@ -397,7 +397,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     proves: "huge lists, stalled readers and compaction do not delay other clients",
     group: "Hostile callers",
     module: "test/integration/fairness/suite.ts",
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 2 },
   },
   abuse: {
@@ -421,7 +421,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/hosts/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "namespaces"],
-    ci: "always",
+    ci: "never",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   docs: {
@@ -439,7 +439,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/deploy/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "micromamba", "namespaces"],
-    ci: "always",
+    ci: "never",
     release: { size: "full", lane: "shared", minutes: 17 },
   },
   "chart-features": {
@@ -531,7 +531,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/ctl/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   differential: {
@@ -691,7 +691,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/v2/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "raft-sim": {
@@ -828,7 +828,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/errors/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   "early-ends": {
@@ -902,7 +902,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/utl/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "bit-flip-sim": {

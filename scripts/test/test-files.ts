@@ -32,6 +32,38 @@ export const QUICK_FILES: readonly string[] = [
   "sim/watch/watch",
 ].map((name) => `test/${name}.test.ts`);
 
+/**
+ * CI leaves out the files whose paths begin like this, to stay within half an hour. They start many
+ * processes, and look for no lost write of a member. The nightly workflow runs them.
+ */
+const NIGHTLY_PREFIXES: readonly string[] = [
+  "test/compat/confd/",
+  "test/compat/ctl/extensions",
+  "test/compat/ctl/help-tree",
+  "test/compat/discovery/",
+  "test/compat/flags/",
+  "test/compat/v2/",
+  "test/docs/recipes",
+  "test/integration/confd/",
+  "test/integration/consul/agent",
+  "test/integration/consul/process",
+  "test/integration/consul/queries",
+  "test/integration/consul/services",
+  "test/integration/diagnostics",
+  "test/integration/discovery",
+  "test/integration/examples",
+  "test/integration/local-cluster",
+  "test/integration/metad",
+  "test/integration/proxies/pages",
+  "test/integration/setup",
+  "test/integration/top",
+];
+
+/** Whether CI runs `file`. */
+export function isInCi(file: string): boolean {
+  return !NIGHTLY_PREFIXES.some((prefix) => file.startsWith(prefix));
+}
+
 /** A file runs alone if its text matches one of these. */
 const NEEDS_OWN_PROCESS = [
   // It waits for real sockets, threads or processes, and the loading of other files would delay it.

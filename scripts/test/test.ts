@@ -5,13 +5,14 @@
  * - `PATTERN…` runs the files whose path contains a pattern, at full size or with `--quick`.
  * - `--properties` runs only the property tests, at full size.
  * - `--seed N` replaces the constant seeds of the tests, as the variable `SEED` does.
+ * - `--ci` leaves out the files that only the nightly workflow runs.
  * - `--times` lists the processes that used the most CPU time.
  */
 import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { countResults, type JobResult, mapConcurrently, runJob } from "./job.ts";
-import { areaOf, findTests, groupByProcess, isPropertyTest } from "./test-files.ts";
+import { areaOf, findTests, groupByProcess, isInCi, isPropertyTest } from "./test-files.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // The cache saves compiling the same modules in each process.
@@ -123,6 +124,7 @@ function printHeaviest(finished: readonly Finished[]): void {
 async function main(args: readonly string[]): Promise<number> {
   const options = {
     all: { type: "boolean" },
+    ci: { type: "boolean" },
     quick: { type: "boolean" },
     properties: { type: "boolean" },
     seed: { type: "string" },
@@ -133,7 +135,7 @@ async function main(args: readonly string[]): Promise<number> {
   const isQuick = values.quick ?? (patterns.length === 0 && !wantsAll);
   process.env["SKEIN_TEST_TIER"] = isQuick ? "quick" : "full";
   if (values.seed !== undefined) process.env["SEED"] = values.seed;
-  const found = findTests(patterns, wantsAll);
+  const found = findTests(patterns, wantsAll).filter((file) => !values.ci || isInCi(file));
   const files = values.properties ? found.filter(isPropertyTest) : found;
   console.log(
     `Running ${files.length} test files ${isQuick ? "in the quick tier" : "at full size"}.`,
