@@ -1,9 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { testMember } from "../../embed/testing.ts";
+import { redirectText } from "../../wire/grpc/redirect.ts";
 import { type CommandNode, loadAll } from "../common/command-tree.ts";
-import { typed } from "../common/terminal-errors.ts";
+import { remedyLine, typed } from "../common/terminal-errors.ts";
 import { rootCommand } from "./command/root.ts";
+import { logNoAnswer } from "./command/session.ts";
+import type { Io } from "./io.ts";
 import { REMEDIES } from "./remedies.ts";
 import { ctl } from "./testing/ctl.ts";
 
@@ -54,6 +57,14 @@ test("a refusal by the server ends with its remedy, also while an endpoint is do
     const { err } = await onTerminal(`${line} ${flags}`);
     assert.match(err.trimEnd().split("\n").at(-1)!, remedy);
   }
+});
+
+test("a time-out after a redirect ends with the member's cause, and refers to the doctor", () => {
+  let text = "";
+  const io = { onCause: (cause: string): void => void (text += cause) } as Io;
+  logNoAnswer("context deadline exceeded", redirectText("the disk hangs"), io);
+  assert.match(text, /the disk hangs/);
+  assert.match(remedyLine(text, "skeinctl put", REMEDIES), /doctor/);
 });
 
 test("under an npm script of a clone, remedies name the scripts", () => {

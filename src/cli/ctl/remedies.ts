@@ -19,7 +19,7 @@ export const REMEDIES: Remedies = [
   ],
   [/required revision/, "Run 'skeinctl endpoint status -w fields' to see the current revision."],
   [
-    /database space exceeded|corrupt cluster|no leader/,
+    /database space exceeded|corrupt cluster|no leader|try another member/,
     "Run 'skeinctl doctor' for the cause and the next steps.",
   ],
   [

@@ -75,12 +75,18 @@ export function logConnectionErrors(client: Client, io: Io): void {
   else io.onCause(`Cannot connect to ${error}`);
 }
 
-/** Explains a time-out at a member that accepted the connection. */
-function logNoAnswer(error: unknown, io: Io): void {
+/**
+ * Explains a time-out at a member that accepted the connection. `lastFailure` is the error of the
+ * last attempt that was repeated, such as a redirect by a member without a quorum.
+ */
+export function logNoAnswer(error: unknown, lastFailure: string | null, io: Io): void {
   if (!String(error).includes("context deadline exceeded")) return;
-  if (io.onCause !== undefined)
-    return io.onCause("No answer came in time. A write may still take effect.");
-  log(io, "warn", "no answer came in time", { remedy: NO_ANSWER_REMEDY });
+  if (io.onCause === undefined) {
+    const cause = lastFailure === null ? {} : { cause: lastFailure };
+    return log(io, "warn", "no answer came in time", { ...cause, remedy: NO_ANSWER_REMEDY });
+  }
+  io.onCause("No answer came in time. A write may still take effect.");
+  if (lastFailure !== null) io.onCause(`An earlier attempt failed: ${lastFailure}`);
 }
 
 function keepaliveOf(flags: Invocation["flags"]) {
@@ -88,6 +94,15 @@ function keepaliveOf(flags: Invocation["flags"]) {
     timeMs: Math.max(flags.durationMs("keepalive-time"), KEEPALIVE_MIN_MS),
     timeoutMs: flags.durationMs("keepalive-timeout"),
     withoutStream: false,
+  };
+}
+
+function messageLimitsOf(flags: Invocation["flags"], defaultReceiveBytes = 0) {
+  const maxSendBytes = Number(flags.number("max-request-bytes"));
+  const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || defaultReceiveBytes;
+  return {
+    ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
+    ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
   };
 }
 
@@ -108,6 +123,13 @@ async function clusterOf({ flags, io }: Invocation) {
   return { endpoints, access };
 }
 
+interface SessionOptions {
+  readonly valueOnly?: boolean;
+  readonly maxReceiveBytes?: number;
+  /** A format of `--write-out` that the command prints without the session's printer. */
+  readonly ownFormat?: string;
+}
+
 /**
  * Runs `body` with a session made from the global flags and the environment; closes its clients
  * afterwards. With `--snapshot`, the clients read that file, and the connection flags are ignored.
@@ -116,12 +138,7 @@ async function clusterOf({ flags, io }: Invocation) {
 export async function withSession(
   invocation: Invocation,
   body: (session: Session) => Promise<number>,
-  options: {
-    readonly valueOnly?: boolean;
-    readonly maxReceiveBytes?: number;
-    /** A format of `--write-out` that the command prints without the session's printer. */
-    readonly ownFormat?: string;
-  } = {},
+  options: SessionOptions = {},
 ): Promise<number> {
   const { flags, io } = invocation;
   applyEnvironment(flags, io);
@@ -137,25 +154,27 @@ export async function withSession(
   const valueOnly = options.valueOnly ?? false;
   const format = flags.text("write-out") === options.ownFormat ? "simple" : flags.text("write-out");
   const printer = newPrinter(format, io, { hex: flags.flag("hex"), valueOnly });
-  const maxSendBytes = Number(flags.number("max-request-bytes"));
-  const maxReceiveBytes = Number(flags.number("max-recv-bytes")) || (options.maxReceiveBytes ?? 0);
   const clientOptions = {
     ...access,
     endpoints: endpoints.map(fromByteString),
-    ...(maxSendBytes > 0 ? { maxSendBytes } : {}),
-    ...(maxReceiveBytes > 0 ? { maxReceiveBytes } : {}),
+    ...messageLimitsOf(flags, options.maxReceiveBytes),
     // As in etcdctl, a command without a time limit waits for the cluster.
     timeoutMs: Infinity,
     connectTimeoutMs: flags.durationMs("dial-timeout"),
   };
   const opened: Client[] = [];
   let hasConnected = false;
+  let lastFailure: string | null = null;
+  const onRetry = (notice: RetryNotice): void => {
+    lastFailure = notice.error.message;
+    warnOfRetry(io, notice);
+  };
   const stops: (() => void)[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
     const made = new Client({
       ...clientOptions,
       endpoints: wanted.map(fromByteString),
-      onRetry: (notice) => warnOfRetry(io, notice),
+      onRetry,
     });
     opened.push(made);
     made.on("connected", () => (hasConnected = true));
@@ -173,7 +192,7 @@ export async function withSession(
     exitCode = await body({ printer, endpoints, timeoutMs, clientOptions, client, file });
     return exitCode;
   } catch (error) {
-    if (hasConnected) logNoAnswer(error, io);
+    if (hasConnected) logNoAnswer(error, lastFailure, io);
     throw error;
   } finally {
     for (const stop of stops) stop();
