@@ -22,6 +22,7 @@ import { ONE_MEMBER } from "./large/one-member.ts";
 import { REPLACEMENT } from "./large/replacement.ts";
 import { LATENCY_USAGE, runLatency } from "./latency/compare.ts";
 import { runOutage } from "./outage/compare.ts";
+import { KUBERNETES_OUTAGE_USAGE } from "./outage/kubernetes/options.ts";
 import { OUTAGE_USAGE } from "./outage/options.ts";
 import { compareCommits } from "./recorded.ts";
 import { targetTable, missesTarget, terminalTable, writeReport } from "./report.ts";
@@ -64,6 +65,8 @@ ${KUBERNETES_USAGE}
 ${EVERYDAY_USAGE}
 
 ${OUTAGE_USAGE}
+
+${KUBERNETES_OUTAGE_USAGE}
 
 ${LATENCY_USAGE}
 

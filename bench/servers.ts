@@ -77,10 +77,13 @@ export interface TlsSettings {
   readonly clientOptions: ClientOptions;
 }
 
-/** Writes a CA and its certificates into `dir`. */
-export async function createCertificates(dir: string): Promise<TlsSettings> {
+/** Writes a CA and its certificates into `dir`. The servers may also listen on `ips`. */
+export async function createCertificates(
+  dir: string,
+  ips: readonly string[] = [],
+): Promise<TlsSettings> {
   const authority = await TestAuthority.create(dir);
-  const server = await authority.issue("server");
+  const server = await authority.issue("server", { hosts: ["localhost", "127.0.0.1", ...ips] });
   const { certFile, keyFile } = await authority.issue("client");
   const caFile = authority.own.certFile;
   return {

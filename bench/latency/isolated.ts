@@ -1,26 +1,22 @@
 /** The part of the latency benchmark that runs in namespaces; see `runIsolated`. */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client } from "../../src/client/index.ts";
 import { chooseDir } from "../compare.ts";
-import { load } from "../loader.ts";
 import { type ClusterOptions, type HostedMember, withCluster } from "../outage/cluster.ts";
 import { rolesOf } from "../outage/faults.ts";
 import { describeErrors, describeWrong, wrongWrites } from "../outage/figures.ts";
+import { fill, fragment } from "../outage/fill.ts";
 import { underLoad } from "../outage/load.ts";
 import { createNetwork } from "../outage/network.ts";
 import { warmUp } from "../outage/observe.ts";
 import { buildPackage } from "../package.ts";
 import { aligned, markdownTable, originOf, writeSection } from "../report.ts";
-import { requireVerified } from "../round.ts";
 import { type ServerName, titleOf } from "../servers.ts";
 import { parseLatencyOptions } from "./compare.ts";
 import { cellsOf, HEADINGS, type Measurement } from "./figures.ts";
 import { ROUND_TRIP_MS, type Row } from "./rows.ts";
 
 const VALUE_BYTES = 1024;
-/** The time limits only guard against a hang. */
-const FILL = { workload: "preload", conns: 8, inflight: 4, "timeout-ms": 60_000, seconds: 900 };
 
 const [generator, slowSync, ...argv] = process.argv.slice(2) as [string, string, ...string[]];
 const options = parseLatencyOptions(argv);
@@ -38,22 +34,9 @@ async function warmAndFill(members: readonly HostedMember[], kind: Row["cluster"
   const megabytes = options.megabytes[kind];
   await warmUp(members);
   if (megabytes === 0) return;
-  const { leader } = await rolesOf(members);
-  const value = Math.ceil(options.valueKb * 1000);
-  const keys = Math.ceil((megabytes * 1e6) / value);
-  const fill = () => load({ addr: leader.address, keys, value, ...FILL }).then(requireVerified);
-  await fill();
-  if (kind === "defrag") {
-    // Skein moves only what lies behind free space, so the first half of the file has to be free.
-    await fill();
-    const { followers } = await rolesOf(members);
-    using client = new Client({
-      endpoints: [followers[0]!.address],
-      timeoutMs: FILL["timeout-ms"],
-    });
-    const { header } = await client.kv.put("last", "write");
-    await client.kv.compact(header.revision, { physical: true });
-  }
+  const data = { megabytes, valueBytes: Math.ceil(options.valueKb * 1000) };
+  if (kind === "defrag") await fragment(members, data);
+  else await fill(members, data);
   for (const member of members) await member.untilReady();
 }
 

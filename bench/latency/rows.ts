@@ -1,15 +1,12 @@
 /** The rows of the latency benchmark. */
-import { Client } from "../../src/client/index.ts";
 import type { Roles } from "../outage/faults.ts";
 
 /** The round trip between two regions of one continent. */
 export const ROUND_TRIP_MS = 60;
 /** A cloud volume takes up to this long for a sync. */
-const CLOUD_SYNC_MS = 10;
+export const CLOUD_SYNC_MS = 10;
 /** A cloud volume that has used up its credits takes this long for a sync. */
 const SLOW_SYNC_MS = 100;
-/** Only a guard against a defragmentation that hangs. */
-const DEFRAG_MS_MAX = 600_000;
 
 /** One situation in which each server is measured. */
 export interface Row {
@@ -61,10 +58,7 @@ export const ROWS: readonly Row[] = [
     cluster: "defrag",
     syncMs: CLOUD_SYNC_MS,
     client: "none",
-    async operation({ followers }) {
-      using client = new Client({ endpoints: [followers[0]!.address], timeoutMs: DEFRAG_MS_MAX });
-      await client.maintenance.defragment();
-    },
+    operation: ({ followers }) => followers[0]!.defragment(),
   },
   {
     name: "restart",

@@ -1,5 +1,12 @@
 /** Three members on the hosts of network.ts. */
-import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import {
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../src/client/index.ts";
@@ -15,6 +22,10 @@ const RECOVERY_MS_MAX = 60_000;
 const JOIN_MS_MAX = 600_000;
 const POLL_MS = 50;
 const PEER_PORT = 2380;
+/** With `tls`, a member also serves clients on this port. The benchmark's own calls stay plain. */
+export const TLS_PORT = 2382;
+/** Only a guard against a defragmentation that hangs. */
+const DEFRAG_MS_MAX = 600_000;
 
 /** How the members of a cluster are started. */
 export interface ClusterOptions extends StartOptions {
@@ -24,6 +35,10 @@ export interface ClusterOptions extends StartOptions {
   readonly roundTripMs?: number | undefined;
   /** Keeps the logs and the data directories after the run. */
   readonly isKept?: boolean;
+}
+
+function peerUrlOf(ip: string, { tls }: ClusterOptions): string {
+  return `${tls === undefined ? "http" : "https"}://${ip}:${PEER_PORT}`;
 }
 
 /** Polls `find` until it returns something. @throws Error if that takes too long. */
@@ -46,6 +61,8 @@ export class HostedMember {
   readonly host: number;
   /** The client address, as `host:port`. */
   readonly address: string;
+  /** The client URL with mutual TLS, which is served only in a cluster with `tls`. */
+  readonly tlsUrl: string;
   readonly #options: ClusterOptions;
   readonly #delayFile: string;
   readonly #dataDir: string;
@@ -56,6 +73,7 @@ export class HostedMember {
   constructor(host: number, options: ClusterOptions, peerUrls: ReadonlyMap<number, string>) {
     this.host = host;
     this.address = `${clientIpOf(host)}:2379`;
+    this.tlsUrl = `https://${clientIpOf(host)}:${TLS_PORT}`;
     this.#options = options;
     this.#delayFile = path.join(options.baseDir, `sync-delay-${host}`);
     this.#dataDir = path.join(options.baseDir, `m${host}`);
@@ -64,16 +82,18 @@ export class HostedMember {
   }
 
   #spawn({ joins = false } = {}): Omit<Server, "address"> {
-    const { slowSync } = this.#options;
+    const { slowSync, tls } = this.#options;
+    const clientUrls = [`http://${this.address}`];
+    if (tls !== undefined) clientUrls.push(this.tlsUrl);
     const wrapper = onHost(this.host);
     if (slowSync !== undefined) wrapper.push(slowSync, this.#delayFile);
     return spawnMember(
       { ...this.#options, wrapper, dataDir: this.#dataDir },
       {
         member: `m${this.host}`,
-        client: `http://${this.address}`,
+        client: clientUrls.join(),
         peer: this.#peerUrls.get(this.host)!,
-        listenPeer: `http://0.0.0.0:${PEER_PORT}`,
+        listenPeer: peerUrlOf("0.0.0.0", this.#options),
         joins,
         cluster: HOSTS.map((host) => `m${host}=${this.#peerUrls.get(host)}`).join(),
       },
@@ -115,7 +135,9 @@ export class HostedMember {
 
   /** From now on, adds `delayMs` to each sync of a file whose path contains `pathPart`. */
   delaySyncs(delayMs: number, pathPart = ""): void {
-    writeFileSync(this.#delayFile, `${delayMs} ${pathPart}`);
+    // A sync that found the file half written would not wait.
+    writeFileSync(`${this.#delayFile}.new`, `${delayMs} ${pathPart}`);
+    renameSync(`${this.#delayFile}.new`, this.#delayFile);
   }
 
   /** For each sync that begins during `work`, the file's path from the data directory. */
@@ -153,6 +175,12 @@ export class HostedMember {
   async moveLeader(to: HostedMember): Promise<void> {
     using client = new Client({ endpoints: [this.address] });
     await client.maintenance.moveLeader((await to.status()).id);
+  }
+
+  /** Defragments the member's database, and waits for the end. */
+  async defragment(): Promise<void> {
+    using client = new Client({ endpoints: [this.address], timeoutMs: DEFRAG_MS_MAX });
+    await client.maintenance.defragment();
   }
 
   /** The sum of the series of a metric; NaN if the server lacks the metric. */
@@ -195,7 +223,7 @@ export async function withCluster<T>(
 ): Promise<T> {
   const baseDir = mkdtempSync(path.join(options.baseDir, "skein-outage-"));
   using relays = new DisposableStack();
-  const peerUrls = new Map(HOSTS.map((host) => [host, `http://${peerIpOf(host)}:${PEER_PORT}`]));
+  const peerUrls = new Map(HOSTS.map((host) => [host, peerUrlOf(peerIpOf(host), options)]));
   if (options.roundTripMs !== undefined) {
     // Many kernels lack netem, which could delay the packets themselves.
     for (const host of HOSTS) {

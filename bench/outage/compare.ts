@@ -1,8 +1,10 @@
 /** `npm run bench -- outage`: builds the tools, and runs isolated.ts in namespaces of its own. */
 import path from "node:path";
 import { buildSlowSync } from "../../test/compat/cluster/slow-disk.ts";
+import { install, PACKAGES } from "../../test/compat/programs/install.ts";
 import { runInNamespaces, whyNoNamespaces } from "../../test/namespaces.ts";
 import { buildGenerator } from "../kubernetes/generator.ts";
+import { parseKubernetesOptions } from "./kubernetes/options.ts";
 import { parseOutageOptions } from "./options.ts";
 
 /** A run hangs if it takes this much longer than a minute for each failover or starved minute. */
@@ -10,6 +12,7 @@ const SPARE_MINUTES = 20;
 
 /** Returns the exit code: 1 if a write was wrong, or if a check has failed. */
 export function runOutage(argv: readonly string[]): Promise<number> {
+  if (argv.includes("--kubernetes")) return runUnderKubernetes(argv);
   const { failovers = 0, repeats = 0, starve = 0, servers, client } = parseOutageOptions(argv);
   const script = path.join(import.meta.dirname, "isolated.ts");
   return runIsolated(
@@ -18,6 +21,13 @@ export function runOutage(argv: readonly string[]): Promise<number> {
     SPARE_MINUTES + servers.length * (failovers + repeats + starve),
     client,
   );
+}
+
+function runUnderKubernetes(argv: readonly string[]): Promise<number> {
+  const { servers, faults, seconds } = parseKubernetesOptions(argv);
+  const script = path.join(import.meta.dirname, "kubernetes", "isolated.ts");
+  const minutesMax = servers.length * (SPARE_MINUTES + (faults.length * seconds) / 60);
+  return runIsolated(script, [install(PACKAGES.kubernetes), ...argv], minutesMax);
 }
 
 /**

@@ -12,6 +12,8 @@ const SLOW_SYNC_MS = 400;
 /** A stuttering process runs for `RUN_MS` of each `PERIOD_MS`, which causes no election. */
 const RUN_MS = 50;
 const PERIOD_MS = 500;
+/** The syncs of a hung disk end within this time of each other. */
+const HANG_STEP_MS = 50;
 
 /** The members' roles when a fault begins. */
 export interface Roles {
@@ -52,12 +54,14 @@ async function spread(times: number, action: (at: number) => Promise<void>): Pro
   for (let at = 0; at < times; at += 1) await Promise.all([action(at), sleep(FAULT_MS / times)]);
 }
 
-/** The syncs that begin in the next second take `FAULT_MS`, and later writes queue behind them. */
-async function hangDisk(member: HostedMember): Promise<void> {
-  member.delaySyncs(FAULT_MS);
-  await sleep(1000);
+/** Holds each sync that begins within the next `hangMs` until the end of that time. */
+export async function hangDisk(member: HostedMember, hangMs = FAULT_MS): Promise<void> {
+  const endMs = performance.now() + hangMs;
+  while (performance.now() < endMs) {
+    member.delaySyncs(Math.ceil(endMs - performance.now()));
+    await sleep(HANG_STEP_MS);
+  }
   member.delaySyncs(0);
-  await sleep(FAULT_MS - 1000);
 }
 
 /** The faults after which the followers must elect another leader. */

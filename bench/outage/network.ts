@@ -97,6 +97,12 @@ export function peerBytes(): number {
   return ports.reduce((sum, { stats64 }) => sum + stats64.rx.bytes, 0);
 }
 
+/** The number of open TCP connections from the benchmark's own host to `port` of `host`. */
+export function connectionsTo(host: number, port: number): number {
+  const filter = `state established dst ${clientIpOf(host)}:${port}`;
+  return run(`ss --tcp --numeric --no-header ${filter}`).split("\n").length - 1;
+}
+
 /** Resets all TCP connections between `host` and its peers. */
 export function resetPeerConnections(host: number): void {
   const filter = `state established src ${peerIpOf(host)}`;

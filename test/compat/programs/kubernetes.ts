@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { Agent } from "node:https";
 import path from "node:path";
 import { parse } from "yaml";
 import { freePorts } from "../../integration/server-process.ts";
@@ -96,6 +97,16 @@ export async function startApiServer(
   const [port] = await freePorts(1);
   await runKubeadm(harness, port!);
   const urls = (await startMembers(harness)).map((endpoint) => `https://${endpoint}`);
+  await launchApiServer(harness, urls, flags);
+  return urls;
+}
+
+/** After `runKubeadm`, starts an API server on the members at `urls`. Waits until it is ready. */
+export async function launchApiServer(
+  harness: Harness,
+  urls: readonly string[],
+  flags: readonly string[],
+): Promise<void> {
   harness.start("kube-apiserver", [
     ...commandOf(harness, "kube-apiserver").filter((flag) => !flag.startsWith("--etcd-servers=")),
     "--bind-address=127.0.0.1",
@@ -105,7 +116,30 @@ export async function startApiServer(
   await harness.until("the API server", () =>
     harness.run("kubectl", KUBECONFIG, "get", "--raw", "/readyz"),
   );
-  return urls;
+}
+
+/** The URL of an API server, and an agent with the credentials for it. */
+export interface ApiConnection {
+  readonly url: string;
+  readonly agent: Agent;
+}
+
+/** Reads the administrator's kubeconfig. The caller destroys the agent. */
+export function connectAsAdmin(harness: Harness): ApiConnection {
+  type Entries<Name extends string> = [Record<Name, Record<string, string>>];
+  const { clusters, users } = parse(harness.read("etc/kubernetes/super-admin.conf")) as {
+    clusters: Entries<"cluster">;
+    users: Entries<"user">;
+  };
+  const [{ cluster }] = clusters;
+  const [{ user }] = users;
+  const agent = new Agent({
+    ca: atob(cluster["certificate-authority-data"]!),
+    cert: atob(user["client-certificate-data"]!),
+    key: atob(user["client-key-data"]!),
+    keepAlive: true,
+  });
+  return { url: cluster["server"]!, agent };
 }
 
 /** Generates certificates, kubeconfigs and static pod manifests under the harness's directory. */

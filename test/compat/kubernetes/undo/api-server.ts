@@ -1,12 +1,11 @@
 /** A real API server and controller manager on one etcd, with a client that needs no process. */
 import assert from "node:assert/strict";
-import { Agent, request } from "node:https";
+import { type Agent, request } from "node:https";
 import path from "node:path";
 import { text } from "node:stream/consumers";
-import { parse } from "yaml";
 import { ctl } from "../../../integration/undo/ctl.ts";
 import type { Harness } from "../../programs/harness.ts";
-import { commandOf, startApiServer } from "../../programs/kubernetes.ts";
+import { commandOf, connectAsAdmin, startApiServer } from "../../programs/kubernetes.ts";
 import { manifest } from "../shop.ts";
 
 /** The suite decides when history is lost, so that its outcome does not depend on the time. */
@@ -57,20 +56,9 @@ export class ApiServer {
     const { harness } = this;
     harness.write("encryption.json", encryptionConfig([this.#key]));
     this.#etcdUrl = (await startApiServer(harness, FLAGS))[0]!;
-    type Entries<Name extends string> = [Record<Name, Record<string, string>>];
-    const { clusters, users } = parse(harness.read("etc/kubernetes/super-admin.conf")) as {
-      clusters: Entries<"cluster">;
-      users: Entries<"user">;
-    };
-    const [{ cluster }] = clusters;
-    const [{ user }] = users;
-    this.#url = cluster["server"]!;
-    this.#agent = new Agent({
-      ca: atob(cluster["certificate-authority-data"]!),
-      cert: atob(user["client-certificate-data"]!),
-      key: atob(user["client-key-data"]!),
-      keepAlive: true,
-    });
+    const { url, agent } = connectAsAdmin(harness);
+    this.#url = url;
+    this.#agent = agent;
     harness.start("kube-controller-manager", [
       ...commandOf(harness, "kube-controller-manager"),
       "--secure-port=0",

@@ -1,0 +1,15 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { cellsOf } from "./figures.ts";
+
+test("a create is failed or slow, and a watch delay counts from the answer", () => {
+  const requests = [
+    { key: "before the fault", dueMs: -5000, waitMs: 3000, eventMs: 3000 },
+    { key: "late event", dueMs: -200, waitMs: 100, eventMs: 1600 },
+    { key: "failed", dueMs: 0, waitMs: 7000, error: "timed out" },
+    { key: "slow", dueMs: 100, waitMs: 4000, eventMs: 4010 },
+    { dueMs: 200, waitMs: 9000 },
+  ];
+  const cells = cellsOf({ faultMs: 30_000, requests, deposed: ["kube-scheduler"] });
+  assert.deepEqual(cells, ["30 s", "1 of 3", "1", "0", "9 s", "1.5 s", "1"]);
+});
