@@ -64,7 +64,7 @@ function assertCovered(disk: VirtualDisk, name: string): number {
   if (!walExists(wal)) return 0;
   const newest = validSnapshots(wal).at(-1);
   if (newest === undefined || newest.index === 0) return 0;
-  const { snapshot } = new SnapDirectory(disk, "data/member/snap").loadNewest(
+  const snapshot = new SnapDirectory(disk, "data/member/snap").peekNewest(
     (index) => index === newest.index,
   );
   assert.ok(snapshot !== null, `${name}: no file for the log's snapshot at ${newest.index}`);

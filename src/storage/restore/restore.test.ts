@@ -107,7 +107,7 @@ test("what a restore wrote is there after a power loss: members, log, file, inde
     term: 1,
     confState: { voters: [3n, 5n], ...confState },
   });
-  const { snapshot } = new SnapDirectory(disk, "/data/member/snap").loadNewest(() => true);
+  const snapshot = new SnapDirectory(disk, "/data/member/snap").peekNewest(() => true);
   assert.equal(snapshot?.index, 2);
   assert.deepEqual(snapshot?.confState.voters, [3n, 5n]);
 });

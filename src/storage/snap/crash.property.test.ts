@@ -64,13 +64,10 @@ class Rig {
   }
 
   check(): void {
-    const found: SnapFile[] = [];
-    const { broken } = this.snaps.loadNewest((index, term) => {
-      const { snapshot } = this.snaps.loadNewest((i, t) => i === index && t === term);
-      found.push(snapshot!);
-      return false;
+    const found = this.snaps.list().map(({ index, term }) => {
+      const snapshot = this.snaps.peekNewest((i, t) => i === index && t === term);
+      return snapshot ?? assert.fail("a torn file under a snapshot's name");
     });
-    assert.deepEqual(broken, [], "a torn file under a snapshot's name");
     for (const { index, data } of found) {
       assert.ok(
         this.begun.get(index)?.includes(toHex(data)),

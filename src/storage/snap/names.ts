@@ -8,8 +8,6 @@ export interface SnapName {
   readonly index: number;
 }
 
-/** Appended to the name of a file that could not be read. */
-export const BROKEN_SUFFIX = ".broken";
 /** Prefix of files that etcd and we delete at the next start, whatever they hold. */
 export const TEMPORARY_PREFIX = "tmp";
 /** Prefix of the file that a defragmentation writes; one that was interrupted leaves it behind. */

@@ -5,7 +5,6 @@ import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualDisk } from "../../sim/world/disk.ts";
 import { snapDatabaseName, snapName } from "./names.ts";
 import { SnapDirectory } from "./snap-directory.ts";
-import { SnapError } from "./snap-error.ts";
 import { encodeSnapFile, SNAP_FILE_BYTES_MAX } from "./snap-file.ts";
 import type { SnapFile } from "./snap-file.ts";
 
@@ -85,38 +84,40 @@ test("saved, listed, loaded: by term first, then by index", () => {
       [newestFirst[2], 2, 300],
     ],
   );
-  const { snapshot, broken } = rig.snaps.loadNewest(ANY);
+  const snapshot = rig.snaps.peekNewest(ANY);
   assert.equal(snapshot?.term, 3);
   assert.equal(snapshot?.index, 100);
-  assert.deepEqual(broken, []);
   assert.equal(Buffer.from(snapshot!.data).toString(), "tree of 3 and 100");
   const asked: unknown[] = [];
-  const older = rig.snaps.loadNewest((index, term) => {
+  const older = rig.snaps.peekNewest((index, term) => {
     asked.push([index, term]);
     return index === 300 && term === 2;
   });
-  assert.equal(older.snapshot?.term, 2);
-  assert.equal(older.snapshot?.index, 300);
+  assert.equal(older?.term, 2);
+  assert.equal(older?.index, 300);
   assert.deepEqual(asked, [
     [100, 3],
     [900, 2],
     [300, 2],
   ]);
-  assert.equal(rig.snaps.loadNewest(() => false).snapshot, null);
+  assert.equal(
+    rig.snaps.peekNewest(() => false),
+    null,
+  );
   assert.equal(rig.names().length, 3, "what is not asked for stays");
 });
 
 test("a directory that is missing or holds nothing of ours", () => {
   const rig = new Rig();
   const missing = new SnapDirectory(rig.disk, "/nowhere");
-  assert.deepEqual(missing.loadNewest(ANY), { snapshot: null, broken: [] });
+  assert.deepEqual(missing.peekNewest(ANY), null);
   assert.deepEqual(missing.purgeOps(null), []);
   for (const name of ["db", "notes.snap", `${snapName(1, 1)}.broken`]) rig.put(name, Buffer.of(1));
-  assert.deepEqual(rig.snaps.loadNewest(ANY), { snapshot: null, broken: [] });
+  assert.deepEqual(rig.snaps.peekNewest(ANY), null);
   assert.equal(rig.names().length, 3);
 });
 
-test("unreadable files are moved aside and the next older is taken", () => {
+test("unreadable files are skipped and the next older is taken", () => {
   const rig = new Rig();
   rig.putGood(2, 100);
   const torn = encodeSnapFile(snapshotOf(2, 200));
@@ -125,48 +126,12 @@ test("unreadable files are moved aside and the next older is taken", () => {
   const flipped = encodeSnapFile(snapshotOf(2, 400));
   flipped[flipped.length - 9]! ^= 1;
   rig.put(snapName(2, 400), flipped);
-  const { snapshot, broken } = rig.snaps.loadNewest(ANY);
+  const snapshot = rig.snaps.peekNewest(ANY);
   assert.equal(snapshot?.index, 100);
-  assert.deepEqual(
-    broken.map(({ error, renamedTo }) => [error.code, renamedTo]),
-    [
-      ["crc", `${DIR}/${snapName(2, 400)}.broken`],
-      ["empty", `${DIR}/${snapName(2, 300)}.broken`],
-      ["parse", `${DIR}/${snapName(2, 200)}.broken`],
-    ],
-  );
-  assert.deepEqual(rig.names(), [
-    snapName(2, 100),
-    ...[200, 300, 400].map((index) => `${snapName(2, index)}.broken`),
-  ]);
-  assert.deepEqual(rig.snaps.loadNewest(ANY).broken, [], "they are not tried again");
+  assert.equal(rig.names().length, 4);
 });
 
-test("the renames survive a loss of power", () => {
-  for (let seed = 1; seed <= 20; seed += 1) {
-    const rig = new Rig(seed);
-    for (const dir of ["/data/member", "/data", "/"]) rig.disk.syncDirSync(dir);
-    rig.put(snapName(2, 300), new Uint8Array(0));
-    rig.disk.syncDirSync(DIR);
-    rig.snaps.loadNewest(ANY);
-    const after = rig.disk.crash("power");
-    assert.deepEqual(after.listSync(DIR), [`${snapName(2, 300)}.broken`], `seed ${seed}`);
-  }
-});
-
-test("a rename that fails is told and does not stop the search", () => {
-  const rig = new Rig();
-  rig.putGood(2, 100);
-  rig.put(snapName(2, 300), new Uint8Array(0));
-  rig.disk.faults.readOnly = true;
-  const { snapshot, broken } = rig.snaps.loadNewest(ANY);
-  assert.equal(snapshot?.index, 100);
-  assert.equal(broken.length, 1);
-  assert.equal(broken[0]?.renamedTo, null);
-  assert.ok(broken[0]?.error instanceof SnapError);
-});
-
-test("an I/O error marks a file as broken; running out of descriptors does not", () => {
+test("an I/O error skips a file; running out of descriptors does not", () => {
   for (const [code, isBroken] of [
     ["EIO", true],
     ["EMFILE", false],
@@ -177,10 +142,9 @@ test("an I/O error marks a file as broken; running out of descriptors does not",
     rig.putGood(2, 300);
     rig.disk.faults.add({ op: isBroken ? "read" : "open", path: snapName(2, 300), code });
     if (isBroken) {
-      assert.equal(rig.snaps.loadNewest(ANY).snapshot?.index, 100, code);
-      assert.ok(rig.names().includes(`${snapName(2, 300)}.broken`));
+      assert.equal(rig.snaps.peekNewest(ANY)?.index, 100, code);
     } else {
-      assert.throws(() => rig.snaps.loadNewest(ANY), { name: "DiskError", code });
+      assert.throws(() => rig.snaps.peekNewest(ANY), { name: "DiskError", code });
       assert.ok(rig.names().includes(snapName(2, 300)));
     }
   }
@@ -192,17 +156,16 @@ test("a file beyond the limit is neither read nor moved", () => {
   rig.put(name, new Uint8Array(1));
   const file = rig.disk.openSync(`${DIR}/${name}`, { write: true });
   rig.disk.truncateSync(file, SNAP_FILE_BYTES_MAX + 1);
-  assert.throws(() => rig.snaps.loadNewest(ANY), { name: "SnapError", code: "too-large" });
+  assert.throws(() => rig.snaps.peekNewest(ANY), { name: "SnapError", code: "too-large" });
   assert.deepEqual(rig.names(), [name]);
 });
 
-test("leftovers: a listing removes db.tmp*, the start removes tmp*", () => {
+test("leftovers: the start removes db.tmp* and tmp*", () => {
   const rig = new Rig();
   rig.putGood(2, 100);
   const names = ["db", "db.tmp.1234", "db.tmp", "tmp123", "tmp-0000000000000002-0000000000000009"];
   for (const name of names) rig.put(name, Buffer.of(1));
   assert.equal(rig.snaps.list().length, 1);
-  assert.deepEqual(rig.names(), [snapName(2, 100), "db", names[4], "tmp123"]);
   rig.snaps.removeTemporaries();
   assert.deepEqual(rig.names(), [snapName(2, 100), "db"]);
 });
@@ -211,7 +174,7 @@ test("what an earlier process left under a temporary name does not get into the 
   const rig = new Rig();
   rig.put(`tmp-${snapName(2, 100)}.1`, new Uint8Array(5000).fill(0xff));
   assert.equal(rig.save(snapshotOf(2, 100)), null);
-  assert.deepEqual(rig.snaps.loadNewest(ANY).broken, []);
+  assert.equal(rig.snaps.peekNewest(ANY)?.index, 100);
   assert.deepEqual(rig.names(), [snapName(2, 100)]);
 });
 
@@ -255,10 +218,10 @@ test("a write that fails leaves the older file of its name and no other", () => 
     const other = { ...snapshotOf(2, 100), data: Buffer.from("another tree") };
     assert.equal(rig.save(other)?.code, "EIO", op);
     assert.deepEqual(rig.names(), [snapName(2, 100)], op);
-    const { snapshot } = rig.snaps.loadNewest(ANY);
+    const snapshot = rig.snaps.peekNewest(ANY);
     assert.equal(Buffer.from(snapshot!.data).toString(), "tree of 2 and 100", op);
     assert.equal(rig.save(other), null, `${op}: the next one succeeds`);
-    const again = rig.snaps.loadNewest(ANY).snapshot!;
+    const again = rig.snaps.peekNewest(ANY)!;
     assert.equal(Buffer.from(again.data).toString(), "another tree");
   }
 });
@@ -270,10 +233,10 @@ test("two writes of one name at once: each is whole, the later one stays", () =>
   const other = { ...snapshotOf(2, 100), data: Buffer.from("another tree") };
   rig.snaps.save(other, (error) => results.push(error));
   while (results.length < 2 && rig.clock.step()) {
-    assert.deepEqual(rig.snaps.loadNewest(ANY).broken, [], "a file that is half-written");
+    if (rig.snaps.list().length > 0) assert.ok(rig.snaps.peekNewest(ANY), "a half-written file");
   }
   assert.deepEqual(results, [null, null]);
-  const { data } = rig.snaps.loadNewest(ANY).snapshot!;
+  const { data } = rig.snaps.peekNewest(ANY)!;
   assert.equal(Buffer.from(data).toString(), "another tree");
   assert.deepEqual(rig.names(), [snapName(2, 100)]);
 });

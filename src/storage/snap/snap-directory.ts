@@ -2,7 +2,6 @@
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, FileId } from "../../platform/disk.ts";
 import {
-  BROKEN_SUFFIX,
   DEFRAGMENTATION_PREFIX,
   parseSnapDatabaseName,
   parseSnapName,
@@ -18,23 +17,6 @@ import type { SnapFile } from "./snap-file.ts";
 /** How many files of each kind are kept (etcd's --max-snapshots). */
 const SNAP_FILES_MAX = 5;
 
-/** A file that was skipped because it is unreadable. */
-export interface BrokenSnap {
-  /** Its path before it was moved aside. */
-  readonly path: string;
-  readonly error: SnapError | DiskError;
-  /** Null when the rename failed: the file is still there and will be tried again. */
-  readonly renamedTo: string | null;
-}
-
-/** What `SnapDirectory.loadNewest` found. */
-export interface LoadedSnap {
-  /** Null when no file qualifies. */
-  readonly snapshot: SnapFile | null;
-  /** Newest first. The caller should log a warning for each. */
-  readonly broken: readonly BrokenSnap[];
-}
-
 /**
  * A snapshot file being written. Its `ops`, submitted as one list, make it durable under its name.
  */
@@ -45,7 +27,7 @@ export interface SnapWriting {
   readonly ops: readonly DiskOp[];
 }
 
-/** Errors that mean that the file itself is unreadable; etcd, too, sets it aside then. */
+/** Errors that mean that the file itself is unreadable; etcd, too, skips it then. */
 const UNREADABLE_CODES: ReadonlySet<string> = new Set(["EIO", "EISDIR"]);
 
 /**
@@ -65,46 +47,18 @@ export class SnapDirectory {
     this.#dir = dir.replace(/\/+$/, "");
   }
 
-  /**
-   * Lists snapshots, newest (highest term, then index) first. Like etcd, it also deletes leftover
-   * `db.tmp*` files, so do not call it during a defragmentation.
-   */
+  /** Lists snapshots, newest (highest term, then index) first. */
   list(): SnapName[] {
-    this.#removeAll((name) => name.startsWith(DEFRAGMENTATION_PREFIX));
     return this.#snapNames().toReversed();
   }
 
   /**
-   * Loads the newest readable snapshot that satisfies `isValid` (in etcd: has a WAL record). Index
-   * and term come from the file's content, not its name. Unreadable files are renamed to
-   * `*.snap.broken` and skipped; a failed rename is reported in the result.
+   * Reads the newest readable snapshot that satisfies `isValid` (in etcd: has a WAL record). Index
+   * and term come from the file's content, not its name. Unreadable files are skipped, and stay.
    * @throws SnapError "too-large" for an oversized file; DiskError if a file cannot be opened.
    */
-  loadNewest(isValid: (index: number, term: number) => boolean): LoadedSnap {
-    const broken: BrokenSnap[] = [];
-    let snapshot: SnapFile | null = null;
-    for (const { name } of this.list()) {
-      const path = this.#path(name);
-      try {
-        const found = this.#read(path);
-        if (!isValid(found.index, found.term)) continue;
-        snapshot = found;
-        break;
-      } catch (error) {
-        if (error instanceof DiskError && error.code === "ENOENT") continue;
-        if (!isBroken(error)) throw error;
-        broken.push({ path, error, renamedTo: this.#setAside(path) });
-      }
-    }
-    if (broken.some(({ renamedTo }) => renamedTo !== null)) {
-      bestEffort(() => this.#disk.syncDirSync(this.#dir));
-    }
-    return { snapshot, broken };
-  }
-
-  /** As `loadNewest`, but it changes no file: unreadable ones are only skipped. */
   peekNewest(isValid: (index: number, term: number) => boolean): SnapFile | null {
-    for (const { name } of this.#snapNames().toReversed()) {
+    for (const { name } of this.list()) {
       try {
         const found = this.#read(this.#path(name));
         if (isValid(found.index, found.term)) return found;
@@ -240,11 +194,6 @@ export class SnapDirectory {
     } finally {
       this.#disk.closeSync(file);
     }
-  }
-
-  #setAside(path: string): string | null {
-    const to = `${path}${BROKEN_SUFFIX}`;
-    return bestEffort(() => this.#disk.renameSync(path, to)) ? to : null;
   }
 }
 

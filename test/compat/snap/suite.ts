@@ -228,8 +228,11 @@ class Scenario {
     const snaps = new SnapDirectory(this.#disk, path.join(member, "snap"));
     const matches = (index: number, term: number): boolean =>
       records.some((record) => record.index === index && record.term === term);
-    const { snapshot, broken } = snaps.loadNewest(matches);
-    if (snapshot === null || broken.length > 0) throw new Error("no snapshot, or a broken one");
+    const snapshot = snaps.peekNewest(matches);
+    const isBroken = ({ index }: { index: number }): boolean =>
+      snaps.peekNewest((each) => each === index) === null;
+    if (snapshot === null || snaps.list().some(isBroken))
+      throw new Error("no snapshot, or a broken one");
     const record = records.find(({ index }) => index === snapshot.index);
     expectEqual("conf state of the log's record", snapshot.confState, record?.confState);
     return snapshot;

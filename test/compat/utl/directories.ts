@@ -51,9 +51,7 @@ export function compareDirectories(ours: string, theirs: string): void {
   };
   expectEqual("log", walOf(ours), walOf(theirs));
   const snapOf = (dir: string) => {
-    const { snapshot } = new SnapDirectory(disk, path.join(dir, "member/snap")).loadNewest(
-      () => true,
-    );
+    const snapshot = new SnapDirectory(disk, path.join(dir, "member/snap")).peekNewest(() => true);
     return snapshot === null ? null : { ...snapshot, data: decodeV2Tree(snapshot.data) };
   };
   expectEqual(".snap", snapOf(ours), snapOf(theirs));

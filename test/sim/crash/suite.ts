@@ -235,7 +235,7 @@ function missingSnapshot({ disk }: Pick<Crashed, "disk">, { isEncrypted }: Shape
   if (newest === undefined || newest.index === 0) return null;
   // On a copy, because reading renames damaged files.
   const copy = crashNow(disk, { mode: "kill", seed: 0 });
-  const { snapshot } = new SnapDirectory(memberDisk(copy.disk, isEncrypted), SNAP_DIR).loadNewest(
+  const snapshot = new SnapDirectory(memberDisk(copy.disk, isEncrypted), SNAP_DIR).peekNewest(
     (index, term) => index === newest.index && term === newest.term,
   );
   return snapshot === null ? `no .snap file for the log's snapshot at ${newest.index}` : null;
