@@ -1,0 +1,101 @@
+// What is concluded from the pages of a damaged file: its trees, its commits and its changes.
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Layout, PAGE_BYTES, zeroed } from "../../offline/recover/testing/pages.ts";
+import { fill, Recording } from "../../offline/recover/testing/recording.ts";
+import { put } from "../../offline/recover/testing/requests.ts";
+import { checksumsPathOf } from "../member-dirs.ts";
+import { newRig, writeFile } from "../restore/testing/rig.ts";
+import { findLists } from "./bucket-lists.ts";
+import { type Commit, commitOf } from "./commits.ts";
+import { lostTreeProblem } from "./lost-tree.ts";
+import { copiesOf } from "./merge.ts";
+import { Stitcher, type Tree } from "./stitch.ts";
+import { Survey } from "./survey.ts";
+
+const member = fill(new Recording({ hasChecksums: true }), 30);
+const sound = new Layout(member.commit());
+const END_PAGE = sound.bytes.length / PAGE_BYTES;
+const FIRST_LEAF = sound.leaves[0]!;
+const SECOND_LEAF = sound.leaves[1]!;
+
+function surveyOf(bytes: Uint8Array, checksums?: Uint8Array): Survey {
+  const { disk } = newRig();
+  const path = "/member/snap/db";
+  disk.mkdirSync("/member/snap");
+  writeFile(disk, path, bytes);
+  if (checksums !== undefined) writeFile(disk, checksumsPathOf(path), checksums);
+  return new Survey({ disk, path, file: disk.openSync(path, {}) }, { onProgress: () => {} });
+}
+
+function lastCommit(survey: Survey): Commit | null {
+  return commitOf(survey, new Stitcher(survey), survey.pages.metas[0]!);
+}
+
+/** The tree up to `revision`, in a file whose second leaf survives only in a free page. */
+function treeWithMovedLeaf(revision: number): Tree | null {
+  const spare = sound.page(SECOND_LEAF.id, END_PAGE);
+  const survey = surveyOf(Buffer.concat([zeroed(sound.bytes, SECOND_LEAF.id), spare]));
+  return new Stitcher(survey).upTo(revision)(survey.keyPage(sound.rootOf())!);
+}
+
+test("a commit is whole only if each link leads to the leaf that it names", () => {
+  assert.equal(lastCommit(surveyOf(sound.bytes))?.revision, member.revision);
+  assert.equal(lastCommit(surveyOf(zeroed(sound.bytes, SECOND_LEAF.id))), null);
+  assert.equal(lastCommit(surveyOf(sound.replaced(SECOND_LEAF.id, sound, FIRST_LEAF.id))), null);
+});
+
+test("only checksums verify a commit, and they refute one with a changed value", () => {
+  const changed = Buffer.from(sound.bytes);
+  changed[changed.indexOf("secret", FIRST_LEAF.id * PAGE_BYTES)]! ^= 1;
+  assert.equal(lastCommit(surveyOf(sound.bytes, member.checksums()))?.isVerified, true);
+  assert.equal(lastCommit(surveyOf(changed))?.isVerified, false);
+  assert.equal(lastCommit(surveyOf(changed, member.checksums())), null);
+});
+
+test("a free leaf replaces a lost one only if it reaches past the revision", () => {
+  const { first, last } = SECOND_LEAF;
+  assert.equal(treeWithMovedLeaf(first.main - 1)?.isStitched, false);
+  assert.equal(treeWithMovedLeaf(first.main)?.isStitched, true);
+  assert.equal(treeWithMovedLeaf(last.main), null, "its last transaction may be incomplete");
+  assert.equal(treeWithMovedLeaf(last.main + 1), null, "a leaf to the left is never replaced");
+});
+
+test("overlapping leaves give each change once, with all its copies", () => {
+  const survey = surveyOf(Buffer.concat([sound.bytes, sound.page(FIRST_LEAF.id, END_PAGE)]));
+  const changes = [...copiesOf(survey, survey.leaves)];
+  assert.deepEqual(
+    changes.map(([copy]) => copy!.change.main),
+    Array.from({ length: member.index }, (_, at) => at + 2),
+  );
+  assert.ok(changes[0]!.length > 1);
+});
+
+test("the lists of buckets are found without a meta page, oldest first", () => {
+  const indexes = findLists(surveyOf(zeroed(sound.bytes, 0, 1))).map(({ index }) => index);
+  assert.ok(indexes[0]! < member.index);
+  assert.equal(indexes.at(-1), member.index);
+});
+
+test("a page inside a client's value is not among the leaves", () => {
+  const value = Buffer.alloc(3 * PAGE_BYTES, "v");
+  const other = new Recording();
+  other.send(put("long", value));
+  const bytes = other.commit();
+  const planted = Math.ceil(bytes.indexOf(value) / PAGE_BYTES);
+  bytes.set(sound.page(SECOND_LEAF.id, planted), planted * PAGE_BYTES);
+  const survey = surveyOf(bytes);
+  assert.ok(survey.keyPage(planted), "the planted page is well-formed");
+  assert.ok(survey.leaves.every(({ id }) => id !== planted));
+});
+
+test("newer changes in free pages prove a lost tree, unless one commit explains them", () => {
+  const other = fill(new Recording(), 30);
+  const before = other.commit();
+  for (let at = 0; at < 30; at++) other.send(put(`key${at}`, "v".repeat(400)));
+  const interrupted = other.commit();
+  before.copy(interrupted, 0, 0, 2 * PAGE_BYTES);
+  assert.equal(lostTreeProblem(surveyOf(interrupted)), null);
+  const lost = sound.replaced(sound.rootOf(), sound, FIRST_LEAF.id);
+  assert.match(lostTreeProblem(surveyOf(lost)) ?? "", /has lost its tree/);
+});
