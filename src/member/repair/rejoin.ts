@@ -138,7 +138,9 @@ function contactsOf(
 ): Contacts {
   const stored = storedMembers(disk, `${config.dataDir}/member/snap/db`);
   const known = stored.length > 0 ? stored : snapFileMembers(disk, config.dataDir);
-  const others = known.filter((member) => !isOwn(member));
+  // A single member may have got another address. It must not wait for its old one.
+  const isAlone = known.length === 1 && known[0]!.name === config.name;
+  const others = isAlone ? [] : known.filter((member) => !isOwn(member));
   const named = config.initialCluster.filter(({ name }) => name !== config.name);
   const urls = [...others, ...(stored.length > 0 ? [] : named)].flatMap((m) => m.peerUrls);
   const ids = stored.length > 0 ? new Set(others.map(({ id }) => id)) : null;

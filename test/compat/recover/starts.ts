@@ -80,6 +80,7 @@ export async function tryStart(program: ServerProgram, trial: Trial): Promise<St
 
 /** Checks that Skein has named the way out, and has left the damaged files as they were. */
 export function checkRefusal({ damage, dataDir }: Trial, { log }: Start): void {
+  assert.doesNotMatch(log, /waiting for a healthy majority/, "a single member has no peers");
   // Without checksums, some damage shows only after the storage has opened.
   if (log.includes("read the log")) return;
   assert.ok(log.includes(`skeinutl recover --data-dir ${dataDir} recovered.db`), log);
