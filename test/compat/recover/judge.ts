@@ -47,7 +47,8 @@ export function differenceAt(history: History, index: number, store: Store): str
   if (truth === undefined) return `the log never had entry ${index}`;
   for (const part of ["revision", "leases", "users"] as const) {
     if (isDeepStrictEqual(store[part], truth[part])) continue;
-    const [found, expected] = [store, truth].map((each) => inspect(each[part], { depth: 4 }));
+    const found = inspect(store[part], { depth: 4 });
+    const expected = inspect(truth[part], { depth: 4 });
     return `${part}: ${found} instead of ${expected}`;
   }
   const readable = (changes: readonly Change[]): Change[] => [

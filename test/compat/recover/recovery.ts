@@ -37,7 +37,7 @@ export function outputOf({ dataDir }: Trial): string {
 }
 
 /** @throws AssertionError if a wrong result is called consistent, or if the directory changes. */
-export async function tryRecovery(trial: Trial): Promise<Recovered> {
+export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): Promise<Recovered> {
   const { record, damage, dataDir } = trial;
   const before = readFiles(dataDir, damage.files);
   const output = outputOf(trial);
@@ -57,6 +57,7 @@ export async function tryRecovery(trial: Trial): Promise<Recovered> {
     return { report, isRight: difference === null && index >= damage.floorIndex };
   };
   const { report, isRight } = await run(false);
+  if (!triesPartial && !isRight) return report.verdict === "partial" ? "partial" : "old";
   if (report.verdict === "partial") {
     const isComplete = report.doubts.every(isUnchecked);
     return isComplete && (await run(true)).isRight ? "unchecked" : "partial";

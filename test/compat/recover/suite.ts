@@ -11,6 +11,7 @@ import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { variantsFor } from "../../sample.ts";
+import { compareMethods, comparisonTable } from "./comparison.ts";
 import { cut, singleDamages } from "./damage.ts";
 import { writeFiles } from "./files.ts";
 import { cutRandomHistory, outputOf, tryRecovery } from "./recovery.ts";
@@ -20,7 +21,6 @@ import {
   checkRefusal,
   messageOf,
   type Trial,
-  tryEtcdTools,
   tryRestored,
   tryStart,
 } from "./starts.ts";
@@ -40,6 +40,8 @@ const OPTIONS = {
   cuts: { type: "string" },
   /** Servers are slow to start, so they see only every Nth directory; with 0, none. */
   "starts-every": { type: "string", default: "8" },
+  /** Prints the table of bench/RESULTS.md, with etcd's tools on every cut. */
+  compare: { type: "boolean", default: false },
   /** Patterns for the names of the records, and of their directories. */
   record: { type: "string", default: "" },
   only: { type: "string", default: "" },
@@ -70,6 +72,7 @@ export async function run(options: LongOptions): Promise<LongResult> {
   const records = values.records ?? scratch;
   const dataDir = path.join(scratch, "data");
   const tally = new Tally();
+  const compared = [];
   const result = { passed: 0, failed: 0 };
   for (const [position, plan] of plansOf(options).entries()) {
     if (!new RegExp(values.record).test(nameOf(plan))) continue;
@@ -82,9 +85,16 @@ export async function run(options: LongOptions): Promise<LongResult> {
       const name = `${nameOf(plan)} #${at}: ${damage.name}`;
       if (!new RegExp(values.only).test(name)) continue;
       const group = at < singles.length ? damage.name : "cuts";
+      if (values.compare && group !== "cuts") continue;
       const trial = { record, damage, dataDir };
       try {
         writeFiles(damage.files, dataDir);
+        if (values.compare) {
+          compared.push(await compareMethods(trial));
+          console.log(name, JSON.stringify(compared.at(-1)));
+          result.passed += 1;
+          continue;
+        }
         const hasStarts = (at + options.seed) % Number(values["starts-every"]) === 0;
         const outcome = await tryRecovery(trial);
         tally.add(`${group}, recover`, outcome);
@@ -104,13 +114,14 @@ export async function run(options: LongOptions): Promise<LongResult> {
       }
     }
   }
-  const histories = Number(values.histories ?? HISTORIES[options.size]);
+  const histories = values.compare ? 0 : Number(values.histories ?? HISTORIES[options.size]);
   for (let at = 0; at < histories; at++) {
     for (const verdict of await cutRandomHistory(options.seed + at))
       tally.add("random histories, recover", verdict);
     result.passed += 1;
   }
   tally.print();
+  if (values.compare) console.log(comparisonTable(compared));
   if (result.failed > 0) console.log(`To get the same files again, add --records ${records}`);
   if (values.keep) console.log(`The last directory is ${dataDir}`);
   else if (result.failed === 0) rmSync(scratch, { recursive: true });
@@ -130,7 +141,7 @@ function plansOf({ seed, size }: LongOptions): readonly RecordPlan[] {
   return variantsFor([...purged, plan("3.7", false), plan("skein", false)], { seed, size });
 }
 
-/** Lets Skein, etcd's tools and etcd try the directory. It stays as etcd has left it. */
+/** Lets Skein and etcd try the directory. It stays as etcd has left it. */
 async function startServers(trial: Trial, group: string, tally: Tally): Promise<void> {
   const skein = await tryStart(programOf("skein"), trial);
   const owner = trial.record.writer === "skein" ? "its own" : "etcd's";
@@ -138,11 +149,9 @@ async function startServers(trial: Trial, group: string, tally: Tally): Promise<
   assert.doesNotMatch(skein.log, /TypeError|RangeError/, "damage is no bug of Skein");
   if (skein.outcome === "nothing") checkRefusal(trial, skein);
   writeFiles(trial.damage.files, trial.dataDir);
-  const restored = await tryEtcdTools(trial);
   const starts = await attemptEtcd(trial);
   const { outcome } = starts.at(-1)!;
   tally.add(`${group}, etcd`, outcome);
-  tally.add(`${group}, etcd or else its tools`, outcome === "nothing" ? restored : outcome);
   const failures = starts.filter((start) => start.outcome === "nothing");
   for (const message of new Set(failures.map(messageOf))) tally.add("etcd's errors", message);
 }
