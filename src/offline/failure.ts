@@ -14,8 +14,10 @@ import { EncryptionError } from "../storage/encryption/directory.ts";
 const SYSTEM_TEXTS: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
   EEXIST: "file exists",
+  EFTYPE: "not a regular file",
   EIO: "input/output error",
   EISDIR: "is a directory",
+  ELOOP: "too many levels of symbolic links",
   ENOENT: "no such file or directory",
   ENOKEY: "required key not available",
   ENOSPC: "no space left on device",

@@ -19,6 +19,8 @@ export interface World {
   readonly hashSeed: number;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
+  /** Has a temporary directory removed if the process dies before the result is disposed. */
+  readonly removeAfterExit?: (dir: string) => Disposable;
 }
 
 /** A progress bar on the tool's standard error. */

@@ -8,6 +8,7 @@ import { NodeDisk } from "../../platform/node/disk.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { stderrIsTerminal, writeOut } from "../common/output.ts";
 import { runAsChild } from "../common/process-one.ts";
+import { removeAfterExit } from "./remove-after-exit.ts";
 import { runUtl } from "./run.ts";
 import { isReadByPerson } from "../common/terminal-errors.ts";
 
@@ -40,7 +41,6 @@ export async function main(): Promise<never> {
   if (process.pid === 1) return runAsChild();
   if (programName("skeinutl") === "etcdutl") setProcessName("etcdutl");
   const { version } = ownManifest();
-  exitProcess(
-    await runUtl(process.argv.slice(2), realWorld(), version, isReadByPerson("skeinutl")),
-  );
+  const world: World = { ...realWorld(), removeAfterExit };
+  exitProcess(await runUtl(process.argv.slice(2), world, version, isReadByPerson("skeinutl")));
 }

@@ -3,6 +3,9 @@
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import { DiskError } from "../../platform/disk.ts";
+import { DAMAGED_FILE_REMEDY } from "../../storage/damage-remedy.ts";
+import { EncryptionError } from "../../storage/encryption/directory.ts";
 import { readRemovedMembers } from "../../storage/schema/members.ts";
 import { readBuckets, unlessMalformed } from "../../storage/salvage/bucket-lists.ts";
 import { commitOf } from "../../storage/salvage/commits.ts";
@@ -13,6 +16,7 @@ import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { listSegments } from "../../storage/wal/segments.ts";
 import { type MemberDirs, shardsDirOf } from "../../storage/member-dirs.ts";
 import { checkWithProgress } from "../check.ts";
+import { toolErrorOf } from "../failure.ts";
 import { lockFile, matchesKeys } from "../open-database.ts";
 import { openSource } from "../source/open-source.ts";
 import type { World } from "../world.ts";
@@ -25,6 +29,9 @@ import type { Segment } from "./log.ts";
 
 /** Another reader holds the lock only for a moment, and a server holds it for good. */
 const LOCK_TIMEOUT_MS = 1000;
+/** The errors for a name that does not lead to a regular file. */
+const NO_FILE_CODES: ReadonlySet<string> = new Set(["EFTYPE", "EISDIR", "ELOOP", "ENOENT"]);
+const WITHOUT_FILE = "If that file is lost, recover a copy of the directory without it.";
 
 function refusal(text: string): ToolError {
   return new ToolError(Exit.error, text);
@@ -61,6 +68,19 @@ export function checkPaths({ disk }: World, { dataDir, walDir }: MemberDirs, out
     );
 }
 
+/** @throws ToolError if `path` is no readable file; EncryptionError if its key was not given. */
+function checkInput(world: World, path: string): void {
+  try {
+    matchesKeys(world, path);
+  } catch (error) {
+    // The usual remedy would be this command.
+    if (error instanceof EncryptionError && error.remedy === DAMAGED_FILE_REMEDY)
+      throw refusal(`${error.message}, so it cannot be decrypted. ${WITHOUT_FILE}`);
+    if (!(error instanceof DiskError) || !NO_FILE_CODES.has(error.code)) throw error;
+    throw refusal(`${toolErrorOf(error).message}. ${WITHOUT_FILE}`);
+  }
+}
+
 /** Opens and locks the database; null if it is missing. @throws ToolError if a server uses it. */
 export async function openDatabase(
   world: World,
@@ -71,7 +91,7 @@ export async function openDatabase(
   const dir = `${dataDir}/member/snap`;
   const path = `${dir}/db`;
   if (!disk.existsSync(dir) || !disk.listSync(dir).includes("db")) return null;
-  matchesKeys(world, path);
+  checkInput(world, path);
   try {
     const file = await lockFile(world, { path, timeoutMs: LOCK_TIMEOUT_MS });
     files.defer(() => disk.closeSync(file));
@@ -94,7 +114,7 @@ export function openSegments(world: World, walDir: string, files: DisposableStac
 
 function openFile(world: World, path: string, files: DisposableStack): OpenFile {
   const { disk } = world;
-  matchesKeys(world, path);
+  checkInput(world, path);
   return { disk, path, file: files.adopt(disk.openSync(path, {}), (file) => disk.closeSync(file)) };
 }
 

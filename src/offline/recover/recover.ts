@@ -83,13 +83,18 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
   }
 }
 
-function makeScratch({ disk }: World, output: string, files: DisposableStack): string {
+function makeScratch(
+  { disk, removeAfterExit }: World,
+  output: string,
+  files: DisposableStack,
+): string {
   const dir = `${output}.recovering`;
   if (disk.existsSync(dir))
     throw new ToolError(
       Exit.error,
       `${dir} is left from another recovery. If that has ended, delete it.`,
     );
+  files.use(removeAfterExit?.(dir));
   disk.mkdirSync(dir);
   files.defer(() => disk.removeTreeSync(dir));
   return dir;

@@ -371,11 +371,10 @@ test("a refused grant does not change the TTL of an old lease", async () => {
 });
 
 test("an old long value has lost a block when it was written again", async () => {
-  const [old, recent] = [1, 2].map((seed) => {
-    const value = Buffer.alloc(3 * PAGE_BYTES);
-    new Prng(seed).fill(value);
-    return value;
-  });
+  const old = Buffer.alloc(3 * PAGE_BYTES);
+  new Prng(1).fill(old);
+  const recent = Buffer.alloc(3 * PAGE_BYTES);
+  new Prng(2).fill(recent);
   const member = new Recording();
   member.send(put("old", old!));
   fill(member, 30).send(put("recent", recent!), compact(20));

@@ -16,6 +16,7 @@ import {
   openFile,
   posixCode,
   spaceOf,
+  refuseSpecialFile,
   renameExclusive,
   syncDirectory,
   writeAll,
@@ -130,6 +131,7 @@ export class NodeDisk implements Disk {
       (options.write === true ? O_RDWR : O_RDONLY) |
       (options.create === true ? O_CREAT : 0) |
       (options.exclusive === true ? O_EXCL : 0);
+    if (flags === O_RDONLY) withDiskErrors("open", path, () => refuseSpecialFile(path));
     const fd = withDiskErrors("open", path, () => openFile(path, flags));
     const file = this.#nextFile++;
     this.#files.set(file, { fd, path, closing: false });

@@ -43,6 +43,7 @@ test("a member with peers is first told to rejoin them", async () => {
   member.send(put("a", "1"), put("b", "1"));
   const { text } = await run(worldWith({ db, wal: member.wal() }), RECOVER);
   assert.match(text, /m8, m9.*healthy majority.*for good.*2 entries.*never.*snapshot restore/s);
+  assert.match(text, /--initial-cluster-state=existing.*Then add each other member/s);
 });
 
 test("a partial store is written only on request, with a warning for Kubernetes", async () => {
@@ -68,6 +69,19 @@ test("an encrypted directory needs its key, and gives an encrypted result", asyn
   assert.equal((await run(keyed, "check /out")).code, 0);
 });
 
+test("a file with a damaged encryption header does not lead back to the same command", async () => {
+  const plain = worldWith({});
+  const member = fill(new Recording(), 5);
+  const keyed = worldWith({ db: member.commit(), wal: member.wal(1) }, withScratchKey(plain));
+  const file = plain.disk.openSync(PATHS.db, { write: true });
+  // Each of the two copies of the header loses a part of its wrapped key.
+  for (const copyAt of [0, 4096]) plain.disk.writeSync(file, new Uint8Array(8), copyAt + 48);
+  plain.disk.closeSync(file);
+  assert.match((await run(keyed, RECOVER)).text, /header is damaged.*without it/);
+  plain.disk.unlinkSync(PATHS.db);
+  assert.match((await run(keyed, RECOVER)).text, /keys: 5/);
+});
+
 test("it refuses what it must not touch, or cannot judge", async () => {
   const member = fill(new Recording(), 5);
   const world = worldWith(filesOf(member));
@@ -91,12 +105,14 @@ test("files with random bytes get a verdict or a clear error", async () => {
   const files = filesOf(fill(new Recording(), 30));
   const prng = new Prng(1);
   for (let round = 0; round < 10; round++) {
-    const [db, wal] = [files.db, files.wal].map((file) => {
+    const changed = (file: Buffer): Buffer => {
       const bytes = Buffer.from(file);
       for (let left = 2 ** round; left > 0; left--)
         bytes[prng.below(bytes.length)] = prng.below(256);
       return bytes;
-    });
+    };
+    const db = changed(files.db);
+    const wal = changed(files.wal);
     assert.match((await run(worldWith({ db, wal }), RECOVER)).text, /^Verdict|no key can be/);
   }
 });

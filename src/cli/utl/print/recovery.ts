@@ -103,7 +103,8 @@ function peerAdvice({ otherMembers, uncommittedEntries, member }: RecoveryReport
       ? "The cluster may have had other members."
       : `The cluster had ${member === null ? "these" : "other"} members: ${names}.`,
     "If they are a healthy majority, do not use this result. Remove this member with",
-    "etcdctl member remove, add it again, and start it with an empty data directory.",
+    "etcdctl member remove, and add it again with etcdctl member add. Start it with an empty",
+    "data directory and the settings which that prints, such as --initial-cluster-state=existing.",
     "Otherwise stop them for good, run this command on the directory of each, and restore only",
     "the consistent result with the highest term, and then the highest entry.",
   ];
@@ -126,6 +127,8 @@ function restoreAdvice(report: RecoveryReport, commands: readonly string[]): str
   if (!report.member?.name)
     lines.push("First replace the words in capitals with the values of this member's flags.");
   lines.push("Give the new files to the user that runs the server, and start it as before.");
+  if (report.otherMembers.length > 0)
+    lines.push("Then add each other member with etcdctl member add, on an empty data directory.");
   if (report.verdict === "partial" && report.isKubernetes) {
     lines.push(
       "Start Kubernetes without kube-controller-manager, and check its objects first.",

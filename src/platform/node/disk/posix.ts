@@ -55,6 +55,15 @@ function isDirectory(path: string): boolean {
 }
 
 /**
+ * Refuses a named pipe, a socket or a device, because opening one for reading can block for ever.
+ * @throws DiskError EFTYPE, or Node's error.
+ */
+export function refuseSpecialFile(path: string): void {
+  const stat = fs.statSync(path);
+  if (!stat.isFile() && !stat.isDirectory()) throw new DiskError("EFTYPE", path, "open");
+}
+
+/**
  * Opens a file; a new file gets mode 0600. Uses O_NOATIME where permitted (on Linux, for the
  * owner), which saves a tenth of the cost of a small read.
  */
