@@ -7,7 +7,7 @@ import { put } from "../../offline/recover/testing/requests.ts";
 import { checksumsPathOf } from "../member-dirs.ts";
 import { newRig, writeFile } from "../restore/testing/rig.ts";
 import { findLists } from "./bucket-lists.ts";
-import { type Commit, commitOf } from "./commits.ts";
+import { commitOf } from "./commits.ts";
 import { lostTreeProblem } from "./lost-tree.ts";
 import { copiesOf } from "./merge.ts";
 import { Stitcher, type Tree } from "./stitch.ts";
@@ -28,8 +28,10 @@ function surveyOf(bytes: Uint8Array, checksums?: Uint8Array): Survey {
   return new Survey({ disk, path, file: disk.openSync(path, {}) }, { onProgress: () => {} });
 }
 
-function lastCommit(survey: Survey): Commit | null {
-  return commitOf(survey, new Stitcher(survey), survey.pages.metas[0]!);
+function lastCommit(survey: Survey): "damaged" | "whole" | "verified" {
+  const commit = commitOf(survey, new Stitcher(survey), survey.pages.metas[0]!);
+  if (commit === null) return "damaged";
+  return commit.isVerified ? "verified" : "whole";
 }
 
 /** The tree up to `revision`, in a file whose second leaf survives only in a free page. */
@@ -40,17 +42,20 @@ function treeWithMovedLeaf(revision: number): Tree | null {
 }
 
 test("a commit is whole only if each link leads to the leaf that it names", () => {
-  assert.equal(lastCommit(surveyOf(sound.bytes))?.revision, member.revision);
-  assert.equal(lastCommit(surveyOf(zeroed(sound.bytes, SECOND_LEAF.id))), null);
-  assert.equal(lastCommit(surveyOf(sound.replaced(SECOND_LEAF.id, sound, FIRST_LEAF.id))), null);
+  assert.equal(lastCommit(surveyOf(sound.bytes)), "whole");
+  assert.equal(lastCommit(surveyOf(zeroed(sound.bytes, SECOND_LEAF.id))), "damaged");
+  assert.equal(
+    lastCommit(surveyOf(sound.replaced(SECOND_LEAF.id, sound, FIRST_LEAF.id))),
+    "damaged",
+  );
 });
 
 test("only checksums verify a commit, and they refute one with a changed value", () => {
   const changed = Buffer.from(sound.bytes);
   changed[changed.indexOf("secret", FIRST_LEAF.id * PAGE_BYTES)]! ^= 1;
-  assert.equal(lastCommit(surveyOf(sound.bytes, member.checksums()))?.isVerified, true);
-  assert.equal(lastCommit(surveyOf(changed))?.isVerified, false);
-  assert.equal(lastCommit(surveyOf(changed, member.checksums())), null);
+  assert.equal(lastCommit(surveyOf(sound.bytes, member.checksums())), "verified");
+  assert.equal(lastCommit(surveyOf(changed)), "whole");
+  assert.equal(lastCommit(surveyOf(changed, member.checksums())), "damaged");
 });
 
 test("a free leaf replaces a lost one only if it reaches past the revision", () => {
