@@ -38,6 +38,7 @@ import {
 import type { Contents } from "./report.ts";
 import { salvagedChanges } from "./salvaged-base.ts";
 import { findUsers } from "./users.ts";
+import { suspectsAmong } from "./values/suspects.ts";
 
 /** Stored changes that one step of a compaction handles. */
 const STEP_CHANGES = 10_000;
@@ -45,8 +46,6 @@ const STEP_CHANGES = 10_000;
 const PAGE_BYTES = 4096;
 /** The TTL of a lease whose record is lost: that of Kubernetes' events. */
 const GUESSED_TTL_S = 3600;
-/** A write is taken to be before the lost seconds if this much of the log after it is intact. */
-const SETTLED_LOG_BYTES = 64 * 1024;
 const KUBERNETES_KEYS = { key: Buffer.from("/registry/"), rangeEnd: Buffer.from("/registry0") };
 
 const UNCHECKED_VALUES = "some long values cannot be compared with the log, and may be damaged";
@@ -106,7 +105,7 @@ export function attempt(place: Workplace, base: Base, path: string): Attempt {
       onApplied,
     });
     replay.catchUpUsers();
-    const lookBack = new LookBack(state, base, findings);
+    const lookBack = new LookBack(state, base, findings, leases);
     lookBack.run((done, total) => progress.show("comparing keys with the log", done, total));
     checkVersions(trial);
     checkLostChanges(trial, lookBack);
@@ -155,11 +154,7 @@ function writeBase(
       writer.addChange(change);
       if (change.kv.lease !== 0n) named.add(change.kv.lease);
     }
-    const { oldValues } = findings;
-    const suspects = mayHaveLostCompaction(evidence, base)
-      ? oldValues.revisions
-      : oldValues.withForeignBlock(evidence.log.runs);
-    for (const [name, revision] of suspects)
+    for (const [name, revision] of suspectsAmong(findings.loneValues, evidence, base))
       unchecked.set(name, Math.max(revision, unchecked.get(name) ?? 0));
     const { buckets, index: usersIndex } = findUsers(evidence, base, findings);
     const hasAuth = isAuthEnabled(buckets) || base.run.authRevisions.length > 0;
@@ -193,18 +188,6 @@ function addMetadata(buckets: PlainBuckets, { lists }: Evidence, base: Base): vo
     { bucket: "meta", key: "scheduledCompactRev" },
     encodeRevision(base.compactRevision, 0, false),
   );
-}
-
-/** True if the file has lost writes, and its last compaction may be as recent as those. */
-function mayHaveLostCompaction(evidence: Evidence, base: Base): boolean {
-  const { compactRevision } = evidence;
-  const { trust, run, end } = base;
-  if (trust !== "linked" || compactRevision === 0) return false;
-  const entry = run.events.find(
-    ({ request }) => request.case === "compaction" && request.value.revision >= compactRevision,
-  );
-  if (entry !== undefined) return run.bytesIn(entry.index, end) < SETTLED_LOG_BYTES;
-  return compactRevision >= evidence.firstLoggedRevision(base);
 }
 
 /** Does what a member does in the background, which keeps the file and the memory small. */
@@ -283,7 +266,7 @@ function checkResult(trial: Trial, { history }: CheckedReplay, unchecked: Unchec
         key,
       );
   }
-  for (const [name, revision] of findings.oldValues.revisions) {
+  for (const [name, revision] of findings.loneValues.revisions) {
     const key = Buffer.from(name, "latin1");
     if (keyAt(store, key)?.modRevision === revision) findings.uncheckedKeys.push(printable(key));
   }

@@ -109,7 +109,8 @@ export function intactCommit({
  * True if the trees of both commits could be older copies, while the log has lost the entries that
  * would show it. `logged`: the last point of the log whose revision is known.
  */
-export function mayLag({ commits, log }: Evidence, logged: Anchor | null): boolean {
+export function mayLag(evidence: Evidence, logged: Anchor | null): boolean {
+  const { commits, log } = evidence;
   const last = commits[0]!;
   const logEnd = log.runs.at(-1)?.last;
   if (logEnd === undefined || log.isCutOff) return false;
@@ -117,9 +118,20 @@ export function mayLag({ commits, log }: Evidence, logged: Anchor | null): boole
   // An entry makes at most one revision.
   if (logged !== null && last.revision - logged.revision >= last.list.index - logged.index)
     return false;
-  const lastLogged = logged?.revision ?? last.revision - (last.list.index - logEnd);
+  return !isFarAhead(evidence, logged);
+}
+
+/** True if the last commit has several leaves of which the log has nothing. See `mayLag`. */
+export function isFarAhead(evidence: Evidence, logged: Anchor | null): boolean {
+  const { commits, log, lastRevisionOfFirstRun } = evidence;
+  const last = commits[0]!;
+  const logEnd = log.runs.at(-1)?.last ?? 0;
+  const lastLogged = Math.max(
+    lastRevisionOfFirstRun,
+    logged?.revision ?? last.revision - (last.list.index - logEnd),
+  );
   return (
-    leavesIn(last.tree).filter(({ first }) => first.main > lastLogged).length < UNLOGGED_LEAVES_MIN
+    leavesIn(last.tree).filter(({ first }) => first.main > lastLogged).length >= UNLOGGED_LEAVES_MIN
   );
 }
 
@@ -134,7 +146,8 @@ function anchorIn(
   choice: AnchorChoice,
 ): Anchor | null {
   // A put that no commit has reached may repeat one from before the log.
-  const end = Math.min(endOf(evidence, run), evidence.lists.at(-1)?.index ?? 0);
+  // Without any list the users are lost, so the result is partial anyway.
+  const end = Math.min(endOf(evidence, run), evidence.lists.at(-1)?.index ?? Infinity);
   let best: Anchor | null = null;
   for (const anchor of evidence.puts.anchors()) {
     if (anchor.revision < revision || anchor.index < run.first || anchor.index > end) continue;
@@ -263,7 +276,13 @@ function possibleRoots({ survey, lists, commits }: Evidence): KeyPage[] {
       firsts.add(root.first.main);
   }
   // A file that has its beginning and its end has not lost all of its oldest pages.
-  if (pages.metas.some(({ endPage }) => endPage <= pages.endPage))
+  if (pages.metas.some(({ endPage }) => endPage <= pages.endPage)) {
     firsts.add(branches.reduce((min, { first }) => Math.min(min, first.main), Infinity));
+    // That branch may be from before a compaction. A later root begins before any branch ends.
+    const firstEnd = branches.reduce((min, { last }) => Math.min(min, last.main), Infinity);
+    for (const { first, links } of branches) {
+      if (first.main < firstEnd && survey.follow(links![0]!)?.links) firsts.add(first.main);
+    }
+  }
   return all.filter(({ first }) => firsts.has(first.main));
 }

@@ -9,6 +9,7 @@ import type { Base } from "./base.ts";
 import type { Evidence } from "./evidence.ts";
 import type { Findings } from "./findings.ts";
 import { isSame } from "./requests.ts";
+import { isOnlyLogDamaged } from "./values/suspects.ts";
 
 /** The revision of the last value of each key that may be wrong, by `byteText` of the key. */
 export type UncheckedValues = Map<string, number>;
@@ -86,24 +87,37 @@ function chooseCopy(
     findings.refute("a page does not match its checksum", change.kv.key);
     return copy;
   }
-  const isRecent = change.main >= evidence.firstLoggedRevision(base);
-  const isAlone = (each: Copy): boolean =>
-    !copies.some((other) => other !== each && isSame(other.change.value, each.change.value));
-  const isBelievable = (each: Copy): boolean =>
-    isClean(each) && !(isRecent && longValues.mayHideOldBlock(each) && isAlone(each));
-  if (
-    !isRecent &&
-    longValues.mayHideOldBlock(copy) &&
-    isAlone(copy) &&
-    rivals.length === 0 &&
-    puts.firstEntryOf(change.kv) === 0
-  )
-    findings.oldValues.add(change);
-  if (change.isTombstone || (rivals.length === 0 && isBelievable(copy))) return copy;
+  if (change.isTombstone || base.survey.pages.isConfirmed(copy.leaf)) return copy;
+  const isLone = (each: Copy): boolean =>
+    longValues.mayHideOldBlock(each) &&
+    !copies.some((other) => other !== each && isSame(other.change.value, each.change.value)) &&
+    puts.firstEntryOf(each.change.kv) === 0;
+  const chosen = rivals.length === 0 && isClean(copy) ? copy : bestCopy(evidence, change, copies);
+  if (chosen === null || !isLone(chosen)) return chosen;
+  const isRecent =
+    change.main >= evidence.firstLoggedRevision(base) &&
+    (base.run !== evidence.log.runs[0] || evidence.hasPutLike(change.kv));
+  // A damaged leaf, or an entry with other bytes, shows that the database has lost a write too.
+  if (isRecent && (chosen !== copy || !mayBeUnlogged(evidence, base, change))) return null;
+  findings.loneValues.add(chosen.change, longValues.mayHaveOldEnd(chosen));
+  return chosen;
+}
+
+/** True if it is only the fault of the log that it does not have a change. */
+function mayBeUnlogged(evidence: Evidence, base: Base, { main }: SalvagedChange): boolean {
+  return isOnlyLogDamaged(evidence, base) && main > evidence.lastRevisionOfFirstRun;
+}
+
+/** Among copies that differ or look damaged: the logged one, or else the only clean one. */
+function bestCopy(
+  { puts }: Evidence,
+  change: SalvagedChange,
+  copies: readonly Copy[],
+): Copy | null {
   const alike = copies.filter((other) => hasSameShape(other.change, change));
   const logged = alike.filter((other) => puts.firstEntryOf(other.change.kv) > 0);
   const best = logged.length > 0 ? logged : alike.filter(isClean);
   if (best.length === 0 || best.some((other) => !isSame(other.change.value, best[0]!.change.value)))
     return null;
-  return logged.length > 0 || isBelievable(best[0]!) ? best[0]! : null;
+  return best[0]!;
 }

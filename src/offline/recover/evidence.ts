@@ -1,8 +1,10 @@
 // Everything that the WAL and the database of a directory still tell, read once.
 
+import { crc32 } from "node:zlib";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { ProgressBar } from "../../base/terminal/progress.ts";
 import { FEDERATION } from "../../proto/features.ts";
+import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import { isKeySpaceRequest } from "../../proto/log-request.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import {
@@ -59,8 +61,12 @@ export class Evidence {
   readonly newestIndex: number;
   /** The highest revision at which a compaction is known to have begun; 0 if there was none. */
   readonly compactRevision: number;
+  /** The highest revision that is known to come from the first run of the log; else 0. */
+  readonly lastRevisionOfFirstRun: number = 0;
   /** The lowest revision that is known to come from an entry of the log; else Infinity. */
   readonly #firstAnchored: number = Infinity;
+  /** See `hasPutLike`. It is seldom needed. */
+  #shapes: Set<number> | null = null;
 
   /** @throws ToolError for a federation; DiskError */
   constructor(log: DamagedLog, database: OpenFile, progress: ProgressBar) {
@@ -95,7 +101,9 @@ export class Evidence {
       (max, { last }) => Math.max(max, last),
       Math.max(log.commitIndex, found.at(-1)?.index ?? 0),
     );
-    for (const { revision } of this.puts.anchors()) {
+    for (const { index, revision } of this.puts.anchors()) {
+      if (index <= log.runs[0]!.last)
+        this.lastRevisionOfFirstRun = Math.max(this.lastRevisionOfFirstRun, revision);
       this.#firstAnchored = Math.min(this.#firstAnchored, revision);
     }
   }
@@ -110,6 +118,12 @@ export class Evidence {
     // An entry makes at most one revision.
     const lowest = revision - (index - run.first);
     return this.#firstAnchored === Infinity ? lowest : Math.max(lowest, this.#firstAnchored);
+  }
+
+  /** False if no entry of the first run can have given this key a value of this length. */
+  hasPutLike({ key, value }: KeyValue): boolean {
+    this.#shapes ??= shapesOfPuts(this.log.runs[0]!);
+    return this.#shapes.has(crc32(key, value.length)) || this.#shapes.has(crc32(key, 0));
   }
 
   /** The free pages of a restored file have lists with the indexes of the former cluster. */
@@ -148,6 +162,18 @@ export class Evidence {
     }
     return new PutIndex(fingerprints, indexes);
   }
+}
+
+/** Hashes of each put's key and the length of its value, which is 0 if it keeps the old value. */
+function shapesOfPuts(run: Run): Set<number> {
+  const shapes = new Set<number>();
+  for (let index = run.first; index <= run.last; index++) {
+    const logged = requestOf(run.entry(index));
+    if (logged === null) continue;
+    for (const { put } of writesOf(logged.request).puts)
+      shapes.add(crc32(put.key, put.value.length));
+  }
+  return shapes;
 }
 
 /** A copy that does not keep the buffer of the read alive. */

@@ -1,5 +1,5 @@
 import { printable } from "../../base/terminal/escape.ts";
-import { OldValues } from "./values/old-values.ts";
+import { LoneValues } from "./values/lone-values.ts";
 import { LISTED_MAX, type RevisionSpan } from "./report.ts";
 
 /** What the checks of one attempt have found. Its result is consistent only without doubts. */
@@ -8,8 +8,8 @@ export class Findings {
   readonly keysInDoubt = new Set<string>();
   readonly damage = new Set<string>();
   readonly lostRevisions: RevisionSpan[] = [];
-  readonly oldValues = new OldValues();
-  /** The keys of `oldValues` that are in the result. */
+  readonly loneValues = new LoneValues();
+  /** The keys of `loneValues` that are in the result. */
   readonly uncheckedKeys: string[] = [];
   readonly checked: string[] = [];
   /** True if the files show that a server has run on them after they were damaged. */

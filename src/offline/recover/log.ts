@@ -2,6 +2,7 @@
 
 import type { DiskError, FileId } from "../../platform/disk.ts";
 import type { Entry } from "../../raft/types.ts";
+import { SECTOR_BYTES } from "../../storage/bolt/checksums/page-checksum.ts";
 import type { OnProgress } from "../../storage/restore/snapshot-file.ts";
 import { isBadSector } from "../../storage/salvage/damaged-pages.ts";
 import {
@@ -32,6 +33,17 @@ export interface Segment {
   readonly file: FileId;
 }
 
+/** True if a record has its length, and none of its sectors ends as an unwritten one does. */
+function isFullyWritten(bytes: Uint8Array, offset: number): boolean {
+  const length = u32(bytes, offset);
+  const end = offset + WORD_BYTES + length;
+  for (let at = offset - (offset % SECTOR_BYTES); at < end; at += SECTOR_BYTES) {
+    const lastWord = bytes.subarray(at + SECTOR_BYTES - WORD_BYTES, at + SECTOR_BYTES);
+    if (lastWord.every((byte) => byte === 0)) return false;
+  }
+  return length > 0;
+}
+
 /** What is left of a member's WAL. */
 export class DamagedLog {
   /** In the order of the files. */
@@ -47,6 +59,10 @@ export class DamagedLog {
   isRestored = false;
   /** True if the last file ends inside its first bad record. A lost write does not do that. */
   isCutOff = false;
+  /** True if a file has one bad record, without the zeros that a lost write leaves. */
+  hasChangedRecord = false;
+  /** True if the log begins at a snapshot from the leader, which replaced the database. */
+  isReceived = false;
   readonly #disk: World["disk"];
   readonly #segments: readonly Segment[];
   /** True if records may have been lost since the last entry. */
@@ -89,6 +105,7 @@ export class DamagedLog {
       if (!endsWell) this.damage.push(`${path} is empty`);
       return;
     }
+    this.hasChangedRecord ||= offsets.length === 1 && endsWell && isFullyWritten(bytes, offset!);
     const more = offsets.length > 1 ? `, the first of ${offsets.length} places` : "";
     this.damage.push(`${path} is damaged at byte ${offsets[0]}${more}`);
   }
@@ -140,6 +157,7 @@ export class DamagedLog {
           this.runs.some(
             (run) => run.reaches(index) && index >= run.first && run.termAt(index) !== term,
           );
+        this.isReceived ||= isReceived;
         if (isReceived && !this.#followsDamage) this.runs = [];
       } else if (type === RecordType.metadata && isFramed) {
         this.memberId ??= decodeMetadataFields(data).nodeId;

@@ -14,6 +14,7 @@ import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../snapshot-reader.ts";
 import type { Base } from "./base.ts";
 import type { Findings } from "./findings.ts";
+import type { Leases } from "./leases.ts";
 import {
   changesAuth,
   covers,
@@ -50,6 +51,7 @@ export class LookBack {
   readonly #state: OfflineState;
   readonly #base: Base;
   readonly #findings: Findings;
+  readonly #leases: Leases;
   readonly #comparer: Comparer;
   /** The keys for which an entry was found that can have left them as they are. */
   readonly #explained = new Set<string>();
@@ -61,7 +63,8 @@ export class LookBack {
   /** Up to this entry, an alarm or a change of the login rules may have refused any request. */
   readonly #unknownUpTo: number;
 
-  constructor(state: OfflineState, base: Base, findings: Findings) {
+  constructor(state: OfflineState, base: Base, findings: Findings, leases: Leases) {
+    this.#leases = leases;
     this.#state = state;
     this.#base = base;
     this.#findings = findings;
@@ -149,6 +152,9 @@ export class LookBack {
 
   /** True if the put has no lease, or one that existed from its entry up to the base. */
   #keepsLease({ lease }: PutRequest): boolean {
+    const { trust, index } = this.#base;
+    // A lease that is only assumed to exist is no reason to distrust an intact commit.
+    if (trust === "intact" && this.#leases.isAssumed(lease, index)) return false;
     return lease === 0n || (this.#state.lessor.has(lease) && !this.#grantedLater.has(lease));
   }
 

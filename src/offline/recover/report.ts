@@ -35,7 +35,7 @@ export interface RecoveryReport extends Contents {
   readonly source: string;
   readonly damage: readonly string[];
   readonly checked: readonly string[];
-  /** Keys whose long values are older than the log, so that a lost block in them cannot be seen. */
+  /** Keys whose long values are not in the log, so that a changed byte in them cannot be seen. */
   readonly uncheckedKeys: readonly string[];
   /** Why the result is partial. */
   readonly doubts: readonly string[];

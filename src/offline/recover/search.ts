@@ -5,7 +5,15 @@ import { isDated } from "../../storage/salvage/bucket-lists.ts";
 import type { Commit } from "../../storage/salvage/commits.ts";
 import { type Attempt, attempt, isUnchecked, type Workplace } from "./attempt.ts";
 import type { Base } from "./base.ts";
-import { alignedBase, commitBase, emptyBase, intactCommit, linkedBases, mayLag } from "./bases.ts";
+import {
+  alignedBase,
+  commitBase,
+  emptyBase,
+  intactCommit,
+  isFarAhead,
+  linkedBases,
+  mayLag,
+} from "./bases.ts";
 import type { Contents } from "./report.ts";
 import type { Run } from "./run.ts";
 import { salvagedBase } from "./salvaged-base.ts";
@@ -93,7 +101,12 @@ export class BaseSearch {
     // Only the commit itself tells its index. That is believed if the log shows one fault at most.
     const faults = evidence.log.runs.length - 1 + Number(base.run.length === 0);
     const logged = (this.consistent ?? this.unproven)?.contents ?? null;
-    if (faults <= 1) this.#try({ ...base, mayLag: mayLag(evidence, logged) });
+    if (faults > 1) return;
+    this.#try({
+      ...base,
+      mayLag: mayLag(evidence, logged),
+      isFarAhead: base.run.length === 0 && isFarAhead(evidence, logged),
+    });
   }
 
   /** The best result that is not consistent. */

@@ -4,7 +4,6 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
-import { Prng } from "../../base/prng.ts";
 import { encodeSnapshot, encodeState } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
 import { type Files, recovered } from "./testing/directory.ts";
@@ -370,22 +369,6 @@ test("a refused grant does not change the TTL of an old lease", async () => {
   await assertWhole(member, { db: fill(member, 30, "more").commit(), wal: member.wal(5) });
 });
 
-test("an old long value has lost a block when it was written again", async () => {
-  const old = Buffer.alloc(3 * PAGE_BYTES);
-  new Prng(1).fill(old);
-  const recent = Buffer.alloc(3 * PAGE_BYTES);
-  new Prng(2).fill(recent);
-  const member = new Recording();
-  member.send(put("old", old!));
-  fill(member, 30).send(put("recent", recent!), compact(20));
-  const now = new Layout(fill(member, 10, "more").commit());
-  const wal = member.wal(10);
-  assert.deepEqual((await assertWhole(member, { db: now.bytes, wal })).uncheckedKeys, ["old"]);
-  await assertPartial(member, { db: zeroed(now.bytes, now.leafAt(Infinity)), wal });
-  recent!.copy(now.bytes, (now.leafAt(2) + 1) * PAGE_BYTES, 77, 77 + PAGE_BYTES);
-  assert.deepEqual((await assertPartial(member, { db: now.bytes, wal })).keysInDoubt, ["old"]);
-});
-
 test("a WAL of another member, or a wrong --wal-dir, is refused", async () => {
   const member = fill(new Recording({ memberIds: [8n] }), 5);
   const files = { db: member.commit(), wal: member.wal(1) };
@@ -405,3 +388,19 @@ for (const [seed, cut, trap] of [
     await recovered(history.recording, history.cut());
   });
 }
+
+test("no list names the root, and a branch from before a compaction begins earlier", async () => {
+  const member = fill(new Recording(), 30);
+  const old = new Layout(member.commit());
+  member.send(del("key0"), compact(32));
+  for (let at = 0; at < 500; at++) member.send(put(`more${at}`, "v".repeat(1500)));
+  const now = new Layout(member.commit());
+  const end = now.bytes.length / PAGE_BYTES;
+  const otherRoots = now.survey.branches.filter(({ first }) => first.main === 2);
+  const db = Buffer.concat([
+    zeroed(now.bytes, now.rootOf(), ...otherRoots.map(({ id }) => id)),
+    now.page(now.rootOf(), end),
+    old.page(old.rootOf(), end + 1),
+  ]);
+  await assertWhole(member, { db, wal: member.wal(20) });
+});

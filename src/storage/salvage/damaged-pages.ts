@@ -114,6 +114,12 @@ export class DamagedPages {
     return known[0] !== UNKNOWN_CHECKSUM && !known.includes(checksum);
   }
 
+  /** True if a commit knows this checksum for the page. */
+  isConfirmed({ id, checksum }: { readonly id: number; readonly checksum: number }): boolean {
+    if (checksum === UNKNOWN_CHECKSUM) return false;
+    return [...this.#checksums.values()].some((known) => known.get(id) === checksum);
+  }
+
   /** Fewer bytes at the end of the file, and none if the device cannot read them. */
   #bytesAt(offset: number, count: number): Uint8Array {
     const { disk, file } = this.#source;

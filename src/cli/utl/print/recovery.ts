@@ -159,7 +159,7 @@ export function recoveryText(report: RecoveryReport, commands: readonly string[]
       unchecked > 0
         ? [
             `the insides of ${unchecked} long values that ` +
-              "are older than the WAL; -w json lists them",
+              "are not in the WAL; -w json lists them",
           ]
         : [],
     ),

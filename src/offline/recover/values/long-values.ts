@@ -27,13 +27,21 @@ export class LongValues {
     this.#leaves += 1;
   }
 
-  mayHideOldBlock({ change, leaf }: Copy): boolean {
+  mayHideOldBlock(copy: Copy): boolean {
+    const hasWholeBlock = bytesAfterFirstBlock(copy.change) > BLOCK_BYTES - REVISION_BYTES;
+    return hasWholeBlock || this.mayHaveOldEnd(copy);
+  }
+
+  /** True if the value ends its leaf, in a block that could be the last one of another leaf. */
+  mayHaveOldEnd({ change, leaf }: Copy): boolean {
+    if (bytesAfterFirstBlock(change) <= 0 || byRevision(change, leaf.last) !== 0) return false;
     const { value } = change;
     const end = value.byteOffset + value.length;
-    const blockStart = (Math.floor(value.byteOffset / BLOCK_BYTES) + 1) * BLOCK_BYTES;
-    if (end - blockStart > BLOCK_BYTES - REVISION_BYTES) return true;
-    if (end <= blockStart || byRevision(change, leaf.last) !== 0) return false;
     const endsEarly = value.at(-1) === 0 && value.at(-2) !== LAST_TAG;
     return endsEarly || this.#ends[end % BLOCK_BYTES]! > 1 + this.#leaves * COMMON_SHARE;
   }
+}
+
+function bytesAfterFirstBlock({ value }: SalvagedChange): number {
+  return (value.byteOffset % BLOCK_BYTES) + value.length - BLOCK_BYTES;
 }
