@@ -146,7 +146,8 @@ for (const [name, each] of Object.entries(SOUND)) {
 
 test("only the whole log shows that the newest change came from elsewhere", () => {
   const [edited, entries] = filesOf({ log: [], prepare: (backend) => append(backend, "x", 4) });
-  assert.equal(inOneGo(endsWithForeignChange(edited, entries)), true);
-  assert.equal(inOneGo(endsWithForeignChange(edited, entries.slice(1))), false);
-  assert.equal(inOneGo(endsWithForeignChange(...filesOf({ log: [put("c")] }))), false);
+  assert.equal(inOneGo(endsWithForeignChange(edited, entries, 0)), true);
+  assert.equal(inOneGo(endsWithForeignChange(edited, entries, 1)), false, "after a restore");
+  assert.equal(inOneGo(endsWithForeignChange(edited, entries.slice(1), 0)), false);
+  assert.equal(inOneGo(endsWithForeignChange(...filesOf({ log: [put("c")] }), 0)), false);
 });

@@ -8,6 +8,7 @@
 import type { Sliced } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
+import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import type { LogRequest } from "../../proto/log-request.ts";
@@ -75,12 +76,16 @@ export function* findingLostWrite(
 
 /**
  * True if `applied` is the whole log, and none of its entries has made the newest change. That
- * change was then restored or edited, so the log does not show which entries came after it.
+ * change was then edited, so the log does not show which entries came after it. `snapshotTerm` is
+ * the term of the log's newest Raft snapshot.
  */
 export function* endsWithForeignChange(
   { reader, lastMain }: StoredKeys,
   applied: readonly Entry[],
+  snapshotTerm: number,
 ): Sliced<boolean> {
+  // A restore has made that snapshot, and all entries came after the changes that it restored.
+  if (snapshotTerm === BOOTSTRAP_TERM) return false;
   const newest = newestChange(reader, lastMain);
   if (newest === null || applied[0]?.index !== 1) return false;
   for (const entry of applied) {

@@ -165,7 +165,8 @@ function* checkingContents(keys: StoredKeys, schema: SchemaState, log: FoundLog)
   const evidence = yield* findingLostWrite(keys, applied);
   if (evidence === null) return;
   // Intact data that differs from the peers' is a case for their hashes and the CORRUPT alarm.
-  if (schema.members.length > 1 && (yield* endsWithForeignChange(keys, applied))) return;
+  const hasPeers = schema.members.length > 1;
+  if (hasPeers && (yield* endsWithForeignChange(keys, applied, log.snapshotTerm))) return;
   throw new DamagedStoreError(`the database has lost keys: ${evidence}`);
 }
 
