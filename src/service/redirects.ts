@@ -27,16 +27,17 @@ const LOGIN_HOLD_MS = 7000;
 const CAUSES: Readonly<Record<Obstacle, string>> = {
   "no-quorum": "this member has no contact with a quorum",
   "own-disk": "this member's disk is too far behind",
+  "needed-disk": "this member's disk hangs, and the quorum needs it",
 };
 const REMEDIES: Readonly<Record<Obstacle, string>> = {
   "no-quorum": "Check that the other members run, and the network between their peer ports.",
   "own-disk": "Check the device and the file system of the data directory.",
+  "needed-disk": "Check the device of the data directory, and that all other members run.",
 };
 
 /** These calls need the other members in every phase, and a repetition does no harm. */
 const ALWAYS_WAITING: ReadonlySet<string> = new Set<MethodPath>([
   "etcdserverpb.Watch/Watch",
-  "etcdserverpb.Lease/LeaseKeepAlive",
   "etcdserverpb.Lease/LeaseTimeToLive",
   "etcdserverpb.Auth/Authenticate",
 ]);
@@ -94,7 +95,8 @@ export class Redirects {
     const withdrawn = new Set(proposer.withdraw((callId) => due.has(callId)));
     for (const [callId, status] of due) {
       const call = calls.find(callId);
-      if (call === null || !(withdrawn.has(callId) || waitsWithoutEffect(call, reading))) continue;
+      if (call === null) continue;
+      if (!withdrawn.has(callId) && !waitsWithoutEffect(call, obstacle, reading)) continue;
       this.#count.add(1);
       watch.prepareResume(callId);
       calls.sendBack(callId, status);
@@ -140,6 +142,8 @@ function holdMsOf(
   obstacle: Obstacle,
   { logsIn, isFirst }: { readonly logsIn: boolean; readonly isFirst: boolean },
 ): number {
+  // Streams are served here as well as elsewhere, and the login for a new one would need a commit.
+  if (kind !== "unary" && obstacle === "needed-disk") return Infinity;
   if (logsIn && kind !== "unary" && obstacle === "no-quorum") return LOGIN_HOLD_MS;
   // The calls of the first tick have been waiting while the obstacle became a lasting one.
   if (isFirst) return 0;
@@ -147,7 +151,13 @@ function holdMsOf(
   return isShort ? SHORT_HOLD_MS : HOLD_MS;
 }
 
-function waitsWithoutEffect({ id, method }: Call, reading: ReadonlySet<CallId>): boolean {
+function waitsWithoutEffect(
+  { id, method }: Call,
+  obstacle: Obstacle,
+  reading: ReadonlySet<CallId>,
+): boolean {
+  // The leader renews a lease, so a renewal needs this member's disk only if it waits for apply.
+  if (method.effect === "renewal") return obstacle === "no-quorum" || reading.has(id);
   if (ALWAYS_WAITING.has(method.path)) return true;
   return reading.has(id) && (method.effect === "read" || READ_FIRST_SERVICES.has(method.service));
 }

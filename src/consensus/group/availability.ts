@@ -20,8 +20,13 @@ const LASTING_TIMEOUTS = 1.5;
  */
 const ROOM_FRACTION = 3 / 4;
 
-/** Why a member cannot serve: it has no contact with a quorum, or its own disk holds apply up. */
-export type Obstacle = "no-quorum" | "own-disk";
+/**
+ * Why a member cannot serve.
+ * - `no-quorum`: it has no contact with a quorum.
+ * - `own-disk`: its own disk holds apply up, while the others go on.
+ * - `needed-disk`: the quorum waits for its hung disk, so no other member can write either.
+ */
+export type Obstacle = "no-quorum" | "own-disk" | "needed-disk";
 
 /** What the judge is told at each tick. */
 export interface Observation {
@@ -54,7 +59,7 @@ export class Availability {
   #slowTicksLeft = 0;
   /** Ticks for which this log has had uncommitted entries, and nothing was committed. */
   #ticksWithoutCommit = 0;
-  #isHeldByDisk = false;
+  #diskObstacle: Obstacle | null = null;
   #obstacleTicks = 0;
   /** True if an entry is not applied although it was committed several ticks ago. */
   isLagging = false;
@@ -69,7 +74,7 @@ export class Availability {
     if (Math.max(this.#silentTicks, this.#unreachedTicks) > LATE_TICKS) {
       return tracker.decidesAlone(id) ? null : "no-quorum";
     }
-    return this.#isHeldByDisk ? "own-disk" : null;
+    return this.#diskObstacle;
   }
 
   /** The obstacle, once it has lasted for so long that clients should use another member. */
@@ -123,11 +128,12 @@ export class Availability {
     if (walWaitTicks >= LATE_TICKS) this.#slowTicksLeft = settings.electionTicks;
     else if (this.#slowTicksLeft > 0) this.#slowTicksLeft -= 1;
     // The WAL is idle while a member that it has held up waits for a Raft snapshot.
-    const wasSlow = this.#slowTicksLeft > 0 || this.#isHeldByDisk;
+    const wasSlow = this.#slowTicksLeft > 0 || this.#diskObstacle !== null;
     const isSlow = isDiskHung || (wasSlow && isBehindOthers);
     // A leader sends a lagging follower an append in each tick, unless it needs a Raft snapshot.
     this.#ticksWithoutAppend = log.stableIndex < log.lastIndex() ? this.#ticksWithoutAppend + 1 : 0;
-    const isOutOfRoom = usedRoom > ROOM_FRACTION || this.#ticksWithoutAppend > LATE_TICKS;
+    const getsAppends = this.#ticksWithoutAppend <= LATE_TICKS;
+    const isOutOfRoom = usedRoom > ROOM_FRACTION || !getsAppends;
     // If another member fails too, the quorum needs this disk after all.
     const isUncommitted = log.committed === overdueIndex && log.committed < log.lastIndex();
     this.#ticksWithoutCommit = isUncommitted ? this.#ticksWithoutCommit + 1 : 0;
@@ -135,7 +141,11 @@ export class Availability {
     // A member may have to reject a new leader's first append, and that answer waits for its disk.
     const mayStall = this.isLagging || isOutOfRoom || isNeeded || applied.term < term;
     // A leader's queue has the writes of all members. It hands over instead of holding them.
-    this.#isHeldByDisk = isSlow && mayStall && state !== StateType.leader && this.isDiskOptional;
+    const isHeld = isSlow && mayStall && state !== StateType.leader && this.isDiskOptional;
+    // Without appends, this member would not learn that the others commit.
+    const isUpToDate = getsAppends && !this.isLagging;
+    if (!isHeld) this.#diskObstacle = null;
+    else this.#diskObstacle = isNeeded && isUpToDate ? "needed-disk" : "own-disk";
   }
 }
 

@@ -40,18 +40,17 @@ export class WatchProgress {
   }
 
   /**
-   * Reports progress to the watchers whose last event is older than `compactRevision`, even if they
-   * have not asked for it. A client resumes after the last revision that it was told, so these
-   * watchers would otherwise end with the compaction error, although they have missed nothing.
+   * Reports progress to all live watchers, even if they have not asked for it. A client resumes
+   * after the last revision that it was told, and the other members may have compacted that one.
    */
-  prepareResume(stream: WatchStream, compactRevision: number): void {
+  prepareResume(stream: WatchStream): void {
+    // These are the stream's last messages, so they may fill it beyond its capacity.
+    if (!stream.hasCapacity) return;
     for (const watcher of stream.watchers) {
-      if (watcher.state !== "live" || !stream.hasCapacity) continue;
-      const told = Math.max(watcher.deliveredRevision, watcher.startRevision - 1);
+      if (watcher.state !== "live") continue;
       const position = this.#options.hub.positionOf(watcher);
-      // Without any event, etcd's Go client would resume with one from before the watch began.
-      const isAtRisk = told < compactRevision || (told === 0 && watcher.startRevision === 0);
-      if (isAtRisk && told < position) stream.sendProgress(position, watcher);
+      const isAhead = Math.max(watcher.deliveredRevision, watcher.startRevision) > position;
+      if (!isAhead) stream.sendProgress(position, watcher);
     }
   }
 

@@ -137,7 +137,7 @@ export class WatchService implements Handler {
   prepareResume(callId: CallId): void {
     const stream = this.#streams.get(callId);
     if (stream === undefined) return;
-    this.#progress.prepareResume(stream, this.#options.store.compactRevision);
+    this.#progress.prepareResume(stream);
     this.#context.batch.flush();
   }
 

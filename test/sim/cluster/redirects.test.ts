@@ -179,6 +179,7 @@ for (const [what, hang] of Object.entries(HANGS)) {
     const rig = new Rig("follower");
     hang(rig.sick);
     const watch = rig.call("Watch/Watch", WATCH);
+    const renewal = rig.call("Lease/LeaseKeepAlive", field(1, 1n));
     const puts: Result[] = [];
     for (let at = 0; at < 2000 && watch.text === "waits"; at += 1) {
       // The values grow after 8 s, to reach the bound soon.
@@ -190,6 +191,7 @@ for (const [what, hang] of Object.entries(HANGS)) {
     for (const { text } of puts.slice(0, 170)) assert.equal(text, "OK");
     for (const { text } of puts) assert.ok(text === "OK" || isRedirect(text), text);
     assert.match(watch.text, /disk is too far behind/u);
+    assert.equal(renewal.text, "waits", "the stream of renewals stays open");
     assert.match(other.text, /disk does not complete its writes/u);
   });
 }
@@ -222,8 +224,7 @@ test("neither a pause of the member itself nor an election redirects its clients
   assert.equal(watch.text, "waits");
 });
 
-/** The progress notifications that four watchers get before they are redirected. */
-function reportsBeforeRedirect(compacts: boolean): string[] {
+test("each watcher that has begun is told where to resume", () => {
   const rig = new Rig("follower");
   const member = rig.sick.member!;
   const reports: string[] = [];
@@ -237,15 +238,9 @@ function reportsBeforeRedirect(compacts: boolean): string[] {
   const future = field(1, message([1, "idle"], [3, 100n]));
   for (const request of [idle, WATCH, future, past]) member.send(callId, request);
   for (const key of "kkkx") assert.ok(rig.world.put(rig.sick, key, "v").ok);
-  if (compacts) assert.ok(rig.world.call(rig.sick, "Compact", field(1, 3n)).ok);
   rig.cut();
   rig.run(2000);
-  return reports;
-}
-
-test("an idle watcher that would resume at a wrong revision is told the right one", () => {
-  assert.deepEqual(reportsBeforeRedirect(true), ["watcher 0 at 5", "watcher 3 at 5"]);
-  assert.deepEqual(reportsBeforeRedirect(false), ["watcher 0 at 5"]);
+  assert.deepEqual(reports, ["watcher 0 at 5", "watcher 1 at 5", "watcher 3 at 5"]);
 });
 
 test("a short outage does not end the streams of a Go client that would log in again", () => {
@@ -258,11 +253,15 @@ test("a short outage does not end the streams of a Go client that would log in a
   assertRedirected(watch, Code.unavailable, 9000);
 });
 
-test("a member whose hung disk the quorum needs refuses writes, and does not forward them", () => {
+test("a member whose hung disk the quorum needs refuses writes, and keeps its streams", () => {
   const rig = new Rig("follower");
   const { machines, leader } = rig.world;
   for (const machine of machines) if (machine !== leader) machine.disk.faults.hang();
   rig.call("Put", PUT);
-  rig.run(7000);
+  const watch = rig.call("Watch/Watch", WATCH);
+  const renewal = rig.call("Lease/LeaseKeepAlive", field(1, 1n));
+  rig.run(20_000);
+  assert.equal(watch.text, "waits");
+  assert.equal(renewal.text, "waits");
   assert.match(rig.call("Put", PUT, new Map()).text, /disk does not complete its writes/u);
 });
