@@ -91,7 +91,10 @@ export function checkRefusal({ damage, dataDir }: Trial, { log }: Start): void {
 export async function attemptEtcd(trial: Trial): Promise<Start[]> {
   const starts: Start[] = [];
   while (starts.length < ATTEMPTS && starts.every(({ outcome }) => outcome === "nothing")) {
+    const beganMs = performance.now();
     starts.push(await tryStart(etcdOf(trial), trial));
+    // Further attempts of an etcd that hangs would take most of the time of a run.
+    if (performance.now() - beganMs > HANG_MS) break;
   }
   return starts;
 }
