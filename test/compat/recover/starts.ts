@@ -101,7 +101,7 @@ export async function attemptEtcd(trial: Trial): Promise<Start[]> {
 
 /**
  * Does what people are advised to do: restores the database as if it were a snapshot, and if that
- * fails, its previous commit. It does not change the directory.
+ * fails or is wrong, its previous commit. It does not change the directory.
  */
 export async function tryEtcdTools(trial: Trial): Promise<Start["outcome"]> {
   const etcdutl = oraclePath("etcdutl", etcdVersionOf(trial.record.writer))!;
@@ -110,14 +110,16 @@ export async function tryEtcdTools(trial: Trial): Promise<Start["outcome"]> {
   const dataDir = path.join(trial.dataDir, "..", "restored");
   rmSync(reverted, { force: true });
   succeeds(oraclePath("bbolt")!, "surgery", "revert-meta-page", database, "--output", reverted);
+  let failure: Start["outcome"] = "nothing";
   for (const file of [database, reverted]) {
     rmSync(dataDir, { recursive: true, force: true });
     const restore = ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", dataDir];
     if (!succeeds(etcdutl, ...restore)) continue;
     const { outcome } = await tryStart(etcdOf(trial), { ...trial, dataDir });
-    if (outcome !== "nothing") return outcome;
+    if (outcome === "wrong") failure = outcome;
+    else if (outcome !== "nothing") return outcome;
   }
-  return "nothing";
+  return failure;
 }
 
 /** Restores a snapshot with the release that wrote the record, and starts that etcd on it. */
