@@ -317,6 +317,7 @@ test("a value with the bytes of pages plants neither keys nor users", async () =
     (await assertPartial(member, { db: zeroed(now.bytes, 0, 1) })).state,
     /planted/,
   );
+  assert.equal((await assertPartial(member, { db: headless })).users, 0);
 });
 
 test("a value with the bytes of WAL records plants no entry", async () => {

@@ -82,10 +82,9 @@ export function failsChecksum({ pages, roots, id }: BucketList, names: readonly 
 export function findUsers(evidence: Evidence, base: Base, findings: Findings): Users {
   if (base.trust === "exact" && base.list === null)
     return { buckets: new PlainBuckets(), index: 0 };
-  const lists = base.list === null ? evidence.lists : [base.list];
   let unproven: PlainBuckets | null = null;
   let unprovenIndex = 0;
-  for (const list of lists) {
+  for (const list of listsFor(evidence, base)) {
     const buckets = usersOf(list);
     if (buckets === null) continue;
     const upTo = Math.min(list.index, base.end);
@@ -105,6 +104,15 @@ export function findUsers(evidence: Evidence, base: Base, findings: Findings): U
   // Users from a later time would refuse the requests of the log, so the replay must not ask them.
 
   return { buckets: unproven ?? new PlainBuckets(), index: unprovenIndex };
+}
+
+/** Nothing checks a salvaged base, and a list ahead of both commits may be a client's value. */
+function listsFor({ lists, survey }: Evidence, base: Base): readonly BucketList[] {
+  if (base.list !== null) return [base.list];
+  if (base.trust !== "salvaged") return lists;
+  const last = lists.findLast(({ id }) => survey.pages.metas.some((meta) => meta.rootPage === id));
+  if (last === undefined || usersOf(last) === null) return lists;
+  return lists.filter((list) => list === last || list.index < last.index);
 }
 
 function isProven(
