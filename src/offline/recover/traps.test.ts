@@ -397,11 +397,10 @@ test("no list names the root, and a branch from before a compaction begins earli
   for (let at = 0; at < 500; at++) member.send(put(`more${at}`, "v".repeat(1500)));
   const now = new Layout(member.commit());
   const end = now.bytes.length / PAGE_BYTES;
-  const otherRoots = now.survey.branches.filter(({ first }) => first.main === 2);
   const db = Buffer.concat([
-    zeroed(now.bytes, now.rootOf(), ...otherRoots.map(({ id }) => id)),
+    zeroed(now.bytes, now.rootOf(), now.survey.pages.metas[1]!.rootPage),
     now.page(now.rootOf(), end),
     old.page(old.rootOf(), end + 1),
   ]);
-  await assertWhole(member, { db, wal: member.wal(20) });
+  await assertWhole(member, { db, wal: member.wal(400) });
 });
