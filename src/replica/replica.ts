@@ -410,6 +410,7 @@ export class Replica implements Stores {
       log: new CommittedLog({ group, wal, keptEntries, applying: committer }),
       control: this.#peers.control,
       clusterConsensus: consensusOf(group),
+      hasEtcdPeer: () => this.#peers.transport.hasEtcdPeer(),
       keySpace: () => this.#keySpace,
     };
   }

@@ -51,6 +51,7 @@ export interface RedirectsOptions {
   readonly watch: Pick<WatchService, "prepareResume">;
   /** The calls that wait for a read index, or until it is applied. */
   readonly readers: () => Iterable<CallId>;
+  readonly hasEtcdPeer: () => boolean;
 }
 
 /**
@@ -118,6 +119,7 @@ export class Redirects {
   #dueCalls(obstacle: Obstacle, isFirst: boolean): Map<CallId, WireError> {
     const { calls, platform } = this.#options;
     const nowMs = platform.clock.monotonicMs();
+    const hasEtcdPeer = this.#options.hasEtcdPeer();
     const message = redirectText(CAUSES[obstacle]);
     const seenMs = new Map<CallId, number>();
     const due = new Map<CallId, WireError>();
@@ -129,7 +131,7 @@ export class Redirects {
       const sinceMs = this.#seenMs.get(callId) ?? nowMs;
       seenMs.set(callId, sinceMs);
       const logsIn = client === "go" && calls.metadata(callId, "token") !== undefined;
-      if (nowMs - sinceMs >= holdMsOf(method, obstacle, { logsIn, isFirst }))
+      if (nowMs - sinceMs >= holdMsOf(method, obstacle, { logsIn, isFirst, hasEtcdPeer }))
         due.set(callId, status);
     }
     this.#seenMs = seenMs;
@@ -137,14 +139,26 @@ export class Redirects {
   }
 }
 
-function holdMsOf(
-  { kind, effect }: RpcMethod,
+interface Circumstances {
+  /** True if the client logs in before it opens another stream. */
+  readonly logsIn: boolean;
+  /** True at the first tick of a lasting obstacle. */
+  readonly isFirst: boolean;
+  readonly hasEtcdPeer: boolean;
+}
+
+/** How long a call waits at this member before it is sent elsewhere, in ms; Infinity for never. */
+export function holdMsOf(
+  { kind, effect }: Pick<RpcMethod, "kind" | "effect">,
   obstacle: Obstacle,
-  { logsIn, isFirst }: { readonly logsIn: boolean; readonly isFirst: boolean },
+  { logsIn, isFirst, hasEtcdPeer }: Circumstances,
 ): number {
   // Streams are served here as well as elsewhere, and the login for a new one would need a commit.
   if (kind !== "unary" && obstacle === "needed-disk") return Infinity;
-  if (logsIn && kind !== "unary" && obstacle === "no-quorum") return LOGIN_HOLD_MS;
+  if (logsIn && kind !== "unary" && obstacle === "no-quorum") {
+    // Without a quorum, etcd fails the login with a time-out, which ends the watch for good.
+    return hasEtcdPeer ? Infinity : LOGIN_HOLD_MS;
+  }
   // The calls of the first tick have been waiting while the obstacle became a lasting one.
   if (isFirst) return 0;
   const isShort = effect === "renewal" || (obstacle === "own-disk" && kind === "unary");

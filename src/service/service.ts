@@ -121,6 +121,7 @@ export class Service implements RpcService {
       proposer: shared.proposer,
       watch: this.watch,
       readers: () => [...clusterReads.callIds(), ...keyReads.callIds(), ...kv.waitingRanges()],
+      hasEtcdPeer: options.hasEtcdPeer,
     });
     this.#usualHandlers = bindHandlers(this.#parts);
     this.bindKeySpace();

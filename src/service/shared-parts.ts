@@ -73,6 +73,7 @@ export interface ServiceOptions {
   readonly control: ClusterControl;
   readonly clusterConsensus: ClusterConsensus;
   readonly keySpace: () => KeySpace;
+  readonly hasEtcdPeer: () => boolean;
 }
 
 /** The upper half of the service, which is built later. */

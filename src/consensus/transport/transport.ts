@@ -167,6 +167,11 @@ export class Transport {
     this.#peers.get(id)?.detach(stream);
   }
 
+  /** True if a peer ran etcd when it was last connected. */
+  hasEtcdPeer(): boolean {
+    return [...this.#peers.values()].some(({ isEtcd }) => isEtcd);
+  }
+
   /** False when a message to member `id` would most likely be lost. */
   canReach(id: bigint): boolean {
     return this.#peers.get(id)?.canReach ?? false;
