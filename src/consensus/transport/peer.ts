@@ -83,8 +83,6 @@ interface Attached {
  * fallback.
  */
 export class Peer {
-  /** True if the last stream that this peer has opened came from etcd. */
-  isEtcd = false;
   readonly id: bigint;
   readonly urls: PeerUrls;
   readonly log: StreamLog;
@@ -235,7 +233,6 @@ export class Peer {
     const isAppend = kind === StreamKind.append;
     const before = isAppend ? this.#append : this.#message;
     const encoder = isAppend ? new AppendEncoder() : new MessageEncoder();
-    this.isEtcd = !supportsFailover;
     const attached = { body, encoder, supportsFailover };
     if (isAppend) this.#append = attached;
     else this.#message = attached;

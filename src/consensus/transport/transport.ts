@@ -167,9 +167,9 @@ export class Transport {
     this.#peers.get(id)?.detach(stream);
   }
 
-  /** True if a peer ran etcd when it was last connected. */
+  /** True if a peer ran etcd when it last dialled a stream. Only Skein announces a priority. */
   hasEtcdPeer(): boolean {
-    return [...this.#peers.values()].some(({ isEtcd }) => isEtcd);
+    return [...this.#peers.values()].some(({ leaderPriority }) => leaderPriority === null);
   }
 
   /** False when a message to member `id` would most likely be lost. */
