@@ -120,6 +120,12 @@ export class Evidence {
     return this.#firstAnchored === Infinity ? lowest : Math.max(lowest, this.#firstAnchored);
   }
 
+  /** The lists that a meta page names. Unlike others, they cannot be a part of a client's value. */
+  get committedLists(): BucketList[] {
+    const { metas } = this.survey.pages;
+    return this.lists.filter(({ id }) => metas.some(({ rootPage }) => rootPage === id));
+  }
+
   /** False if no entry of the first run can have given this key a value of this length. */
   hasPutLike({ key, value }: KeyValue): boolean {
     this.#shapes ??= shapesOfPuts(this.log.runs[0]!);

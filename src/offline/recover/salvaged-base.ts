@@ -60,10 +60,13 @@ export function salvagedBase(evidence: Evidence): Base {
   };
 }
 
-/** The newest root that a list names, if it is not plainly a part of a larger tree. */
-function likeliestRoot({ survey, lists }: Evidence): Root | undefined {
+/**
+ * The newest root that a list names, if it is not plainly a part of a larger tree. The lists of the
+ * two commits come first, because any other may be a client's value.
+ */
+function likeliestRoot({ survey, lists, committedLists }: Evidence): Root | undefined {
   const first = survey.branches.reduce((min, page) => Math.min(min, page.first.main), Infinity);
-  const roots = lists.map((list) => list.roots.get(KEY_BUCKET) ?? 0);
+  const roots = [...lists, ...committedLists].map((list) => list.roots.get(KEY_BUCKET) ?? 0);
   return roots.findLast((root) => {
     const page = survey.rootPage(root);
     return page !== undefined && page.links !== null && page.first.main === first;
@@ -93,12 +96,10 @@ export function* salvagedChanges(
     Math.min(base.index, run?.last === laterFrom ? Infinity : laterFrom),
   );
   let last = FIRST_REVISION;
-  for (const found of findChanges({
-    survey,
-    root: likeliestRoot(evidence),
-    compactRevision,
-    rejects,
-  })) {
+  const root = likeliestRoot(evidence);
+  if (!evidence.committedLists.some((list) => list.roots.get(KEY_BUCKET) === root))
+    findings.doubt("no commit leads to these keys, so a hostile client could have forged some");
+  for (const found of findChanges({ survey, root, compactRevision, rejects })) {
     const { change, isOrphan, followsLoss } = found;
     if (change.main > base.revision) break;
     const from = (followsLoss ? last : Math.max(last, compactRevision)) + 1;
@@ -112,9 +113,11 @@ export function* salvagedChanges(
       lastWrites.hasDeleted(change.kv)
     )
       continue;
+    // A leaf outside the tree may be a client's value, whose own leaf has lost its first page.
+    const needsEntry = isOrphan || longValues.mayHideOldBlock(found);
     const isUnchecked =
       (isOrphan && change.main <= compactRevision) ||
-      (longValues.mayHideOldBlock(found) && puts.firstEntryOf(change.kv) === 0);
+      (needsEntry && puts.firstEntryOf(change.kv) === 0);
     if (isUnchecked && unchecked.size < LISTED_MAX)
       unchecked.set(byteText(change.kv.key), change.main);
     yield change;

@@ -317,7 +317,12 @@ test("a value with the bytes of pages plants neither keys nor users", async () =
     (await assertPartial(member, { db: zeroed(now.bytes, 0, 1) })).state,
     /planted/,
   );
-  assert.equal((await assertPartial(member, { db: headless })).users, 0);
+  const unlogged = await assertPartial(member, { db: headless });
+  assert.equal(unlogged.users, 0);
+  assert.ok(unlogged.keysInDoubt.includes("planted"), "nothing tells that leaf from a lost one");
+  const { doubts } = await assertPartial(member, { db: zeroed(headless, 0, 1) });
+  assert.match(doubts.join(), /to these keys, so a hostile client/);
+  assert.match(doubts.join(), /to the users, so a hostile client/);
 });
 
 test("a value with the bytes of WAL records plants no entry", async () => {

@@ -84,7 +84,7 @@ export function findUsers(evidence: Evidence, base: Base, findings: Findings): U
     return { buckets: new PlainBuckets(), index: 0 };
   let unproven: PlainBuckets | null = null;
   let unprovenIndex = 0;
-  for (const list of listsFor(evidence, base)) {
+  for (const list of listsFor(evidence, base, findings)) {
     const buckets = usersOf(list);
     if (buckets === null) continue;
     const upTo = Math.min(list.index, base.end);
@@ -106,13 +106,18 @@ export function findUsers(evidence: Evidence, base: Base, findings: Findings): U
   return { buckets: unproven ?? new PlainBuckets(), index: unprovenIndex };
 }
 
-/** Nothing checks a salvaged base, and a list ahead of both commits may be a client's value. */
-function listsFor({ lists, survey }: Evidence, base: Base): readonly BucketList[] {
+/** Nothing checks a salvaged base, and a list that no commit names may be a client's value. */
+function listsFor(
+  { lists, committedLists }: Evidence,
+  base: Base,
+  findings: Findings,
+): readonly BucketList[] {
   if (base.list !== null) return [base.list];
   if (base.trust !== "salvaged") return lists;
-  const last = lists.findLast(({ id }) => survey.pages.metas.some((meta) => meta.rootPage === id));
-  if (last === undefined || usersOf(last) === null) return lists;
-  return lists.filter((list) => list === last || list.index < last.index);
+  const last = committedLists.findLast((list) => usersOf(list) !== null);
+  if (last !== undefined) return [last];
+  findings.doubt("no commit leads to the users, so a hostile client could have forged some");
+  return lists;
 }
 
 function isProven(
