@@ -98,7 +98,7 @@ export function* salvagedChanges(
   let last = FIRST_REVISION;
   const root = likeliestRoot(evidence);
   if (!evidence.committedLists.some((list) => list.roots.get(KEY_BUCKET) === root))
-    findings.doubt("no commit leads to these keys, so a hostile client could have forged some");
+    findings.doubt("no commit leads to the pages of the keys, and a value can imitate such a page");
   for (const found of findChanges({ survey, root, compactRevision, rejects })) {
     const { change, isOrphan, followsLoss } = found;
     if (change.main > base.revision) break;

@@ -321,8 +321,8 @@ test("a value with the bytes of pages plants neither keys nor users", async () =
   assert.equal(unlogged.users, 0);
   assert.ok(unlogged.keysInDoubt.includes("planted"), "nothing tells that leaf from a lost one");
   const { doubts } = await assertPartial(member, { db: zeroed(headless, 0, 1) });
-  assert.match(doubts.join(), /to these keys, so a hostile client/);
-  assert.match(doubts.join(), /to the users, so a hostile client/);
+  assert.match(doubts.join(), /of the keys, and a value can imitate/);
+  assert.match(doubts.join(), /of the users, and a value can imitate/);
 });
 
 test("a value with the bytes of WAL records plants no entry", async () => {

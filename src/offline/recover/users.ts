@@ -116,7 +116,7 @@ function listsFor(
   if (base.trust !== "salvaged") return lists;
   const last = committedLists.findLast((list) => usersOf(list) !== null);
   if (last !== undefined) return [last];
-  findings.doubt("no commit leads to the users, so a hostile client could have forged some");
+  findings.doubt("no commit leads to the pages of the users, and a value can imitate such a page");
   return lists;
 }
 
