@@ -92,7 +92,7 @@ function heapOptions() {
     "--semi-space-growth-factor=2",
     // While the young generation is small, V8 would take requests in flight for long-lived objects.
     "--no-allocation-site-pretenuring",
-    // Its pause is 40 ms, at a moment of V8's choice; an idle server collects by itself, in 20.
+    // Its pause is 40 ms, at a moment of V8's choice; garbage-collection.ts chooses the moments.
     "--no-memory-reducer",
     // Grow the heap slowly, and skip the mid-tier compiler, which takes 18 MiB under load.
     ...(isTight ? ["--optimize-for-size", "--no-maglev"] : []),

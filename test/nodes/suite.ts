@@ -15,6 +15,7 @@ import { installNode, OLDEST_CLIENT_NODE, serverVersions } from "./versions.ts";
 const CERTIFICATES = { ci: 40, full: 5000 } as const;
 const TEST_FILES = [
   "scripts/start.test.ts",
+  "src/cli/server/heap.test.ts",
   "src/platform/node/tls/endpoint.test.ts",
   "src/x509/handshake/dial.test.ts",
   "test/integration/abuse/certificates.test.ts",

@@ -12,6 +12,7 @@ import { applyVariables } from "./client-flags.ts";
 import { flag } from "./command.ts";
 import type { PagePolicy } from "../../edge/http/origin.ts";
 import { parseSize } from "../common/size.ts";
+import { quotaCores } from "../server/cpu-quota.ts";
 import { startCollections } from "../server/garbage-collection.ts";
 import { Exchanges } from "../../edge/http/exchange.ts";
 import type { Http1Connection } from "../../edge/http/http1-connection.ts";
@@ -132,7 +133,11 @@ function openPlatform(flags: FlagSet, logger: NodeLogger): ProcessPlatform {
   if ("error" in limit) throw new UsageError(`--memory-limit: ${limit.error}`);
   const node = nodePlatform(logger);
   const platform = withResources(node, limit.value);
-  startCollections(node.clock, platform.memory.limitBytes, () => platform.memory.usedBytes);
+  startCollections(node.clock, {
+    limitBytes: platform.memory.limitBytes,
+    callBytes: () => platform.memory.usedBytes,
+    quotaCores,
+  });
   return platform;
 }
 

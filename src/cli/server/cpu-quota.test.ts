@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CpuQuotaMonitor } from "./cpu-quota.ts";
+import { CpuQuotaMonitor, quotaCores } from "./cpu-quota.ts";
 
 const V1 = { "cpu.cfs_quota_us": "15000\n", "cpu.cfs_period_us": "100000\n" };
 const V2 = { "cpu.max": "15000 100000\n" };
@@ -55,6 +55,21 @@ for (const [name, layout] of Object.entries(LAYOUTS)) {
     ]);
   });
 }
+
+test("the smallest quota of a cgroup and its parents applies", () => {
+  const files: Record<string, string> = {
+    "/proc/self/cgroup": "0::/pod/member",
+    "/proc/self/mountinfo": V2_MOUNT,
+    "/cg/pod/cpu.stat": "nr_throttled 0",
+    "/cg/pod/member/cpu.stat": "nr_throttled 0",
+  };
+  const read = (file: string): string => files[file] ?? "";
+  assert.equal(quotaCores(read), Infinity);
+  files["/cg/pod/member/cpu.max"] = "200000 100000";
+  assert.equal(quotaCores(read), 2);
+  files["/cg/pod/cpu.max"] = "15000 100000";
+  assert.equal(quotaCores(read), 0.15);
+});
 
 const CONTAINER = LAYOUTS["a container with v2"];
 

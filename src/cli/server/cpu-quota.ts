@@ -58,6 +58,12 @@ function quotaOf(read: ReadText, folder: string): Quota | null {
   return throttled && { quotaUs, periodUs, throttledPeriods: Number(throttled[1]) };
 }
 
+/** The smallest CPU quota that applies to this process, in cores. Infinity if there is none. */
+export function quotaCores(read: ReadText = readText): number {
+  const quotas = cgroupFolders(read).flatMap((folder) => quotaOf(read, folder) ?? []);
+  return Math.min(...quotas.map(({ quotaUs, periodUs }) => quotaUs / periodUs));
+}
+
 /** Reads the counters of the process's cgroups, and logs when one of them is throttled often. */
 export class CpuQuotaMonitor {
   readonly #logger: Pick<Logger, "log">;

@@ -1,287 +1,309 @@
-import { performance } from "node:perf_hooks";
-import v8 from "node:v8";
-import vm from "node:vm";
-import type { NodeClock } from "../../platform/node/clock.ts";
-import { callLibc } from "../../platform/node/libc.ts";
-import { budgetBytesOf } from "../../platform/sched/memory-budget.ts";
+// Decides when the process collects garbage and returns memory to the system (ADR 0096).
+//
+// V8 collects when the heap reaches a limit that suits full load. It knows neither the memory limit
+// of the process nor when a burst has ended. Only our own programs run this policy: an embedded
+// member leaves the heap to its host.
 
-/** Interval of the idle check, in ms. */
-const IDLE_CHECK_MS = 1000;
-/** The server is idle below this event-loop utilization. Heartbeats alone can take half of it. */
-const IDLE_UTILIZATION = 0.02;
-/** Consecutive idle checks before a collection. */
-const IDLE_CHECKS = 5;
-/** Garbage is collected only if there may be at least this many bytes of it. */
-const GARBAGE_MIN = 24 * 1024 * 1024;
+import type { NodeClock } from "../../platform/node/clock.ts";
+import { budgetBytesOf } from "../../platform/sched/memory-budget.ts";
+import { busyMs, type Collection, type Heap, type MemorySample, openHeap } from "./heap.ts";
+
+const MIB = 1024 * 1024;
+
+/** Interval of the checks of a calm process, in ms. */
+const CALM_CHECK_MS = 1000;
+/** Interval of the checks under load, in ms. A new flood takes several intervals to build up. */
+const LOAD_CHECK_MS = 100;
+/** Interval of the checks near the limit, in ms. Sockets can deliver some 30 MB in this time. */
+const NEAR_LIMIT_CHECK_MS = 20;
+/** Memory grows only with work, so the checks for load wait for this much of it, in ms. */
+const LOAD_BUSY_MS = 20;
+
+/** The process is calm below this event-loop utilization: it has time to spare for collections. */
+const CALM_UTILIZATION = 1 / 2;
+/** A calm process collects after this much growth. Light load takes some 20 s for it. */
+const CALM_GARBAGE_BYTES = 8 * MIB;
+/** A large heap takes longer to collect, so it may grow by this part of its size instead. */
+const CALM_GARBAGE_FRACTION = 1 / 4;
+/** The calm time before each such collection, in ms. It exceeds what `DelayMeter` remembers. */
+const CALM_MS = 5000;
+/** A process that waits for a CPU is never calm. It collects at most this often, in ms. */
+const STARVED_INTERVAL_MS = 30_000;
+/** A main thread that is not calm but uses less of a core than this is starved, and not loaded. */
+const LOADED_CORES = 1 / 5;
+/** A burst is over after this calm time, in ms. The pools have released their buffers by then. */
+const BURST_OVER_MS = 10_000;
+/** Only this much memory is worth a collection that blocks the process. */
+const GARBAGE_BYTES_MIN = 24 * MIB;
+/** The shortest time between two shrinking collections, in ms, since clients notice their pause. */
+const SHRINK_INTERVAL_MS = 60_000;
+
+/** The CPU time of a full collection for each MiB of live heap, in ms, as measured on a member. */
+const FULL_MS_PER_MIB = 1;
+/** The CPU time of a shrinking collection for each MiB of live heap, in ms. */
+const SHRINK_MS_PER_MIB = 4;
+/** An expected pause may take this part of the election timeout. The rest is for a slower CPU. */
+const PAUSE_FRACTION = 1 / 3;
+/** The longest expected pause, in ms, so that a long election timeout does not delay clients. */
+const PAUSE_MS_MAX = 300;
+
 /** A flood starts when in-flight calls hold this part of the memory budget. */
 const FLOOD_FRACTION = 1 / 8;
 /** Calls that hold less are ordinary load, however small the budget is. */
-const FLOOD_BYTES_MIN = 16 * 1024 * 1024;
+const FLOOD_BYTES_MIN = 16 * MIB;
 /** A flood ends when in-flight calls hold less than this part of what starts one. */
 const FLOOD_END_FRACTION = 1 / 8;
-/** Interval of the flood check, in ms. A new flood takes several intervals to build up. */
-const FLOOD_CHECK_MS = 100;
-/** Memory grows only with work, so the checks for load wait for this much of it, in ms. */
-const LOAD_BUSY_MS = 20;
 
 /** Above this part of the memory limit, garbage is collected even under load. */
 const NEAR_LIMIT_FRACTION = 1 / 2;
 /** Garbage may take half of the space below this part of the limit. The rest is for bursts. */
 const TARGET_FRACTION = 2 / 3;
-/** Interval of the check near the limit, in ms. Sockets can deliver some 30 MB in this time. */
-const NEAR_LIMIT_CHECK_MS = 20;
 
-/** Growth that is worth a trim, which takes about a millisecond. */
-const TRIM_GROWTH_BYTES = 4 * 1024 * 1024;
-
-/** From this event-loop utilization on, a larger young generation saves CPU time that matters. */
-const GROWTH_UTILIZATION = 1 / 2;
+/** A change of memory that is worth a trim of malloc, which takes about a millisecond. */
+const TRIM_BYTES = 4 * MIB;
 /** New buffers that are worth a minor collection: a quarter of what would start a full one. */
-export const YOUNG_BUFFER_BYTES = 12 * 1024 * 1024;
+const YOUNG_BUFFER_BYTES = 12 * MIB;
 
-/** The process statistics and controls that `IdleCollection` needs. */
-export interface ProcessMemory {
-  /** Event-loop utilization since the previous call, from 0 to 1. */
-  utilization(): number;
-  /** Heap and external bytes in use, including garbage. */
-  bytes(): number;
-  /** Collects all garbage, which blocks the process for about 20 ms. */
-  collect(): void;
+/** Whether the main thread mostly waits for events, waits for a CPU, or works. */
+type Activity = "calm" | "starved" | "loaded";
+
+/** What the policy needs to know about the program that it runs in. */
+export interface CollectionOptions {
+  /** The memory limit of the process. */
+  readonly limitBytes: number;
+  /** The election timeout, which bounds the pauses. A program without Raft leaves it out. */
+  readonly electionTimeoutMs?: number;
+  /** Returns the bytes that in-flight calls hold. */
+  readonly callBytes: () => number;
+  /** Returns the CPU quota in cores, or Infinity. It is called for each collection. */
+  readonly quotaCores: () => number;
 }
 
-/**
- * Frees memory that is left after a load. V8 collects garbage only when something is allocated, so
- * a server without requests would keep a hundred megabytes of garbage until the next load.
- */
-export class IdleCollection {
-  readonly #memory: ProcessMemory;
-  #idleChecks = 0;
-  #baselineBytes: number;
-
-  constructor(memory: ProcessMemory) {
-    this.#memory = memory;
-    this.#baselineBytes = memory.bytes();
-  }
-
-  /** To be called once a second. */
-  check(): void {
-    const isIdle = this.#memory.utilization() < IDLE_UTILIZATION;
-    this.#idleChecks = isIdle ? this.#idleChecks + 1 : 0;
-    const bytes = this.#memory.bytes();
-    this.#baselineBytes = Math.min(this.#baselineBytes, bytes);
-    if (this.#idleChecks < IDLE_CHECKS || bytes < this.#baselineBytes + GARBAGE_MIN) return;
-    this.#memory.collect();
-    this.#baselineBytes = this.#memory.bytes();
-    this.#idleChecks = 0;
-  }
-}
-
-/**
- * Collects garbage as soon as a flood of calls ends. V8 has just seen those buffers alive, so it
- * would let the next flood accumulate on top of them, and malloc would retain that peak.
- */
-export class FloodCollection {
-  readonly #collect: () => void;
-  readonly #floodBytes: number;
+/** Decides from samples of the process which collection runs, and when malloc is trimmed. */
+export class CollectionPolicy {
+  readonly #heap: Heap;
+  readonly #options: CollectionOptions;
+  readonly #pauseMsMax: number;
+  #previous: MemorySample;
+  /** The sample that began the current second. */
+  #secondStart: MemorySample;
+  /** The time since which every second has been calm. */
+  #calmStartMs: number;
+  /** The sample before the last collection of the whole heap. */
+  #collected: MemorySample;
+  #quotaCores: number;
+  #shrunkMs = -Infinity;
   #isFlooded = false;
-
-  constructor(budgetBytes: number, collect: () => void) {
-    this.#floodBytes = Math.max(budgetBytes * FLOOD_FRACTION, FLOOD_BYTES_MIN);
-    this.#collect = collect;
-  }
-
-  /** Call periodically with the bytes held by in-flight calls. */
-  check(callBytes: number): void {
-    if (callBytes >= this.#floodBytes) this.#isFlooded = true;
-    if (!this.#isFlooded || callBytes >= this.#floodBytes * FLOOD_END_FRACTION) return;
-    this.#isFlooded = false;
-    this.#collect();
-  }
-}
-
-/** Collects garbage near the memory limit, which V8 does not apply to buffers. */
-export class LimitCollection {
-  readonly #limitBytes: number;
-  readonly #memory: Omit<ProcessMemory, "utilization">;
-  readonly #trim: () => void;
-  #baselineBytes = 0;
+  #isTrimDue = false;
   /** The most bytes in use since the last trim. */
   #peakBytes = 0;
+  /** The lowest sizes in bytes since the policy last acted on each. Growth counts from them. */
+  readonly #lowest = {
+    used: Infinity,
+    buffers: Infinity,
+    heapCapacity: Infinity,
+    residentSinceBurst: Infinity,
+    residentSinceTrim: Infinity,
+  };
 
-  /** `trim` returns malloc's free memory, which the heap and large buffers cannot reuse. */
-  constructor(limitBytes: number, memory: Omit<ProcessMemory, "utilization">, trim: () => void) {
-    this.#limitBytes = limitBytes;
-    this.#memory = memory;
-    this.#trim = trim;
+  constructor(heap: Heap, options: CollectionOptions) {
+    const first = heap.sample();
+    this.#heap = heap;
+    this.#options = options;
+    const { electionTimeoutMs = Infinity } = options;
+    this.#pauseMsMax = Math.min(PAUSE_MS_MAX, electionTimeoutMs * PAUSE_FRACTION);
+    this.#quotaCores = options.quotaCores();
+    this.#previous = first;
+    this.#secondStart = first;
+    this.#calmStartMs = first.nowMs;
+    this.#collected = first;
+    this.#track(first);
+    // The start has left an unknown amount of garbage.
+    this.#lowest.used = 0;
+    this.#lowest.heapCapacity = 0;
+    heap.allowYoungGrowth(false);
   }
 
-  /** Call periodically with the resident size of the process. */
-  check(residentBytes: number): void {
-    if (residentBytes < this.#limitBytes * NEAR_LIMIT_FRACTION) return;
-    const bytes = this.#memory.bytes();
-    this.#baselineBytes = Math.min(this.#baselineBytes, bytes);
-    this.#peakBytes = Math.max(this.#peakBytes, bytes);
-    if (bytes < this.#peakBytes - GARBAGE_MIN) {
-      this.#trim();
-      this.#peakBytes = bytes;
+  /** Call it once a second, and more often under load. */
+  check(sample: MemorySample): void {
+    this.#track(sample);
+    this.#checkFlood(sample);
+    this.#checkLimit(sample);
+    this.#checkYoungGeneration(sample);
+    this.#previous = sample;
+    if (sample.nowMs - this.#secondStart.nowMs < CALM_CHECK_MS) return;
+    const activity = activityBetween(this.#secondStart, sample);
+    this.#secondStart = sample;
+    this.#checkMalloc(sample, activity);
+    if (activity === "calm") this.#checkCalm(sample);
+    else this.#calmStartMs = sample.nowMs;
+    const isOverdue = sample.nowMs - this.#collected.nowMs >= STARVED_INTERVAL_MS;
+    if (isOverdue && activity !== "loaded" && this.#hasGarbage(sample))
+      this.#collectInSteps(sample);
+  }
+
+  #track(sample: MemorySample): void {
+    const lowest = this.#lowest;
+    lowest.used = Math.min(lowest.used, usedBytes(sample));
+    lowest.buffers = Math.min(lowest.buffers, sample.bufferBytes);
+    lowest.heapCapacity = Math.min(lowest.heapCapacity, sample.heapCapacityBytes);
+    lowest.residentSinceBurst = Math.min(lowest.residentSinceBurst, sample.residentBytes);
+    lowest.residentSinceTrim = Math.min(lowest.residentSinceTrim, sample.residentBytes);
+    this.#peakBytes = Math.max(this.#peakBytes, usedBytes(sample));
+  }
+
+  /**
+   * Collects as soon as a flood of calls ends. V8 has just seen those buffers alive, so it would
+   * let the next flood accumulate on top of them, and malloc would retain that peak.
+   */
+  #checkFlood(sample: MemorySample): void {
+    const budgetBytes = budgetBytesOf(this.#options.limitBytes);
+    const floodBytes = Math.max(budgetBytes * FLOOD_FRACTION, FLOOD_BYTES_MIN);
+    const callBytes = this.#options.callBytes();
+    if (callBytes >= floodBytes) this.#isFlooded = true;
+    if (!this.#isFlooded || callBytes >= floodBytes * FLOOD_END_FRACTION) return;
+    this.#isFlooded = false;
+    this.#collect(this.#mayBlock(sample) ? "full" : "deferred", sample);
+  }
+
+  /** Collects near the memory limit, which V8 does not apply to buffers. */
+  #checkLimit(sample: MemorySample): void {
+    const { limitBytes } = this.#options;
+    if (sample.residentBytes < limitBytes * NEAR_LIMIT_FRACTION) return;
+    // The heap and large buffers cannot reuse the free memory of malloc.
+    if (usedBytes(sample) < this.#peakBytes - GARBAGE_BYTES_MIN) this.#trim(sample);
+    const spareBytes = limitBytes * TARGET_FRACTION - sample.residentBytes;
+    if (usedBytes(sample) < this.#lowest.used + Math.max(GARBAGE_BYTES_MIN, spareBytes / 2)) return;
+    // Without spare memory the kernel may kill the process, which is worse than any pause.
+    if (spareBytes <= 0 || this.#mayBlock(sample)) this.#collect("full", sample);
+  }
+
+  #checkYoungGeneration(sample: MemorySample): void {
+    // V8 doubles the young generation whenever as many bytes as it holds have survived, however
+    // long that took. So light load, too, would end up with 32 MiB.
+    this.#heap.allowYoungGrowth(activityBetween(this.#previous, sample) === "loaded");
+    // Large values make few objects, so the young generation would not be full before their
+    // buffers start a full collection.
+    if (sample.bufferBytes < this.#lowest.buffers + YOUNG_BUFFER_BYTES) return;
+    this.#heap.collect("minor");
+    this.#lowest.buffers = sample.bufferBytes;
+  }
+
+  /**
+   * Trims malloc when the process has grown, or has freed memory without load, and once more a
+   * second later. V8's compiler takes up to 30 MiB for a moment, and glibc keeps what is freed
+   * below a block that is still in use.
+   */
+  #checkMalloc(sample: MemorySample, activity: Activity): void {
+    const hasGrown = sample.residentBytes >= this.#lowest.residentSinceTrim + TRIM_BYTES;
+    const hasFreed = activity !== "loaded" && usedBytes(sample) <= this.#peakBytes - TRIM_BYTES;
+    if (hasGrown || hasFreed || this.#isTrimDue) this.#trim(sample);
+    if (hasGrown) this.#lowest.residentSinceTrim = sample.residentBytes;
+    this.#isTrimDue = hasGrown || hasFreed;
+  }
+
+  /** Collects the garbage of light load, and what a burst has left. */
+  #checkCalm(sample: MemorySample): void {
+    const calmMs = sample.nowMs - this.#calmStartMs;
+    if (calmMs < CALM_MS || sample.nowMs - this.#collected.nowMs < CALM_MS) return;
+    const lowest = this.#lowest;
+    const isOver = calmMs >= BURST_OVER_MS;
+    const burstBytes = Math.max(GARBAGE_BYTES_MIN, sample.heapBytes * CALM_GARBAGE_FRACTION);
+    if (isOver && sample.residentBytes >= lowest.residentSinceBurst + burstBytes) {
+      // What a burst has kept alive becomes garbage without any further growth.
+      lowest.residentSinceBurst = sample.residentBytes;
+      this.#collectInSteps(sample);
+    } else if (isOver && this.#isWorthShrinking(sample) && this.#mayShrink(sample)) {
+      lowest.heapCapacity = sample.heapCapacityBytes;
+      this.#shrunkMs = sample.nowMs;
+      this.#isTrimDue = true;
+      this.#collect("shrinking", sample);
+    } else if (this.#hasGarbage(sample)) {
+      this.#collectInSteps(sample);
     }
-    const spareBytes = this.#limitBytes * TARGET_FRACTION - residentBytes;
-    if (bytes < this.#baselineBytes + Math.max(GARBAGE_MIN, spareBytes / 2)) return;
-    this.#memory.collect();
-    this.#baselineBytes = this.#memory.bytes();
+  }
+
+  /** True if the memory in use has grown enough to be worth an incremental collection. */
+  #hasGarbage(sample: MemorySample): boolean {
+    const growthBytes = Math.max(CALM_GARBAGE_BYTES, sample.heapBytes * CALM_GARBAGE_FRACTION);
+    return usedBytes(sample) >= this.#lowest.used + growthBytes;
+  }
+
+  /** True if the heap has much unused capacity, which a shrinking collection has not yet seen. */
+  #isWorthShrinking({ nowMs, heapBytes, heapCapacityBytes }: MemorySample): boolean {
+    if (nowMs - this.#shrunkMs < SHRINK_INTERVAL_MS) return false;
+    return heapCapacityBytes >= Math.max(heapBytes, this.#lowest.heapCapacity) + GARBAGE_BYTES_MIN;
+  }
+
+  /** True if the pause of a shrinking collection is expected to be harmless. */
+  #mayShrink(sample: MemorySample): boolean {
+    // Other processes will stretch the pause as they have stretched the recent work.
+    const since = this.#collected;
+    const stretch = Math.max(1, (sample.busyMs - since.busyMs) / (sample.cpuMs - since.cpuMs));
+    const pauseMs = (sample.heapBytes / MIB) * SHRINK_MS_PER_MIB * stretch;
+    return pauseMs <= this.#pauseMsMax && this.#quotaCores >= 1;
+  }
+
+  /** True if the pause of a full collection is expected to be harmless. */
+  #mayBlock({ heapBytes }: MemorySample): boolean {
+    const cores = Math.min(1, this.#quotaCores);
+    return ((heapBytes / MIB) * FULL_MS_PER_MIB) / cores <= this.#pauseMsMax;
+  }
+
+  #collectInSteps(sample: MemorySample): void {
+    this.#collect(this.#mayBlock(sample) ? "incremental" : "deferred", sample);
+  }
+
+  #collect(kind: Exclude<Collection, "minor">, sample: MemorySample): void {
+    // A quota can change while the process runs.
+    this.#quotaCores = this.#options.quotaCores();
+    this.#heap.collect(kind);
+    this.#collected = sample;
+    // Only later samples show what an incremental collection frees. They lower this value.
+    this.#lowest.used = usedBytes(this.#heap.sample());
+  }
+
+  #trim(sample: MemorySample): void {
+    this.#heap.trimMalloc();
+    this.#peakBytes = usedBytes(sample);
   }
 }
 
-/**
- * Returns free memory of malloc to the system whenever the process has grown. V8's compiler takes
- * up to 30 MiB for a moment, and glibc keeps what is freed below a block that is still in use.
- */
-export class MallocTrim {
-  readonly #trim: () => void;
-  #baselineBytes = Infinity;
-  #isDue = false;
+function usedBytes({ heapBytes, bufferBytes }: MemorySample): number {
+  return heapBytes + bufferBytes;
+}
 
-  constructor(trim: () => void) {
-    this.#trim = trim;
-  }
-
-  /** Call once a second with the resident size. Trims once more after the growth has ended. */
-  check(residentBytes: number): void {
-    this.#baselineBytes = Math.min(this.#baselineBytes, residentBytes);
-    const hasGrown = residentBytes >= this.#baselineBytes + TRIM_GROWTH_BYTES;
-    if (hasGrown || this.#isDue) this.#trim();
-    if (hasGrown) this.#baselineBytes = residentBytes;
-    this.#isDue = hasGrown;
-  }
+function activityBetween(from: MemorySample, to: MemorySample): Activity {
+  const elapsedMs = to.nowMs - from.nowMs;
+  if (to.busyMs - from.busyMs < elapsedMs * CALM_UTILIZATION) return "calm";
+  return to.cpuMs - from.cpuMs < elapsedMs * LOADED_CORES ? "starved" : "loaded";
 }
 
 /**
- * Lets V8's young generation grow only under load. V8 doubles it whenever as many bytes as it holds
- * have survived, however long that took. So light load, too, would end up with 32 MiB.
- */
-export class YoungGrowth {
-  readonly #setFactor: (factor: number) => void;
-  #factor = 1;
-
-  constructor(setFactor: (factor: number) => void) {
-    this.#setFactor = setFactor;
-    setFactor(this.#factor);
-  }
-
-  /** Call with the event-loop utilization since the previous call, from 0 to 1. */
-  check(utilization: number): void {
-    const factor = utilization < GROWTH_UTILIZATION ? 1 : 2;
-    if (factor !== this.#factor) this.#setFactor(factor);
-    this.#factor = factor;
-  }
-}
-
-/**
- * Frees short-lived buffers, such as log entries, with a minor collection. Large values make few
- * objects, so the young generation would not be full before their buffers start a full collection.
- */
-export class BufferCollection {
-  readonly #collectYoung: () => void;
-  #baselineBytes = Infinity;
-
-  constructor(collectYoung: () => void) {
-    this.#collectYoung = collectYoung;
-  }
-
-  /** Call periodically with the memory of all buffers, including garbage. */
-  check(bufferBytes: number): void {
-    this.#baselineBytes = Math.min(this.#baselineBytes, bufferBytes);
-    if (bufferBytes < this.#baselineBytes + YOUNG_BUFFER_BYTES) return;
-    this.#collectYoung();
-    // V8 frees the buffers on another thread, so only a later check sees the result.
-    this.#baselineBytes = bufferBytes;
-  }
-}
-
-/**
- * Collects garbage when idle, after a flood, and near `limitBytes`. A quiet server is checked once
- * a second, when a timer of `clock` has woken it anyway.
+ * Runs the policy for the rest of the process's life. A calm process is checked when a timer of
+ * `clock` has woken it anyway.
  */
 export function startCollections(
   clock: Pick<NodeClock, "observe">,
-  limitBytes: number,
-  callBytes: () => number,
+  options: CollectionOptions,
 ): void {
-  v8.setFlagsFromString("--expose-gc");
-  const collect = vm.runInNewContext("gc") as NodeJS.GCFunction;
-  const memory = memoryOfProcess(() => collect());
-  const buffers = new BufferCollection(() => collect({ type: "minor" }));
-  const idle = new IdleCollection(memory);
-  const flood = new FloodCollection(budgetBytesOf(limitBytes), () => memory.collect());
-  const limit = new LimitCollection(limitBytes, memory, trimMalloc);
-  const malloc = new MallocTrim(trimMalloc);
-  // V8 does not accept a factor of 1 on the command line.
-  const young = new YoungGrowth((factor) => {
-    // The launcher has passed the option if this V8 knows it.
-    const option = "--semi-space-growth-factor=";
-    if (process.execArgv.some((each) => each.startsWith(option)))
-      v8.setFlagsFromString(option + factor);
-  });
-  let checkedMs = performance.now();
-  let resident = residentBytes();
-  let idleCheckMs = 0;
-  let checkedBusyMs = busyMs();
-  let intervalMs = FLOOD_CHECK_MS;
-  let isWatching = false;
-  const watchLoad = (): void => {
-    flood.check(callBytes());
-    resident = residentBytes();
-    limit.check(resident);
-    buffers.check(v8.getHeapStatistics().external_memory);
-    young.check((busyMs() - checkedBusyMs) / (performance.now() - checkedMs));
-    checkedMs = performance.now();
-    isWatching = busyMs() - checkedBusyMs >= intervalMs * (LOAD_BUSY_MS / FLOOD_CHECK_MS);
-    intervalMs = resident < limitBytes * NEAR_LIMIT_FRACTION ? FLOOD_CHECK_MS : NEAR_LIMIT_CHECK_MS;
-    checkedBusyMs = busyMs();
-    if (isWatching) setTimeout(watchLoad, intervalMs).unref();
+  const heap = openHeap();
+  const policy = new CollectionPolicy(heap, options);
+  let sample = heap.sample();
+  let intervalMs = LOAD_CHECK_MS;
+  let hasTimer = false;
+  const check = (): void => {
+    const previous = sample;
+    sample = heap.sample();
+    policy.check(sample);
+    hasTimer = sample.busyMs - previous.busyMs >= intervalMs * (LOAD_BUSY_MS / LOAD_CHECK_MS);
+    const isNearLimit = sample.residentBytes >= options.limitBytes * NEAR_LIMIT_FRACTION;
+    intervalMs = isNearLimit ? NEAR_LIMIT_CHECK_MS : LOAD_CHECK_MS;
+    if (hasTimer) setTimeout(check, intervalMs).unref();
   };
   clock.observe(() => {
-    if (!isWatching && busyMs() - checkedBusyMs >= LOAD_BUSY_MS) watchLoad();
-    const nowMs = performance.now();
-    if (nowMs < idleCheckMs) return;
-    idleCheckMs = nowMs + IDLE_CHECK_MS;
-    flood.check(callBytes());
-    idle.check();
-    malloc.check(resident);
+    if (hasTimer) return;
+    const hasWorked = busyMs() - sample.busyMs >= LOAD_BUSY_MS;
+    if (hasWorked || performance.now() - sample.nowMs >= CALM_CHECK_MS) check();
   });
-}
-
-/** The time for which the event loop has not been waiting, in ms since an arbitrary origin. */
-function busyMs(): number {
-  return performance.now() - performance.nodeTiming.idleTime;
-}
-
-function trimMalloc(): void {
-  callLibc("malloc_trim", 0n);
-}
-
-function residentBytes(): number {
-  try {
-    return process.memoryUsage.rss();
-  } catch {
-    // It opens a file on Linux, which fails while the process is out of file descriptors.
-    return 0;
-  }
-}
-
-function memoryOfProcess(collect: () => void): ProcessMemory {
-  let before = performance.eventLoopUtilization();
-  return {
-    utilization: () => {
-      const now = performance.eventLoopUtilization();
-      const { utilization } = performance.eventLoopUtilization(now, before);
-      before = now;
-      return utilization;
-    },
-    bytes: () => {
-      const { used_heap_size: heap, external_memory: external } = v8.getHeapStatistics();
-      return heap + external;
-    },
-    collect,
-  };
 }

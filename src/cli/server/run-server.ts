@@ -19,7 +19,7 @@ import {
 } from "../../platform/node/platform.ts";
 import { budgetBytesOf, MEMORY_LIMIT_ADVISED_BYTES } from "../../platform/sched/memory-budget.ts";
 import { bannerText } from "./banner.ts";
-import { monitorCpuQuota } from "./cpu-quota.ts";
+import { monitorCpuQuota, quotaCores } from "./cpu-quota.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
 import { startCollections } from "./garbage-collection.ts";
@@ -134,7 +134,12 @@ export async function runServer(
     process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
   }
   notifyReady(logger);
-  startCollections(platform.clock, limitBytes, () => member.callBytes());
+  startCollections(platform.clock, {
+    limitBytes,
+    electionTimeoutMs: config.electionTimeoutMs,
+    callBytes: () => member.callBytes(),
+    quotaCores,
+  });
   monitorCpuQuota(logger);
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {

@@ -2,6 +2,7 @@
 // older Nodes lack it, so every caller has a fallback.
 
 import { getSystemErrorName } from "node:util";
+import { withoutWarnings } from "./warnings.ts";
 
 type Argument = number | bigint | Uint8Array;
 
@@ -61,21 +62,16 @@ export function bindLibc<Name extends keyof typeof SIGNATURES>(
 function open(...names: (keyof typeof SIGNATURES)[]) {
   // The signatures and the callers' constants are those of 64-bit Linux.
   if (process.platform !== "linux" || !["x64", "arm64"].includes(process.arch)) return null;
-  // Node's warning about the experimental module would be a plain line in a JSON log.
-  const emitWarning: unknown = Reflect.get(process, "emitWarning");
-  process.emitWarning = () => {};
   try {
-    const ffi = process.getBuiltinModule("node:ffi") as Ffi | undefined;
+    const ffi = withoutWarnings(() => process.getBuiltinModule("node:ffi")) as Ffi | undefined;
     if (ffi === undefined) return null;
     const errno = { arguments: [], return: "pointer" };
     // Only these functions: `dlopen` fails if any is missing, and musl has no `malloc_trim`.
     const named = Object.fromEntries(names.map((name) => [name, SIGNATURES[name]]));
     const wanted = { ...named, __errno_location: errno };
-    const { lib, functions } = ffi.dlopen(null, wanted);
+    const { lib, functions } = withoutWarnings(() => ffi.dlopen(null, wanted));
     return { ffi, lib, functions };
   } catch {
     return null;
-  } finally {
-    Reflect.set(process, "emitWarning", emitWarning);
   }
 }
