@@ -10,6 +10,7 @@ import { type BackendRoot, PLAIN_BUCKETS } from "../../backend/backend.ts";
 import { runAll } from "../../backend/backend.contract.ts";
 import { openBolt } from "./bolt-backend.ts";
 import type { BoltBackend } from "./bolt-backend.ts";
+import type { BatchView } from "./merged-cursors.ts";
 import { checkDatabase } from "../pages/check.ts";
 import { readMeta } from "../pages/meta.ts";
 import { PageFile } from "../pages/page-file.ts";
@@ -172,6 +173,30 @@ test("leaves are merged after scattered deletes", () => {
   const liveBytes = (5000 / 40) * 430;
   assert.ok(backend.sizeInUseBytes < 3 * liveBytes, `${backend.sizeInUseBytes} for ${liveBytes}`);
   assertSound(world.disk, "after deletes");
+});
+
+test("a merge takes many deletions from the same leaves, and few from different ones", () => {
+  const deletionsOfOneMerge = (stride: number, usesCursor: boolean): number => {
+    const backend = openIn(newWorld(SEED)) as BoltBackend & BatchView;
+    for (let main = 1; main <= 2000; main += 1) {
+      backend.appendChange({ main, sub: 0, isTombstone: false }, 256, newSpan());
+    }
+    backend.commit();
+    const { generation } = backend;
+    const cursor = backend.changes();
+    cursor.seek(0, 0);
+    while (backend.generation === generation) {
+      for (let step = 0; step < stride; step += 1) assert.ok(cursor.next(), "a merge is due");
+      backend.deleteChange(cursor.main, 0, usesCursor ? cursor : undefined);
+    }
+    return backend.pendingOps;
+  };
+  for (const usesCursor of [true, false]) {
+    const adjacent = deletionsOfOneMerge(1, usesCursor);
+    assert.ok(adjacent > 400 && adjacent < 1000, `${adjacent} adjacent deletions`);
+    const scattered = deletionsOfOneMerge(15, usesCursor);
+    assert.ok(scattered < 100, `${scattered} scattered deletions`);
+  }
 });
 
 test("freed pages are used again: the file does not grow with every commit", () => {

@@ -64,8 +64,8 @@ export type { BoltBackend, BoltOptions } from "./bolt-types.ts";
 const MERGE_WORK = 1000;
 /** Copying this many bytes counts as one more small write. */
 const WORK_BYTES = 1024;
-/** Deleting a stored change counts as this many small writes, because its leaf is rewritten. */
-const DELETE_WORK = 8;
+/** Rewriting a leaf counts as this many small writes, however many of its changes are deleted. */
+const LEAF_WORK = 8;
 
 /** The name used for the root bucket. Real bucket names are never empty. */
 const TOP_TREE = "";
@@ -155,6 +155,8 @@ class FileBackend implements BoltBackend, BatchView {
   #pendingOps = 0;
   #pendingBytes = 0;
   #workSinceMerge = 0;
+  /** The leaf whose rewrite `#workSinceMerge` has counted last. A compaction deletes in order. */
+  #chargedLeaf: number | null = null;
   /** What the last merge has given up for. */
   #mergeWait: DiskWait | null = null;
   /** True when the trees differ from those of the last commit. */
@@ -338,9 +340,9 @@ class FileBackend implements BoltBackend, BatchView {
     const changes = all.filter(({ main, sub }) => !this.appended.isRemoved(main, sub));
     const deleteAll = (): void => {
       this.#mergeIfDue();
+      this.#workSinceMerge += LEAF_WORK;
       for (const change of changes) {
         this.appended.removeStored(change.main, change.sub, change.key);
-        this.#workSinceMerge += DELETE_WORK;
         this.#wrote(REVISION_BYTES);
       }
     };
@@ -445,6 +447,7 @@ class FileBackend implements BoltBackend, BatchView {
       this.#changed();
     }
     this.#workSinceMerge = 0;
+    this.#chargedLeaf = null;
   }
 
   /** To be called when the trees have changed. */
@@ -493,7 +496,11 @@ class FileBackend implements BoltBackend, BatchView {
     const found = known ?? this.stored.copyChangeKey(main, sub);
     if (found === null) return false;
     this.appended.removeStored(main, sub, found.key);
-    this.#workSinceMerge += DELETE_WORK + Math.floor(found.leafBytes / WORK_BYTES);
+    const isNewLeaf = found.page !== this.#chargedLeaf;
+    this.#chargedLeaf = found.page;
+    if (isNewLeaf) this.#workSinceMerge += LEAF_WORK;
+    if (isNewLeaf || found.isShare)
+      this.#workSinceMerge += Math.floor(found.leafBytes / WORK_BYTES);
     return true;
   }
 

@@ -54,8 +54,12 @@ function isOneByteOff(name: string, other: string): boolean {
 export interface FoundChange {
   /** A copy of its key. */
   readonly key: Uint8Array;
-  /** Bytes of the page that its deletion rewrites, with overflow pages. */
+  /** The page of its leaf. */
+  readonly page: number;
+  /** The bytes that a rewrite of its leaf copies. Of a long leaf, only this change's share. */
   readonly leafBytes: number;
+  /** True if `leafBytes` is such a share, and not the whole leaf. */
+  readonly isShare: boolean;
 }
 
 /**
@@ -121,7 +125,8 @@ export class BucketTrees implements BackendReader {
     // in order, so the key is usually on the cursor's current page.
     cursor.seekNear(wanted);
     if (!cursor.next() || !startsWith(cursor.key, wanted)) return null;
-    return { key: copyOfSpan(cursor.key), leafBytes: cursor.key.bytes.length };
+    const { key, page } = cursor;
+    return { key: copyOfSpan(key), page, leafBytes: key.bytes.length, isShare: false };
   }
 
   /** A cached cursor for point lookups in a bucket. */

@@ -145,8 +145,13 @@ export class MergedChangeCursor implements ChangeCursor {
     const isCurrent =
       this.#isAtStored && view === this.#view && view.generation === this.#generation;
     if (!isCurrent || main !== this.main || sub !== this.sub) return null;
-    const { key, rewrittenBytes } = this.#stored!;
-    return { key: copyOfSpan(key), leafBytes: rewrittenBytes };
+    const { key, page, rewrittenBytes, longLeafPage } = this.#stored!;
+    return {
+      key: copyOfSpan(key),
+      page,
+      leafBytes: rewrittenBytes,
+      isShare: longLeafPage !== null,
+    };
   }
 
   #readValue(stored: RevisionCursor, unreadBytesMin: number | undefined): void {

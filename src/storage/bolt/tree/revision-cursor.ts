@@ -46,6 +46,11 @@ export class RevisionCursor implements ChangeCursor {
     return this.digest();
   }
 
+  /** The page of the current leaf. */
+  get page(): number {
+    return this.#tree.page;
+  }
+
   get longLeafPage(): number | null {
     return this.#outline()?.page ?? null;
   }
