@@ -67,6 +67,7 @@ export function memberFindings(facts: Facts): Finding[] {
     ...refusals(facts),
     ...composition(facts),
     ...members.flatMap((member) => slowDisk(member, facts)),
+    ...members.flatMap((member) => missingThreads(member, facts)),
     ...slowPeers(facts),
     ...certificates,
   ];
@@ -233,6 +234,13 @@ function slowDisk(member: ExaminedMember, facts: Facts): Finding[] {
       : SHOW_DISK_LOAD;
   const values = { name: member.name, median: slow.medianMs, p99: slow.p99Ms };
   return [warning("slow-disk", values, step)];
+}
+
+/** Repeats a member's own advice. Only the member knows its cores, and its load over time. */
+function missingThreads({ name, vitals }: ExaminedMember, { members }: Facts): Finding[] {
+  const threads = vitals?.advisedIoThreads ?? 0;
+  if (threads === 0) return [];
+  return [warning("io-threads", { name, threads }, at(members, "endpoint", "health"))];
 }
 
 /** Only the slowest link is reported, because one slow member makes many links slow. */

@@ -125,6 +125,10 @@ healthy majority, stop it meanwhile, so that its clients move on.`,
     "The disk of {name} is very slow: one operation has been running for {waited} ms",
     "Look for other users of the disk, and for errors of the device in the kernel's log.",
   ],
+  "io-threads": [
+    "The main thread of {name} is busy with connections, TLS handshakes or long lists",
+    "Check that all members are healthy. Then restart this one with --io-threads={threads}.",
+  ],
   "slow-peer": [
     "A round trip from {name} to {peer} takes {median} ms, and 1% take over {p99} ms",
     "Check the network between the two hosts, and the load of their CPUs.",

@@ -37,6 +37,7 @@ test("recent durations are those between the two scrapes", () => {
     startedAtMs: 5000,
     runningHashes: 1,
     diskWaitMs: 0,
+    advisedIoThreads: 0,
     walSync: latency([100, 1500, 1990], [200, 1000, 1980]),
     commit: latency(),
     peers: { b: latency([], [3]), c: latency() },
@@ -61,4 +62,8 @@ test("a running disk operation counts only if both scrapes find one", () => {
   const at = (seconds: number) => scrape(0, `skein_disk_oldest_operation_age_seconds ${seconds}`);
   assert.equal(vitalsOf(at(2), at(0.5)).diskWaitMs, 2000);
   assert.equal(vitalsOf(at(0), at(0.5)).diskWaitMs, 0);
+});
+
+test("one scrape shows the I/O threads that a member asks for", () => {
+  assert.equal(vitalsOf(null, scrape(0, "skein_io_threads_advised 4")).advisedIoThreads, 4);
 });

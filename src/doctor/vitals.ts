@@ -30,6 +30,8 @@ export interface Vitals {
   readonly runningHashes: number;
   /** If both scrapes found a disk operation running: the greater age, in ms. Otherwise 0. */
   readonly diskWaitMs: number;
+  /** The value of `--io-threads` that a busy Skein member asks for, or 0. */
+  readonly advisedIoThreads: number;
   readonly walSync: Latency;
   readonly commit: Latency;
   /** The round trips to the members that this one is connected to, by their ids. */
@@ -78,6 +80,7 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
       total(after, /^grpc_server_started_total\{.*"HashKV"/) -
       total(after, /^grpc_server_handled_total\{.*"HashKV"/),
     diskWaitMs: ages.includes(0) ? 0 : 1000 * Math.max(...ages),
+    advisedIoThreads: after.get("skein_io_threads_advised") ?? 0,
     walSync: latency("etcd_disk_wal_fsync_duration"),
     commit: latency("etcd_disk_backend_commit_duration"),
     peers: Object.fromEntries(peers),

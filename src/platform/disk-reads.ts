@@ -93,6 +93,8 @@ interface Fetch extends Block {
  * Invariant: no bytes come back from the thread, so a fetch can never return stale data.
  */
 export class DiskReads {
+  /** The bytes of all lists that were worth giving to a copier thread, also if there is none. */
+  longListBytes = 0;
   /** The number of blocks that were fetched in the background. */
   fetchedBlocks = 0;
   readonly #device: ReadDevice | null;

@@ -30,6 +30,7 @@ export async function openEncryption(
 }
 
 /** True if the member's files are to be encrypted. */
-function hasEncryptionKey({ encryptionKey }: MemberConfig): boolean {
+/** True if the flags name a key, so that the member encrypts its files. */
+export function hasEncryptionKey({ encryptionKey }: MemberConfig): boolean {
   return encryptionKey.file !== "" || encryptionKey.command !== "";
 }

@@ -4,7 +4,7 @@ import type { Worker } from "node:worker_threads";
 import { startWorker } from "../../platform/node/assets.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import type { IoThreads } from "../../platform/node/io/io-threads.ts";
-import { defaultIoThreads } from "../../platform/node/io/thread-count.ts";
+import { fittingIoThreads } from "../../platform/node/io/thread-count.ts";
 import { useHardwareCrcUnderLoad } from "../../platform/node/hardware-crc.ts";
 import { exitProcess, notifyReady, programName } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
@@ -30,10 +30,11 @@ import {
   nextStopSignal,
 } from "./signals.ts";
 import { explainFault, explainStartFailure, type StartFailure } from "./start-failure.ts";
+import { adviseIoThreads } from "./thread-advice.ts";
 import { ownVersion } from "./versions.ts";
 import { startFields } from "./start-line.ts";
 import { isStartedByHand } from "./started-by-hand.ts";
-import { openEncryption } from "./encryption.ts";
+import { hasEncryptionKey, openEncryption } from "./encryption.ts";
 import { helpLine, isReadByPerson } from "../common/terminal-errors.ts";
 import { redactUrls } from "../../base/secrets.ts";
 
@@ -41,7 +42,8 @@ import { redactUrls } from "../../base/secrets.ts";
 export interface ServerSettings {
   readonly config: MemberConfig;
   readonly enableV2: boolean;
-  readonly ioThreads: number | "auto";
+  /** Null if the flag is not given. The member then has no threads, and may advise them. */
+  readonly ioThreads: number | "auto" | null;
   readonly log: LogSettings;
   /** Log lines from reading the flags. */
   readonly notes: readonly Note[];
@@ -110,7 +112,7 @@ export async function runServer(
   logger.log("info", "starting an etcd server", startFields(config));
   const signal = nextStopSignal();
   const limitBytes = config.memoryLimitBytes || systemMemoryBytes();
-  const io = await startIoThreads(ioThreads, limitBytes, logger);
+  const io = await startIoThreads(ioThreads ?? 0, limitBytes, logger);
   const platform = newPlatform(logger, undefined, io, io && startCopier);
   // This comes first, because the start of a large database is such a load.
   useHardwareCrcUnderLoad(platform.clock);
@@ -141,6 +143,7 @@ export async function runServer(
     quotaCores,
   });
   monitorCpuQuota(logger);
+  if (ioThreads === null) adviseIoThreads(platform, limitBytes, !hasEncryptionKey(config));
   const end = await Promise.race([signal, member.closed]);
   if (typeof end !== "string") {
     restoreDefaultSignals();
@@ -191,7 +194,7 @@ async function startIoThreads(
 ): Promise<IoThreads | undefined> {
   // libuv takes the CPU affinity and the cgroup's quota into account.
   const cores = availableParallelism();
-  const count = setting === "auto" ? defaultIoThreads(cores, limitBytes) : setting;
+  const count = setting === "auto" ? fittingIoThreads(cores, limitBytes) : setting;
   if (count === 0) return undefined;
   logger.log("info", "starting I/O threads", { "io-threads": count, "usable-cores": cores });
   const onFailure = (error: Error): never => {

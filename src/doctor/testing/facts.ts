@@ -35,6 +35,7 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
     startedAtMs: NOW_MS - UPTIME_MS,
     runningHashes: 0,
     diskWaitMs: 0,
+    advisedIoThreads: 0,
   };
   const latencies = {
     walSync: latency([], [30]),

@@ -35,6 +35,15 @@ const SERVER_OPTIONS: net.ServerOpts = {
   keepAliveInitialDelay: PROBE_AFTER_MS,
 };
 
+/** Counts the work on the connections that one network has accepted. */
+export class SocketTraffic {
+  /** The connections that are open now. */
+  connections = 0;
+  writes = 0;
+  /** The TLS handshakes that have succeeded. */
+  handshakes = 0;
+}
+
 export interface NodeNetworkOptions {
   /** Most open connections per listener; further ones are closed at once. Default: no limit. */
   readonly maxConnections?: number;
@@ -44,10 +53,9 @@ export interface NodeNetworkOptions {
 
 /** Byte streams of the operating system: TCP with Nagle's algorithm off, and unix sockets. */
 export class NodeNetwork implements Network {
+  readonly traffic = new SocketTraffic();
   readonly #options: NodeNetworkOptions;
   readonly #resolver: NodeResolver;
-  /** Accepted sockets that are open. */
-  #open = 0;
 
   constructor(options: NodeNetworkOptions = {}) {
     this.#options = options;
@@ -62,10 +70,13 @@ export class NodeNetwork implements Network {
   ): void {
     assert(address.tls === undefined, "a TLS listener must not fall back to plaintext");
     const { maxConnections = Infinity } = this.#options;
+    const { traffic } = this;
     const admit = (stream: net.Socket): void => {
-      if (this.#open >= maxConnections) return void stream.destroy();
-      this.#open++;
-      accept(acceptedSocket(stream, () => this.#open--));
+      if (traffic.connections >= maxConnections) return void stream.destroy();
+      traffic.connections++;
+      const socket = acceptedSocket(stream, () => traffic.connections--);
+      socket.traffic = traffic;
+      accept(socket);
     };
     listenForStreams(address, maxConnections, admit, ready);
   }
@@ -150,6 +161,8 @@ export class NodeSocket implements SystemSocket {
   readonly remoteAddress: string;
   readonly copiesOnWrite = true;
   onWritten: (() => void) | null = null;
+  /** Where this connection's work is counted, if a `NodeNetwork` has accepted it. */
+  traffic: SocketTraffic | null = null;
   readonly #socket: net.Socket;
   readonly #input: SharedInput;
   #handler: SocketHandler | null = null;
@@ -204,6 +217,7 @@ export class NodeSocket implements SystemSocket {
   write(bytes: Uint8Array): boolean {
     const socket = this.#socket;
     if (!socket.writable) return true;
+    if (this.traffic !== null) this.traffic.writes += 1;
     if (this.queuedBytes() > 0) {
       this.#queue ??= new OutputQueue(socket, () => this.#reportWritten());
       this.#queue.write(bytes);

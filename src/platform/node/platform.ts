@@ -9,7 +9,7 @@ import { nodeCrypto } from "./crypto.ts";
 import { NodeDisk, type NodeDiskOptions } from "./disk.ts";
 import type { IoThreads } from "./io/io-threads.ts";
 import { openLogFile } from "./log-file.ts";
-import { NodeNetwork } from "./network.ts";
+import { NodeNetwork, type SocketTraffic } from "./network.ts";
 import { maxDescriptors, registerProcessMetrics } from "./process-metrics.ts";
 import { NodeRandom } from "./random.ts";
 import { NodeResolver } from "./resolver.ts";
@@ -35,6 +35,8 @@ const PEER_CONNECTIONS_EXTRA = 32;
 export interface NodePlatform extends Platform {
   readonly clock: NodeClock;
   readonly memoryLimitBytes: number;
+  /** The main thread's work on client connections. With I/O threads, its counts stay 0. */
+  readonly clientTraffic: SocketTraffic;
   /** Ends the disk thread. To be called after the member has closed. */
   close(): void;
 }
@@ -90,6 +92,7 @@ export function nodePlatform(
   const peersMax = Math.min(PEER_CONNECTIONS_MAX, Math.floor(descriptorsMax / 4));
   const clientsMax = clientConnectionsMax(descriptorsMax - peersMax);
   const resolver = new NodeResolver();
+  const localClients = new NodeNetwork({ maxConnections: clientsMax });
   let tls: NodeTls | undefined;
   return {
     clock,
@@ -98,8 +101,8 @@ export function nodePlatform(
       io?.network("peer", peersMax + PEER_CONNECTIONS_EXTRA) ?? new NodeNetwork({ resolver }),
     peerConnectionsMax: peersMax,
     clientConnectionsMax: clientsMax,
-    clientNetwork:
-      io?.network("client", clientsMax) ?? new NodeNetwork({ maxConnections: clientsMax }),
+    clientNetwork: io?.network("client", clientsMax) ?? localClients,
+    clientTraffic: localClients.traffic,
     memoryLimitBytes: systemMemoryBytes(),
     overwritesBuffers: overwritesBuffers(),
     reservedMemoryBytes: io?.reservedBytes ?? 0,

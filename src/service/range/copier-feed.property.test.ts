@@ -129,6 +129,8 @@ test("only long lists of values from 1 to 32 KiB use the copier", () => {
     [64, BATCH_BYTES, true, false],
   ] as const) {
     const direct = new CursorFeed(store.newCursor(), reader, keysOnly);
+    const countedBytes = store.reads.longListBytes;
     assert.equal(withCopier(store, direct, kvs, bytes) !== direct, isUsed);
+    assert.equal(store.reads.longListBytes - countedBytes, isUsed ? bytes : 0);
   }
 });

@@ -32,7 +32,9 @@ export function withCopier(
 ): EntryFeed {
   const pays =
     bytes >= Math.max(BATCH_BYTES, kvs * MEAN_BYTES.min) && bytes <= kvs * MEAN_BYTES.max;
-  return pays && !feed.keysOnly ? new CopierFeed(store, feed, kvs) : feed;
+  if (!pays || feed.keysOnly) return feed;
+  store.reads.longListBytes += bytes;
+  return new CopierFeed(store, feed, kvs);
 }
 
 /**

@@ -71,7 +71,7 @@ export class Sandbox {
     const words = server === "etcd" ? [requireOracle("etcd")] : skein;
     const command = words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(" ");
     // The tests give their servers an environment of their own.
-    const threads = `--io-threads=${process.env["ETCD_IO_THREADS"] ?? "auto"}`;
+    const threads = `--io-threads=${process.env["ETCD_IO_THREADS"] ?? "0"}`;
     const script = [
       "#!/bin/sh",
       "unset ETCD_IO_THREADS",

@@ -63,8 +63,8 @@ export const MEMBER_FLAGS = section("Member", [
   [
     "io-threads",
     "string",
-    "auto",
-    "Threads for sockets and TLS, 0 to 16; auto follows cores and memory, and is 0 below 4 cores.",
+    "0",
+    "Threads for sockets and TLS: 0 to 16, or auto to follow the cores and the memory.",
   ],
   [
     "memory-limit",

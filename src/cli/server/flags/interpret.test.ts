@@ -354,7 +354,8 @@ test("--io-threads is auto, or a number up to 16 from a flag, a variable or a fi
     });
     return outcome.kind === "run" ? outcome.ioThreads : outcome;
   };
-  assert.equal(threadsOf([]), "auto");
+  assert.equal(threadsOf([]), null);
+  assert.equal(threadsOf(["--io-threads=auto"]), "auto");
   assert.equal(threadsOf(["--io-threads=0"]), 0);
   assert.equal(threadsOf([], { ETCD_IO_THREADS: "16" }), 16);
   assert.equal(threadsOf(["--config-file=f"]), 3);

@@ -62,7 +62,8 @@ export type Interpretation =
       readonly kind: "run";
       readonly config: MemberConfig;
       readonly enableV2: boolean;
-      readonly ioThreads: number | "auto";
+      /** Null if the flag is not given. The member then has no threads, and may advise them. */
+      readonly ioThreads: number | "auto" | null;
       readonly log: LogSettings;
       readonly notes: readonly Note[];
     };
@@ -147,12 +148,11 @@ function fromSettings(
   if ("error" in outputs) return invalid(outputs.error, early);
   const rotation = logRotation(settings);
   if ("error" in rotation) return invalid(rotation.error, early);
-  const ioThreads = settings.text("io-threads");
   return {
     kind: "run",
     config: buildConfig(settings, cluster.value, advertised.value, auth.value),
     enableV2: settings.bool("enable-v2"),
-    ioThreads: ioThreads === "auto" ? ioThreads : Number(ioThreads),
+    ioThreads: ioThreadsOf(settings),
     log: {
       outputs: outputs.value,
       level: settings.text("log-level").toLowerCase().replace("warning", "warn") || "info",
@@ -162,4 +162,10 @@ function fromSettings(
     },
     notes: [...notes, ...ignoredNotes(settings), ...exposureNotes(settings)],
   };
+}
+
+function ioThreadsOf(settings: Settings): number | "auto" | null {
+  if (!settings.isSet("io-threads")) return null;
+  const text = settings.text("io-threads");
+  return text === "auto" ? text : Number(text);
 }

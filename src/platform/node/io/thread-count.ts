@@ -11,13 +11,13 @@ export const IO_THREAD_BYTES = 48 * MIB;
 const CORES_MIN = 4;
 const CORES_PER_THREAD = 2;
 /** With more, the main thread is the limit for everything but handshakes. */
-const DEFAULT_MAX = 4;
+const FITTING_MAX = 4;
 /** Keeps the threads below a tenth of the memory limit. */
 const LIMIT_BYTES_PER_THREAD = 512 * MIB;
 
-/** The number of threads for `--io-threads auto`. */
-export function defaultIoThreads(usableCores: number, memoryLimitBytes: number): number {
+/** The number of threads that `--io-threads=auto` starts, and that a busy member advises. */
+export function fittingIoThreads(usableCores: number, memoryLimitBytes: number): number {
   if (usableCores < CORES_MIN) return 0;
   const byMemory = memoryLimitBytes / LIMIT_BYTES_PER_THREAD;
-  return Math.floor(Math.min(DEFAULT_MAX, usableCores / CORES_PER_THREAD, byMemory));
+  return Math.floor(Math.min(FITTING_MAX, usableCores / CORES_PER_THREAD, byMemory));
 }

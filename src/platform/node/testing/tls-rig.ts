@@ -5,7 +5,7 @@ import type { Logger } from "../../logger.ts";
 import type { ByteSocket, Network, SocketHandler, TlsUse } from "../../network.ts";
 import type { TlsEndpoint, TlsEndpointOptions } from "../../tls.ts";
 import type { IoThreads } from "../io/io-threads.ts";
-import { NodeNetwork } from "../network.ts";
+import { NodeNetwork, type SocketTraffic } from "../network.ts";
 import { NodeTls } from "../tls/endpoint.ts";
 
 /** A test, or anything else that runs clean-up functions when it ends. */
@@ -102,6 +102,11 @@ export class TlsRig {
       });
     });
     return rig;
+  }
+
+  /** The counts of the accepted connections, unless the rig runs in I/O threads. */
+  get traffic(): SocketTraffic | null {
+    return this.#network instanceof NodeNetwork ? this.#network.traffic : null;
   }
 
   /** Connects with this endpoint's certificates. */

@@ -493,3 +493,13 @@ both("a rejected client that resets its connection does not crash the process", 
   }
   assert.ok(await echoes(connect(rig, good)));
 });
+
+test("a network counts the writes and the successful handshakes of its clients", async (t) => {
+  const rig = await TlsRig.open(t, MUTUAL);
+  assert.equal(await echoes(connect(rig, stranger)), false);
+  const client = connect(rig, good);
+  assert.ok(await echoes(client));
+  assert.ok(await echoes(client));
+  assert.equal(rig.traffic!.handshakes, 1);
+  assert.equal(rig.traffic!.writes, 2);
+});

@@ -234,7 +234,7 @@ export class Handshake {
       const subject =
         this.#context.options.reportsSubject && identity && nameText(identity.subject);
       const session = subject ? { commonName, subject } : { commonName };
-      this.#finish(new SecureSocket(stream, this.#raw.remoteAddress, session));
+      this.#finish(new SecureSocket(stream, this.#raw, session));
     });
   }
 

@@ -1,7 +1,7 @@
 import type { TLSSocket } from "node:tls";
 import { isRenegotiation } from "../../../x509/handshake/record-meter.ts";
 import type { SocketHandler, TlsSession } from "../../network.ts";
-import type { SystemSocket } from "../network.ts";
+import type { NodeSocket, SocketTraffic, SystemSocket } from "../network.ts";
 import { WRITE_HIGH_WATER_BYTES } from "../sockets/shared-input.ts";
 import { OutputQueue } from "../sockets/output-queue.ts";
 import { errorText } from "./failures.ts";
@@ -28,17 +28,20 @@ export class SecureSocket implements SystemSocket {
   onWritten: (() => void) | null = null;
   readonly #stream: TLSSocket;
   readonly #queue: OutputQueue;
+  readonly #traffic: SocketTraffic | null;
   #handler: SocketHandler | null = null;
   #error: string | null = null;
   /** Invariant: Node has copied this many bytes at the head of the stream's queue. */
   #uncountedBytes = 0;
   #owesDrain = false;
 
-  constructor(stream: TLSSocket, remoteAddress: string, tls: TlsSession) {
+  constructor(stream: TLSSocket, { remoteAddress, traffic }: NodeSocket, tls: TlsSession) {
     this.#stream = stream;
     this.#queue = new OutputQueue(stream, this.#written);
     this.remoteAddress = remoteAddress;
     this.tls = tls;
+    this.#traffic = traffic;
+    if (traffic !== null) traffic.handshakes += 1;
     stream.on("error", (error: Error) => {
       if (isRenegotiation(error)) return;
       this.#error ??= errorText(error);
@@ -67,6 +70,7 @@ export class SecureSocket implements SystemSocket {
     const stream = this.#stream;
     if (!stream.writable) return true;
     if (bytes.length === 0) return !this.#owesDrain;
+    if (this.#traffic !== null) this.#traffic.writes += 1;
     const isUncounted = stream.writableLength === 0 && bytes.length <= UNCOUNTED_BYTES_MAX;
     this.#queue.write(bytes);
     if (isUncounted) this.#uncountedBytes = stream.writableLength;
