@@ -9,8 +9,10 @@ import { machineLine, median } from "../proc.ts";
 import { aligned, originOf, writeSection } from "../report.ts";
 import { createCertificates, type StartOptions } from "../servers.ts";
 import { buildPackage } from "../package.ts";
+import { seeingEightCores } from "./eight-cores.ts";
 import {
   ABOUT,
+  EIGHT_CORES_ROW,
   type Figure,
   type FigureId,
   FIGURES,
@@ -108,6 +110,25 @@ async function runRound(
   }
 }
 
+/** Like `runRound`. In the light load, a second cluster of each server sees eight cores. */
+async function runWithEightCores(
+  servers: readonly StartOptions[],
+  members: number,
+  options: { rows: readonly Row[]; scale: number },
+): Promise<Values[]> {
+  const { rows, scale } = options;
+  const hasLight = rows.some(({ name }) => name === EIGHT_CORES_ROW.name);
+  const larger = hasLight ? servers.map(seeingEightCores) : [];
+  const rounds = [
+    runRound(servers, members, options),
+    runRound(larger, members, { rows: [EIGHT_CORES_ROW], scale }),
+  ] as const;
+  // If one round fails, the other must still stop its members.
+  await Promise.allSettled(rounds);
+  const [own, ofLarger] = await Promise.all(rounds);
+  return own.map((values, at) => ({ ...values, ...ofLarger[at] }));
+}
+
 async function measureAll(options: ReturnType<typeof parse>, baseDir: string) {
   const { against, setups, rounds } = options;
   const tls = await createCertificates(baseDir);
@@ -122,7 +143,7 @@ async function measureAll(options: ReturnType<typeof parse>, baseDir: string) {
     const inTurn = <T>(both: T[]): T[] => (round % 2 === 0 ? both : both.toReversed());
     for (const [at, { members, isTls }] of setups.entries()) {
       const servers = pair.map((server) => ({ ...server, tls: isTls ? tls : undefined }));
-      samples[at]!.push(inTurn(await runRound(inTurn(servers), members, options)));
+      samples[at]!.push(inTurn(await runWithEightCores(inTurn(servers), members, options)));
     }
     if (rounds > 1) console.log(`round ${round + 1} of ${rounds}`);
   }

@@ -5,6 +5,7 @@ import { exactCpuMs, memoryOf } from "../proc.ts";
 import { requireVerified } from "../round.ts";
 import type { Target, TlsSettings } from "../servers.ts";
 import { measure as measureStreams } from "../streams/driver.ts";
+import { EIGHT_CORES } from "./eight-cores.ts";
 
 /** One line of the table. Its targets are the highest Skein ÷ etcd for one and three members. */
 export interface Figure {
@@ -16,12 +17,20 @@ export interface Figure {
 export const FIGURES = {
   coldCpu: { label: "CPU, light load, first 30 s", unit: "ms/s", targets: [1, 1] },
   warmCpu: {
-    label: "CPU, light load, after 2 min",
+    label: "CPU, light load, after 10 min",
     unit: "ms/s",
     targets: [0.5, 0.5],
   },
   idleCpu: { label: "CPU, idle", unit: "ms/s", targets: [0.7, 0.7] },
-  rss: { label: "Memory, light load", unit: "MiB", targets: [1.5, 1.5] },
+  rss: { label: "RSS, light load, after 10 min", unit: "MiB", targets: [1.5, 1.5] },
+  anonymous: { label: "Anonymous memory, light load, after 10 min", unit: "MiB", targets: [] },
+  eightCoresCpu: { label: `CPU, light load, ${EIGHT_CORES}`, unit: "ms/s", targets: [0.5, 0.5] },
+  eightCoresRss: { label: `RSS, light load, ${EIGHT_CORES}`, unit: "MiB", targets: [1.5, 1.5] },
+  eightCoresAnonymous: {
+    label: `Anonymous memory, light load, ${EIGHT_CORES}`,
+    unit: "MiB",
+    targets: [],
+  },
   coldWatchP99: { label: "Put to watch event, p99, cold", unit: "ms", targets: [1, 1] },
   warmWatchP99: { label: "Put to watch event, p99, warm", unit: "ms", targets: [1, 1] },
   smallPut: { label: "CPU per saturating put of 256 B", unit: "µs", targets: [0.2] },
@@ -51,8 +60,12 @@ export interface Row {
   measure(subject: Subject): Promise<Values>;
 }
 
-/** The light load runs for five such periods. The first and the last are reported. */
-const PERIOD_SECONDS = 30;
+/** A member's memory can grow for many minutes, so a shorter light load would understate it. */
+const LIGHT_SECONDS = 600;
+/** The start of the light load, during which Node compiles. */
+const COLD_SECONDS = 30;
+/** The end of the light load. It is long, so that it includes the rare garbage collections. */
+const WARM_SECONDS = 120;
 const LIGHT_RATE = 100;
 /** Time for a member to finish what it postponed under load. */
 const SETTLE_SECONDS = 8;
@@ -66,10 +79,11 @@ const VALUE_BYTES = 1024;
 /** The method, for bench/RESULTS.md. */
 export const ABOUT = `Skein is the bundled server of the npm package. New clusters of Skein and
 of etcd run these loads in order. CPU is that of all threads and members.
-Memory is the RSS of a member.
+Memory is that of one member. Anonymous memory is the part of the RSS that no file backs.
 
-1. Light load for 150 s: 100 puts of 1 KiB and 100 linearizable gets a second, to the leader, over
-   1,000 keys. The first and the last 30 s are measured, and memory at the end.
+1. Light load for 10 min: 100 puts of 1 KiB and 100 linearizable gets a second, to the leader, over
+   1,000 keys. The first 30 s and the last 2 min are measured, and memory at the end.
+   Two more clusters, whose members are told that they have eight cores, run it at the same time.
 2. Idle for 15 s, after a pause of 8 s.
 3. 500 puts a second with one watcher, for 15 s, to the leader. The first 5 s are *cold*: Node has
    not yet optimized the code for watches. The last 5 s are *warm*.
@@ -88,31 +102,35 @@ async function cpuDuring({ pids }: Target, work: () => Promise<unknown>) {
   return { ms, perSecond: (1000 * ms) / (performance.now() - startMs) };
 }
 
-function rssPerMember({ pids }: Target): number {
-  return pids.reduce((sum, pid) => sum + memoryOf(pid).rssMib, 0) / pids.length;
+function memoryPerMember({ pids }: Target, kind: "rssMib" | "anonMib"): number {
+  return pids.reduce((sum, pid) => sum + memoryOf(pid)[kind], 0) / pids.length;
 }
 
 function send({ cluster, tls }: Subject, flags: LoadFlags) {
   // With a count, `seconds` only sets the limit after which the generator is killed.
-  const limits = { "timeout-ms": 60_000, seconds: 300 };
+  const limits = { "timeout-ms": 60_000, seconds: 2 * LIGHT_SECONDS };
   const puts = { addr: cluster.address, workload: "put", keys: KEYS, value: VALUE_BYTES };
   return load({ ...puts, ...limits, ...flags, ...tls?.loadFlags });
 }
 
-/** Runs the light load, and returns `coldCpu`, `warmCpu` and `rss`. */
+/** Runs the light load, and returns `coldCpu`, `warmCpu`, `rss` and `anonymous`. */
 export async function light(subject: Subject): Promise<Values> {
   const { cluster, scale } = subject;
-  const seconds = PERIOD_SECONDS * scale;
-  const period = async (count: number) =>
-    (await cpuDuring(cluster, () => sleep(1000 * seconds * count))).perSecond;
+  const period = async (seconds: number) =>
+    (await cpuDuring(cluster, () => sleep(1000 * seconds * scale))).perSecond;
   const measure = async (): Promise<Values> => {
-    const coldCpu = await period(1);
-    await period(3);
-    const warmCpu = await period(1);
-    return { coldCpu, warmCpu, rss: rssPerMember(cluster) };
+    const coldCpu = await period(COLD_SECONDS);
+    await period(LIGHT_SECONDS - COLD_SECONDS - WARM_SECONDS);
+    const warmCpu = await period(WARM_SECONDS);
+    const rss = memoryPerMember(cluster, "rssMib");
+    return { coldCpu, warmCpu, rss, anonymous: memoryPerMember(cluster, "anonMib") };
   };
   requireVerified(await send(subject, { workload: "preload", count: KEYS, conns: 1 }));
-  const shape = { conns: 1, rate: LIGHT_RATE, count: Math.ceil(LIGHT_RATE * 5 * seconds) };
+  const shape = {
+    conns: 1,
+    rate: LIGHT_RATE,
+    count: Math.ceil(LIGHT_RATE * LIGHT_SECONDS * scale),
+  };
   const [values] = await Promise.all([
     measure(),
     send(subject, shape).then(requireVerified),
@@ -158,6 +176,16 @@ async function overload(subject: Subject): Promise<Values> {
   const peakRss = Math.max(...subject.cluster.pids.map((pid) => memoryOf(pid).peakMib));
   return { refused: (100 * (count - accepted)) / count, peakRss };
 }
+
+/** The light load, for the clusters that see eight cores. */
+export const EIGHT_CORES_ROW: Row = {
+  name: "light",
+  isLight: true,
+  async measure(subject) {
+    const { warmCpu, rss, anonymous } = await light(subject);
+    return { eightCoresCpu: warmCpu!, eightCoresRss: rss!, eightCoresAnonymous: anonymous! };
+  },
+};
 
 export const ROWS: readonly Row[] = [
   { name: "light", isLight: true, measure: light },

@@ -1,31 +1,62 @@
 /** The rows of the front page's table. */
+import { EIGHT_CORES } from "../everyday/eight-cores.ts";
 import { duration } from "../outage/figures.ts";
+import type { Request } from "../outage/load.ts";
 import { median } from "../proc.ts";
 import { significant } from "../report.ts";
 
+/** A write that takes longer counts as late. An election begins within this time. */
+const LATE_MS = 2000;
+const LATE = `writes that fail or take over ${duration(LATE_MS)}`;
+
+/** What one run has measured for a row. Of several numbers, the first ranks the runs. */
+type Value = number | readonly number[];
+
 interface Figure {
   readonly label: string;
-  /** Writes a value with its unit. */
-  readonly format: (value: number) => string;
+  /** Writes the numbers of a value with their units. */
+  readonly format: (...numbers: number[]) => string;
 }
 
 const withUnit = (unit: string) => (value: number) => `${significant(value)} ${unit}`;
+const outOf = (count: number, all: number) => `${Math.round(count)} of ${Math.round(all)}`;
+const cpu = withUnit("% of a core");
+const mib = withUnit("MiB");
+const memory = (rss: number, anonymous: number) => `${mib(rss)} (${mib(anonymous)})`;
 
 /** These rows are fixed. They are published whether Skein wins or loses them. */
 const FIGURES = {
-  killedWaitMs: { label: "The leader is killed: the longest wait", format: duration },
-  frozenFailures: { label: "The leader freezes: failed writes", format: withUnit("writes") },
-  slowDiskPutMs: { label: "One disk takes 400 ms to sync: a put, mean", format: duration },
+  killedLeader: { label: `The leader is killed: ${LATE}`, format: outOf },
+  frozenLeader: { label: `The leader freezes: ${LATE}`, format: outOf },
+  hungDisk: { label: `A follower's disk hangs: ${LATE}`, format: outOf },
+  cutFollower: { label: `A follower is cut off: ${LATE}`, format: outOf },
   cloudGetMs: { label: "All disks take 10 ms to sync: a get, median", format: duration },
   putRate: { label: "Puts at full load", format: withUnit("a second") },
   getRate: { label: "Gets at full load", format: withUnit("a second") },
   updateCpuUs: { label: "CPU per update of 20 KB, single member", format: withUnit("µs") },
-  lightCpuPercent: { label: "CPU at light load, per member", format: withUnit("% of a core") },
-  lightMemoryMib: { label: "Memory at light load, per member", format: withUnit("MiB") },
+  lightCpuPercent: { label: "Light load, after 10 min: CPU per member", format: cpu },
+  lightMemoryMib: { label: "Light load, after 10 min: RSS (anonymous) per member", format: memory },
+  lightEightCores: {
+    label: `Light load ${EIGHT_CORES}: CPU; RSS (anonymous)`,
+    format: (percent, rss, anonymous) => `${cpu(percent)}; ${memory(rss, anonymous)}`,
+  },
 } as const satisfies Record<string, Figure>;
 
 /** Some figures of one run on one server. */
-export type Sample = Partial<Record<keyof typeof FIGURES, number>>;
+export type Sample = Partial<Record<keyof typeof FIGURES, Value>>;
+
+/** Counts the puts among `requests` that have failed or were late, and all puts. */
+export function lateWrites(requests: readonly Request[]): [late: number, all: number] {
+  const puts = requests.filter(({ key }) => key !== undefined);
+  const late = puts.filter(({ error, waitMs }) => error !== undefined || waitMs > LATE_MS);
+  return [late.length, puts.length];
+}
+
+/** The sentences below the table that say how many runs its figures come from. */
+export function captionOf(rounds: number): string {
+  if (rounds === 1) return "One run.";
+  return `Medians of ${rounds} runs, in which the servers took turns. The light load ran once.`;
+}
 
 /**
  * A line for each figure that has samples: its label, the medians of Skein and of etcd, and then
@@ -33,17 +64,28 @@ export type Sample = Partial<Record<keyof typeof FIGURES, number>>;
  */
 export function linesOf(skein: readonly Sample[], etcd: readonly Sample[]): string[][] {
   return (Object.keys(FIGURES) as (keyof Sample)[]).flatMap((id) => {
-    const { label, format } = FIGURES[id];
-    const runs = [skein, etcd].map((samples) => samples.flatMap((sample) => sample[id] ?? []));
-    if (runs.some((values) => values.length === 0)) return [];
-    const medians = runs.map((values) => format(median(values)));
-    return [[label, ...medians, ...runs.map((values) => rangeOf(values, format))]];
+    const { label, format }: Figure = FIGURES[id];
+    const servers = [skein, etcd].map((samples) => runsOf(samples, id));
+    if (servers.some((runs) => runs.length === 0)) return [];
+    const medians = servers.map((runs) => format(...mediansOf(runs)));
+    return [[label, ...medians, ...servers.map((runs) => rangeOf(runs, format))]];
   });
 }
 
-function rangeOf(values: readonly number[], format: Figure["format"]): string {
-  const least = format(Math.min(...values));
-  const most = format(Math.max(...values));
+/** The numbers of each run that has the figure `id`, from the least run to the greatest. */
+function runsOf(samples: readonly Sample[], id: keyof Sample): number[][] {
+  const values = samples.map((sample) => sample[id]).filter((value) => value !== undefined);
+  return values.map((value) => [value].flat()).sort((a, b) => a[0]! - b[0]!);
+}
+
+function mediansOf(runs: readonly number[][]): number[] {
+  return runs[0]!.map((_, at) => median(runs.map((numbers) => numbers[at]!)));
+}
+
+function rangeOf(runs: readonly number[][], format: Figure["format"]): string {
+  if (runs.length === 1) return "one run";
+  const least = format(...runs[0]!);
+  const most = format(...runs.at(-1)!);
   if (least === most) return most;
   const unit = most.slice(most.indexOf(" "));
   return `${least.replace(unit, "")} to ${most}`;

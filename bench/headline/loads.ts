@@ -1,18 +1,19 @@
 /** The loads behind the front page's table. Each runs on fresh members. */
 import assert from "node:assert/strict";
 import { startCluster } from "../cluster/members.ts";
+import { seeingEightCores } from "../everyday/eight-cores.ts";
 import { light } from "../everyday/rows.ts";
 import { load } from "../loader.ts";
 import { withCluster } from "../outage/cluster.ts";
 import { type Fault, FAULTS } from "../outage/faults.ts";
-import { describeWrong, duringFault, failedOf, longestMs, meanMs } from "../outage/figures.ts";
+import { describeWrong, duringFault } from "../outage/figures.ts";
 import type { Request } from "../outage/load.ts";
 import { observeFault } from "../outage/observe.ts";
 import { median } from "../proc.ts";
 import { requireVerified } from "../round.ts";
 import type { StartOptions, Target } from "../servers.ts";
 import { measureUpdateCpuMs } from "../sizes/run.ts";
-import type { Sample } from "./figures.ts";
+import { lateWrites, type Sample } from "./figures.ts";
 
 const MEMBERS = 3;
 /** 600 MB. A smaller run would mostly measure V8's compiler. */
@@ -29,19 +30,19 @@ export interface Tools {
   readonly driver: string;
 }
 
-/** One load, which gives one or two rows of the table. */
+/** One load, which gives up to three rows of the table. */
 export interface Load {
   /** The name for `--loads`. */
   readonly name: string;
-  /** A light load runs on both servers at once, so that both meet the same disturbances. */
+  /** A light load runs only once, and on both servers together, because it takes long. */
   readonly isLight?: true;
-  measure(server: StartOptions, tools: Tools): Promise<Sample>;
+  /** `scale` shortens a light load: 1 is the recorded length. */
+  measure(server: StartOptions, tools: Tools, scale: number): Promise<Sample>;
 }
 
 const CLOUD_DISKS: Fault = {
   name: "cloud-disks",
   title: "All syncs take 10 ms",
-  clients: "all",
   slowsDisk: true,
   inject: ({ members }) => members.forEach((member) => member.delaySyncs(10)),
 };
@@ -62,15 +63,13 @@ function underFault(name: string, figureOf: (requests: readonly Request[]) => Sa
   };
 }
 
-function onCluster(measure: (cluster: Target) => Promise<Sample>): Load["measure"] {
-  return async (server) => {
-    const cluster = await startCluster(server, MEMBERS);
-    try {
-      return await measure(cluster);
-    } finally {
-      await cluster.stop();
-    }
-  };
+async function onCluster<T>(server: StartOptions, measure: (cluster: Target) => Promise<T>) {
+  const cluster = await startCluster(server, MEMBERS);
+  try {
+    return await measure(cluster);
+  } finally {
+    await cluster.stop();
+  }
 }
 
 /** @throws Error if a request fails, so no rate comes from an overloaded server. */
@@ -82,15 +81,35 @@ async function saturate({ address: addr }: Target): Promise<Sample> {
   return { putRate: puts.throughput, getRate: gets.throughput };
 }
 
+/** Runs the light load on two clusters at once, of which one sees eight cores. */
+async function measureLight(server: StartOptions, scale: number): Promise<Sample> {
+  const perMember = async (cluster: Target) => {
+    const { warmCpu, rss, anonymous } = await light({ cluster, tls: undefined, scale });
+    return { cpuPercent: (100 * warmCpu!) / 1000 / MEMBERS, memoryMib: [rss!, anonymous!] };
+  };
+  // The first start of an installed package fills its compile cache.
+  await (await startCluster(server, 1)).stop();
+  const [own, larger] = await Promise.all([
+    onCluster(server, perMember),
+    onCluster(seeingEightCores(server), perMember),
+  ]);
+  return {
+    lightCpuPercent: own.cpuPercent,
+    lightMemoryMib: own.memoryMib,
+    lightEightCores: [larger.cpuPercent, ...larger.memoryMib],
+  };
+}
+
 /** All loads, in the order of the table. */
 export const LOADS: readonly Load[] = [
-  underFault("kill", (requests) => ({ killedWaitMs: longestMs(requests, "waitMs") })),
-  underFault("freeze", (requests) => ({ frozenFailures: failedOf(requests).filter(isPut).length })),
-  underFault("follower-disk", (requests) => ({ slowDiskPutMs: meanMs(requests.filter(isPut)) })),
+  underFault("kill", (requests) => ({ killedLeader: lateWrites(requests) })),
+  underFault("freeze", (requests) => ({ frozenLeader: lateWrites(requests) })),
+  underFault("follower-hang", (requests) => ({ hungDisk: lateWrites(requests) })),
+  underFault("follower-cut", (requests) => ({ cutFollower: lateWrites(requests) })),
   underFault("cloud-disks", (requests) => ({
     cloudGetMs: median(requests.filter((each) => !isPut(each)).map(({ waitMs }) => waitMs)),
   })),
-  { name: "saturated", measure: onCluster(saturate) },
+  { name: "saturated", measure: (server) => onCluster(server, saturate) },
   {
     name: "large-values",
     async measure(server, { driver }) {
@@ -98,14 +117,7 @@ export const LOADS: readonly Load[] = [
       return { updateCpuUs: (1000 * (await measureUpdateCpuMs(run))) / run.objects };
     },
   },
-  {
-    name: "light",
-    isLight: true,
-    measure: onCluster(async (cluster) => {
-      const { warmCpu, rss } = await light({ cluster, tls: undefined, scale: 1 });
-      return { lightCpuPercent: (100 * warmCpu!) / 1000 / MEMBERS, lightMemoryMib: rss! };
-    }),
-  },
+  { name: "light", isLight: true, measure: (server, _tools, scale) => measureLight(server, scale) },
 ];
 
 /** The method, for bench/RESULTS.md. */
@@ -113,14 +125,14 @@ export const ABOUT = `Skein is the bundled server of the npm package. Each run h
 with default time-outs and without TLS. There are three, unless the row says otherwise. They share
 the machine and its disk with the load generator. All gets are linearizable.
 
-- **Faults and slow disks** last 12 s, after a warm-up. Each client is etcd's Go client, and sends
-  40 puts and 40 gets a second, whether or not earlier ones have ended. When the leader fails, each
-  follower has one client; a request that is sent to the failed member itself fails on both
-  servers. With one slow disk, which is a follower's, one client uses all members. With three slow
-  disks, each member has one client.
+- **Faults and slow disks** last 12 s, after a warm-up. The client is etcd's Go client with the
+  endpoints of all members. It sends 40 puts of 4 KB and 40 gets a second, whether or not earlier
+  ones have ended. The requests that it sends to the failed member count too.
 - **Full load** is 144 requests at a time to all members, over 100,000 keys with values of 256 B.
   It is measured for 8 s, after 5 s of warm-up. No request failed.
 - **Updates** are Kubernetes' transaction on each object of 600 MB, 32 at a time, with three
   watchers that also get the previous value.
-- **Light load** is 100 puts of 1 KiB and 100 gets a second, measured after two minutes. Both
-  clusters run at once. Memory is the RSS, which for etcd includes its mapped database file.`;
+- **Light load** is 100 puts of 1 KiB and 100 gets a second, for ten minutes. CPU is measured in
+  the last two, and memory at the end. Anonymous memory is the part of the RSS that no file backs;
+  the rest is the program, and etcd's mapped database. Each server has a second cluster, whose
+  members are told that they have eight cores. All four clusters run at once.`;

@@ -40,8 +40,6 @@ export interface Fault {
   /** The name for `--faults`. */
   readonly name: string;
   readonly title: string;
-  /** The clients of the headline benchmark. The outage benchmark has one of all members. */
-  readonly clients: keyof typeof PLACEMENTS;
   readonly slowsDisk?: boolean;
   /** Causes the fault. A fault that needs repeated action returns after about `FAULT_MS`. */
   inject(roles: Roles): Promise<void> | void;
@@ -69,21 +67,18 @@ export const LEADER_LOSSES: readonly Fault[] = [
   {
     name: "kill",
     title: "The leader is killed",
-    clients: "healthy",
     inject: ({ leader }) => leader.signal("SIGKILL"),
     heal: ({ leader }) => leader.restart(),
   },
   {
     name: "freeze",
     title: "The leader freezes",
-    clients: "healthy",
     inject: ({ leader }) => leader.signal("SIGSTOP"),
     heal: ({ leader }) => leader.signal("SIGCONT"),
   },
   {
     name: "cut",
     title: "The leader is cut off",
-    clients: "healthy",
     inject: ({ leader }) => cutOff(leader.host),
     heal: ({ leader }) => reconnect(leader.host),
   },
@@ -94,7 +89,6 @@ export const DOUBTFUL_OUTAGES: readonly Fault[] = [
   {
     name: "quorum",
     title: "Syncs take 20 ms, a follower is down, and the leader is killed for 8 s",
-    clients: "balanced",
     slowsDisk: true,
     async inject({ members, leader, followers }) {
       for (const member of members) member.delaySyncs(20);
@@ -111,7 +105,6 @@ export const DOUBTFUL_OUTAGES: readonly Fault[] = [
   {
     name: "deaf",
     title: "A follower hears nothing for 2.5 s, and is then cut off",
-    clients: "balanced",
     async inject({ followers }) {
       const { host } = followers[0]!;
       setDeaf(host, true);
@@ -130,14 +123,12 @@ export const FAULTS: readonly Fault[] = [
   {
     name: "reset",
     title: `The leader's peer connections are reset ${REPEATS} times`,
-    clients: "all",
     inject: ({ members }) =>
       spread(REPEATS, async () => resetPeerConnections((await leaderOf(members)).host)),
   },
   {
     name: "stutter",
     title: `The leader runs for ${RUN_MS} ms of every ${PERIOD_MS}`,
-    clients: "healthy",
     inject: ({ leader }) =>
       spread(FAULT_MS / PERIOD_MS, async () => {
         leader.signal("SIGSTOP");
@@ -148,7 +139,6 @@ export const FAULTS: readonly Fault[] = [
   {
     name: "transfer",
     title: `The leader hands over ${REPEATS} times`,
-    clients: "all",
     inject: ({ members }) =>
       spread(REPEATS, async () => {
         const leader = await leaderOf(members);
@@ -158,13 +148,11 @@ export const FAULTS: readonly Fault[] = [
   {
     name: "restart",
     title: "Each member is restarted in turn",
-    clients: "balanced",
     inject: ({ members }) => spread(members.length, (at) => members[at]!.restart()),
   },
   {
     name: "leader-disk",
     title: `The leader's syncs take ${SLOW_SYNC_MS} ms`,
-    clients: "healthy",
     slowsDisk: true,
     inject: ({ leader }) => leader.delaySyncs(SLOW_SYNC_MS),
     heal: ({ leader }) => leader.delaySyncs(0),
@@ -172,7 +160,6 @@ export const FAULTS: readonly Fault[] = [
   {
     name: "follower-disk",
     title: `A follower's syncs take ${SLOW_SYNC_MS} ms`,
-    clients: "balanced",
     slowsDisk: true,
     inject: ({ followers }) => followers[0]!.delaySyncs(SLOW_SYNC_MS),
     heal: ({ followers }) => followers[0]!.delaySyncs(0),
@@ -180,28 +167,24 @@ export const FAULTS: readonly Fault[] = [
   {
     name: "leader-hang",
     title: "The leader's disk hangs",
-    clients: "balanced",
     slowsDisk: true,
     inject: ({ leader }) => hangDisk(leader),
   },
   {
     name: "follower-hang",
     title: "A follower's disk hangs",
-    clients: "balanced",
     slowsDisk: true,
     inject: ({ followers }) => hangDisk(followers[0]!),
   },
   {
     name: "follower-cut",
     title: "A follower is cut off",
-    clients: "balanced",
     inject: ({ followers }) => cutOff(followers[0]!.host),
     heal: ({ followers }) => reconnect(followers[0]!.host),
   },
   {
     name: "link",
     title: "The link between the leader and a follower breaks",
-    clients: "balanced",
     inject: ({ leader, followers }) => setLinkBroken([leader.host, followers[0]!.host], true),
     heal: ({ leader, followers }) => setLinkBroken([leader.host, followers[0]!.host], false),
   },

@@ -10,7 +10,6 @@ import { type ClusterOptions, withCluster } from "./cluster.ts";
 import { repeatFailovers, starve, STARVED_CORE } from "./endurance.ts";
 import type { Fault } from "./faults.ts";
 import { describeErrors, describeWrong, HEADINGS, type Outcome, tableRow } from "./figures.ts";
-import { OBJECT_BYTES } from "./load.ts";
 import { createNetwork } from "./network.ts";
 import { observeFault } from "./observe.ts";
 import { parseOutageOptions } from "./options.ts";
@@ -29,14 +28,7 @@ function clusterOf(name: ServerName): ClusterOptions {
 
 async function measure(fault: Fault, name: ServerName): Promise<Outcome> {
   const cluster = { ...clusterOf(name), slowSync: fault.slowsDisk === true ? slowSync : undefined };
-  const seen = await withCluster(cluster, (members) =>
-    observeFault(
-      generator,
-      members,
-      { ...fault, clients: "balanced" },
-      { valueBytes: OBJECT_BYTES },
-    ),
-  );
+  const seen = await withCluster(cluster, (members) => observeFault(generator, members, fault));
   return { ...seen, server: titleOf(name) };
 }
 

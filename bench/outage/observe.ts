@@ -5,7 +5,7 @@ import { load } from "../loader.ts";
 import type { HostedMember } from "./cluster.ts";
 import { type Fault, FAULT_MS, PLACEMENTS, rolesOf } from "./faults.ts";
 import { type Outcome, wrongWrites } from "./figures.ts";
-import { underLoad } from "./load.ts";
+import { OBJECT_BYTES, underLoad } from "./load.ts";
 import { peerBytes } from "./network.ts";
 
 /** A burst of requests that makes V8 compile their code. The light load would need a minute. */
@@ -19,12 +19,11 @@ export async function warmUp(members: readonly HostedMember[]): Promise<void> {
   for (const workload of ["put", "range"]) await load({ addr, workload, ...BURST });
 }
 
-/** Causes `fault` under the load of `generator`, heals it, and checks each member's keys. */
+/** Causes `fault` under one client of all members, heals it, and checks each member's keys. */
 export async function observeFault(
   generator: string,
   members: readonly HostedMember[],
   fault: Fault,
-  shape?: { readonly valueBytes: number },
 ): Promise<Omit<Outcome, "server">> {
   await warmUp(members);
   const roles = await rolesOf(members);
@@ -42,12 +41,14 @@ export async function observeFault(
     // The load ends now, and the open requests go on while the fault heals.
     healing = fault.heal?.(roles);
   };
-  const seen = await underLoad(generator, PLACEMENTS[fault.clients](roles), work, shape);
+  const seen = await underLoad(generator, PLACEMENTS.balanced(roles), work, {
+    valueBytes: OBJECT_BYTES,
+  });
   await Promise.resolve(healing);
   const stores = await Promise.all(members.map((member) => member.keys()));
   return {
     fault: fault.title,
-    clients: fault.clients,
+    clients: "balanced",
     requests: seen.requests.map((request) => ({ ...request, dueMs: request.dueMs - beganMs })),
     lostSessions: seen.lostSessions,
     peerBytes: sentBytes,
