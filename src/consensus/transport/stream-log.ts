@@ -1,5 +1,5 @@
 // etcd's log lines about the streams between members. Start scripts wait for them, so their texts
-// are an interface (docs/reference/diagnostics.md). Some scripts delete the member's data after a
+// are an interface (docs/internals/programs.md). Some scripts delete the member's data after a
 // line about a mismatch. Invariant: such a line is written only where etcd would write it.
 
 import type { Logger } from "../../platform/logger.ts";

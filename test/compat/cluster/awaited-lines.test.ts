@@ -100,8 +100,8 @@ for (const maker of ["etcd", "skein"] as const) {
   });
 }
 
-test("the reference lists exactly these lines", () => {
-  const page = readFileSync(path.join(ROOT, "docs/reference/diagnostics.md"), "utf8");
-  const section = page.split("### ").find((each) => each.startsWith("Lines that programs wait"))!;
+test("the documentation lists exactly these lines", () => {
+  const page = readFileSync(path.join(ROOT, "docs/internals/programs.md"), "utf8");
+  const section = page.split("## ").find((each) => each.startsWith("Lines that programs wait"))!;
   assert.deepEqual(section.match(/(?<=^\| `)[^`]+/gmu), AWAITED);
 });
