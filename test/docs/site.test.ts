@@ -13,6 +13,8 @@ import {
 } from "../../site/navigation.ts";
 
 const DECISIONS = "docs/decisions/README.md";
+/** Readers find less in longer docs, so a new passage must replace an old one. */
+const USER_WORDS_MAX = 90_000;
 const linksOf = (entry: Entry): string[] => entry.items?.flatMap(linksOf) ?? [entry.link!];
 
 test("the site's navigation has every page once", () => {
@@ -42,4 +44,14 @@ test("the index of decisions has every record once, in order within its topic", 
 test("no two English pages have the same name", () => {
   const names = globSync("docs/!(zh)/*.md", { cwd: ROOT }).map((page) => path.basename(page));
   assert.deepEqual(names, [...new Set(names)]);
+});
+
+test("the user docs stay within their word budget", () => {
+  const pages = globSync("docs/{tutorial,guides,reference,concepts}/*.md", { cwd: ROOT });
+  const texts = pages.map((page) => readFileSync(path.join(ROOT, page), "utf8"));
+  const words = texts.join("\n").match(/\S+/g)!.length;
+  assert.ok(
+    words <= USER_WORDS_MAX,
+    `${words - USER_WORDS_MAX} words too many: leave a passage out, or move it to docs/internals`,
+  );
 });
