@@ -96,6 +96,8 @@ function heapOptions() {
     "--no-memory-reducer",
     // Grow the heap slowly, and skip the mid-tier compiler, which takes 18 MiB under load.
     ...(isTight ? ["--optimize-for-size", "--no-maglev"] : []),
+    // Otherwise V8 lets the heap grow to four times its live size, which sets the peak of a flood.
+    ...(isTight ? [] : ["--heap-growing-percent=50"]),
   ];
 }
 

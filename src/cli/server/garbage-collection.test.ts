@@ -125,6 +125,14 @@ test("the heap shrinks after a burst, but at most once a minute", () => {
   assert.ok(process.run(20, LIGHT).includes("shrinking"));
 });
 
+test("the heap shrinks once after the start, and not again for as little", () => {
+  const process = new Process();
+  process.unused = 14;
+  assert.deepEqual(process.run(10, IDLE), ["shrinking"]);
+  process.unused = 14;
+  assert.deepEqual(process.run(600, IDLE), []);
+});
+
 const LONG_PAUSES = [
   { name: "150 millicores", options: { quotaCores: () => 0.15 } },
   { name: "a short election timeout", options: { electionTimeoutMs: 100 } },
@@ -215,7 +223,7 @@ test("the young generation may grow only under a load that uses the CPU", () => 
   const process = new Process();
   for (const load of [LIGHT, SATURATED, STARVED, { ...LIGHT, busy: 0.3, cores: 0.3 }]) {
     process.run(1, load);
-    assert.equal(process.mayYoungGrow, load === SATURATED);
+    assert.equal(process.mayYoungGrow, load.cores > LIGHT.cores);
   }
 });
 

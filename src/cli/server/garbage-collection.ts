@@ -19,7 +19,9 @@ const NEAR_LIMIT_CHECK_MS = 20;
 /** Memory grows only with work, so the checks for load wait for this much of it, in ms. */
 const LOAD_BUSY_MS = 20;
 
-/** The process is calm below this event-loop utilization: it has time to spare for collections. */
+/** A main thread that uses this part of a core is loaded: CPU time then matters more than memory. */
+const LOADED_CORES = 1 / 5;
+/** A process that is not loaded is calm below this event-loop utilization, and starved above it. */
 const CALM_UTILIZATION = 1 / 2;
 /** A calm process collects after this much growth. Light load takes some 20 s for it. */
 const CALM_GARBAGE_BYTES = 8 * MIB;
@@ -29,19 +31,19 @@ const CALM_GARBAGE_FRACTION = 1 / 4;
 const CALM_MS = 5000;
 /** A process that waits for a CPU is never calm. It collects at most this often, in ms. */
 const STARVED_INTERVAL_MS = 30_000;
-/** A main thread that is not calm but uses less of a core than this is starved, and not loaded. */
-const LOADED_CORES = 1 / 5;
 /** A burst is over after this calm time, in ms. The pools have released their buffers by then. */
 const BURST_OVER_MS = 10_000;
 /** Only this much memory is worth a collection that blocks the process. */
 const GARBAGE_BYTES_MIN = 24 * MIB;
+/** The unused capacity of the heap that is worth shrinking. The start leaves somewhat more. */
+const SHRINK_BYTES_MIN = 12 * MIB;
 /** The shortest time between two shrinking collections, in ms, since clients notice their pause. */
 const SHRINK_INTERVAL_MS = 60_000;
 
 /** The CPU time of a full collection for each MiB of live heap, in ms, as measured on a member. */
 const FULL_MS_PER_MIB = 1;
 /** The CPU time of a shrinking collection for each MiB of live heap, in ms. */
-const SHRINK_MS_PER_MIB = 4;
+const SHRINK_MS_PER_MIB = 5;
 /** An expected pause may take this part of the election timeout. The rest is for a slower CPU. */
 const PAUSE_FRACTION = 1 / 3;
 /** The longest expected pause, in ms, so that a long election timeout does not delay clients. */
@@ -84,7 +86,6 @@ export class CollectionPolicy {
   readonly #heap: Heap;
   readonly #options: CollectionOptions;
   readonly #pauseMsMax: number;
-  #previous: MemorySample;
   /** The sample that began the current second. */
   #secondStart: MemorySample;
   /** The time since which every second has been calm. */
@@ -113,7 +114,6 @@ export class CollectionPolicy {
     const { electionTimeoutMs = Infinity } = options;
     this.#pauseMsMax = Math.min(PAUSE_MS_MAX, electionTimeoutMs * PAUSE_FRACTION);
     this.#quotaCores = options.quotaCores();
-    this.#previous = first;
     this.#secondStart = first;
     this.#calmStartMs = first.nowMs;
     this.#collected = first;
@@ -129,11 +129,13 @@ export class CollectionPolicy {
     this.#track(sample);
     this.#checkFlood(sample);
     this.#checkLimit(sample);
-    this.#checkYoungGeneration(sample);
-    this.#previous = sample;
+    this.#checkBuffers(sample);
     if (sample.nowMs - this.#secondStart.nowMs < CALM_CHECK_MS) return;
     const activity = activityBetween(this.#secondStart, sample);
     this.#secondStart = sample;
+    // V8 doubles the young generation whenever as many bytes as it holds have survived, however
+    // long that took. So light load, too, would end up with 32 MiB.
+    this.#heap.allowYoungGrowth(activity === "loaded");
     this.#checkMalloc(sample, activity);
     if (activity === "calm") this.#checkCalm(sample);
     else this.#calmStartMs = sample.nowMs;
@@ -178,12 +180,11 @@ export class CollectionPolicy {
     if (spareBytes <= 0 || this.#mayBlock(sample)) this.#collect("full", sample);
   }
 
-  #checkYoungGeneration(sample: MemorySample): void {
-    // V8 doubles the young generation whenever as many bytes as it holds have survived, however
-    // long that took. So light load, too, would end up with 32 MiB.
-    this.#heap.allowYoungGrowth(activityBetween(this.#previous, sample) === "loaded");
-    // Large values make few objects, so the young generation would not be full before their
-    // buffers start a full collection.
+  /**
+   * Frees short-lived buffers, such as log entries. Large values make few objects, so the young
+   * generation would not be full before their buffers start a full collection.
+   */
+  #checkBuffers(sample: MemorySample): void {
     if (sample.bufferBytes < this.#lowest.buffers + YOUNG_BUFFER_BYTES) return;
     this.#heap.collect("minor");
     this.#lowest.buffers = sample.bufferBytes;
@@ -229,10 +230,11 @@ export class CollectionPolicy {
     return usedBytes(sample) >= this.#lowest.used + growthBytes;
   }
 
-  /** True if the heap has much unused capacity, which a shrinking collection has not yet seen. */
+  /** True if the heap has much unused capacity, and has grown since it last shrank. */
   #isWorthShrinking({ nowMs, heapBytes, heapCapacityBytes }: MemorySample): boolean {
     if (nowMs - this.#shrunkMs < SHRINK_INTERVAL_MS) return false;
-    return heapCapacityBytes >= Math.max(heapBytes, this.#lowest.heapCapacity) + GARBAGE_BYTES_MIN;
+    const hasGrown = heapCapacityBytes >= this.#lowest.heapCapacity + GARBAGE_BYTES_MIN;
+    return hasGrown && heapCapacityBytes - heapBytes >= SHRINK_BYTES_MIN;
   }
 
   /** True if the pause of a shrinking collection is expected to be harmless. */
@@ -275,8 +277,8 @@ function usedBytes({ heapBytes, bufferBytes }: MemorySample): number {
 
 function activityBetween(from: MemorySample, to: MemorySample): Activity {
   const elapsedMs = to.nowMs - from.nowMs;
-  if (to.busyMs - from.busyMs < elapsedMs * CALM_UTILIZATION) return "calm";
-  return to.cpuMs - from.cpuMs < elapsedMs * LOADED_CORES ? "starved" : "loaded";
+  if (to.cpuMs - from.cpuMs >= elapsedMs * LOADED_CORES) return "loaded";
+  return to.busyMs - from.busyMs < elapsedMs * CALM_UTILIZATION ? "calm" : "starved";
 }
 
 /**
