@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { LogFields } from "../../platform/logger.ts";
 import { CHECK_INTERVAL_MS, ThreadAdvice } from "./thread-advice.ts";
 
-/** One kind of request. Its CPU time is from "CPU time by thread" in bench/RESULTS.md. */
+/** One kind of request. Most CPU times are from "CPU time by thread" in bench/RESULTS.md. */
 interface Load {
   readonly cpuUs: number;
   readonly connections: number;
@@ -17,6 +17,7 @@ const LOADS: readonly (readonly [name: string, load: Load, cause?: string])[] = 
   ["keep-alives", KEEP_ALIVES, "many connections"],
   ["events", { cpuUs: 28, connections: 1000, writes: 1 }, "many connections"],
   ["new clients", { cpuUs: 2240, connections: 200, writes: 3, handshakes: 1 }, "TLS handshakes"],
+  ["on a Xeon", { cpuUs: 8800, connections: 50, writes: 1, handshakes: 1 }, "TLS handshakes"],
   ["lists", { cpuUs: 13, connections: 1, writes: 0.1, listBytes: 4096 }, "long lists"],
   ["gets of a few clients", { cpuUs: 20, connections: 8, writes: 1 }],
   ["updates beside idle connections", { cpuUs: 98, connections: 1000, writes: 0.5 }],
