@@ -1,3 +1,4 @@
+import { LogThrottle } from "../platform/log-throttle.ts";
 import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { Site } from "../proto/gen/federationpb.ts";
@@ -84,7 +85,7 @@ export class Problem {
   readonly #context: Pick<Context, "platform" | "now">;
   readonly #message: string;
   #beganMs = 0;
-  #loggedMs = Number.NEGATIVE_INFINITY;
+  readonly #logThrottle = new LogThrottle(LOG_INTERVAL_MS);
 
   constructor(context: Pick<Context, "platform" | "now">, message: string) {
     this.#context = context;
@@ -97,8 +98,7 @@ export class Problem {
     if (this.text === "") this.#beganMs = nowMs;
     this.text = text;
     if (text === "" || nowMs - this.#beganMs < LOG_AFTER_MS) return;
-    if (nowMs - this.#loggedMs < LOG_INTERVAL_MS) return;
-    this.#loggedMs = nowMs;
+    if (!this.#logThrottle.isDue(nowMs)) return;
     this.#context.platform.logger.log("warn", this.#message, { error: text });
   }
 }

@@ -4,6 +4,7 @@
 
 import { utcText } from "../base/text.ts";
 import { durationText } from "../base/units.ts";
+import { LogThrottle, type OmittedLines } from "../platform/log-throttle.ts";
 import type { Platform } from "../platform/platform.ts";
 import type { Call, Interceptor } from "./call.ts";
 import { METHODS } from "./methods.ts";
@@ -47,8 +48,7 @@ export class SlowCalls implements Interceptor {
   readonly #keys = new Uint8Array(KEYS_MAX * KEY_BYTES_MAX);
   readonly #keyLengths = new Uint16Array(KEYS_MAX);
   readonly #keyCallIds = new Float64Array(KEYS_MAX);
-  #linesLeft = 0;
-  #refillMs = 0;
+  readonly #logThrottle = new LogThrottle(1000, LINES_PER_SECOND_MAX);
 
   constructor(
     platform: Pick<Platform, "clock" | "logger">,
@@ -76,11 +76,8 @@ export class SlowCalls implements Interceptor {
     const tookMs = nowMs - call.receivedMs;
     call.receivedMs = -1;
     if (tookMs <= this.#thresholdMs) return;
-    if (nowMs >= this.#refillMs) {
-      this.#linesLeft = LINES_PER_SECOND_MAX;
-      this.#refillMs = nowMs + 1000;
-    }
-    if (this.#linesLeft-- > 0) this.#log(call, tookMs, message);
+    const omitted = this.#logThrottle.admit(nowMs, "slow call", call.id);
+    if (omitted !== null) this.#log(call, tookMs, message, omitted);
   }
 
   /** Copies the key, or that of a Txn's first compare, if fields come in the usual order. */
@@ -121,7 +118,7 @@ export class SlowCalls implements Interceptor {
     return { key, content: `key:${quoted}${length > key.length ? "..." : ""}` };
   }
 
-  #log(call: Call, tookMs: number, error: string): void {
+  #log(call: Call, tookMs: number, error: string, omitted: OmittedLines): void {
     const { clock, logger } = this.#platform;
     const { key, content } = this.#keyOf(call);
     const startMs = clock.wallMs() - tookMs;
@@ -138,6 +135,7 @@ export class SlowCalls implements Interceptor {
       "response size": call.responseBytes,
       "request content": content,
       error: error || undefined,
+      ...omitted,
     });
   }
 }

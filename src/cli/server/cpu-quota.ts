@@ -4,6 +4,7 @@
 
 import { readFileSync } from "node:fs";
 import path from "node:path";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Logger } from "../../platform/logger.ts";
 
 /**
@@ -71,7 +72,7 @@ export class CpuQuotaMonitor {
   /** The previous reading of each cgroup, by its folder. A quota can be set at any time. */
   readonly #quotas: Map<string, Quota | null>;
   #checkedMs = 0;
-  #warnedMs = -Infinity;
+  readonly #logThrottle = new LogThrottle(WARNING_INTERVAL_MS);
 
   constructor(logger: Pick<Logger, "log">, read: ReadText) {
     this.#logger = logger;
@@ -93,8 +94,7 @@ export class CpuQuotaMonitor {
       // The kernel's own count of periods leaves out the idle ones.
       const periods = (elapsedMs * 1000) / quota.periodUs;
       const share = (quota.throttledPeriods - before.throttledPeriods) / periods;
-      if (share < THROTTLED_SHARE_MIN || nowMs - this.#warnedMs < WARNING_INTERVAL_MS) continue;
-      this.#warnedMs = nowMs;
+      if (share < THROTTLED_SHARE_MIN || !this.#logThrottle.isDue(nowMs)) continue;
       this.#logger.log("warn", "the CPU quota throttles this member, which delays its requests", {
         "quota-millicores": Math.round((1000 * quota.quotaUs) / quota.periodUs),
         "throttled-periods-percent": Math.min(100, Math.round(100 * share)),

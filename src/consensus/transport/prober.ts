@@ -1,5 +1,6 @@
 import { wallMsOf } from "../../base/text.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { LogFields, Logger } from "../../platform/logger.ts";
 import type { Histogram } from "../../platform/metrics.ts";
 import type { Network } from "../../platform/network.ts";
@@ -40,8 +41,7 @@ export class Prober {
   /** The probes keep a connection of this pool open. Other short requests may use it too. */
   readonly pool: IdleConnections;
   readonly #options: ProberOptions;
-  /** When each warning was last given, monotonic ms. */
-  readonly #warnedMs = new Map<string, number>();
+  readonly #logThrottle = new LogThrottle(REPEAT_MS);
   /** The logged reason why the peer is still unhealthy, or empty. */
   #reported = "";
   #smoothedMs: number | null = null;
@@ -107,9 +107,7 @@ export class Prober {
   /** Returns false if it is too early to repeat the warning. */
   #warn(text: string, fields: LogFields): boolean {
     const { clock, logger, id } = this.#options;
-    const nowMs = clock.monotonicMs();
-    if (nowMs - (this.#warnedMs.get(text) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) return false;
-    this.#warnedMs.set(text, nowMs);
+    if (!this.#logThrottle.isDue(clock.monotonicMs(), text)) return false;
     logger.log("warn", text, { "peer-id": id.toString(16), ...fields });
     return true;
   }

@@ -1,3 +1,4 @@
+import { LogThrottle } from "../log-throttle.ts";
 import type { Platform } from "../platform.ts";
 import { clientOf, type Party } from "./fair-share.ts";
 
@@ -8,16 +9,11 @@ export const LIMIT_LOG_PERIOD_MS = 60_000;
  * that a flood at one limit does not hide the others.
  */
 const CLIENTS_MAX = 4;
-/** The most different limits that are logged in one period. No overload reaches so many. */
-const LIMITS_MAX = 32;
 
 /** Logs which client has reached which limit, at a bounded rate. A process has one. */
 export class LimitLog {
   #platform: Pick<Platform, "clock" | "logger"> | null = null;
-  /** The clients that were logged in this period, by limit. */
-  readonly #logged = new Map<string, Set<string>>();
-  #periodEndMs = -Infinity;
-  #omitted = 0;
+  readonly #throttle = new LogThrottle(LIMIT_LOG_PERIOD_MS, CLIENTS_MAX);
 
   /** Sets the logger and the clock. Nothing is logged before this call. */
   writeTo(platform: Pick<Platform, "clock" | "logger">): void {
@@ -32,25 +28,14 @@ export class LimitLog {
   reached(limit: string, party: Party, method?: string): void {
     if (this.#platform === null) return;
     const nowMs = this.#platform.clock.monotonicMs();
-    if (nowMs >= this.#periodEndMs) {
-      this.#periodEndMs = nowMs + LIMIT_LOG_PERIOD_MS;
-      this.#logged.clear();
-    }
-    const clients = this.#logged.get(limit) ?? new Set();
-    const isFull =
-      clients.size === 0 ? this.#logged.size >= LIMITS_MAX : clients.size >= CLIENTS_MAX;
-    if (isFull || clients.has(clientOf(party))) {
-      this.#omitted += 1;
-      return;
-    }
-    this.#logged.set(limit, clients.add(clientOf(party)));
+    const omitted = this.#throttle.admit(nowMs, limit, clientOf(party));
+    if (omitted === null) return;
     this.#platform.logger.log("warn", "a client has reached a limit", {
       limit,
       remote: party.address,
       user: party.user ?? undefined,
       method,
-      "omitted-lines": this.#omitted,
+      ...omitted,
     });
-    this.#omitted = 0;
   }
 }

@@ -1,4 +1,5 @@
 import { EtcdError } from "../../client/index.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Labelled, Metrics } from "../../platform/metrics.ts";
 import type { Backup } from "./catalog.ts";
@@ -33,8 +34,8 @@ export class Monitor {
   readonly #failures: Labelled<Counter>;
   readonly #obstacle: () => string | null;
   #lastFailure = "";
-  /** When the present problem was last logged, monotonic; null without a problem. */
-  #warnedMs: number | null = null;
+  /** Throttles the warnings about the present problem; null without a problem. */
+  #logThrottle: LogThrottle | null = null;
 
   /** `obstacle` tells why the newest backup cannot be extended or restored now, or is null. */
   constructor(options: MonitorOptions, newest: () => Backup | null, obstacle: () => string | null) {
@@ -88,11 +89,13 @@ export class Monitor {
     const { logger } = this.#options;
     const reason = this.problem(Date.now());
     if (reason === null) {
-      if (this.#warnedMs !== null) logger.log("info", "the backup is up to date");
-      this.#warnedMs = null;
+      if (this.#logThrottle !== null) logger.log("info", "the backup is up to date");
+      this.#logThrottle = null;
       this.#lastFailure = "";
-    } else if (performance.now() - (this.#warnedMs ?? -Infinity) >= WARNING_INTERVAL_MS) {
-      this.#warnedMs = performance.now();
+      return;
+    }
+    this.#logThrottle ??= new LogThrottle(WARNING_INTERVAL_MS);
+    if (this.#logThrottle.isDue(performance.now())) {
       logger.log("warn", "the backup is not up to date", { reason });
     }
   }

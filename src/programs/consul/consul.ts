@@ -4,6 +4,7 @@ import type { Client } from "../../client/index.ts";
 import { orAborted } from "../../client/transport/within.ts";
 import { pause } from "../../client/transport/pause.ts";
 import { HttpError } from "../../edge/http/exchange.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { Janitor } from "./agent/janitor.ts";
 import { LocalNode, type LocalOptions } from "./agent/local-node.ts";
@@ -63,7 +64,7 @@ export class ConsulAgent {
   readonly #permissions: ConsulPermissions;
   readonly #membership: AgentMembership;
   readonly #janitor: Janitor;
-  #warnedMs = -Infinity;
+  readonly #logThrottle = new LogThrottle(WARN_INTERVAL_MS);
   #nextLoginMs = -Infinity;
   #loginProblem: string | null = null;
 
@@ -202,10 +203,11 @@ export class ConsulAgent {
 
   #warn(work: string, cause: unknown): void {
     const { nowMs, platform, stopping } = this.#options;
-    if (stopping.aborted || nowMs() - this.#warnedMs < WARN_INTERVAL_MS) return;
-    this.#warnedMs = nowMs();
+    if (stopping.aborted) return;
+    const omitted = this.#logThrottle.admit(nowMs());
+    if (omitted === null) return;
     const error = cause instanceof Error ? cause.message : String(cause);
-    platform.logger.log("warn", `cannot ${work}; trying again`, { error });
+    platform.logger.log("warn", `cannot ${work}; trying again`, { error, ...omitted });
   }
 
   #registerMetrics(): void {

@@ -2,6 +2,7 @@
 
 import { posix } from "node:path";
 import { type Client, EtcdError, type ResponseHeader } from "../../client/index.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import { jsonReply, methodNotAllowed, notFound, redirect } from "../../wire/http1/reply.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { HttpHeaders, HttpReply } from "../../platform/http.ts";
@@ -72,7 +73,7 @@ export class V2Api {
   #clusterId = "";
   #status = { raftIndex: 0, askedMs: -Infinity };
   #leader = { id: 0n, sinceMs: 0 };
-  #warnedMs = -Infinity;
+  readonly #logThrottle = new LogThrottle(WARN_INTERVAL_MS);
 
   constructor(options: V2ApiOptions) {
     const { callers, service: client, clock, logger, memory } = options;
@@ -287,10 +288,14 @@ export class V2Api {
 
   #warn(error: Error): void {
     const { clock, logger } = this.#options;
-    if (clock.monotonicMs() - this.#warnedMs < WARN_INTERVAL_MS) return;
-    this.#warnedMs = clock.monotonicMs();
+    const omitted = this.#logThrottle.admit(clock.monotonicMs());
+    if (omitted === null) return;
     const remedy = hasCode(error, ...RIGHTS_ERRORS) ? RIGHTS_REMEDY : undefined;
-    logger.log("warn", "v2 watches and TTLs are delayed", { error: error.message, remedy });
+    logger.log("warn", "v2 watches and TTLs are delayed", {
+      error: error.message,
+      remedy,
+      ...omitted,
+    });
   }
 }
 

@@ -6,6 +6,7 @@ import type { DiskLag } from "../../consensus/group/disk-lag.ts";
 import type { Group } from "../../consensus/group/group.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { LogFields } from "../../platform/logger.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -104,7 +105,7 @@ export class LeaderPolicy {
   readonly #startedMs: number;
   /** For each member, the checks that it has passed in a row under the current leader. */
   #passed = new IdMap<number>();
-  readonly #loggedMs = new IdMap<number>();
+  readonly #logThrottle = new LogThrottle(LOG_INTERVAL_MS);
   #term = 0;
   /** When the next round of checks begins; Infinity during a round. */
   #nextRoundMs = 0;
@@ -389,7 +390,7 @@ export class LeaderPolicy {
     if (hasQuorum && better !== undefined) {
       const fields = { delay, "transferee-delay": `${better.delayMs}ms` };
       this.#transferTo(better.voter.id, cause, fields);
-    } else if (this.#mayLog(this.#options.memberId)) {
+    } else if (this.#logThrottle.isDue(this.#nowMs, "slow leader")) {
       const voters = findings.map(describe).join("; ");
       const text = "this leader is slow, but a transfer would not help";
       this.#options.platform.logger.log("warn", text, { reason: cause, delay, voters });
@@ -403,7 +404,7 @@ export class LeaderPolicy {
     const preferred = findings.filter(({ voter }) => this.#outranks(voter.id, leader));
     for (const { voter, problem } of preferred) {
       if (problem === null) passed.set(voter.id, (this.#passed.get(voter.id) ?? 0) + 1);
-      else if (this.#mayLog(voter.id)) {
+      else if (this.#logThrottle.isDue(this.#nowMs, "priority", voter.id.toString(16))) {
         platform.logger.log("info", "a member of higher priority cannot lead now", {
           "member-id": voter.id.toString(16),
           priority: this.priorityOf(voter.id),
@@ -438,15 +439,6 @@ export class LeaderPolicy {
     const { logger } = this.#options.platform;
     logger.log(level, text, { "transferee-member-id": to.toString(16), reason, ...fields });
     this.#transfers.with(reason).add(1);
-  }
-
-  /** Returns true at most once in `LOG_INTERVAL_MS` for each member. */
-  #mayLog(id: bigint): boolean {
-    const nowMs = this.#nowMs;
-    const loggedMs = this.#loggedMs.get(id);
-    if (loggedMs !== undefined && nowMs - loggedMs < LOG_INTERVAL_MS) return false;
-    this.#loggedMs.set(id, nowMs);
-    return true;
   }
 }
 

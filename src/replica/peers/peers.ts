@@ -1,4 +1,5 @@
 import { oldestPeerVersion } from "../../base/old-etcd.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import { RequestField } from "../../proto/log-request.ts";
 import type { KeySpace } from "../../service/key-space.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
@@ -78,7 +79,7 @@ export class Peers {
   readonly #forwarded = new ForwardedProposals((request) =>
     this.#options.keySpace().problemOf(request),
   );
-  #warnedMs = Number.NEGATIVE_INFINITY;
+  readonly #logThrottle = new LogThrottle(WARNING_INTERVAL_MS);
   /** The transport belongs to this replica only while it is `started` or `serving`. */
   #phase: "new" | "started" | "serving" | "stopped" = "new";
   /** The remaining ticks in which the first election may be advanced. */
@@ -255,11 +256,12 @@ export class Peers {
     const problems = message.entries.map((entry) => this.#forwarded.problemOf(entry));
     message.entries = message.entries.filter((_, at) => problems[at] === null);
     this.transport.trafficFrom(message.from)?.failures.add(1);
-    if (clock.monotonicMs() - this.#warnedMs < WARNING_INTERVAL_MS) return;
-    this.#warnedMs = clock.monotonicMs();
+    const omitted = this.#logThrottle.admit(clock.monotonicMs());
+    if (omitted === null) return;
     logger.log("warn", "dropped a malformed proposal from a peer", {
       "remote-peer-id": message.from.toString(16),
       error: problems.find((problem) => problem !== null)!,
+      ...omitted,
     });
   }
 

@@ -2,6 +2,7 @@ import { Queue } from "../../base/queue.ts";
 import { utcText } from "../../base/text.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import type { LogFile } from "../../platform/log-file.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Counter } from "../../platform/metrics.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
@@ -33,7 +34,7 @@ export class AuditWriter {
   readonly #records: Counter;
   readonly #drops: Counter;
   readonly #errors: Counter;
-  readonly #warnedMs = new Map<string, number>();
+  readonly #logThrottle = new LogThrottle(WARNING_INTERVAL_MS);
   /** The lines being written; null while the writer is idle. */
   #batch: { readonly lines: number; readonly chars: number } | null = null;
   /** Records dropped since the last queued line. */
@@ -125,10 +126,9 @@ export class AuditWriter {
 
   #warn(message: string, error?: string): void {
     const { clock, logger } = this.#platform;
-    const nowMs = clock.monotonicMs();
-    if (nowMs - (this.#warnedMs.get(message) ?? -Infinity) < WARNING_INTERVAL_MS) return;
-    this.#warnedMs.set(message, nowMs);
+    const omitted = this.#logThrottle.admit(clock.monotonicMs(), message);
+    if (omitted === null) return;
     const remedy = "Check the free space, speed and permissions of the --audit-log directory.";
-    logger.log("warn", message, { error, remedy });
+    logger.log("warn", message, { error, remedy, ...omitted });
   }
 }

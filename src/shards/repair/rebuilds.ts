@@ -5,6 +5,7 @@ import { newSpan } from "../../base/span.ts";
 import { damaged } from "../../consensus/multi/files.ts";
 import type { MultiRaft } from "../../consensus/multi/multi-raft.ts";
 import type { ReplicaInfo } from "../../consensus/multi/types.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Counter } from "../../platform/metrics.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { sharedDirOf } from "../node/directory.ts";
@@ -24,7 +25,6 @@ interface Rebuild {
   readonly reason: string;
   /** It is complete when the replica has executed this many slots. */
   readonly slots: number;
-  loggedMs: number;
   /** When an intact replica was last reachable. */
   sourceSeenMs: number;
 }
@@ -32,12 +32,14 @@ interface Rebuild {
 /** Invariant: a replica uses only a file that it has written itself, and that its log continues. */
 export class Rebuilds {
   readonly #options: GroupRepairOptions;
+  readonly #logThrottle: LogThrottle;
   readonly #running = new Map<number, Rebuild>();
   readonly #completed: Counter;
 
   constructor(options: GroupRepairOptions) {
     const { metrics } = options.platform;
     this.#options = options;
+    this.#logThrottle = new LogThrottle(LOG_EVERY_TIMEOUTS * options.config.electionTimeoutMs);
     this.#completed = metrics.counter({
       name: "skein_shard_repairs_total",
       help: "Damaged replicas of groups that this member has rebuilt.",
@@ -67,7 +69,9 @@ export class Rebuilds {
       platform.logger.log("warn", "a replica of this member is damaged; rebuilding it", fields);
       const nowMs = platform.clock.monotonicMs();
       const slots = control().ledger.count(group).resolved;
-      this.#running.set(group, { reason, slots, loggedMs: nowMs, sourceSeenMs: nowMs });
+      this.#running.set(group, { reason, slots, sourceSeenMs: nowMs });
+      // The line above counts as the first report about this rebuild.
+      this.#logThrottle.admit(nowMs, "rebuild", group);
     }
     if (info.hasSnapshot) return "snapshot";
     // A log that was never truncated rebuilds the file by itself.
@@ -126,8 +130,7 @@ export class Rebuilds {
       if (nowMs - rebuild.sourceSeenMs > PATIENCE_TIMEOUTS * config.electionTimeoutMs) {
         return onFatal(this.#noSourceError(group, rebuild.reason));
       }
-      if (nowMs - rebuild.loggedMs < LOG_EVERY_TIMEOUTS * config.electionTimeoutMs) continue;
-      rebuild.loggedMs = nowMs;
+      if (!this.#logThrottle.isDue(nowMs, "rebuild", group)) continue;
       const awaited = leader === null ? "a leader of the group" : "the leader's data";
       const fields = { group, "waiting-for": lacksSource ? "an intact replica" : awaited };
       platform.logger.log("warn", "a replica of this member is not rebuilt yet", fields);

@@ -253,7 +253,12 @@ both("plaintext to a TLS port and the reverse fail, with a rate-limited log", as
   await once(plain.listen(0, "127.0.0.1"), "listening");
   t.after(() => plain.close());
   assert.ok((await rig.dial((plain.address() as net.AddressInfo).port)) instanceof Error);
-  assert.match(await rig.nextWarning(), /with peer.*does not look like.*"suppressed":4/);
+  assert.match(await rig.nextWarning(), /with peer.*does not look like/);
+  assert.equal(
+    await echoes(tls.connect({ port: rig.port, host: "127.0.0.1", rejectUnauthorized: false })),
+    false,
+  );
+  assert.match(await rig.nextWarning(), /provide a certificate.*"omitted-lines":4/);
 });
 
 both("versions, cipher suites and ALPN are enforced, and renegotiation is refused", async (t) => {

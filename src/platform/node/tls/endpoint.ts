@@ -2,6 +2,7 @@ import { existsSync } from "node:fs";
 import { hostOf } from "../../../base/address.ts";
 import type { RecordFlood } from "../../../x509/handshake/record-meter.ts";
 import type { TimerHandle } from "../../clock.ts";
+import { LogThrottle } from "../../log-throttle.ts";
 import type { LogFields } from "../../logger.ts";
 import type { Counter, Gauge, Labelled } from "../../metrics.ts";
 import type { ByteSocket, TlsUse } from "../../network.ts";
@@ -13,7 +14,7 @@ import {
   TlsFileError,
 } from "../../tls.ts";
 import { Credentials, type ReadFile } from "./credentials.ts";
-import { EOF, FailureLog, HANDSHAKE_LIMITS } from "./failures.ts";
+import { EOF, HANDSHAKE_LIMITS } from "./failures.ts";
 import { FileReloader, TlsFileReads } from "./file-reloader.ts";
 import { PEM_REMEDY } from "./files.ts";
 import { type HandshakeContext, missingSocketMembers } from "./handshake.ts";
@@ -26,6 +27,8 @@ import {
 } from "./handshaker.ts";
 
 const DAY_MS = 86_400_000;
+/** A failure is logged once per host in this time. A misconfigured peer redials every 100 ms. */
+const FAILURE_LOG_PERIOD_MS = 10_000;
 /** Every handshake reloads the files. Polling keeps metrics and warnings current without any. */
 const POLL_MS = 10_000;
 /** Expiry warnings begin this early, which leaves time for a manual renewal. */
@@ -112,12 +115,11 @@ class Endpoint implements TlsEndpoint {
   readonly #rejections: Counter;
   readonly #reloadFailures: Counter;
   readonly #floods: Labelled<Counter>;
-  readonly #failures: FailureLog;
+  readonly #failureThrottle = new LogThrottle(FAILURE_LOG_PERIOD_MS);
   readonly #onLimit: OnTlsLimit | undefined;
   readonly #reloaders: readonly FileReloader[];
   readonly #handshaker: Handshaker;
-  /** The wall time at which each warning about a file was last logged. */
-  readonly #warnedMs = new Map<string, number>();
+  readonly #fileThrottle = new LogThrottle(DAY_MS);
   #timer: TimerHandle;
   #isClosed = false;
 
@@ -135,7 +137,6 @@ class Endpoint implements TlsEndpoint {
     this.#expiry = metrics.expiry;
     this.#rejections = metrics.rejections.with(options.role);
     this.#reloadFailures = metrics.reloadFailures.with(options.role);
-    this.#failures = new FailureLog(clock, logger);
     this.#onLimit = onLimit;
     this.#floods = metrics.floods;
     const onHung = (): void => this.#reloadFailures.add(1);
@@ -171,7 +172,7 @@ class Endpoint implements TlsEndpoint {
       if (!("error" in result)) return done(result);
       const fields = { ...result.fields, "server-name": serverName, error: result.error };
       if (!this.#isClosed)
-        this.#failures.warn("failed TLS handshake with peer", socket.remoteAddress, fields);
+        this.#warnOfFailure("failed TLS handshake with peer", socket.remoteAddress, fields);
       done(new Error(result.error));
     });
   }
@@ -190,7 +191,7 @@ class Endpoint implements TlsEndpoint {
     this.#rejections.add(1);
     const limit = HANDSHAKE_LIMITS.find((text) => error.startsWith(text));
     if (limit !== undefined) this.#onLimit?.(limit, remoteAddress);
-    this.#failures.warn(message, hostOf(remoteAddress), fields);
+    this.#warnOfFailure(message, hostOf(remoteAddress), fields);
   }
 
   readonly #poll = (): void => {
@@ -203,7 +204,7 @@ class Endpoint implements TlsEndpoint {
     this.#floods.with(role, action).add(1);
     this.#onLimit?.(error, remoteAddress);
     const fields = { "remote-addr": remoteAddress, error };
-    this.#failures.warn(`${action} connection on ${role} endpoint`, hostOf(remoteAddress), fields);
+    this.#warnOfFailure(`${action} connection on ${role} endpoint`, hostOf(remoteAddress), fields);
   };
 
   readonly #reload: Reload = (next) => {
@@ -250,10 +251,15 @@ class Endpoint implements TlsEndpoint {
     }
   }
 
+  #warnOfFailure(message: string, host: string, fields: LogFields & { error: string }): void {
+    const nowMs = this.#context.clock.monotonicMs();
+    const omitted = this.#failureThrottle.admit(nowMs, message, `${host} ${fields.error}`);
+    if (omitted !== null) this.#logger.log("warn", message, { ...fields, ...omitted });
+  }
+
   #warnDaily(message: string, fields: LogFields & { file: string }): void {
     const nowMs = this.#context.clock.wallMs();
-    if (nowMs - (this.#warnedMs.get(message + fields.file) ?? -Infinity) < DAY_MS) return;
-    this.#warnedMs.set(message + fields.file, nowMs);
+    if (!this.#fileThrottle.isDue(nowMs, message, fields.file)) return;
     this.#logger.log("warn", message, fields);
   }
 }

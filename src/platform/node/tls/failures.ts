@@ -1,8 +1,6 @@
-// Describes and logs failed handshakes. Common causes have Go's texts, which operators search for.
+// Describes failed handshakes. Common causes have Go's texts, which operators search for.
 
 import { ECDSA_USAGE_REMEDY } from "../../../x509/openssl.ts";
-import type { Clock } from "../../clock.ts";
-import type { LogFields, Logger } from "../../logger.ts";
 
 /** The remote side closed the connection. TCP health checks do so, so it is no warning. */
 export const EOF = "EOF";
@@ -48,39 +46,4 @@ export function errorText(
   if (error.library !== "SSL routines") return `tls: ${error.reason} (${STRAY_ERROR_REMEDY})`;
   const alert = / alert (.+)/u.exec(error.reason)?.[1];
   return alert === undefined ? `tls: ${error.reason}` : `remote error: tls: ${alert}`;
-}
-
-/** A failure is logged once per host in this time. A misconfigured peer redials every 100 ms. */
-const WINDOW_MS = 10_000;
-/** Bounds the log during a flood from many hosts. */
-const LINES_PER_WINDOW_MAX = 32;
-
-/** A rate-limited log. Each line says how many were suppressed before it. */
-export class FailureLog {
-  readonly #clock: Clock;
-  readonly #logger: Logger;
-  readonly #logged = new Set<string>();
-  #windowEndMs = 0;
-  #suppressed = 0;
-
-  constructor(clock: Clock, logger: Logger) {
-    this.#clock = clock;
-    this.#logger = logger;
-  }
-
-  warn(message: string, host: string, fields: LogFields & { error: string }): void {
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs >= this.#windowEndMs) {
-      this.#logged.clear();
-      this.#windowEndMs = nowMs + WINDOW_MS;
-    }
-    const key = `${message} ${host} ${fields.error}`;
-    if (this.#logged.has(key) || this.#logged.size >= LINES_PER_WINDOW_MAX) {
-      this.#suppressed += 1;
-      return;
-    }
-    this.#logged.add(key);
-    this.#logger.log("warn", message, { ...fields, suppressed: this.#suppressed || undefined });
-    this.#suppressed = 0;
-  }
 }

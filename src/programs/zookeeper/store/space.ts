@@ -6,6 +6,7 @@
 import { Queue } from "../../../base/queue.ts";
 import { durationText } from "../../../base/units.ts";
 import { type Client, EtcdError } from "../../../client/index.ts";
+import { LogThrottle } from "../../../platform/log-throttle.ts";
 import type { LogFields, Logger } from "../../../platform/logger.ts";
 import { isRefused } from "../../common/tokens.ts";
 import { Key } from "./formats.ts";
@@ -61,7 +62,8 @@ export class ZkSpace {
   readonly #growthByMember = new Map<bigint, Growth>();
   /** The cluster's revisions since the last compaction, with monotonic times. */
   readonly #marks = new Queue<{ readonly atMs: number; readonly revision: number }>();
-  readonly #warnedMs = new Map<string, number>();
+  readonly #logThrottle = new LogThrottle(REPEAT_MS);
+  readonly #logOnce = new LogThrottle(Infinity);
   #hasCompactionFailed = false;
 
   constructor(options: SpaceOptions) {
@@ -170,13 +172,15 @@ export class ZkSpace {
       error: message,
       remedy: "Give the role root to --user, or watch the size of the members' databases yourself.",
     };
-    this.#warn("cannot read the cluster's size, so no warning precedes NOSPACE", fields, Infinity);
+    this.#warn(
+      "cannot read the cluster's size, so no warning precedes NOSPACE",
+      fields,
+      this.#logOnce,
+    );
   }
 
-  #warn(message: string, fields: LogFields, repeatMs = REPEAT_MS): void {
-    const lastMs = this.#warnedMs.get(message);
-    if (lastMs !== undefined && this.#nowMs - lastMs < repeatMs) return;
-    this.#warnedMs.set(message, this.#nowMs);
+  #warn(message: string, fields: LogFields, throttle = this.#logThrottle): void {
+    if (!throttle.isDue(this.#nowMs, message)) return;
     this.#options.logger.log("warn", message, fields);
   }
 }
