@@ -1,12 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../base/testing/fast-check.ts";
+import type { LogFields, Logger } from "../platform/logger.ts";
+import { LIMIT_LOG_PERIOD_MS, LimitLog } from "../platform/sched/limit-log.ts";
+import { createWatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../sim/world/clock.ts";
+import { redirectText } from "../wire/grpc/redirect.ts";
 import { CallTable, slotOf } from "./call-table.ts";
 import { Call } from "./call.ts";
 import { Deadlines } from "./deadlines.ts";
-import { METHODS } from "./methods.ts";
+import { WIRE_ERRORS } from "./errors.ts";
+import { methodIdOf, METHODS } from "./methods.ts";
+import { redirectStatus } from "./redirect-status.ts";
 import { anonymousCaller, Code } from "./rpc.ts";
+import { SlowCalls } from "./slow-calls.ts";
 import { SILENT_SINK } from "./testing/silent-sink.ts";
 
 const CALLER = anonymousCaller("client");
@@ -97,5 +104,73 @@ test("only sendBack gives a method with an effect a status after which clients r
       table.sendBack(table.begin(frontEnd, method, CALLER), { code, message: "" });
       assert.equal(sent.pop(), code, method.path);
     }
+  }
+});
+
+function loggingTable() {
+  const clock = new VirtualClock();
+  const lines: LogFields[] = [];
+  const logger: Logger = {
+    enabled: () => true,
+    log: (_level, _message, fields = {}) => void lines.push(fields),
+    with: () => logger,
+  };
+  const limitLog = new LimitLog();
+  limitLog.writeTo({ clock, logger });
+  return { clock, logger, lines, table: new CallTable(clock, undefined, undefined, limitLog) };
+}
+
+test("100 refused watches on one stream give one line, and the next line counts the others", () => {
+  const { clock, lines, table } = loggingTable();
+  const callId = table.begin(SILENT_SINK, METHODS[methodIdOf("etcdserverpb.Watch/Watch")]!, CALLER);
+  const answer = (reason: string) =>
+    table.watchAnswered(callId, createWatchCreateRequest(), reason, 1);
+  answer("");
+  for (let watch = 0; watch < 100; watch++) answer("invalid auth token");
+  assert.deepEqual(
+    lines.map((line) => line["reason"]),
+    ["invalid auth token"],
+  );
+  clock.runFor(LIMIT_LOG_PERIOD_MS);
+  answer("invalid auth token");
+  assert.equal(lines[1]!["omitted-lines"], 99);
+});
+
+test("each stream that ends for its token or its permissions is logged", () => {
+  const { userEmpty, invalidAuthToken, authOldRevision, permissionDenied, noLeader } = WIRE_ERRORS;
+  const refusals = [userEmpty, invalidAuthToken, authOldRevision, permissionDenied];
+  for (const method of METHODS.filter(({ kind, isLongLived }) => kind !== "unary" || isLongLived)) {
+    const { lines, table } = loggingTable();
+    for (const error of [...refusals, noLeader])
+      table.abort(table.begin(SILENT_SINK, method, CALLER), error);
+    assert.deepEqual(
+      lines.map((line) => line["reason"]),
+      refusals.map(({ message }) => message),
+      method.path,
+    );
+  }
+});
+
+test("a call that was held for a redirect is not logged as slow", () => {
+  const { clock, logger, lines, table } = loggingTable();
+  const slowCalls = new SlowCalls({ clock, logger }, 300, []);
+  table.interceptors.push(slowCalls);
+  for (const method of METHODS.filter(
+    ({ kind, isLongLived }) => kind === "unary" && !isLongLived,
+  )) {
+    const redirects = (["go", "skein"] as const).map((client) =>
+      redirectStatus(client, method, redirectText("no quorum"))!,
+    );
+    for (const status of [...redirects, WIRE_ERRORS.timeout]) {
+      const callId = table.begin(SILENT_SINK, method, CALLER);
+      slowCalls.received(table.find(callId)!, new Uint8Array(0), 0, 0);
+      clock.runFor(600);
+      table.sendBack(callId, status);
+    }
+    assert.deepEqual(
+      lines.splice(0).map((line) => line["error"]),
+      [WIRE_ERRORS.timeout.message],
+      method.path,
+    );
   }
 });

@@ -5,7 +5,7 @@ import type { LimitLog } from "../platform/sched/limit-log.ts";
 import type { WatchCreateRequest } from "../proto/gen/etcdserverpb.ts";
 import { Call, type Interceptor } from "./call.ts";
 import { Deadlines } from "./deadlines.ts";
-import { limitOf, WIRE_ERRORS, type WireError } from "./errors.ts";
+import { isAuthRefusal, limitOf, WIRE_ERRORS, type WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import { PulledMessage, tapHead } from "./pulled-message.ts";
 import { isRepeatable } from "./reads.ts";
@@ -220,11 +220,11 @@ export class CallTable implements ReplySink {
     if (call === null) return null;
     let refusal: WireError | null = null;
     for (const each of this.interceptors) refusal ??= each.admitWatch?.(call) ?? null;
-    if (refusal !== null) this.#logLimit(call, refusal.code, refusal.message);
+    if (refusal !== null) this.#logRefusal(call, refusal.code, refusal.message);
     return refusal;
   }
 
-  /** Runs `Interceptor.watchAnswered`. */
+  /** Runs `Interceptor.watchAnswered`, and logs a refusal, which has a `reason`. */
   watchAnswered(
     callId: CallId,
     request: WatchCreateRequest,
@@ -234,6 +234,7 @@ export class CallTable implements ReplySink {
     const call = this.find(callId);
     if (call === null) return;
     for (const each of this.interceptors) each.watchAnswered?.(call, request, reason, revision);
+    if (reason !== "") this.#limitLog?.refusedOnStream(reason, call.caller, call.method.path);
   }
 
   #replying(call: Call, bytes: Uint8Array, start: number, end: number): void {
@@ -291,16 +292,19 @@ export class CallTable implements ReplySink {
     handler?.cancel?.(id);
   }
 
-  #logLimit({ caller, method }: Call, code: Code, message: string): void {
+  #logRefusal({ caller, method }: Call, code: Code, message: string): void {
     const limit = limitOf(code, message);
     if (limit !== null) this.#limitLog?.reached(limit, caller, method.path);
+    // Clients reopen their streams in the background, so their users may never see this error.
+    else if ((method.kind !== "unary" || method.isLongLived) && isAuthRefusal(message))
+      this.#limitLog?.refusedOnStream(message, caller, method.path);
   }
 
   /** Frees the record and returns the front end that the call had. */
   #end(call: Call, code: Code, message: string): FrontEnd {
     const { interceptors } = this;
     for (let i = 0; i < interceptors.length; i++) interceptors[i]!.ended?.(call, code, message);
-    if (code !== Code.ok) this.#logLimit(call, code, message);
+    if (code !== Code.ok) this.#logRefusal(call, code, message);
     const frontEnd = call.frontEnd!;
     this.#deadlines.remove(call);
     call.deadlineMs = 0;

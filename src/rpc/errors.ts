@@ -307,6 +307,17 @@ const OTHER_LIMITS: ReadonlySet<string> = new Set(
   ).map((name) => WIRE_ERRORS[name].message),
 );
 
+const AUTH_REFUSALS: ReadonlySet<string> = new Set(
+  (["userEmpty", "invalidAuthToken", "authOldRevision", "permissionDenied"] as const).map(
+    (name) => WIRE_ERRORS[name].message,
+  ),
+);
+
+/** True for the text of an error that refuses a call for its identity or its permissions. */
+export function isAuthRefusal(message: string): boolean {
+  return AUTH_REFUSALS.has(message);
+}
+
 /**
  * Names the limit that has ended a call with this status, or returns null if none has. The name is
  * the error's text without its remedy, and without the sizes and names that differ between calls.

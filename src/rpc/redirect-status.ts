@@ -1,5 +1,5 @@
 // Which clients can be sent to another member, and by which status (ADR 0093).
-import { REDIRECTS_KEY } from "../wire/grpc/redirect.ts";
+import { isRedirect, REDIRECTS_KEY } from "../wire/grpc/redirect.ts";
 import type { WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import { type CallId, Code, type ReplySink } from "./rpc.ts";
@@ -37,6 +37,11 @@ export function redirectStatus(
   // another code than Unavailable, it ends the watch for good.
   if (path === "etcdserverpb.Auth/Authenticate") return NO_CONNECTION;
   return { code: Code.deadlineExceeded, message };
+}
+
+/** True for the text of any status from `redirectStatus`. */
+export function isRedirectStatus(message: string): boolean {
+  return isRedirect(message) || message === NO_CONNECTION.message;
 }
 
 /** The Go client opens only these streams again. A RangeStream, for example, would fail. */

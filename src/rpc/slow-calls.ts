@@ -8,6 +8,7 @@ import { LogThrottle, type OmittedLines } from "../platform/log-throttle.ts";
 import type { Platform } from "../platform/platform.ts";
 import type { Call, Interceptor } from "./call.ts";
 import { METHODS } from "./methods.ts";
+import { isRedirectStatus } from "./redirect-status.ts";
 import type { Caller, Code } from "./rpc.ts";
 
 /** Longer keys are truncated. This covers the resource and namespace of a Kubernetes key. */
@@ -76,6 +77,8 @@ export class SlowCalls implements Interceptor {
     const tookMs = nowMs - call.receivedMs;
     call.receivedMs = -1;
     if (tookMs <= this.#thresholdMs) return;
+    // A redirected call was held on purpose. `Redirects` logs the cause once, and counts the calls.
+    if (isRedirectStatus(message)) return;
     const omitted = this.#logThrottle.admit(nowMs, "slow call", call.id);
     if (omitted !== null) this.#log(call, tookMs, message, omitted);
   }

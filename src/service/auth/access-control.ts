@@ -11,7 +11,7 @@ import type { ByteSpan } from "../../base/span.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
 import { decodeAlarmRequest } from "../../proto/gen/etcdserverpb.ts";
 import type { Call, Wait } from "../../rpc/call.ts";
-import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
+import { isAuthRefusal, WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { Access } from "../../rpc/method-table/columns.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import { ANONYMOUS, type AuthInfo, ROOT } from "../../state/auth/auth-store.ts";
@@ -45,7 +45,7 @@ const REFUSALS: ReadonlyMap<RequestError, string> = new Map([
 
 /** True if repeating the call with the same credential cannot help. */
 export function isRefusal({ message }: WireError): boolean {
-  return [...REFUSALS.keys()].some((error) => WIRE_ERRORS[error].message === message);
+  return isAuthRefusal(message);
 }
 
 export interface AccessControlOptions extends AuthenticatorOptions {
