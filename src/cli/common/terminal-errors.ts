@@ -42,9 +42,29 @@ export function helpLine(command: string): string {
 /** Pairs of a pattern for an error's text and the advice to print. The first match applies. */
 export type Remedies = readonly (readonly [cause: RegExp, remedy: string])[];
 
+/** The errors about a URL that may lack its scheme. Each pattern captures the URL. */
+const URL_ERRORS = [
+  /parse "([^"]+)": (?:missing protocol scheme|first path segment)/,
+  /URL scheme must be http, https, unix, or unixs: (\S+)/,
+  /"([^"]+)" is not a URL/,
+];
+/** A host, a port, or both, as in `localhost:2379`, `[::1]`, `:2379` and `2379`. */
+const BARE_ADDRESS = /^(?:\/\/)?(?:(\d+)|([\w.-]+|\[[\w:.%]+\])?(?::(\d+))?)\/?$/;
+
+/** What to type if `error` is about an address that was given in place of a URL. */
+export function missingSchemeRemedy(error: string): string | undefined {
+  const given = URL_ERRORS.map((pattern) => pattern.exec(error)?.[1]).find(Boolean);
+  const parts = given === undefined ? null : BARE_ADDRESS.exec(given);
+  if (parts === null) return undefined;
+  const [, onlyPort, host = "127.0.0.1", port = onlyPort ?? "PORT"] = parts;
+  const address = `${host}:${port}`;
+  const advice = `Write http://${address}, or https://${address} for TLS.`;
+  return `The scheme is missing in "${given}". ${advice}`;
+}
+
 /** The last line after `command` has failed with `error`. By default it refers to the help. */
 export function remedyLine(error: string, command: string, remedies: Remedies): string {
-  const remedy = remedies.find(([cause]) => cause.test(error))?.[1];
+  const remedy = missingSchemeRemedy(error) ?? remedies.find(([cause]) => cause.test(error))?.[1];
   if (remedy === undefined) return helpLine(command);
   return `${remedy.replaceAll(/'(skein[^']*)'/g, (_, quoted: string) => typed(quoted))}\n`;
 }

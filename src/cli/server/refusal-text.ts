@@ -2,7 +2,7 @@
 
 import { redactUrls } from "../../base/secrets.ts";
 import { nearest } from "../common/nearest.ts";
-import { helpLine, plainLogLine, typed } from "../common/terminal-errors.ts";
+import { helpLine, missingSchemeRemedy, plainLogLine, typed } from "../common/terminal-errors.ts";
 import { parseCommandLine } from "./flags/go-flags.ts";
 import type { Interpretation } from "./flags/interpret.ts";
 import { SUBCOMMANDS } from "./subcommands.ts";
@@ -39,7 +39,9 @@ export function refusalText(refusal: Refusal, argv: readonly string[]): string {
   const warnings = (refusal.kind === "invalid" ? refusal.notes : [])
     .filter(({ level }) => level === "warn")
     .map(({ level, message, fields }) => plainLogLine(level, message, fields));
-  const hint = refusal.kind === "usage" ? refusal.hint?.replace(/^did/, "Did") : hintForWord(argv);
+  const hint =
+    missingSchemeRemedy(refusal.message) ??
+    (refusal.kind === "usage" ? refusal.hint?.replace(/^did/, "Did") : hintForWord(argv));
   const lines = [
     ...warnings,
     `Error: ${refusal.message}\n`,
