@@ -13,11 +13,11 @@ async function buildApiReference(): Promise<void> {
   const manifest = readFileSync(path.join(ROOT, "package.json"), "utf8");
   const { name, exports } = JSON.parse(manifest) as {
     name: string;
-    exports: Record<string, string>;
+    exports: Record<string, { types: string }>;
   };
   const typedoc = await Application.bootstrap({
     name: "Skein's API for Node",
-    entryPoints: Object.values(exports).map((file) => path.join(ROOT, file)),
+    entryPoints: Object.values(exports).map(({ types }) => path.join(ROOT, types)),
     tsconfig: path.join(SITE, "tsconfig.api.json"),
     navigationLinks: { Documentation: "/" },
     readme: "none",

@@ -15,7 +15,8 @@ export interface Manifest {
   readonly files: readonly string[];
   readonly scripts?: Table;
   readonly bin?: Table;
-  readonly exports: Table;
+  /** In a clone, `types` is the source file, and `default` loads it (scripts/exports). */
+  readonly exports: Readonly<Record<string, { readonly types: string }>>;
   readonly dependencies?: Table;
   readonly optionalDependencies?: Table;
   readonly peerDependencies?: Table;
@@ -66,7 +67,7 @@ export function readManifest(folder = PACKAGE_ROOT): Manifest {
 
 /** The source files of the exports, as paths from the root. */
 export function exportedSources(manifest: Manifest): string[] {
-  return Object.values(manifest.exports).map((file) => path.posix.normalize(file));
+  return Object.values(manifest.exports).map(({ types }) => path.posix.normalize(types));
 }
 
 /** The name in `dist` of an export's files, without the extension. */
@@ -76,7 +77,7 @@ export function stemOf(source: string): string {
 
 /** The package.json that users get. */
 export function packedManifest(manifest: Manifest): object {
-  const exports = Object.entries(manifest.exports).map(([name, source]) => {
+  const exports = Object.entries(manifest.exports).map(([name, { types: source }]) => {
     const stem = `./dist/${stemOf(source)}`;
     const forms = {
       import: { types: `${stem}.d.mts`, default: `${stem}.mjs` },

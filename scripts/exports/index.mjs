@@ -1,0 +1,3 @@
+import { load } from "./load.cjs";
+
+export const { StartError, startMember } = load("src/index.ts");
