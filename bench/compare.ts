@@ -8,7 +8,7 @@ import { lowestCpuOf, mediansOf } from "./results.ts";
 import type { Medians, Recorded } from "./results.ts";
 import { runRound } from "./round.ts";
 import type { ServerRun } from "./round.ts";
-import { isAvailable, startServer, versionOf } from "./servers.ts";
+import { requireServer, startServer, versionOf } from "./servers.ts";
 import type { ServerName, StartOptions, Target } from "./servers.ts";
 import type { Row, Scale } from "./workloads.ts";
 
@@ -63,10 +63,7 @@ function summary(run: ServerRun): string {
 
 /** Runs all rounds and returns their medians. Another server goes first in each round. */
 export async function compare(options: CompareOptions): Promise<Comparison> {
-  const missing = options.servers.filter((name) => !isAvailable(name));
-  if (missing.length > 0) {
-    throw new Error(`not installed: ${missing.join(", ")} (npm run oracles builds etcd)`);
-  }
+  for (const name of options.servers) requireServer(name);
   const baseDir = options.baseDir ?? chooseDir();
   mkdirSync(baseDir, { recursive: true });
   buildLoader();

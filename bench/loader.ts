@@ -3,11 +3,12 @@
  * cached outside the clone by the content of their sources. Each run prints one line of JSON, which
  * is returned as an object.
  */
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync } from "node:fs";
 import path from "node:path";
+import { compileC } from "../test/c-compiler.ts";
 import { oracleCacheDir } from "../test/compat/oracles/oracles.ts";
 
 const SOURCE_DIR = path.join(import.meta.dirname, "..", "test", "compat", "load");
@@ -90,11 +91,7 @@ function build(program: string, files: readonly string[], withTls: boolean): str
   const partial = `${target}.partial-${process.pid}`;
   const code = files.filter((file) => file.endsWith(".c"));
   const flags = ["-O2", "-std=gnu11", "-Wall", "-Wextra", "-o", partial];
-  const gcc = spawnSync(process.env["CC"] ?? "cc", [...flags, ...code, ...extraFlags], {
-    encoding: "utf8",
-  });
-  if (gcc.error !== undefined) throw new Error(`no C compiler (${gcc.error.message})`);
-  if (gcc.status !== 0) throw new Error(`${program} does not compile:\n${gcc.stderr}`);
+  compileC([...flags, ...code, ...extraFlags]);
   renameSync(partial, target);
   return target;
 }

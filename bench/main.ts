@@ -239,6 +239,7 @@ try {
   process.exitCode = await main(process.argv.slice(2));
   if (process.argv.includes("--record")) writeLosses();
 } catch (error) {
-  console.error(`${error instanceof Error ? error.message : String(error)}\n\n${USAGE}`);
+  console.error(error instanceof Error ? error.message : String(error));
+  console.error("Run 'npm run bench -- --help' for usage.");
   process.exitCode = 2;
 }

@@ -139,9 +139,21 @@ function program(
   return found === undefined ? undefined : [found];
 }
 
+function notInstalled(name: ServerName): Error {
+  if (!name.startsWith("etcd")) return new Error(`the sources of ${name} are missing`);
+  const remedy =
+    name === "etcd-3.4" ? "apt-get install etcd-server" : "install Go, and run: npm run oracles";
+  return new Error(`${name} is missing: ${remedy}`);
+}
+
 /** True when the server is installed here. */
 export function isAvailable(name: ServerName): boolean {
   return program(name, []) !== undefined;
+}
+
+/** @throws Error, which says what to install, if the server is missing. */
+export function requireServer(name: ServerName): void {
+  if (!isAvailable(name)) throw notInstalled(name);
 }
 
 /** The version that the server itself reports, in one line. */
@@ -213,7 +225,7 @@ export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Serve
     packageDir === undefined || name !== "skein"
       ? program(name, nodeArgs, options.sourceDir)
       : [NODE, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
-  if (command === undefined) throw new Error(`${name} is not installed here`);
+  if (command === undefined) throw notInstalled(name);
   const dir = mkdtempSync(path.join(options.baseDir, `skein-bench-${name}-`));
   const dataDir = options.dataDir ?? path.join(dir, "data");
   if (options.copyOf !== undefined) cpSync(options.copyOf, dataDir, { recursive: true });

@@ -1,13 +1,13 @@
-import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import path from "node:path";
+import { compileC } from "../../c-compiler.ts";
 
 const SOURCE = path.join(import.meta.dirname, "../../../bench/outage/slow-sync.c");
 
 /** Compiles slow-sync.c into `dir`, and returns the path of the program. It needs Linux. */
 export function buildSlowSync(dir: string): string {
   const program = path.join(dir, "slow-sync");
-  execFileSync(process.env["CC"] ?? "cc", ["-O", "-pthread", "-o", program, SOURCE]);
+  compileC(["-O", "-pthread", "-o", program, SOURCE]);
   return program;
 }
 
