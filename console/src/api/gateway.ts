@@ -1,6 +1,7 @@
 /** Calls to the JSON gateway of the member or the skeinctl that served the page, and the login. */
 import { computed, signal } from "@preact/signals";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
+import { FROM_CONSOLE } from "../../../src/wire/grpc/metadata.ts";
 import { isSkeinctl, server } from "./server.ts";
 
 /** The gRPC codes that the console tells apart. `network` means that no response arrived. */
@@ -79,7 +80,8 @@ function post(path: string, request: object, signal: AbortSignal | null, headers
     .flat()
     .map((each) => JSON.stringify(each))
     .join("\n");
-  return fetchOk(`../v3/${path}`, { method: "POST", body, headers, signal });
+  const marked = { ...headers, [`Grpc-Metadata-${FROM_CONSOLE}`]: "1" };
+  return fetchOk(`../v3/${path}`, { method: "POST", body, headers: marked, signal });
 }
 
 /** Calls one of the console's own routes, which need no login. @throws ApiError */

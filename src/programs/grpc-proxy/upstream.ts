@@ -17,7 +17,7 @@ import type { CallTable } from "../../rpc/call-table.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import { type ResponseMemory, TOO_SLOW } from "./response-memory.ts";
 import type { Party } from "../../platform/sched/fair-share.ts";
-import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
+import { FORWARDED_FOR, FROM_CONSOLE } from "../../wire/grpc/metadata.ts";
 import { REDIRECTS_KEY } from "../../wire/grpc/redirect.ts";
 import { repeatingClientOf } from "../../rpc/redirect-status.ts";
 import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Resets } from "./pacing.ts";
@@ -56,6 +56,8 @@ export interface Metadata {
   readonly needsLeader: boolean;
   /** True if a member may redirect the call, because its client repeats it (ADR 0093). */
   readonly takesRedirects?: boolean;
+  /** True for a call of the web console, which `skeinctl console` forwards. */
+  readonly isFromConsole?: boolean;
   /** Absent in a call of the proxy itself. */
   readonly caller?: Party | undefined;
   /** The connection for the first attempt, if it is ready. It overrides the routing. */
@@ -70,6 +72,7 @@ export function metadataOf(sink: CallTable, callId: CallId): Metadata {
     token,
     needsLeader: needsLeader(sink, callId),
     takesRedirects: repeatingClientOf(sink, callId) !== null,
+    isFromConsole: sink.metadata(callId, FROM_CONSOLE) !== undefined,
     caller: sink.find(callId)?.caller,
   };
 }
@@ -178,6 +181,7 @@ export class Upstream {
     if (metadata.token !== undefined) extraFields.push(["token", metadata.token]);
     if (metadata.needsLeader) extraFields.push(["hasleader", "true"]);
     if (metadata.takesRedirects === true) extraFields.push([REDIRECTS_KEY, "1"]);
+    if (metadata.isFromConsole === true) extraFields.push([FROM_CONSOLE, "1"]);
     if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);
     const isOpen = path === "etcdserverpb.Watch/Watch";
     const start = { path: fullPath, extraFields, message, isOpen, hasBackpressure: true };

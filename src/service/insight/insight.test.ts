@@ -12,7 +12,8 @@ import * as etcd from "../../proto/gen/etcdserverpb.ts";
 import type * as pb from "../../proto/gen/skeinpb.ts";
 import { Call } from "../../rpc/call.ts";
 import { methodIdOf, METHODS } from "../../rpc/methods.ts";
-import { anonymousCaller, type FrontEnd } from "../../rpc/rpc.ts";
+import { anonymousCaller } from "../../rpc/rpc.ts";
+import { SILENT_SINK } from "../../rpc/testing/silent-sink.ts";
 import { HeavyHitters } from "./heavy-hitters.ts";
 import { TrafficSampler } from "./traffic-sampler.ts";
 
@@ -30,7 +31,7 @@ test(
       { uint32: () => prng.below(2 ** 31) } as Random,
     );
     const call = new Call(1, METHODS[methodIdOf("etcdserverpb.KV/Range")]!, anonymousCaller(""));
-    call.frontEnd = {} as FrontEnd;
+    call.frontEnd = SILENT_SINK;
     for (let request = 0; request < 750_000; request++, nowMs += 0.02) {
       const isHot = request % 50 === 0;
       const key = Buffer.from(isHot ? "/hot/key" : `/cold/${prng.below(100_000)}`);
@@ -69,6 +70,31 @@ test("a client has a main key only if one stands out", async (t) => {
   await activity(client);
   assert.equal(await mainKeyAfter("abcabcabca"), "");
   assert.equal(await mainKeyAfter("b".repeat(20)), "b");
+});
+
+test("the reads of the console and of skeinctl top are not reported, but writes are", async (t) => {
+  const { client, endpoints } = await testMember(t);
+  const headers = { "Grpc-Metadata-Skein-Console": "1" };
+  const fromConsole = (method: string) =>
+    fetch(`${endpoints[0]}/v3/kv/${method}`, { method: "POST", headers, body: '{"key":"YQ=="}' });
+  await activity(client);
+  await fromConsole("range");
+  await client.maintenance.status();
+  await client.cluster.memberList();
+  assert.deepEqual((await activity(client)).clients, []);
+  await fromConsole("put");
+  assert.equal((await activity(client)).keys[0]!.writes, 1);
+});
+
+test("a client that floods the member cannot hide behind the console's mark", () => {
+  const sampler = new TrafficSampler(
+    { monotonicMs: () => 0 } as Clock,
+    { uint32: () => 0 } as Random,
+  );
+  const call = new Call(1, METHODS[methodIdOf("etcdserverpb.KV/Range")]!, anonymousCaller("a:1"));
+  call.frontEnd = { ...SILENT_SINK, metadata: () => "1" };
+  for (let request = 0; request < 150; request++) sampler.admit(call, new Uint8Array(0), 0, 0);
+  assert.equal(sampler.report().clients[0]!.client, "a");
 });
 
 test("a sketch stays bounded", () => {
@@ -184,7 +210,7 @@ test("a transaction counts for the key that it writes, and not for its guard", (
       { uint32: () => 0 } as Random,
     );
     const call = new Call(1, METHODS[methodIdOf("etcdserverpb.KV/Txn")]!, anonymousCaller(""));
-    call.frontEnd = {} as FrontEnd;
+    call.frontEnd = SILENT_SINK;
     const bytes = Buffer.concat([compare, ...branches]);
     sampler.admit(call, bytes, 0, bytes.length);
     assert.equal(utf8Text(sampler.report().keys[0]!.key), expected, why);

@@ -11,8 +11,10 @@ import type { ActivityResponse, Traffic } from "../../proto/gen/skeinpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { TxnSummary } from "../../rpc/audit/txn-summary.ts";
 import type { Call, Interceptor } from "../../rpc/call.ts";
-import type { RpcMethod } from "../../rpc/methods.ts";
+import type { MethodPath, RequestOf, RpcMethod } from "../../rpc/methods.ts";
+import { isReadRequest } from "../../rpc/reads.ts";
 import type { Caller } from "../../rpc/rpc.ts";
+import { FROM_CONSOLE } from "../../wire/grpc/metadata.ts";
 import { type Counts, HeavyHitters } from "./heavy-hitters.ts";
 
 /** Items in each list of a response: one screen. */
@@ -34,6 +36,13 @@ const PREFIX = /^\/?(?:[^/]*\/){1,3}/;
 
 /** Methods whose request names a key or a lock in the field `key` or `name`. */
 const HAS_KEY = /\/(Range|RangeStream|Put|DeleteRange|Lock|Unlock|Campaign|Leader|Observe)$/;
+/** The methods that `skeinctl top` polls. */
+const IS_POLLED = /\.(Insight\/\w+|Maintenance\/Status|Cluster\/MemberList)$/;
+
+/** True for the calls of the tools that show the report. They would lead it on a quiet member. */
+function isMonitoring({ id, method, frontEnd }: Call): boolean {
+  return IS_POLLED.test(method.path) || frontEnd!.metadata(id, FROM_CONSOLE) !== undefined;
+}
 
 /** The name of a client in reports. A client's port changes with every connection. */
 export function clientName({ user, address }: Caller): string {
@@ -82,7 +91,12 @@ export class TrafficSampler implements Interceptor {
     const nowMs = this.#clock.monotonicMs();
     // A lock's own reads and writes are not requests of its client.
     if (call.frontEnd!.isInProcess !== true) {
-      this.#record(this.#periodAt(nowMs), call.caller, describe(call.method, bytes, start, end));
+      const request = describe(call.method, bytes, start, end);
+      const period = this.#periodAt(nowMs);
+      if (request.isWrite || !isMonitoring(call)) this.#record(period, call.caller, request);
+      // Under load these reads count for their client, so that a flood of them cannot hide.
+      else if (this.#interval > 1)
+        this.#record(period, call.caller, { key: undefined, isWrite: false });
     }
     this.#adapt(nowMs);
     // A fixed distance could miss a client whose requests come in a fixed order.
@@ -181,6 +195,10 @@ function describe(method: RpcMethod, bytes: Uint8Array, start: number, end: numb
       if (isWrite) return { key: firstWrittenKey(decoded), isWrite };
       const first = decoded.compare[0] ?? decoded.success[0]?.request?.value;
       return { key: first !== undefined && "key" in first ? first.key : undefined, isWrite };
+    }
+    if (method.effect === "byRequest") {
+      const request = method.decode(bytes, start, end) as RequestOf<MethodPath>;
+      return { key: undefined, isWrite: !isReadRequest(method.path as MethodPath, request) };
     }
     if (!HAS_KEY.test(method.path)) return { key: undefined, isWrite };
     const { key, name } = method.decode(bytes, start, end) as Partial<Record<string, Uint8Array>>;

@@ -76,3 +76,6 @@ export function badBinaryOffset(value: string): number {
 
 /** The metadata in which a proxy names its client, as `host:port`. */
 export const FORWARDED_FOR = "skein-forwarded-for";
+
+/** The web console marks its calls with this key, so that Insight does not report its reads. */
+export const FROM_CONSOLE = "skein-console";
