@@ -64,6 +64,11 @@ async function overview(world: World, isFull: boolean): Promise<void> {
     await world.put("load", "v");
     assert.match((await writes.textContent())!, /[1-9]/);
   });
+  await page.locator(".card > .parts").waitFor();
+  const filled = `[...document.querySelector(".card > .parts").children]
+    .reduce((sum, part) => sum + parseFloat(part.style.width), 0)`;
+  const filledPercent = await page.evaluate<number>(filled);
+  assert.ok(filledPercent < 50, "the bar of a nearly empty database is mostly empty");
   await world.look(page, "overview");
   await press(page, "Dark theme");
   await press(page, "中文");
@@ -161,6 +166,12 @@ async function leaderLoss(world: World): Promise<void> {
   await seeRole(page, leader, "Unreachable");
   await seeRole(page, await leaderOf(world), "Leader");
   await see(page, "Degraded");
+  await go(page, "operations");
+  await seeRole(page, leader, "Unreachable");
+  const actions = page.getByRole("row").filter({ hasText: leader.endpoint }).getByRole("button");
+  assert.deepEqual(await actions.allInnerTexts(), ["Edit", "Remove"]);
+  await world.look(page, "unreachable");
+  await go(page, "overview");
   await world.cluster.end(other, "SIGKILL");
   await see(page, "Writes through this member fail");
   await world.look(page, "no-leader");

@@ -25,6 +25,8 @@ import {
 
 /** All that the browser loads for the first view, compressed. */
 const FIRST_VIEW_BYTES_MAX = 150_000;
+/** Windows between a desktop and a phone, in px. 941 is the narrowest with the side bar. */
+const NARROW_WIDTHS = [1100, 941, 800];
 const SCENARIOS = [
   ...KEY_SCENARIOS,
   ...UNDO_SCENARIOS,
@@ -106,6 +108,7 @@ export async function run({ size, args }: LongOptions): Promise<LongResult> {
   await using browser = await launchChromium();
   const world = new World(browser);
   world.screenshots = option("--screenshots");
+  if (isFull) world.widths = NARROW_WIDTHS;
   const result = { passed: 0, failed: 0, timedOut: 0 };
   const fail = (name: string, error: unknown): void => {
     result.failed += 1;

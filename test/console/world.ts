@@ -66,6 +66,8 @@ export class World {
   readonly problems: string[] = [];
   /** Where `look` saves screenshots, if anywhere. */
   screenshots: string | undefined;
+  /** The further widths, in px, at which `look` checks that no table is cut off. */
+  widths: readonly number[] = [];
   /** The member that pages and calls use. */
   home!: Process;
   /** The start of the names of screenshots. */
@@ -222,8 +224,7 @@ export class World {
   /** Checks the accessibility of what the page shows, and saves a screenshot if so configured. */
   async look(page: Page, name: string): Promise<void> {
     await page.locator(".loading").first().waitFor({ state: "detached" });
-    if (this.screenshots !== undefined)
-      await page.screenshot({ path: path.join(this.screenshots, `${this.label}-${name}.png`) });
+    await this.#screenshot(page, name);
     if (await page.evaluate("window.axe === undefined")) await page.evaluate(axe.source);
     const { violations } = await page.evaluate<axe.AxeResults>(
       "axe.run({ preload: false, resultTypes: ['violations'] })",
@@ -232,6 +233,25 @@ export class World {
       .filter(({ impact }) => impact === "serious" || impact === "critical")
       .map(({ id, nodes }) => `${id}: ${nodes[0]!.html} ${nodes[0]!.failureSummary}`);
     assert.deepEqual(serious, [], `accessibility of ${name}`);
+    if ((await page.locator(".table").count()) > 0) await this.#checkTables(page, name);
+  }
+
+  async #checkTables(page: Page, name: string): Promise<void> {
+    const size = page.viewportSize()!;
+    for (const width of this.widths) {
+      await page.setViewportSize({ ...size, width });
+      const hidden =
+        await page.evaluate<number>(`Math.max(...[...document.querySelectorAll(".table")]
+        .map((each) => each.scrollWidth - each.clientWidth))`);
+      if (hidden > 0) this.problems.push(`at ${width} px, a table of ${name} hides ${hidden} px`);
+      await this.#screenshot(page, `${name}-at-${width}`);
+    }
+    await page.setViewportSize(size);
+  }
+
+  async #screenshot(page: Page, name: string): Promise<void> {
+    if (this.screenshots === undefined) return;
+    await page.screenshot({ path: path.join(this.screenshots, `${this.label}-${name}.png`) });
   }
 }
 

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from "preact";
-import { type Member, memberName, type MemberStatus, status } from "../api/cluster.ts";
+import { memberName, type MemberStatus, status } from "../api/cluster.ts";
 import { hexId, size, t } from "../lib/i18n.ts";
 import { Badge, Meter, Table } from "../ui/parts.tsx";
 
@@ -11,10 +11,15 @@ export function isUnasked({ endpoint }: MemberStatus): boolean {
   return endpoint === "";
 }
 
+/** True for a member that has not started, or that was asked and has not answered. */
+export function isDown(each: MemberStatus): boolean {
+  return each.member.name === undefined || (!each.reachable && !isUnasked(each));
+}
+
 function Role(each: MemberStatus) {
   const { member, reachable } = each;
   if (member.name === undefined) return <Badge tone="warn">{t("Not started")}</Badge>;
-  if (!reachable && !isUnasked(each)) return <Badge tone="bad">{t("Unreachable")}</Badge>;
+  if (isDown(each)) return <Badge tone="bad">{t("Unreachable")}</Badge>;
   if (member.ID === status.value?.leader) return <Badge tone="accent">{t("Leader")}</Badge>;
   if (!reachable) return <Badge>{t("Unknown")}</Badge>;
   return <Badge>{member.isLearner ? t("Learner") : t("Follower")}</Badge>;
@@ -31,17 +36,19 @@ function Database(each: MemberStatus) {
   return (
     <>
       {size(bytes)} <span class="muted">/ {quota > 0 ? size(quota) : "∞"}</span>
-      <Meter
-        fraction={bytes / quota}
-        tone={bytes / quota > QUOTA_WARNING_FRACTION ? "bad" : "accent"}
-      />
+      {quota > 0 && (
+        <Meter
+          fraction={bytes / quota}
+          tone={bytes / quota > QUOTA_WARNING_FRACTION ? "bad" : "accent"}
+        />
+      )}
     </>
   );
 }
 
 export function MemberTable(props: {
   members: readonly MemberStatus[];
-  actions?: (member: Member) => ComponentChildren;
+  actions?: (member: MemberStatus) => ComponentChildren;
 }) {
   const { members, actions } = props;
   const committed = Math.max(...members.map((each) => Number(each.status?.raftIndex ?? 0)));
@@ -69,7 +76,7 @@ export function MemberTable(props: {
               <Database {...each} />
             </td>
             <td class="right">
-              {actions ? actions(member) : own ? size(Number(own.dbSizeInUse)) : "–"}
+              {actions ? actions(each) : own ? size(Number(own.dbSizeInUse)) : "–"}
             </td>
           </tr>
         );

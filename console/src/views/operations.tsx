@@ -12,7 +12,7 @@ import { size, t } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Card, download, Field, Loaded, Page } from "../ui/parts.tsx";
-import { isUnasked, MemberTable } from "./members.tsx";
+import { isDown, isUnasked, MemberTable } from "./members.tsx";
 
 const REFRESH_MS = 2000;
 /** Compaction and defragmentation take as long as the database is large. */
@@ -92,7 +92,9 @@ async function moveLeader(targetID: string): Promise<string> {
   return t("Done");
 }
 
-function MemberActions({ member }: { member: Member }) {
+/** A member that is down can only be edited or removed, which is how an operator repairs it. */
+function MemberActions(each: MemberStatus) {
+  const { member } = each;
   const { ID } = member;
   const name = memberName(member);
   const ask = (action: string, options: Omit<Parameters<typeof openDialog>[0], "title">) => (
@@ -106,13 +108,15 @@ function MemberActions({ member }: { member: Member }) {
   );
   return (
     <>
-      {!member.isLearner &&
+      {!isDown(each) &&
+        !member.isLearner &&
         ID !== status.value?.leader &&
         ask(t("Make leader"), {
           body: <p>{t("Writes pause briefly while the leadership moves.")}</p>,
           submit: () => moveLeader(ID),
         })}
-      {member.isLearner &&
+      {!isDown(each) &&
+        member.isLearner &&
         ask(t("Promote"), {
           body: <p>{t("The member will vote, and count for the quorum.")}</p>,
           submit: () => perform("cluster/member/promote", { ID }),
@@ -187,15 +191,17 @@ function snapshot(): void {
 
 /** Links to the consoles of the other members. Their URLs are data, so only HTTP is linked. */
 function OtherConsoles({ members }: { members: readonly MemberStatus[] }) {
-  const links = members.flatMap(({ member }) => {
-    const url = member.clientURLs?.find((each) => /^https?:\/\//.test(each));
-    if (url === undefined || member.ID === status.value?.header.member_id) return [];
-    return [
-      <a href={`${url}/console/#/operations`} target="_blank">
-        {memberName(member)}
-      </a>,
-    ];
-  });
+  const links = members
+    .filter((each) => !isDown(each))
+    .flatMap(({ member }) => {
+      const url = member.clientURLs?.find((each) => /^https?:\/\//.test(each));
+      if (url === undefined || member.ID === status.value?.header.member_id) return [];
+      return [
+        <a href={`${url}/console/#/operations`} target="_blank">
+          {memberName(member)}
+        </a>,
+      ];
+    });
   return links.length === 0 || isSkeinctl.value ? null : (
     <p class="tools muted">
       {t("Other members:")} {links}
@@ -219,10 +225,7 @@ export function Operations() {
       >
         <Loaded query={query}>
           {(members) => (
-            <MemberTable
-              members={members}
-              actions={(member) => <MemberActions member={member} />}
-            />
+            <MemberTable members={members} actions={(each) => <MemberActions {...each} />} />
           )}
         </Loaded>
       </Card>

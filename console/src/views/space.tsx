@@ -76,7 +76,7 @@ function Bar({ parts, whole }: { parts: Parts; whole: number }) {
   return (
     <span class="parts" aria-hidden="true">
       {Object.entries(parts).map(([part, bytes]) => (
-        <span class={`part-${part}`} style={{ width: `${(100 * bytes) / whole}%` }} />
+        <span class={`part-${part}`} style={{ width: `${(100 * bytes) / whole || 0}%` }} />
       ))}
     </span>
   );
@@ -199,7 +199,16 @@ export function SpacePicture({ facts, result, measure }: Measurement & { facts: 
   );
   const title = t("Space: {size} on {name}", { size: size(fileBytes), name });
   const note = space && coverageText(space);
-  return <SpaceCards title={title} parts={parts} space={space} tools={tools} note={note} />;
+  return (
+    <SpaceCards
+      title={title}
+      parts={parts}
+      space={space}
+      tools={tools}
+      note={note}
+      quotaBytes={quotaBytes}
+    />
+  );
 }
 
 /** The bar of a database, and the tables of its keys if they were measured. */
@@ -209,12 +218,15 @@ export function SpaceCards(props: {
   space: Space | null;
   tools?: ComponentChildren;
   note?: string | null;
+  /** The size at which the bar is full. Without a quota, the bar shows only the shares. */
+  quotaBytes?: number;
 }) {
-  const { title, parts, space, tools, note } = props;
+  const { title, parts, space, tools, note, quotaBytes = 0 } = props;
+  const allBytes = Object.values(parts).reduce((a, b) => a + b);
   return (
     <div class="space insight stack">
       <Card title={title} tools={tools}>
-        <Bar parts={parts} whole={Object.values(parts).reduce((a, b) => a + b)} />
+        <Bar parts={parts} whole={Math.max(allBytes, quotaBytes)} />
         <div class="legend">
           {(Object.entries(parts) as [keyof Parts, number][]).map(([part, bytes]) => (
             <span>
