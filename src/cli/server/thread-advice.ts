@@ -2,6 +2,7 @@
 // See docs/decisions/0097-io-threads-are-off-by-default.md.
 
 import { availableParallelism } from "node:os";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { fittingIoThreads } from "../../platform/node/io/thread-count.ts";
 import type { NodePlatform } from "../../platform/node/platform.ts";
@@ -60,7 +61,7 @@ export class ThreadAdvice {
   #last: MainThreadWork;
   #busyChecks = 0;
   #neededMs = -Infinity;
-  #warnedMs = -Infinity;
+  readonly #logThrottle = new LogThrottle(ADVICE_MS);
 
   constructor(logger: Pick<Logger, "log">, threads: number, first: MainThreadWork) {
     this.#logger = logger;
@@ -80,8 +81,7 @@ export class ThreadAdvice {
     this.#busyChecks = cause === null ? 0 : this.#busyChecks + 1;
     if (cause === null || this.#busyChecks < BUSY_CHECKS_MIN) return;
     this.#neededMs = work.nowMs;
-    if (work.nowMs - this.#warnedMs < ADVICE_MS) return;
-    this.#warnedMs = work.nowMs;
+    if (!this.#logThrottle.isDue(work.nowMs)) return;
     this.#logger.log("warn", "the main thread is busy with work that I/O threads can take over", {
       cause,
       remedy: `Restart the member with --io-threads=${this.#threads}.`,
