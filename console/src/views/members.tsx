@@ -46,6 +46,12 @@ function Database(each: MemberStatus) {
   );
 }
 
+/** In a narrow column, a URL breaks before its host or its port, and not inside a number. */
+function Urls({ urls }: { urls: readonly string[] }) {
+  const parts = urls.join(" ").split(/(?<=\/\/)|(?=:\d)/);
+  return <>{parts.flatMap((part) => [part, <wbr />])}</>;
+}
+
 export function MemberTable(props: {
   members: readonly MemberStatus[];
   actions?: (member: MemberStatus) => ComponentChildren;
@@ -61,16 +67,20 @@ export function MemberTable(props: {
         return (
           <tr key={member.ID}>
             <td class="nowrap">
-              <strong>{memberName(member)}</strong>{" "}
-              {member.ID === status.value?.header.member_id && (
-                <small class="muted">{t("this member")}</small>
-              )}
+              <span class="member-name">
+                <strong>{memberName(member)}</strong>{" "}
+                {member.ID === status.value?.header.member_id && (
+                  <small class="muted">{t("this member")}</small>
+                )}
+              </span>
               <small class="mono muted line">{hexId(member.ID)}</small>
             </td>
             <td>
               <Role {...each} />
             </td>
-            <td class="mono">{member.clientURLs?.join(" ")}</td>
+            <td class="mono">
+              <Urls urls={member.clientURLs ?? []} />
+            </td>
             <td class="right nowrap">{own ? t("{lag|entry|entries}", { lag }) : "–"}</td>
             <td class="nowrap">
               <Database {...each} />
