@@ -7,8 +7,10 @@ import { duration, HEADINGS, type Outcome, tableRow } from "./figures.ts";
 import { OBJECT_BYTES, PUTS_PER_SECOND, SESSION_TTL_SECONDS } from "./load.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
-/** The faults of the short chart: a dead, a silent and a slow leader. */
-const HEADLINE = FAULTS.filter(({ name }) => ["kill", "freeze", "stutter"].includes(name));
+/** The faults of the short chart are those of the front page's table. */
+const HEADLINE = FAULTS.filter(({ name }) =>
+  ["kill", "freeze", "follower-hang", "follower-cut"].includes(name),
+);
 
 /** Writes the chart of `outcomes` to `file`, whose path starts at the root of the clone. */
 export function writeChart(file: string, outcomes: readonly Outcome[]): void {
