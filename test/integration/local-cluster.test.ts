@@ -110,7 +110,7 @@ test("where a default port is taken it uses others; its own directory goes with 
   assert.equal(existsSync(dir), false);
 });
 
-test("keys stop a member, cut one off, and end all", { skip: process.platform !== "linux" }, () =>
+test("keys inject faults, heal, write and end all", { skip: process.platform !== "linux" }, () =>
   withTempDir(async (dir) => {
     await prepare(dir, 3);
     const command = `TERM=xterm ${process.execPath} ${MAIN} 3 --data-dir ${dir} && stty -a`;
@@ -118,12 +118,12 @@ test("keys stop a member, cut one off, and end all", { skip: process.platform !=
     const program = run(["script", "--quiet", "--flush", "--command", command, "/dev/null"]);
     const endpoints = await endpointsOf(program);
     const press = (key: string): void => void program.child.stdin!.write(key);
-    press("1");
-    await program.saw(/m1 .*stopped.*\[1\] start/);
-    press("1");
-    await program.saw(/m1 .*stopped[^]*m1 .*m(follower|leader) /);
-    press("b");
-    await program.saw(/m2 .*no leader, isolated.*\[b\] reconnect/);
+    press("1s");
+    await program.saw(/You have stopped m1/);
+    press("h");
+    await program.saw(/You have healed m1[^]*m1 +\S+ +\S*(follower|leader) /);
+    press("2c");
+    await program.saw(/You have cut off m2/);
     const others = [endpoints[0]!, endpoints[2]!];
     const client = new Client({ endpoints: others, timeoutMs: CALL_MS });
     const alone = new Client({ endpoints: [endpoints[1]!], timeoutMs: 1000 });
@@ -138,10 +138,14 @@ test("keys stop a member, cut one off, and end all", { skip: process.platform !=
     const stale = await waitFor("stale read", () => alone.kv.range("a", { serializable: true }));
     assert.deepEqual(stale.kvs, []);
     await assert.rejects(alone.kv.get("a"));
-    press("b");
+    press("h");
     await waitFor("read from it", async () => (await alone.kv.get("a")) !== null);
     client.close();
     alone.close();
+    press("w");
+    await program.saw(/ [1-9]\d* succeeded/);
+    press("f");
+    await program.saw(/m2 frozen/);
     press("q");
     // The terminal has left raw mode.
     await program.saw(/\sicanon\s/);
@@ -157,6 +161,9 @@ test("help, and what it does not take", async () => {
   const wrong = run([process.execPath, MAIN, "4"]);
   assert.equal((await wrong.exited).code, 1);
   assert.match(wrong.stderr, /^Error: 4 members: 1, 3, 5 or 7/);
+  const lone = new Program([process.execPath, MAIN, "--compare"], cleanEnv({ PATH: ROOT }), ROOT);
+  assert.equal((await lone.exited).code, 1);
+  assert.match(lone.stderr, /^Error: --compare needs the program etcd on the PATH/);
   const nowhere = run([process.execPath, MAIN, "1", "--data-dir", "/proc/skein/data"]);
   assert.equal((await nowhere.exited).code, 1);
   assert.match(nowhere.stderr, /^Error: .*\/proc\/skein/);

@@ -52,14 +52,29 @@ export async function layOut(
   return layout;
 }
 
-async function newLayout(size: number, standbySize: number): Promise<readonly MemberPorts[]> {
-  const chosen = new Set<number>();
-  const choose = async (wanted: number): Promise<number> => {
+/** The client addresses of the primary cluster, or of the standby. */
+export function endpointsOf(layout: readonly MemberPorts[], ofStandby: boolean): string[] {
+  return layout
+    .filter(({ isStandby = false }) => isStandby === ofStandby)
+    .map(({ clientPort }) => `127.0.0.1:${clientPort}`);
+}
+
+/**
+ * Returns a function that chooses a port: `wanted` if that is free, else any free one. It never
+ * chooses a port twice, or one of `layout`.
+ */
+export function portChooser(layout: readonly MemberPorts[]): (wanted?: number) => Promise<number> {
+  const chosen = new Set(layout.flatMap(({ clientPort, peerPort }) => [clientPort, peerPort]));
+  return async (wanted = 0) => {
     let port = await listenAt(wanted);
     while (port === null || chosen.has(port)) port = await listenAt(0);
     chosen.add(port);
     return port;
   };
+}
+
+async function newLayout(size: number, standbySize: number): Promise<readonly MemberPorts[]> {
+  const choose = portChooser([]);
   const layout: MemberPorts[] = [];
   for (const [at, port] of DEFAULT_PORTS.slice(0, size).entries()) {
     const clientPort = await choose(port);

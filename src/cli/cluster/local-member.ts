@@ -1,11 +1,11 @@
-import { type ChildProcess, spawn } from "node:child_process";
+import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import path from "node:path";
 import { createInterface } from "node:readline";
+import type { Fault, Member, MemberStatus } from "./controls.ts";
+import type { Reaper } from "./reaper.ts";
 import type { MemberPorts } from "./layout.ts";
-import type { Security } from "./security.ts";
+import type { PeerProxy } from "./peer-proxy.ts";
 
-const SERVER = path.join(import.meta.dirname, "../../../scripts/start-local-member.cjs");
 const READY_TEXT = "ready to serve client requests";
 /**
  * How long a member may take to stop, ms. After that it is killed, which loses nothing: everything
@@ -15,39 +15,36 @@ const STOP_MS = 5000;
 
 export interface LocalMemberOptions {
   readonly ports: MemberPorts;
-  readonly dataDir: string;
-  /** `--initial-cluster`. */
-  readonly cluster: string;
-  readonly security: Security;
-  /** Further flags of the server. */
-  readonly moreFlags: readonly string[];
+  /** The program and its arguments. */
+  readonly command: readonly string[];
+  readonly reaper: Reaper;
+  /** Null if the member cuts its own connections: see member-main.ts. */
+  readonly proxy: PeerProxy | null;
   readonly onLine: (line: string) => void;
 }
 
-/** A member in a child process, which never outlives this process. */
-export class LocalMember {
+/** A member of Skein or etcd in a child process, which never outlives this process. */
+export class LocalMember implements Member {
   readonly ports: MemberPorts;
+  status: MemberStatus | null = null;
   readonly #options: LocalMemberOptions;
   #child: ChildProcess | null = null;
-  #isCutOff = false;
+  #fault: Fault | null = null;
   #isReady = false;
+  /** The member was healed while its process was still ending. */
+  #startsAgain = false;
 
   constructor(options: LocalMemberOptions) {
     this.#options = options;
     this.ports = options.ports;
   }
 
-  get isRunning(): boolean {
-    return this.#child !== null;
+  get fault(): Fault | null {
+    return this.#fault;
   }
 
-  /** True once the running process has begun to serve clients. */
   get isReady(): boolean {
-    return this.isRunning && this.#isReady;
-  }
-
-  get isCutOff(): boolean {
-    return this.isRunning && this.#isCutOff;
+    return this.#isReady;
   }
 
   /**
@@ -55,63 +52,67 @@ export class LocalMember {
    * before.
    */
   start(): Promise<boolean> {
-    const { ports, dataDir, cluster, security, moreFlags, onLine } = this.#options;
-    const [client, peer] = [ports.clientPort, ports.peerPort].map(
-      (at) => `${security.scheme}://127.0.0.1:${at}`,
-    );
-    const flags = {
-      "--name": ports.name,
-      "--data-dir": dataDir,
-      "--listen-client-urls": client!,
-      "--advertise-client-urls": client!,
-      "--listen-peer-urls": peer!,
-      "--initial-advertise-peer-urls": peer!,
-      "--initial-cluster": cluster,
-      "--log-format": "console",
-    };
-    const args = [SERVER, ...Object.entries(flags).flat(), ...security.serverFlags, ...moreFlags];
-    const child = spawn(process.execPath, args, { stdio: ["pipe", "ignore", "pipe"] });
+    const { command, reaper, proxy, onLine } = this.#options;
+    const child = reaper.spawn(command);
     this.#child = child;
-    this.#isCutOff = false;
-    this.#isReady = false;
-    // The process may have ended when something is written to it.
-    child.stdin.on("error", () => {});
+    this.#fault = null;
+    this.#startsAgain = false;
+    proxy?.setCut(this.ports.peerPort, false);
     return new Promise((resolve) => {
-      createInterface(child.stderr).on("line", (line) => {
+      createInterface(child.stderr!).on("line", (line) => {
         onLine(line);
         if (!line.includes(READY_TEXT)) return;
         this.#isReady = true;
         resolve(true);
       });
       child.once("close", (code, signal) => {
-        if (this.#child === child) this.#child = null;
+        this.#child = null;
+        this.#isReady = false;
+        this.status = null;
+        if (this.#fault !== "kill") this.#fault = "stop";
         onLine(`ended: ${signal ?? `code ${code}`}`);
         resolve(false);
+        if (this.#startsAgain) void this.start();
       });
     });
   }
 
-  /** Stops the member as SIGTERM does. */
-  async stop(): Promise<void> {
+  inject(fault: Fault): void {
+    this.#fault = fault;
+    if (fault === "freeze") this.#child?.kill("SIGSTOP");
+    else if (fault === "cut") this.#setCut(true);
+    else void this.end(fault);
+  }
+
+  heal(): void {
+    const fault = this.#fault;
+    if (fault === null) return;
+    this.status = null;
+    if (this.#child === null) void this.start();
+    else if (fault === "kill" || fault === "stop") this.#startsAgain = true;
+    else {
+      this.#fault = null;
+      if (fault === "freeze") this.#child.kill("SIGCONT");
+      else this.#setCut(false);
+    }
+  }
+
+  /** Ends the process, also a frozen one, with SIGKILL or SIGTERM. */
+  async end(how: "kill" | "stop"): Promise<void> {
+    this.#startsAgain = false;
     const child = this.#child;
     if (child === null) return;
-    const gone = once(child, "close");
     const timer = setTimeout(() => child.kill("SIGKILL"), STOP_MS);
-    child.kill("SIGTERM");
-    await gone;
+    child.kill(how === "kill" ? "SIGKILL" : "SIGTERM");
+    child.kill("SIGCONT");
+    await once(child, "close");
     clearTimeout(timer);
   }
 
-  /** Stops the member, or starts it again. */
-  async toggle(): Promise<void> {
-    await (this.#child === null ? this.start() : this.stop());
-  }
-
-  /** Partitions the member from its peers, or heals the partition. */
-  toggleNetwork(): void {
-    if (this.#child === null) return;
-    this.#isCutOff = !this.#isCutOff;
-    this.#options.onLine(this.#isCutOff ? "isolated" : "reconnected");
-    this.#child.stdin!.write(".");
+  #setCut(isCut: boolean): void {
+    const { proxy, onLine } = this.#options;
+    onLine(isCut ? "cut off" : "reconnected");
+    if (proxy === null) this.#child?.stdin!.write(".");
+    else proxy.setCut(this.ports.peerPort, isCut);
   }
 }

@@ -7,7 +7,7 @@ import { runCluster } from "./run.ts";
 
 try {
   const signal = await runCluster(readOptions(process.argv.slice(2)));
-  if (signal !== null) process.kill(process.pid, signal);
+  if (signal !== null) process.removeAllListeners(signal).kill(process.pid, signal);
   exitProcess(Exit.ok);
 } catch (error) {
   if (error instanceof HelpRequest) {

@@ -4,7 +4,15 @@ import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 
 const SIZES = [1, 3, 5, 7];
 const SIZE_DEFAULT = 3;
+/** Each member needs a default port and a key of its own. */
+const MEMBERS_MAX = 7;
 const FLAGS: readonly FlagSpec[] = [
+  {
+    name: "compare",
+    type: "bool",
+    fallback: "false",
+    usage: "also run the etcd from the PATH, with the same writer and the same faults",
+  },
   {
     name: "data-dir",
     type: "string",
@@ -33,12 +41,19 @@ const FLAGS: readonly FlagSpec[] = [
     name: "logs",
     type: "bool",
     fallback: "false",
-    usage: "print the members' logs instead of a table",
+    usage: "print the members' logs instead of the full screen",
   },
 ];
 
-/** Keyboard commands. `stop` and `cutOff` have one toggle key per member. */
-export const KEYS = { stop: "1234567", cutOff: "abcdefg", end: "q" } as const;
+/** The keys that work with and without the full screen. */
+export const KEY_HELP = `  k         kills the target (SIGKILL)
+  f         freezes it (SIGSTOP)
+  c         cuts it off from its peers; clients still reach it
+  s         stops it (SIGTERM); a leader hands over first
+  h         heals the chosen member if it has a fault, and otherwise all members
+  1 2 3 …   chooses that member as the target
+  l         chooses the leader as the target, as at the start
+  q         stops the cluster`;
 
 /** The text of `--help`. */
 export const HELP = `Runs a cluster of Skein on this machine, for trying things out.
@@ -54,9 +69,12 @@ so on.
 Flags:
 ${flagTable(FLAGS)}
 Keys, on a terminal:
-  1 2 3 …   stops a member, or starts it again; a leader hands over first
-  a b c …   isolates a member from its peers, or reconnects it; clients still reach it
-  q         stops the cluster
+  w         starts or stops a writer of all members, and draws how long its puts wait
+${KEY_HELP}
+
+With --compare, both clusters have their default settings, and a key hits the member with the same
+role in each. A cut holds the traffic back. With --tls, --standby or --shards it closes the
+connections instead, which members notice sooner.
 `;
 
 /** The options from a valid command line. */
@@ -70,6 +88,8 @@ export interface ClusterOptions {
   readonly dataDir: string | null;
   readonly usesTls: boolean;
   readonly printsLogs: boolean;
+  /** A cluster of etcd with the same size runs too. */
+  readonly compares: boolean;
 }
 
 /** Reads the command line. @throws UsageError, ToolError, and HelpRequest for `--help`. */
@@ -89,12 +109,23 @@ export function readOptions(argv: readonly string[]): ClusterOptions {
     throw new UsageError(`--standby ${standbySize}: 1, 3 or 5`);
   if (standbySize > 0 && shards > 0)
     throw new UsageError("a sharded cluster cannot have a standby");
-  if (size + standbySize > KEYS.stop.length) {
+  if (size + standbySize > MEMBERS_MAX) {
     const where = standbySize > 0 ? " in both clusters together" : "";
-    throw new UsageError(`at most ${KEYS.stop.length} members${where}`);
+    throw new UsageError(`at most ${MEMBERS_MAX} members${where}`);
   }
   const dataDir = flags.text("data-dir");
+  const compares = flags.flag("compare");
+  const others = {
+    "--standby": standbySize > 0,
+    "--shards": shards > 0,
+    "--data-dir": dataDir !== "",
+    "--tls": flags.flag("tls"),
+    "--logs": flags.flag("logs"),
+  };
+  for (const [name, isSet] of Object.entries(others))
+    if (compares && isSet) throw new UsageError(`--compare cannot be used with ${name}`);
   return {
+    compares,
     size,
     standbySize,
     shards,

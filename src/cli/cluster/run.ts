@@ -1,53 +1,55 @@
-import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { NodeDisk } from "../../platform/node/disk.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
-import { DEFAULT_CLIENT_PORT, layOut, type MemberPorts } from "./layout.ts";
-import { LocalMember } from "./local-member.ts";
-import { type ClusterOptions, KEYS } from "./options.ts";
-import { prepareSecurity, type Security } from "./security.ts";
-import { showStatus } from "./status-view.ts";
+import { KEYS, type Side } from "./controls.ts";
+import { commandHints } from "./hints.ts";
+import { Reaper } from "./reaper.ts";
+import { DEFAULT_CLIENT_PORT } from "./layout.ts";
+import type { LocalMember } from "./local-member.ts";
+import { type ClusterOptions, KEY_HELP } from "./options.ts";
+import { PeerProxy } from "./peer-proxy.ts";
+import { prepareSecurity } from "./security.ts";
+import { findEtcd, logPath, newSides, type Run } from "./sides.ts";
+import { pollStatus, showChanges, showScreen } from "./status-view.ts";
+import { canUseScreen, enterRawMode, keysOf } from "./terminal.ts";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 /** Ctrl-C as a terminal in raw mode sends it. */
 const INTERRUPT = "\u0003";
-/** Colours for the members' names in the log: cyan, yellow, green, magenta, blue, red, white. */
-const COLOURS = [36, 33, 32, 35, 34, 31, 37];
 /** Lines of its log that are shown when a member does not start. */
 const LOG_TAIL_LINES = 10;
-
-/** One run of the cluster. */
-interface Run {
-  readonly options: ClusterOptions;
-  readonly dir: string;
-  readonly security: Security;
-}
 
 /**
  * Runs the cluster until a signal or a key ends it. Returns the signal, or null for the key.
  * @throws ToolError when a member does not start.
  */
 export async function runCluster(options: ClusterOptions): Promise<NodeJS.Signals | null> {
+  const { dataDir, compares } = options;
+  const etcdVersion = compares ? findEtcd() : null;
+  if (compares && !canUseScreen())
+    throw new ToolError(Exit.error, "--compare draws charts and reads keys; run it on a terminal");
+  if (dataDir !== null) makeDataDir(dataDir);
+  const ending = nextEnd();
+  const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
+  const reaper = new Reaper(dataDir === null ? dir : null, enterRawMode());
+  // The proxy can tell the callers apart only in etcd's peer protocol, without TLS.
+  const isPlain = !options.usesTls && options.standbySize === 0 && options.shards === 0;
+  const proxy = isPlain && process.stdin.isTTY ? new PeerProxy() : null;
   try {
-    return await runUntil(nextEnd(), options);
+    const size = options.size + options.standbySize;
+    const count = size === 1 ? "1 member" : `${size} members`;
+    const servers = compares ? " each of Skein and etcd" : "";
+    process.stdout.write(`Starting ${count}${servers}, data in ${dir}\n`);
+    const security = await prepareSecurity(dir, options.usesTls);
+    const run = { options, dir, security, reaper, proxy };
+    return await runMembers(await newSides(run, etcdVersion), run, ending);
   } finally {
+    proxy?.close();
     // Node restores the terminal only at a normal exit, not after a signal or `exitProcess`.
     if (process.stdin.isTTY) process.stdin.setRawMode(false);
-  }
-}
-
-async function runUntil<T>(ending: Promise<T>, options: ClusterOptions): Promise<T> {
-  const { dataDir } = options;
-  const size = options.size + options.standbySize;
-  if (dataDir !== null) makeDataDir(dataDir);
-  const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
-  process.stdout.write(`Starting ${size === 1 ? "1 member" : `${size} members`}, data in ${dir}\n`);
-  try {
-    const run = { options, dir, security: await prepareSecurity(dir, options.usesTls) };
-    return await runMembers(await newMembers(run), run, ending);
-  } finally {
-    if (dataDir === null) rmSync(dir, { recursive: true, force: true });
+    await reaper.close();
   }
 }
 
@@ -57,10 +59,6 @@ function makeDataDir(dataDir: string): void {
   } catch (error) {
     throw new ToolError(Exit.error, `--data-dir cannot be made: ${(error as Error).message}`);
   }
-}
-
-function logPath({ dir }: Run, name: string): string {
-  return path.join(dir, `${name}.log`);
 }
 
 /** @throws ToolError with the end of the member's log if it exits before it is ready. */
@@ -75,120 +73,46 @@ async function startMember(member: LocalMember, run: Run): Promise<void> {
 }
 
 async function runMembers<T>(
-  members: readonly LocalMember[],
+  sides: readonly Side<LocalMember>[],
   run: Run,
   ending: Promise<T>,
 ): Promise<T> {
-  const view = new AbortController();
+  const members = sides.flatMap((side) => side.members);
+  const showing = new AbortController();
+  // The report of an exception would vanish together with the full screen.
+  process.once("uncaughtExceptionMonitor", () => showing.abort());
   try {
     const starting = Promise.all(members.map((member) => startMember(member, run)));
     if ((await Promise.race([starting, ending.then(() => null)])) === null) return await ending;
-    printBanner(members, run);
-    const isTable =
-      process.stdout.isTTY && process.env["TERM"] !== "dumb" && !run.options.printsLogs;
-    const hints = hintsOf(run, isTable);
-    showStatus(members, { hints, isTable, tls: run.security.clientTls }, view.signal);
-    listen(members);
+    const view = { sides, tls: run.security.clientTls, signal: showing.signal };
+    for (const member of members) void pollStatus(member, view);
+    const hints = (): string[] => hintsOf(sides[0]!, run);
+    if (canUseScreen() && !run.options.printsLogs) showScreen(view, run.reaper, hints);
+    else {
+      const keys = process.stdin.isTTY ? `Keys:\n${KEY_HELP}` : "Press Ctrl-C to stop the cluster.";
+      process.stdout.write(`\n${hints().join("\n")}\n${keys}\n`);
+      showChanges(view);
+    }
     return await ending;
   } finally {
-    view.abort();
-    await Promise.all(members.map((member) => member.stop()));
+    showing.abort();
+    // A clean stop can take seconds, which is of no use to data that is deleted next.
+    const how = run.options.dataDir === null ? "kill" : "stop";
+    await Promise.all(members.map((member) => member.end(how)));
   }
 }
 
-async function newMembers(run: Run): Promise<readonly LocalMember[]> {
-  const { options, dir, security } = run;
-  const layout = await layOut(options, dir);
-  return layout.map((ports, at) => {
-    const { name } = ports;
-    const cluster = layout
-      .filter(({ isStandby }) => isStandby === ports.isStandby)
-      .map((peer) => `${peer.name}=${security.scheme}://127.0.0.1:${peer.peerPort}`)
-      .join(",");
-    const moreFlags = options.standbySize === 0 ? [] : federationFlags(ports, layout, security);
-    if (options.shards > 0) moreFlags.push(`--shards=${options.shards}`);
-    const label = process.stdout.isTTY ? `\u001B[${COLOURS[at]}m${name}\u001B[0m` : name;
-    writeFileSync(logPath(run, name), "");
-    const onLine = (line: string): void => {
-      appendFileSync(logPath(run, name), `${line}\n`);
-      if (options.printsLogs) process.stdout.write(`${label} ${line}\n`);
-    };
-    return new LocalMember({
-      ports,
-      dataDir: path.join(dir, name),
-      cluster,
-      security,
-      moreFlags,
-      onLine,
-    });
-  });
-}
-
-function federationFlags(
-  own: MemberPorts,
-  layout: readonly MemberPorts[],
-  security: Security,
-): string[] {
-  const urls = endpointsOf(layout, false).map((endpoint) => `${security.scheme}://${endpoint}`);
-  const role = own.isStandby
-    ? ["--federation-name=west", `--standby-of=${urls.join(",")}`]
-    : ["--federation-name=east"];
-  return [...role, ...security.federationFlags];
-}
-
-function endpointsOf(layout: readonly MemberPorts[], ofStandby: boolean): string[] {
-  return layout
-    .filter(({ isStandby = false }) => isStandby === ofStandby)
-    .map(({ clientPort }) => `127.0.0.1:${clientPort}`);
-}
-
-/** Prints commands to try, and the console's address. */
-function printBanner(members: readonly LocalMember[], { options, security }: Run): void {
-  const { clientFlags, scheme } = security;
-  const layout = members.map(({ ports }) => ports);
-  const endpoints = endpointsOf(layout, false);
-  const standbys = endpointsOf(layout, true);
-  const standbyFlags = [`--endpoints=${standbys.join(",")}`, ...clientFlags].join(" ");
-  const flags = [`--endpoints=${endpoints.join(",")}`, ...clientFlags];
+function hintsOf({ members }: Side, run: Run): string[] {
+  const { options, security } = run;
   const tool =
     process.env["npm_lifecycle_event"] === undefined ? "skeinctl" : "npm run -s skeinctl --";
   const isDefault = members[0]!.ports.clientPort === DEFAULT_CLIENT_PORT;
-  const lines = [
-    "",
+  const hasKeys = process.stdin.isTTY;
+  return [
     ...(isDefault ? [] : [`Port ${DEFAULT_CLIENT_PORT} was taken, so clients need --endpoints.`]),
-    "The cluster is ready. Try this in another terminal:",
-    "",
-    // With all endpoints, the put also works after the user has stopped the first member.
-    `  ${tool} ${flags.join(" ")} put greeting hello`,
-    `  ${tool} ${flags.join(" ")} endpoint status -w table`,
-    ...(options.shards === 0 ? [] : [`  ${tool} ${flags.join(" ")} shard status`]),
-    ...(standbys.length === 0 ? [] : ["status", "switchover"]).map(
-      (command) => `  ${tool} ${standbyFlags} federation ${command}`,
-    ),
-    // With TLS, a browser would need a client certificate.
-    ...(scheme === "http"
-      ? ["", `Web console: http://${endpoints[0]}/console/`]
-      : [`  ${tool} ${flags.join(" ")} console`]),
+    ...commandHints(members, { tool, security, hasShards: options.shards > 0, hasKeys }),
+    `Logs: ${logPath(run, "*")}`,
   ];
-  process.stdout.write(`${lines.join("\n")}\n\n`);
-}
-
-function hintsOf(run: Run, isTable: boolean): string[] {
-  const logs = `Logs: ${logPath(run, run.options.standbySize === 0 ? "m*" : "*")}`;
-  if (!process.stdin.isTTY) return [logs, "Press Ctrl-C to stop the cluster."];
-  const keys = "Press 1, 2, … to stop or start a member, and a, b, … to isolate or reconnect it.";
-  return [logs, ...(isTable ? [] : [keys]), `Press ${KEYS.end} to stop the cluster.`];
-}
-
-/** Handles the keys for single members. */
-function listen(members: readonly LocalMember[]): void {
-  if (!process.stdin.isTTY) return;
-  process.stdin.on("data", (bytes) => {
-    for (const key of String(bytes)) {
-      void members[KEYS.stop.indexOf(key)]?.toggle();
-      members[KEYS.cutOff.indexOf(key)]?.toggleNetwork();
-    }
-  });
 }
 
 /** Resolves when the cluster should end: with a signal, or with null for the key. */
@@ -196,8 +120,12 @@ function nextEnd(): Promise<NodeJS.Signals | null> {
   return new Promise((resolve) => {
     for (const signal of STOP_SIGNALS) process.once(signal, resolve);
     if (!process.stdin.isTTY) return;
-    process.stdin.setRawMode(true).on("data", (bytes) => {
-      const keys = String(bytes);
+    // A terminal can close without sending its signal to this process.
+    const hangUp = (): void => resolve("SIGHUP");
+    process.stdout.on("error", hangUp);
+    process.stdin.on("end", hangUp).on("error", hangUp);
+    process.stdin.on("data", (bytes) => {
+      const keys = keysOf(String(bytes));
       if (keys.includes(KEYS.end) || keys.includes(INTERRUPT)) resolve(null);
     });
   });

@@ -1,104 +1,133 @@
-// Shows the members' states: as a table on a terminal, otherwise as one line per change.
+// Connects the members, the keys and the output: a full screen, or one line for each change.
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, EtcdError, type StatusResult, type TlsOptions } from "../../client/index.ts";
+import { Controls, KEYS, type MemberStatus, type Side, stateOf } from "./controls.ts";
+import type { Reaper } from "./reaper.ts";
+import { endpointsOf } from "./layout.ts";
 import type { LocalMember } from "./local-member.ts";
-import { KEYS } from "./options.ts";
+import { rowsOf, screenLines } from "./screen.ts";
+import { ENTER_SCREEN, hasColour, keysOf, LEAVE_SCREEN } from "./terminal.ts";
+import { SteadyWriter } from "./writer.ts";
 
-/** Interval and time limit of status requests, in ms. */
+/** The interval of status requests and of drawing, and the time limit of a request, in ms. */
 const POLL_MS = 250;
 const STATUS_TIMEOUT_MS = 2000;
-const COLOURS: Readonly<Record<string, number>> = { leader: 32, stopped: 31, "no leader": 33 };
-const ESCAPE = "\u001B[";
+/** The size of a terminal that reports none. */
+const DEFAULT_COLUMNS = 80;
+const DEFAULT_ROWS = 24;
 
-/** What the view shows apart from the members' states. */
+/** What a view shows, and for how long. */
 export interface ViewOptions {
-  /** Lines below the table. */
-  readonly hints: readonly string[];
+  readonly sides: readonly Side<LocalMember>[];
   readonly tls: TlsOptions | undefined;
-  /** True to redraw a table in place. */
-  readonly isTable: boolean;
+  /** Ends the view. */
+  readonly signal: AbortSignal;
 }
 
-/** A member's row. `status` is undefined while the member does not answer. */
-interface Row {
-  readonly member: LocalMember;
-  status: StatusResult | undefined;
+function connect(endpoints: readonly string[], tls: TlsOptions | undefined): Client {
+  return new Client(tls === undefined ? { endpoints } : { endpoints, tls });
 }
 
-function stateOf({ member, status }: Row): string {
-  if (!member.isRunning) return "stopped";
-  // With authentication enabled, a member that serves clients may refuse the status request.
-  if (status === undefined) return member.isReady ? "running" : "starting";
-  if (status.leader === 0n) return "no leader";
-  return status.leader === status.header.memberId ? "leader" : "follower";
+function statusOf({ leader, header, raftTerm }: StatusResult): MemberStatus {
+  const role = leader === header.memberId ? "leader" : "follower";
+  return { role: leader === 0n ? "no leader" : role, term: raftTerm, revision: header.revision };
 }
 
-function tableLines(rows: readonly Row[]): string[] {
-  const lines = rows.map((row, at) => {
-    const { isRunning, isCutOff, ports } = row.member;
-    const state = stateOf(row);
-    const status = isRunning ? row.status : undefined;
-    const text = (isCutOff ? `${state}, isolated` : state).padEnd(19);
-    const toggle = `[${KEYS.stop[at]}] ${isRunning ? "stop " : "start"}`;
-    const network = isRunning ? ` [${KEYS.cutOff[at]}] ${isCutOff ? "reconnect" : "isolate"}` : "";
-    return [
-      ports.name.padEnd(4),
-      `127.0.0.1:${ports.clientPort}`.padEnd(15),
-      `${ESCAPE}${COLOURS[state] ?? 0}m${text}${ESCAPE}0m`,
-      String(status?.raftTerm ?? "-").padStart(4),
-      String(status?.header.revision ?? "-").padStart(8),
-      process.stdin.isTTY ? ` ${toggle}${network}` : "",
-    ].join(" ");
-  });
-  const header = "NAME ENDPOINT        STATE               TERM REVISION";
-  return [process.stdin.isTTY ? `${header}  KEYS` : header, ...lines];
-}
-
-async function poll(row: Row, tls: TlsOptions | undefined, signal: AbortSignal): Promise<void> {
-  const endpoints = [`127.0.0.1:${row.member.ports.clientPort}`];
-  const client = new Client({ endpoints, ...(tls === undefined ? {} : { tls }) });
-  try {
-    while (!signal.aborted) {
-      const request = client.maintenance.status({ timeoutMs: STATUS_TIMEOUT_MS });
-      row.status = await request.catch((error: unknown) => {
-        if (!(error instanceof EtcdError)) throw error;
-        return undefined;
-      });
-      if (!row.member.isRunning) row.status = undefined;
-      await sleep(POLL_MS);
+/** Keeps the member's `status` up to date. */
+export async function pollStatus(member: LocalMember, { tls, signal }: ViewOptions): Promise<void> {
+  using client = connect([`127.0.0.1:${member.ports.clientPort}`], tls);
+  while (!signal.aborted) {
+    try {
+      member.status = statusOf(await client.maintenance.status({ timeoutMs: STATUS_TIMEOUT_MS }));
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      member.status = null;
     }
-  } finally {
-    client.close();
+    await sleep(POLL_MS);
   }
 }
 
-/** Shows the members until `signal` aborts. It writes only when something has changed. */
-export function showStatus(
-  members: readonly LocalMember[],
-  options: ViewOptions,
-  signal: AbortSignal,
-): void {
-  const rows = members.map((member): Row => ({ member, status: undefined }));
-  for (const row of rows) void poll(row, options.tls, signal);
+function drive(signal: AbortSignal, draw: () => void, press: (key: string) => void): void {
+  const timer = setInterval(draw, POLL_MS);
+  signal.addEventListener("abort", () => clearInterval(timer));
+  if (!process.stdin.isTTY) return;
+  process.stdin.on("data", (bytes) => {
+    if (signal.aborted) return;
+    for (const key of keysOf(String(bytes))) press(key);
+    draw();
+  });
+}
+
+/** Prints a line whenever the state of a member changes. */
+export function showChanges({ sides, signal }: ViewOptions): void {
+  const controls = new Controls(sides);
   let shown: readonly string[] = [];
-  const drawTable = (): void => {
-    const lines = [...tableLines(rows), "", ...options.hints];
-    if (lines.join() === shown.join()) return;
-    const up = shown.length === 0 ? "" : `${ESCAPE}${shown.length}F`;
-    // Without wrapping, each line takes exactly one row of the terminal.
-    const body = lines.map((line) => `${ESCAPE}2K${line}\n`).join("");
-    process.stdout.write(`${up}${ESCAPE}?7l${body}${ESCAPE}?7h`);
-    shown = lines;
-  };
-  const printChanges = (): void => {
-    const lines = rows.map((row) => {
-      const { ports, isCutOff } = row.member;
-      return `${ports.name}: ${stateOf(row)}${isCutOff ? ", isolated" : ""}\n`;
-    });
+  const draw = (): void => {
+    const lines = sides[0]!.members.map((each) => `${each.ports.name}: ${stateOf(each)}\n`);
     for (const line of lines) if (!shown.includes(line)) process.stdout.write(line);
     shown = lines;
   };
-  if (!options.isTable) process.stdout.write(`${options.hints.join("\n")}\n`);
-  const timer = setInterval(options.isTable ? drawTable : printChanges, POLL_MS);
-  signal.addEventListener("abort", () => clearInterval(timer));
+  drive(signal, draw, (key) => {
+    const outcome = controls.press(key);
+    if (outcome !== null) process.stdout.write(`${outcome.notice}\n`);
+  });
+}
+
+/** The output that replaces `shown`. It spares unchanged lines, so that a selection stays. */
+function updateText(shown: readonly string[], lines: readonly string[], columns: number): string {
+  const heights = lines.map((line) => rowsOf(line, columns));
+  const isSameLayout = heights.join() === shown.map((line) => rowsOf(line, columns)).join();
+  let text = isSameLayout ? "" : "\u001B[H\u001B[J";
+  let row = 1;
+  for (const [at, line] of lines.entries()) {
+    const next = row + heights[at]!;
+    // The line overwrites all of its rows but the last, which is erased first.
+    if (!isSameLayout || line !== shown[at])
+      text += `\u001B[${next - 1}H\u001B[K\u001B[${row}H${line}`;
+    row = next;
+  }
+  return text;
+}
+
+/** Shows the full screen. `hints` returns the commands that work at present. */
+export function showScreen(view: ViewOptions, reaper: Reaper, hints: () => string[]): void {
+  const { sides, tls, signal } = view;
+  const { stdout } = process;
+  const controls = new Controls(sides);
+  let writer: SteadyWriter | null = null;
+  let notice = "";
+  let shown: readonly string[] = [];
+  const draw = (): void => {
+    const columns = stdout.columns || DEFAULT_COLUMNS;
+    const lines = screenLines(
+      { sides, target: controls.target, recording: writer, notice, hints: hints() },
+      { columns, rows: stdout.rows || DEFAULT_ROWS, hasColour: hasColour() },
+    );
+    stdout.write(updateText(shown, lines, columns));
+    shown = lines;
+  };
+  const clientOf = ({ members }: Side): Client => {
+    const layout = members.map(({ ports }) => ports);
+    return connect(endpointsOf(layout, false), tls);
+  };
+  const press = (key: string): void => {
+    if (key === KEYS.write) {
+      writer?.close();
+      writer = writer === null ? new SteadyWriter(sides.map(clientOf)) : null;
+      notice = "";
+      return;
+    }
+    const outcome = controls.press(key);
+    notice = outcome?.notice ?? "Use one of these keys:";
+    if (outcome?.mark) writer?.mark(outcome.mark.text, outcome.mark.isFault);
+  };
+  reaper.setUsesScreen(true);
+  stdout.write(ENTER_SCREEN);
+  stdout.on("resize", () => (shown = []));
+  signal.addEventListener("abort", () => {
+    writer?.close();
+    stdout.write(LEAVE_SCREEN);
+    reaper.setUsesScreen(false);
+  });
+  drive(signal, draw, press);
 }
