@@ -1,5 +1,6 @@
 /** `npm run bench`: Skein and etcd in turn under the same load. See USAGE and bench/RESULTS.md. */
 import { parseArgs } from "node:util";
+import { buildLoader } from "./loader.ts";
 import { withCoresAwake } from "./pinning.ts";
 import { CORES_USAGE, runCores } from "./cores/compare.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
@@ -189,7 +190,11 @@ async function runAgainst(commit: string, options: ReturnType<typeof parse>): Pr
   return worse.length === 0 ? 0 : 1;
 }
 
+/** These benchmarks start clusters before their first load, and would miss a C compiler late. */
+const LOADS_LATE = new Set(["reads", "cluster", "catch-up", "federation", "shards"]);
+
 async function main(argv: readonly string[]): Promise<number> {
+  if (LOADS_LATE.has(argv[0] ?? "")) buildLoader();
   if (argv.length === 0 || argv[0] === "headline") return runHeadline(argv.slice(1));
   if (argv[0] === "losses") {
     writeLosses();

@@ -6,11 +6,11 @@ import { mkdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
-import { load } from "../loader.ts";
+import { buildStreams, load } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { writeSection } from "../report.ts";
 import { readResults, writeResults } from "../results.ts";
-import { startServer, versionOf } from "../servers.ts";
+import { requireServer, startServer, versionOf } from "../servers.ts";
 import type { ServerName } from "../servers.ts";
 import { STREAMS_TITLE, streamsSection, streamsTable } from "./report.ts";
 import type { RecordedRow, RecordedStreams } from "./results.ts";
@@ -95,6 +95,9 @@ export async function runStreams(argv: readonly string[]): Promise<number> {
   const commit = commitLine(ROOT);
   const rounds = Number(values.rounds);
   const servers = SERVERS.filter((name) => values.servers.split(",").includes(name));
+  // A missing program is reported before the first server starts.
+  for (const name of servers) requireServer(name);
+  buildStreams();
   const options = { servers, baseDir: values.dir, rounds };
   const rows: Record<string, RecordedRow> = {};
   for (const row of STREAMS_ROWS) {
