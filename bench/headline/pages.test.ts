@@ -17,7 +17,7 @@ function tableOf(readme: string): string[][] {
 
 test("both READMEs show every row of the recorded summary", () => {
   const recorded = mediansOf(sectionsOf(results)[0]!);
-  assert.equal(recorded.length, 9);
+  assert.equal(recorded.length, 11);
   assert.deepEqual(tableOf("README.md"), recorded);
   const figuresOf = (line: string[]) => line.join(" ").match(/\d[\d,.]*( [mµ]?s\b| MiB)?/g);
   assert.deepEqual(tableOf("README.zh-CN.md").map(figuresOf), recorded.map(figuresOf));

@@ -2,15 +2,11 @@ import { writeFileSync } from "node:fs";
 import path from "node:path";
 import { markdownTable, originOf, writeSection } from "../report.ts";
 import { outageChart } from "./chart.ts";
-import { FAULT_MS, FAULTS } from "./faults.ts";
+import { FAULT_MS } from "./faults.ts";
 import { duration, HEADINGS, type Outcome, tableRow } from "./figures.ts";
 import { OBJECT_BYTES, PUTS_PER_SECOND, SESSION_TTL_SECONDS } from "./load.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
-/** The faults of the short chart are those of the front page's table. */
-const HEADLINE = FAULTS.filter(({ name }) =>
-  ["kill", "freeze", "follower-hang", "follower-cut"].includes(name),
-);
 
 /** Writes the chart of `outcomes` to `file`, whose path starts at the root of the clone. */
 export function writeChart(file: string, outcomes: readonly Outcome[]): void {
@@ -18,7 +14,7 @@ export function writeChart(file: string, outcomes: readonly Outcome[]): void {
   console.log(`written: ${file}`);
 }
 
-/** Writes the section of bench/RESULTS.md, its chart, and a short chart for the README. */
+/** Writes the section of bench/RESULTS.md and its chart. */
 export function recordOutage(
   outcomes: readonly Outcome[],
   argv: readonly string[],
@@ -41,6 +37,5 @@ A *balanced* client uses all three members. Each value has ${OBJECT_BYTES} bytes
   writeSection("One member of three fails", body);
   console.log("written: bench/RESULTS.md");
   writeChart("bench/outage/all-faults.svg", outcomes);
-  const headline = outcomes.filter(({ fault }) => HEADLINE.some(({ title }) => title === fault));
-  if (headline.length > 0) writeChart("docs/outage.svg", headline);
+
 }

@@ -1,13 +1,11 @@
 /**
- * `node test/docs/pictures.ts` makes the README's pictures again, from running programs.
+ * `node test/docs/pictures.ts` makes the README's picture of the doctor again, from running programs.
  * test/docs/README.md says what it needs.
  */
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import path from "node:path";
 import type { Browser } from "playwright-core";
-import { buildConsole } from "../../console/build.ts";
-import { Client } from "../../src/client/index.ts";
 import { oraclePath } from "../compat/oracles/oracles.ts";
 import { launchChromium } from "../console/world.ts";
 import { Program, ROOT, withTempDir } from "../integration/program.ts";
@@ -16,12 +14,8 @@ import { runInNamespaces } from "../namespaces.ts";
 import { terminalPage } from "./terminal-picture.ts";
 
 const IMAGES = path.join(ROOT, "docs/images");
-const ENDPOINT = "http://127.0.0.1:2379";
 /** The pictures stay sharp on screens with a high resolution. */
 const SCALE = 2;
-/** The top of the console, so that the README's first commands fit on the same screen. */
-const CONSOLE_CLIP = { x: 0, y: 0, width: 1280, height: 400 };
-const CONSOLE_PICTURES = { "en-US": "front-console.png", "zh-CN": "front-console-zh.png" };
 /** The terminal's columns fill the width of a README. */
 const TERMINAL_COLUMNS = 110;
 const TERMINAL_VIEWPORT = { width: 830, height: 800 };
@@ -36,28 +30,6 @@ async function withServer(command: string[], use: () => Promise<void>): Promise<
   } finally {
     server.kill("SIGKILL");
     await server.exited;
-  }
-}
-
-async function saveConsole(browser: Browser): Promise<void> {
-  using client = new Client({ endpoints: ENDPOINT, timeoutMs: 60_000 });
-  for (const app of ["checkout", "gateway", "search"]) {
-    for (const timeoutMs of [500, 1500]) {
-      const settings = { database: `${app}-db.internal`, timeoutMs, retries: 3, tls: true };
-      await client.kv.put(`config/${app}/settings`, JSON.stringify(settings, null, 2));
-    }
-    await client.kv.put(`config/${app}/limits`, "requestsPerSecond: 400\n");
-    await client.kv.put(`flags/${app}-v2`, "true");
-    await client.kv.put(`routes/${app}`, `/${app}`);
-  }
-  for (const [locale, file] of Object.entries(CONSOLE_PICTURES)) {
-    const viewport = { width: CONSOLE_CLIP.width, height: 2 * CONSOLE_CLIP.height };
-    const page = await browser.newPage({ viewport, locale, deviceScaleFactor: SCALE });
-    await page.goto(`${ENDPOINT}/console/#/keys?key=config/checkout/settings&tab=history`);
-    await page.getByText('"timeoutMs": 500').waitFor();
-    await page.getByText("limits").waitFor();
-    await page.screenshot({ path: path.join(IMAGES, file), clip: CONSOLE_CLIP });
-    await page.close();
   }
 }
 
@@ -78,12 +50,10 @@ const etcd = process.argv[2];
 if (etcd === undefined) {
   const oracle = oraclePath("etcd");
   assert.ok(oracle, "etcd is missing; run: npm run oracles");
-  await buildConsole();
   const command = [process.execPath, import.meta.filename, oracle];
   assert.ok(await withTempDir((cwd) => runInNamespaces(command, { cwd, env: linkClone(cwd) })));
 } else {
   await using browser = await launchChromium();
-  await withServer(["skein", "--data-dir=skein"], () => saveConsole(browser));
   const flags = ["--name=node-1", `--quota-backend-bytes=${QUOTA_BYTES}`];
   await withServer([etcd, ...flags], () => saveDoctor(browser));
 }

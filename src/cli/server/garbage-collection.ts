@@ -19,7 +19,7 @@ const NEAR_LIMIT_CHECK_MS = 20;
 /** Memory grows only with work, so the checks for load wait for this much of it, in ms. */
 const LOAD_BUSY_MS = 20;
 
-/** A main thread that uses this part of a core is loaded: CPU time then matters more than memory. */
+/** A main thread that uses this part of a core is loaded: speed then matters more than memory. */
 const LOADED_CORES = 1 / 5;
 /** A process that is not loaded is calm below this event-loop utilization, and starved above it. */
 const CALM_UTILIZATION = 1 / 2;
