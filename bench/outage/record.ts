@@ -37,5 +37,4 @@ A *balanced* client uses all three members. Each value has ${OBJECT_BYTES} bytes
   writeSection("One member of three fails", body);
   console.log("written: bench/RESULTS.md");
   writeChart("bench/outage/all-faults.svg", outcomes);
-
 }
