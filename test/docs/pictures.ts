@@ -1,5 +1,5 @@
 /**
- * `node test/docs/pictures.ts` makes the README's picture of the doctor again, from running programs.
+ * `node test/docs/pictures.ts` makes the README's picture of the doctor again.
  * test/docs/README.md says what it needs.
  */
 import assert from "node:assert/strict";
