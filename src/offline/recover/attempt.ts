@@ -20,6 +20,7 @@ import { readSchema } from "../../storage/schema/open-schema.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import { storedRange } from "../snapshot-reader.ts";
 import type { World } from "../world.ts";
+import { checkAlignment } from "./alignment.ts";
 import type { Base } from "./base.ts";
 import { CheckedReplay } from "./checked-replay.ts";
 import { changesOfBase, type UncheckedValues } from "./copy-base.ts";
@@ -33,10 +34,10 @@ import {
   checkLostChanges,
   checkSurvivors,
   checkVersions,
-  type Trial,
 } from "./other-pages.ts";
 import type { Contents } from "./report.ts";
 import { salvagedChanges } from "./salvaged-base.ts";
+import type { Trial } from "./trial.ts";
 import { findUsers } from "./users.ts";
 import { suspectsAmong } from "./values/suspects.ts";
 
@@ -62,6 +63,8 @@ export interface Workplace {
   readonly world: World;
   readonly evidence: Evidence;
   readonly progress: ProgressBar;
+  /** See `Recovery.settledBytes`. */
+  readonly settledBytes: number;
 }
 
 /** The outcome of an attempt. */
@@ -105,7 +108,7 @@ export function attempt(place: Workplace, base: Base, path: string): Attempt {
       onApplied,
     });
     replay.catchUpUsers();
-    const lookBack = new LookBack(state, base, findings, leases);
+    const lookBack = new LookBack(trial, leases);
     lookBack.run((done, total) => progress.show("comparing keys with the log", done, total));
     checkVersions(trial);
     checkLostChanges(trial, lookBack);
@@ -113,7 +116,7 @@ export function attempt(place: Workplace, base: Base, path: string): Attempt {
     if (isOver()) return failure;
     replay.run();
     const { agreedTerm, agreements } = replay.history;
-    checkConfirmations(trial, lookBack.confirmedKeys + agreements);
+    checkAlignment(trial, lookBack, replay, place.settledBytes);
     const forkIndex = Math.max(base.index, base.run.endOfTerm(agreedTerm));
     if ((findings.hasTwoHistories || evidence.hasRegressed) && replay.index > forkIndex)
       return { ...failure, forkIndex };
@@ -217,19 +220,6 @@ function checkLeasesOfKeys({ base, state: { store, lessor, backend }, findings }
     lessor.restore({ id, ttl: GUESSED_TTL_S, remaining: 0 });
     writeLease(backend, { id, ttl: GUESSED_TTL_S, remaining: 0 });
   }
-}
-
-/** `count`: the keys and changes in which the log and the pages agree. */
-function checkConfirmations({ evidence, base, findings }: Trial, count: number): void {
-  const isEmptyStore = base.trust === "exact" && base.list === null;
-  if (isEmptyStore && count === 0 && evidence.survey.leaves.length > 0)
-    findings.refute("the database has none of the log's changes");
-  // A single put may repeat one from before the log.
-  if (
-    (base.trust === "linked" && count < 2) ||
-    (base.isGiven === true && count === 0 && base.tree !== null)
-  )
-    findings.doubt(`too few puts of the log confirm that it continues ${base.source}`);
 }
 
 function checkResult(trial: Trial, { history }: CheckedReplay, unchecked: UncheckedValues): void {

@@ -22,7 +22,6 @@ import type { UncheckedValues } from "./copy-base.ts";
 import { authRevisionOf, federationRefusal } from "./evidence.ts";
 import { type Leases, leasesOf } from "./leases.ts";
 import { keyAt } from "./look-back.ts";
-import type { Trial } from "./other-pages.ts";
 import {
   changesAuth,
   covers,
@@ -34,6 +33,7 @@ import {
   writesOf,
 } from "./requests.ts";
 import { StoredHistory } from "./stored-history.ts";
+import type { Trial } from "./trial.ts";
 import { AUTH_BUCKETS, failsChecksum, usersOf, usersText } from "./users.ts";
 
 /** A member raises a short TTL to 1.5 election timeouts, of at most 50 s each. */
@@ -129,13 +129,15 @@ export class CheckedReplay {
     if (!findings.isRefuted) this.#checkAssumptions();
   }
 
+  /** True if the replay had the revision of an intact last commit at that commit's index. */
+  get fitsCommit(): boolean {
+    const { base, evidence } = this.#trial;
+    return base.trust === "intact" && this.#revisionAtCommit === evidence.commits[0]?.revision;
+  }
+
   #checkAssumptions(): void {
     const { base, evidence, state, findings } = this.#trial;
-    const [last] = evidence.commits;
-    const isAtCommit =
-      base.trust === "intact" &&
-      this.#revisionAtCommit === last?.revision &&
-      this.#assumedIndex <= last.list.index;
+    const isAtCommit = this.fitsCommit && this.#assumedIndex <= evidence.commits[0]!.list.index;
     if (this.#assumedAt >= this.history.anchoredRevision && !isAtCommit)
       findings.doubt("it is not known whether some requests were refused");
     for (const { index, revision } of evidence.puts.anchors()) {

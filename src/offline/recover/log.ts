@@ -73,15 +73,20 @@ export class DamagedLog {
   readonly #badBlocks = new Set<number>();
   #isScanned = false;
 
-  /** @throws DiskError */
-  constructor(disk: World["disk"], segments: readonly Segment[], onProgress: OnProgress) {
+  /** Leaves out the entries before `firstIndex`, as if they were purged. @throws DiskError */
+  constructor(
+    disk: World["disk"],
+    segments: readonly Segment[],
+    firstIndex: number,
+    onProgress: OnProgress,
+  ) {
     this.#disk = disk;
     this.#segments = segments;
     for (const place of segments.keys()) {
       onProgress(place, segments.length);
       this.#readSegment(place);
     }
-    this.runs = this.runs.filter(({ length }) => length > 0);
+    this.runs = this.runs.map((run) => run.from(firstIndex)).filter(({ length }) => length > 0);
     this.#isScanned = true;
   }
 

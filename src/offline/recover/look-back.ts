@@ -15,6 +15,7 @@ import { storedRange } from "../snapshot-reader.ts";
 import type { Base } from "./base.ts";
 import type { Findings } from "./findings.ts";
 import type { Leases } from "./leases.ts";
+import type { PutIndex } from "./put-index.ts";
 import {
   changesAuth,
   covers,
@@ -27,6 +28,7 @@ import {
   type Writes,
   writesOf,
 } from "./requests.ts";
+import type { Trial } from "./trial.ts";
 
 /** The walk ends at this many keys, which take about 100 MB, or at this many deleted ranges. */
 const KEYS_MAX = 1_000_000;
@@ -48,6 +50,9 @@ export function keyAt(
 export class LookBack {
   /** The number of keys whose value an entry has confirmed. */
   confirmedKeys = 0;
+  /** True if the base has a put that occurs once in the log, at a revision that fits its entry. */
+  hasAnchor = false;
+  readonly #puts: PutIndex;
   readonly #state: OfflineState;
   readonly #base: Base;
   readonly #findings: Findings;
@@ -63,7 +68,8 @@ export class LookBack {
   /** Up to this entry, an alarm or a change of the login rules may have refused any request. */
   readonly #unknownUpTo: number;
 
-  constructor(state: OfflineState, base: Base, findings: Findings, leases: Leases) {
+  constructor({ evidence, state, base, findings }: Trial, leases: Leases) {
+    this.#puts = evidence.puts;
     this.#leases = leases;
     this.#state = state;
     this.#base = base;
@@ -104,7 +110,7 @@ export class LookBack {
 
   #check(logged: LoggedRequest, writes: Writes): void {
     const { store } = this.#state;
-    const open = writes.puts.filter(({ put }) => !this.#explainsByPut(put));
+    const open = writes.puts.filter(({ put }) => !this.#explainsByPut(put, logged.index));
     for (const { range, guard } of writes.deletes) {
       const name = `${range.key.length} ${byteText(range.key)}${byteText(range.rangeEnd)}`;
       for (const { key, modRevision } of storedRange(store, range, store.currentRevision)) {
@@ -138,13 +144,18 @@ export class LookBack {
   }
 
   /** Returns true if the put's key is explained, by this put or by a later entry. */
-  #explainsByPut(put: PutRequest): boolean {
+  #explainsByPut(put: PutRequest, index: number): boolean {
     const name = byteText(put.key);
     if (this.#explained.has(name)) return true;
     const kv = keyAt(this.#state.store, put.key);
     if (kv === null ? !put.ignoreLease && this.#keepsLease(put) : !mayHaveStored(put, kv))
       return false;
-    if (kv !== null) this.confirmedKeys += 1;
+    if (kv !== null) {
+      this.confirmedKeys += 1;
+      // An entry makes at most one revision.
+      const fits = this.#base.revision - kv.modRevision <= this.#base.index - index;
+      this.hasAnchor ||= fits && this.#puts.isUnique(put);
+    }
     this.#explained.add(name);
     this.#missing.delete(name);
     return true;

@@ -2,8 +2,6 @@
 // shows changes that were made, and its gaps show changes that a compaction has removed.
 
 import { newSpan } from "../../base/span.ts";
-import type { OfflineState } from "../../state/apply/offline-state.ts";
-
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import { byRevision, type Revision, type SalvagedChange } from "../../storage/salvage/leaves.ts";
@@ -11,22 +9,12 @@ import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import { leavesIn } from "../../storage/salvage/stitch.ts";
 import type { KeyPage } from "../../storage/salvage/survey.ts";
 import { storedChanges } from "../snapshot-reader.ts";
-import type { Base } from "./base.ts";
 import { isClean } from "./copy-base.ts";
-import type { Evidence } from "./evidence.ts";
-import type { Findings } from "./findings.ts";
 import type { LookBack } from "./look-back.ts";
+import type { Trial } from "./trial.ts";
 
 /** Bounds the memory for keys whose deletion is still being sought. */
 const SOUGHT_KEYS_MAX = 500_000;
-
-/** A base that is being checked, and the store that was made from it. */
-export interface Trial {
-  readonly evidence: Evidence;
-  readonly base: Base;
-  readonly state: OfflineState;
-  readonly findings: Findings;
-}
 
 function stateAt(store: KvStore, key: Uint8Array, revision: number): KeyState | null {
   const state = newKeyState();

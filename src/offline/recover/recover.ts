@@ -21,6 +21,7 @@ import {
 } from "./inputs.ts";
 import { DamagedLog } from "./log.ts";
 import type { RecoveryReport } from "./report.ts";
+import { SETTLED_BYTES } from "./run.ts";
 import { BaseSearch, type Result } from "./search.ts";
 
 /** What to recover, and where to. */
@@ -34,6 +35,10 @@ export interface Recovery {
   readonly output: string;
   /** Also writes a result that is not consistent. */
   readonly allowsPartial?: boolean;
+  /** Ignores the log before this index, to recover a second history. The result is partial. */
+  readonly fromEntry?: number;
+  /** The intact log that must follow an anchor. Default: `SETTLED_BYTES`. Tests have less. */
+  readonly settledBytes?: number;
 }
 
 /**
@@ -43,6 +48,7 @@ export interface Recovery {
 export async function recover(world: World, recovery: Recovery): Promise<RecoveryReport> {
   const { disk } = world;
   const { dataDir, output, allowsPartial = false } = recovery;
+  const { fromEntry = 0, settledBytes = SETTLED_BYTES } = recovery;
   const walDir = recovery.walDir || `${dataDir}/member/wal`;
   using files = new DisposableStack();
   const progress = files.adopt(newProgress(world), (bar) => bar.end());
@@ -56,16 +62,25 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
         `${walDir} has no WAL. Check --wal-dir, or leave it out if the WAL is lost.`,
       );
     const scratch = makeScratch(world, output, files);
-    const log = new DamagedLog(disk, segments, (done, total) =>
+    const log = new DamagedLog(disk, segments, fromEntry, (done, total) =>
       progress.show("reading the WAL", done, total),
     );
+    if (fromEntry > 0 && log.runs.length === 0)
+      throw new ToolError(
+        Exit.error,
+        `the WAL ends before entry ${fromEntry}. Check --from-entry.`,
+      );
     const evidence = new Evidence(log, database ?? emptyFile(world, scratch, files), progress);
     refuseOtherLog(evidence, walDir);
-    const place = { world, evidence, progress };
+    const place = { world, evidence, progress, settledBytes };
     const search = new BaseSearch(place, scratch);
     if (recovery.base) search.tryGiven(await givenBase(place, recovery.base, files));
     search.tryDirectory(receivedBases(place, dataDir, files));
     const result = (allowsPartial ? search.further : null) ?? search.consistent ?? search.partial();
+    if (fromEntry > 0)
+      result.findings.doubt(
+        `the log before entry ${fromEntry} was ignored, so its writes may be missing`,
+      );
     const report = reportOf(place, search, result);
     if (report.verdict === "partial" && report.keys === 0) {
       const cause = [...report.damage, "the WAL does not have the whole history"].join("; ");
@@ -161,7 +176,11 @@ function reportOf(
       index > base.index
         ? `${base.source}, and the entries ${base.index + 1} to ${index} of the WAL`
         : base.source,
-    damage: [...describeDamage(evidence), ...findings.damage],
+    damage: [
+      ...describeDamage(evidence),
+      ...findings.damage,
+      ...(isOfLaterStart ? [`the WAL and the database disagree after term ${contents.term}`] : []),
+    ],
     checked: findings.checked,
     uncheckedKeys: findings.uncheckedKeys,
     doubts: [
@@ -176,9 +195,23 @@ function reportOf(
       ? `a server started on the damaged files after term ${contents.term}, ` +
         "and took writes that are not in the result"
       : null,
+    otherHistoryEntry: isOfLaterStart ? firstAnchorAfter(evidence, contents.term) : null,
     lostRevisions: findings.lostRevisions,
     keysInDoubt: [...findings.keysInDoubt].sort(),
     member,
     otherMembers,
   };
+}
+
+/**
+ * The first entry after `term` whose put the database has; null if there is none. A server skips
+ * the entries before it if its database was ahead of its log.
+ */
+function firstAnchorAfter({ log, puts }: Evidence, term: number): number | null {
+  let first = Infinity;
+  for (const { index } of puts.anchors()) {
+    const isLater = log.runs.some((run) => run.reaches(index) && run.termAt(index) > term);
+    if (isLater) first = Math.min(first, index);
+  }
+  return first === Infinity ? null : first;
 }

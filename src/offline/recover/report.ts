@@ -49,6 +49,8 @@ export interface RecoveryReport extends Contents {
   readonly partialRevision: number | null;
   /** Set if a server ran on the damaged files. What it wrote then is not in the result. */
   readonly otherHistory: string | null;
+  /** The value of `--from-entry` that recovers that server's state instead, if there is one. */
+  readonly otherHistoryEntry: number | null;
   readonly lostRevisions: readonly RevisionSpan[];
   /** Keys that may be missing, outdated or deleted. The list is cut at `LISTED_MAX`. */
   readonly keysInDoubt: readonly string[];

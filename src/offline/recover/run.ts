@@ -3,6 +3,8 @@ import { type LoggedRequest, requestOf } from "./requests.ts";
 
 /** No server handles this many requests in the time that a disk can lose. */
 export const LOST_REQUESTS_MAX = 2n ** 26n;
+/** A write counts as before the lost seconds if this much of the log after it is intact. */
+export const SETTLED_BYTES = 64 * 1024;
 
 /** A request to grant or revoke a lease. */
 export interface LeaseEvent {
@@ -51,7 +53,7 @@ export class Run {
     return index >= this.first - 1 && index <= this.last;
   }
 
-  append({ index, term }: Entry, position: number, length: number): void {
+  append({ index, term }: Pick<Entry, "index" | "term">, position: number, length: number): void {
     if (term !== this.#terms.at(-1)?.term) this.#terms.push({ term, first: index });
     this.#positions.push(position);
     this.#lengths.push(length);
@@ -63,6 +65,18 @@ export class Run {
     this.#positions.length = Math.max(0, index - this.first);
     this.#lengths.length = this.#positions.length;
     this.#terms.length = this.#terms.findLastIndex(({ first }) => first < index) + 1;
+  }
+
+  /** The entries from `first` on. Call it before their requests are noted. */
+  from(first: number): Run {
+    if (first <= this.first) return this;
+    const rest = new Run(first, this.#read);
+    rest.isAuthentic = this.isAuthentic;
+    for (let index = first; index <= this.last; index++) {
+      const at = index - this.first;
+      rest.append({ index, term: this.termAt(index) }, this.#positions[at]!, this.#lengths[at]!);
+    }
+    return rest;
   }
 
   /** @throws DiskError */

@@ -60,10 +60,13 @@ export class BaseSearch {
     const { findings } = this.#attempt({ ...base, isGiven: true });
     if (!findings.isRefuted) return;
     const [reason] = findings.doubts;
+    const restored = this.#place.evidence.log.isRestored
+      ? "This member came from a restore, and only a later snapshot can fit. "
+      : "";
     throw new ToolError(
       Exit.error,
       `${base.source} does not fit the history of this directory: ` +
-        `${reason}. Give another --base, or none.`,
+        `${reason}. ${restored}Give another --base, or none.`,
     );
   }
 

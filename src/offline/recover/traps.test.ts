@@ -6,10 +6,11 @@ import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { encodeSnapshot, encodeState } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
+import { SETTLED_BYTES } from "./run.ts";
 import { type Files, recovered } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
 import { RandomHistory } from "./testing/random-cuts.ts";
-import { fill, Recording, segmentOf, type WalRecord } from "./testing/recording.ts";
+import { fill, Recording, segmentOf, stateText, type WalRecord } from "./testing/recording.ts";
 import {
   addUser,
   alarm,
@@ -366,6 +367,69 @@ test("the only put of the log repeats the last one before it", async () => {
     db: withOldLastLeaf(member, put("a", "same")),
     wal: member.wal(30),
   });
+});
+
+test("all puts of the log repeat the last ones before it", async () => {
+  const options = { settledBytes: SETTLED_BYTES };
+  for (const length of [2, 4, 20]) {
+    const member = fill(new Recording(), 25);
+    const sequence = Array.from({ length }, (_, at) => put(`config${at}`, `${at}`));
+    member.send(...sequence);
+    const first = member.index + 1;
+    const old = member.commit();
+    member.send(...sequence);
+    const now = new Layout(member.commit());
+    // Of the last commit only the list of buckets is left, and the commit before has lost its own.
+    const lost = [now.leafAt(Infinity), now.rootOf(), new Layout(old).commit.list.id];
+    const files = { db: zeroed(now.bytes, ...lost), wal: member.wal(first) };
+    assert.match((await recovered(member, files, options)).doubts.join(), /only recent puts/);
+    const sound = { db: fill(member, 2, "new").commit(), wal: member.wal(first) };
+    assert.equal((await recovered(member, sound, options)).verdict, "consistent");
+    member.send(put("long", "v".repeat(SETTLED_BYTES)));
+    const settled = { db: zeroed(sound.db, 0), wal: member.wal(first) };
+    assert.equal((await recovered(member, settled, options)).verdict, "consistent");
+  }
+});
+
+test("--base is from an earlier cluster with the same ids, whose clients wrote alike", async () => {
+  const beats = (count: number) => Array.from({ length: count }, () => put("status", "ok"));
+  const config = put("config", "same");
+  const earlier = fill(new Recording(), 3);
+  earlier.send(config, ...beats(6));
+  const base = snapshotOf(earlier);
+  for (const [requests, isRestored] of [
+    [beats(20), false],
+    [[...beats(7), config, ...beats(12)], false],
+    [[...beats(3), config, ...beats(16)], true],
+  ] as const) {
+    const member = new Recording();
+    member.send(...requests);
+    const wal = segmentOf([
+      ...(isRestored ? [snapshotRecord(1, 1)] : []),
+      ...member.entries.slice(1),
+    ]);
+    await assertPartial(member, { base, wal });
+  }
+});
+
+test("the report names the entry from which each kind of second history is recovered", async () => {
+  const member = fill(new Recording(), 28);
+  const oldDb = withOldLastLeaf(member, put("a", "1"), put("b", "2"));
+  for (const after of [
+    { db: oldDb, entries: member.entries },
+    { db: member.commit(), entries: member.entries.slice(0, -3) },
+  ]) {
+    const second = fill(new Recording({ after }), 40, "second");
+    const now = new Layout(second.commit());
+    for (const db of [now.bytes, zeroed(now.bytes, now.leafAt(Infinity))]) {
+      const files = { db, wal: second.wal() };
+      const fromEntry = (await recovered(member, files)).otherHistoryEntry!;
+      const report = await recovered(member, files, { ...PARTIAL, fromEntry });
+      assert.match(report.doubts.join(), /^the log before entry \d+ was ignored/);
+      assert.equal(report.state, stateText(second.state));
+      await assert.rejects(recovered(member, files, { fromEntry: 99 }), /Check --from-entry/);
+    }
+  }
 });
 
 test("a refused grant does not change the TTL of an old lease", async () => {

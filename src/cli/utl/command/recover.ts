@@ -31,6 +31,13 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "false",
     usage: "also write a result that is not proven consistent",
   },
+  {
+    name: "from-entry",
+    type: "int",
+    fallback: "0",
+    usage:
+      "ignore the WAL before this entry, which the report names if a server ran after the damage",
+  },
 ];
 
 async function run({ args, flags, world }: Invocation): Promise<number> {
@@ -40,7 +47,9 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const walDir = textFlag(flags, "wal-dir");
   const base = textFlag(flags, "base");
   const allowsPartial = flags.flag("allow-partial");
-  const report = await recover(world, { dataDir, walDir, base, output: args[0]!, allowsPartial });
+  const fromEntry = Number(flags.number("from-entry"));
+  const output = args[0]!;
+  const report = await recover(world, { dataDir, walDir, base, output, allowsPartial, fromEntry });
   const keyFlags = KEY_FLAGS.flatMap(({ name }) =>
     textFlag(flags, name) === "" ? [] : [`--${name}`, textFlag(flags, name)],
   );

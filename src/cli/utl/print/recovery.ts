@@ -91,6 +91,11 @@ function missingLines(report: RecoveryReport): string[] {
         "which the WAL is too short to check)",
     );
   if (otherHistory !== null) lines.push(otherHistory);
+  if (report.otherHistoryEntry !== null)
+    lines.push(
+      "(if clients went on using that server, get its state instead with " +
+        `--from-entry ${report.otherHistoryEntry} --allow-partial)`,
+    );
   return [...lines, "the last writes before the damage, which can vanish without a trace"];
 }
 
@@ -148,7 +153,10 @@ export function recoveryText(report: RecoveryReport, commands: readonly string[]
       : "partial: the store may never have been in this state";
   const lines = [
     ...section("Verdict", [verdict]),
-    ...section("Damage", damage.length > 0 ? damage : ["none was found"]),
+    ...section(
+      "Damage",
+      damage.length > 0 || report.verdict === "partial" ? damage : ["none was found"],
+    ),
     ...section("Recovered", [
       `revision ${revision}; keys: ${keys}, leases: ${leases}, users: ${users}`,
       `from ${report.source}`,

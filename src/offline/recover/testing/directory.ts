@@ -37,7 +37,9 @@ export async function recovered(
 ): Promise<RecoveryReport & { readonly state: string }> {
   const world = worldWith(files);
   const base = files.base === undefined ? "" : PATHS.base;
-  const report = await recover(world, { dataDir: "/data", output: "/out", base, ...options });
+  // The logs of most tests have only a few KiB, although they begin before the lost writes.
+  const usual = { dataDir: "/data", output: "/out", base, settledBytes: 0 };
+  const report = await recover(world, { ...usual, ...options });
   assert.equal(world.disk.existsSync("/out"), report.output !== null);
   if (report.output === null) return { ...report, state: "" };
   const state = stateText(

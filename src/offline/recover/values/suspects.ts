@@ -4,11 +4,10 @@
 import { leavesIn } from "../../../storage/salvage/stitch.ts";
 import type { Base } from "../base.ts";
 import type { Evidence } from "../evidence.ts";
+import { SETTLED_BYTES } from "../run.ts";
 import type { LoneValues, ValueId } from "./lone-values.ts";
 
-/** A compaction counts as before the lost seconds if this much of the log after it is intact. */
-const SETTLED_COMPACTION_BYTES = 64 * 1024;
-/** The same for a new file. It needs more, since nothing tells what its lost blocks would have. */
+/** A new file needs more than `SETTLED_BYTES`: nothing tells what its lost blocks would have. */
 const SETTLED_FILE_BYTES = 256 * 1024;
 /** etcd commits ten times in a second, so a file with this many commits is half a minute old. */
 const SETTLED_COMMITS = 300;
@@ -59,7 +58,7 @@ function mayBeJustCompacted(evidence: Evidence, base: Base): boolean {
     );
     if (entry === undefined) continue;
     const end = Math.min(run.last, base.end);
-    return entry.index > end || run.bytesIn(entry.index, end) < SETTLED_COMPACTION_BYTES;
+    return entry.index > end || run.bytesIn(entry.index, end) < SETTLED_BYTES;
   }
   return compactRevision >= evidence.firstLoggedRevision(base);
 }

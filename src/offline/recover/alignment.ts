@@ -1,0 +1,51 @@
+// Decides whether a base is proven to belong to its log index. Equal puts alone do not prove that,
+// because clients repeat puts, and whole sequences of them.
+
+import type { CheckedReplay } from "./checked-replay.ts";
+import type { LookBack } from "./look-back.ts";
+import type { Trial } from "./trial.ts";
+
+/**
+ * Records a doubt if the log could continue the base at another index, or not at all. Call it after
+ * the replay. A put counts as stored once `settledBytes` of intact log follow it.
+ */
+export function checkAlignment(
+  trial: Trial,
+  lookBack: LookBack,
+  replay: CheckedReplay,
+  settledBytes: number,
+): void {
+  const { evidence, base, findings } = trial;
+  const agreements = lookBack.confirmedKeys + replay.history.agreements;
+  const unconfirmed = `too few puts of the log confirm that it continues ${base.source}`;
+  if (base.isGiven === true) {
+    if (replay.history.anchoredRevision > base.revision) return;
+    // A restore with the same flags gives the same member id, and uses each index and term again.
+    if (evidence.log.isRestored)
+      findings.doubt(`this member came from a restore, and ${base.source} may be from before it`);
+    else if (base.tree !== null && !lookBack.hasAnchor) findings.doubt(unconfirmed);
+    return;
+  }
+  // A commit states its own index, and a salvaged base is partial anyway.
+  if (base.list !== null || base.trust === "salvaged") return;
+  if (base.trust === "exact") {
+    if (agreements === 0 && evidence.survey.leaves.length > 0)
+      findings.refute("the database has none of the log's changes");
+    return;
+  }
+  // A single put may have been refused, and equal a change from before the log.
+  if (base.trust === "linked" && agreements < 2) findings.doubt(unconfirmed);
+  else if (!replay.fitsCommit && bytesFromFirstAnchor(trial) < settledBytes)
+    findings.doubt(
+      "the log has only recent puts, which may repeat older ones, so revisions may be too low",
+    );
+}
+
+/** If the file had lost the changes of all anchors, they could have matched older changes. */
+function bytesFromFirstAnchor({ evidence, base: { run } }: Trial): number {
+  let first = run.last;
+  for (const { index } of evidence.puts.anchors()) {
+    if (index >= run.first) first = Math.min(first, index);
+  }
+  return run.bytesIn(first, run.last);
+}
