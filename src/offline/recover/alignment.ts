@@ -1,9 +1,10 @@
 // Decides whether a base is proven to belong to its log index. Equal puts alone do not prove that,
 // because clients repeat puts, and whole sequences of them.
 
+import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import type { CheckedReplay } from "./checked-replay.ts";
+import type { Trial } from "./findings.ts";
 import type { LookBack } from "./look-back.ts";
-import type { Trial } from "./trial.ts";
 
 /**
  * Records a doubt if the log could continue the base at another index, or not at all. Call it after
@@ -18,6 +19,11 @@ export function checkAlignment(
   const { evidence, base, findings } = trial;
   const agreements = lookBack.confirmedKeys + replay.history.agreements;
   const unconfirmed = `too few puts of the log confirm that it continues ${base.source}`;
+  if (hasLostRestoredKeys(trial))
+    findings.doubt(
+      "this member came from a restore, but its database began empty, " +
+        "so the keys of the restored snapshot are missing",
+    );
   if (base.isGiven === true) {
     if (replay.history.anchoredRevision > base.revision) return;
     // A restore with the same flags gives the same member id, and uses each index and term again.
@@ -48,4 +54,13 @@ function bytesFromFirstAnchor({ evidence, base: { run } }: Trial): number {
     if (index >= run.first) first = Math.min(first, index);
   }
   return run.bytesIn(first, run.last);
+}
+
+/** etcd replays the log of a restored member on a new database, if the folder `snap` is gone. */
+function hasLostRestoredKeys({ evidence: { log, puts } }: Trial): boolean {
+  if (!log.isRestored) return false;
+  for (const { revision } of puts.anchors()) {
+    if (revision === FIRST_REVISION + 1) return true;
+  }
+  return false;
 }

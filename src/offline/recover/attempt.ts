@@ -25,7 +25,7 @@ import type { Base } from "./base.ts";
 import { CheckedReplay } from "./checked-replay.ts";
 import { changesOfBase, type UncheckedValues } from "./copy-base.ts";
 import type { Evidence } from "./evidence.ts";
-import { Findings } from "./findings.ts";
+import { Findings, type Trial } from "./findings.ts";
 import { LastWrites } from "./last-writes.ts";
 import { findLeases, type Leases } from "./leases.ts";
 import { keyAt, LookBack } from "./look-back.ts";
@@ -37,7 +37,6 @@ import {
 } from "./other-pages.ts";
 import type { Contents } from "./report.ts";
 import { salvagedChanges } from "./salvaged-base.ts";
-import type { Trial } from "./trial.ts";
 import { findUsers } from "./users.ts";
 import { suspectsAmong } from "./values/suspects.ts";
 

@@ -20,6 +20,7 @@ import type { LeaseRecord } from "../../storage/schema/leases.ts";
 import { isWithin } from "./base.ts";
 import type { UncheckedValues } from "./copy-base.ts";
 import { authRevisionOf, federationRefusal } from "./evidence.ts";
+import type { Trial } from "./findings.ts";
 import { type Leases, leasesOf } from "./leases.ts";
 import { keyAt } from "./look-back.ts";
 import {
@@ -33,7 +34,6 @@ import {
   writesOf,
 } from "./requests.ts";
 import { StoredHistory } from "./stored-history.ts";
-import type { Trial } from "./trial.ts";
 import { AUTH_BUCKETS, failsChecksum, usersOf, usersText } from "./users.ts";
 
 /** A member raises a short TTL to 1.5 election timeouts, of at most 50 s each. */

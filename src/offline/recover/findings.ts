@@ -1,6 +1,17 @@
 import { printable } from "../../base/terminal/escape.ts";
+import type { OfflineState } from "../../state/apply/offline-state.ts";
+import type { Base } from "./base.ts";
+import type { Evidence } from "./evidence.ts";
 import { LoneValues } from "./values/lone-values.ts";
 import { LISTED_MAX, type RevisionSpan } from "./report.ts";
+
+/** A base that is being checked, and the store that was made from it. */
+export interface Trial {
+  readonly evidence: Evidence;
+  readonly base: Base;
+  readonly state: OfflineState;
+  readonly findings: Findings;
+}
 
 /** What the checks of one attempt have found. Its result is consistent only without doubts. */
 export class Findings {

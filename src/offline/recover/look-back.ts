@@ -13,7 +13,7 @@ import { newKeyState } from "../../state/mvcc/types.ts";
 import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../snapshot-reader.ts";
 import type { Base } from "./base.ts";
-import type { Findings } from "./findings.ts";
+import type { Findings, Trial } from "./findings.ts";
 import type { Leases } from "./leases.ts";
 import type { PutIndex } from "./put-index.ts";
 import {
@@ -28,7 +28,6 @@ import {
   type Writes,
   writesOf,
 } from "./requests.ts";
-import type { Trial } from "./trial.ts";
 
 /** The walk ends at this many keys, which take about 100 MB, or at this many deleted ranges. */
 const KEYS_MAX = 1_000_000;

@@ -10,8 +10,8 @@ import { leavesIn } from "../../storage/salvage/stitch.ts";
 import type { KeyPage } from "../../storage/salvage/survey.ts";
 import { storedChanges } from "../snapshot-reader.ts";
 import { isClean } from "./copy-base.ts";
+import type { Trial } from "./findings.ts";
 import type { LookBack } from "./look-back.ts";
-import type { Trial } from "./trial.ts";
 
 /** Bounds the memory for keys whose deletion is still being sought. */
 const SOUGHT_KEYS_MAX = 500_000;

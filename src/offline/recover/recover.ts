@@ -171,6 +171,7 @@ function reportOf(
     verdict: findings.doubts.size === 0 ? "consistent" : "partial",
     output: null,
     isEncrypted: world.disk instanceof EncryptedDisk,
+    hasWal: evidence.log.runs.length > 0,
     ...contents,
     source:
       index > base.index

@@ -31,6 +31,8 @@ export interface RecoveryReport extends Contents {
   /** Null if no file was written, because a partial result was not allowed. */
   readonly output: string | null;
   readonly isEncrypted: boolean;
+  /** False if no WAL was found, perhaps because the member has a `--wal-dir`. */
+  readonly hasWal: boolean;
   /** What the result was built from. */
   readonly source: string;
   readonly damage: readonly string[];

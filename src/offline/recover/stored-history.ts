@@ -6,8 +6,8 @@ import type { Entry } from "../../raft/types.ts";
 import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
 import { copiesOf, type Copy } from "../../storage/salvage/merge.ts";
 import { hasSameShape, isClean } from "./copy-base.ts";
+import type { Trial } from "./findings.ts";
 import { isSame } from "./requests.ts";
-import type { Trial } from "./trial.ts";
 
 /** The stored changes after a base, read in step with the replay. */
 export class StoredHistory {

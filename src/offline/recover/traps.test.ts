@@ -246,6 +246,11 @@ test("the first segment is not the whole history after a restore or a Raft snaps
   await assertWhole(member, { wal: member.wal(1) });
   const restored = segmentOf([entries[0]!, snapshotRecord(1, 1), ...entries.slice(1)]);
   await assert.rejects(recovered(member, { wal: restored }), /no key can be recovered/);
+  const begunEmpty = await assertPartial(member, {
+    db: member.commit(),
+    wal: segmentOf([snapshotRecord(1, 1), ...entries]),
+  });
+  assert.match(begunEmpty.doubts.join(), /its database began empty/);
   const wal = segmentOf([...entries.slice(0, 3), snapshotRecord(10, 2), ...entries.slice(10)]);
   await assert.rejects(recovered(member, { wal }), /no key can be recovered/);
   await assertWhole(member, { wal, received });
@@ -383,7 +388,9 @@ test("all puts of the log repeat the last ones before it", async () => {
     const lost = [now.leafAt(Infinity), now.rootOf(), new Layout(old).commit.list.id];
     const files = { db: zeroed(now.bytes, ...lost), wal: member.wal(first) };
     assert.match((await recovered(member, files, options)).doubts.join(), /only recent puts/);
-    const sound = { db: fill(member, 2, "new").commit(), wal: member.wal(first) };
+    const db = fill(member, 2, "new").commit();
+    member.send(put("uncommitted", "1"));
+    const sound = { db, wal: member.wal(first) };
     assert.equal((await recovered(member, sound, options)).verdict, "consistent");
     member.send(put("long", "v".repeat(SETTLED_BYTES)));
     const settled = { db: zeroed(sound.db, 0), wal: member.wal(first) };

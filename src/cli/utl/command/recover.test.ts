@@ -46,6 +46,24 @@ test("a member with peers is first told to rejoin them", async () => {
   assert.match(text, /--initial-cluster-state=existing.*Then add each other member/s);
 });
 
+test("the commands come with a warning if the WAL may be elsewhere", async () => {
+  const member = fill(new Recording(), 20);
+  const db = member.commit();
+  const warning = /--wal-dir, these commands do not fit/;
+  assert.match((await run(worldWith({ db }), RECOVER)).text, warning);
+  assert.doesNotMatch((await run(worldWith({ db, wal: member.wal() }), RECOVER)).text, warning);
+});
+
+test("the printed flags recover the state of a server that ran on a short WAL", async () => {
+  const member = fill(new Recording(), 20);
+  const after = { db: member.commit(), entries: member.entries.slice(0, -3) };
+  const second = fill(new Recording({ after }), 13, "second");
+  const files = { db: second.commit(), wal: second.wal() };
+  const { text } = await run(worldWith(files), RECOVER);
+  const [flags] = /--from-entry [^)]+/.exec(text)!;
+  assert.match((await run(worldWith(files), `${RECOVER} ${flags}`)).text, /keys: 30,.*Written/s);
+});
+
 test("a partial store is written only on request, with a warning for Kubernetes", async () => {
   const member = fill(new Recording(), 40, "/registry/pods/");
   const world = worldWith({ db: new Layout(member.commit()).without(12), wal: member.wal(30) });

@@ -10,6 +10,8 @@ const REVISION_BUMP = 1_000_000_000;
 /** Longer lists are complete only in JSON. */
 const SHOWN_MAX = 10;
 const LABEL_COLUMNS = 16;
+const WAL_DIR_WARNING =
+  "If the member has a --wal-dir, these commands do not fit: run recover again with that flag.";
 
 /** Where the old member was. */
 export interface RestorePlace {
@@ -124,6 +126,7 @@ function restoreAdvice(report: RecoveryReport, commands: readonly string[]): str
   if (report.output === null) return [];
   const lines = [
     "",
+    ...(report.hasWal ? [] : [WAL_DIR_WARNING]),
     "To keep the old files, and restore this member as a new cluster:",
     "",
     ...commands.map((command, at) => `  ${command}${at + 1 < commands.length ? " &&" : ""}`),
