@@ -117,7 +117,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         proves: "the guarantees hold with observers, automatic promotion and demotions",
         module: "test/sim/cluster/simulation/learner-suite.ts",
         options: "--from N --to M",
-        ci: "always",
+        ci: "never",
         release: { size: "full --to 61", lane: "simulation", minutes: 2 },
       },
       "--priorities": {
@@ -141,7 +141,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/large-values/suite.ts",
     options: "--only",
-    ci: "always",
+    ci: "never",
     release: { size: "full", lane: "alone", minutes: 11 },
     variants: {
       "--mutants": {
@@ -157,7 +157,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/undo/suite.ts",
     options: "--only PATTERN",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci --only .", lane: "shared", minutes: 2 },
   },
   "kubernetes-storage": {
@@ -184,7 +184,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/readers/suite.ts",
     options: "--only NAME --count N",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   nodes: {
@@ -200,7 +200,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/multiraft/suite.ts",
     options: "--from N --to M",
-    ci: "always",
+    ci: "never",
     release: { size: "full --to 81", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
@@ -268,7 +268,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/shards/damage/suite.ts",
     options: "--from N --to M",
-    ci: "always",
+    ci: "never",
     release: { size: "full --to 21", lane: "simulation", minutes: 5 },
   },
   "shard-events": {
@@ -276,7 +276,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/shards/events/suite.ts",
     options: "--from N --to M",
-    ci: "always",
+    ci: "never",
     release: { size: "full --to 31", lane: "simulation", minutes: 3 },
   },
   "shard-policy-sim": {
@@ -390,7 +390,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/campaign/suite.ts",
     options: "--members N",
-    ci: "always",
+    ci: "never",
     release: { size: "ci --replacements 1", lane: "shared", minutes: 3 },
   },
   fairness: {
@@ -557,12 +557,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
       },
       "--proxy": {
         proves: "the answers are the same through skein grpc-proxy",
-        ci: "always",
+        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 1 },
       },
       "--shards 4": {
         proves: "the answers are the same from a member with four shards",
-        ci: "always",
+        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 1 },
       },
     },
@@ -629,7 +629,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/zookeeper/differential.ts",
     options: "--programs N, --imports N, --etcd",
     needs: ["Java"],
-    ci: "always",
+    ci: "never",
     release: { size: "full --programs 10 --imports 2", lane: "shared", minutes: 2 },
   },
   "zookeeper-programs": {
@@ -716,7 +716,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/snapshot/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   recover: {
@@ -753,7 +753,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/bolt/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "file-size": {
@@ -916,7 +916,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     proves: "no space, I/O errors and read-only at every call of a disk; slow syncs",
     group: "Disk simulations",
     module: "test/sim/faults/suite.ts",
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "simulation", minutes: 1 },
   },
   "kubernetes-objects": {

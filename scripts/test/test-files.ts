@@ -33,10 +33,23 @@ export const QUICK_FILES: readonly string[] = [
 ].map((name) => `test/${name}.test.ts`);
 
 /**
- * CI leaves out the files whose paths begin like this, to stay within half an hour. They start many
- * processes, and look for no lost write of a member. The nightly workflow runs them.
+ * CI leaves out the files whose paths begin like this, to stay within half an hour on two slow
+ * cores. It always runs the files of the quick tier. The nightly workflow runs all files.
  */
 const NIGHTLY_PREFIXES: readonly string[] = [
+  // CI runs a sample of a suite that does the same.
+  "test/integration/backup/backup",
+  "test/sim/cluster/simulation/run",
+  "test/sim/flip/structure",
+  "test/sim/raft/run",
+  // Shards are experimental, and seldom change. CI runs their quick tier and `shard-sim`.
+  "test/integration/backup/shards",
+  "test/integration/proxies/shard-routing",
+  "test/integration/shard-",
+  "test/sim/shards/",
+  // These are costly, and look for no lost write of a member.
+  "test/compat/cluster/leader-priority",
+  "test/compat/cluster/recipes",
   "test/compat/confd/",
   "test/compat/ctl/extensions",
   "test/compat/ctl/help-tree",
@@ -54,14 +67,18 @@ const NIGHTLY_PREFIXES: readonly string[] = [
   "test/integration/examples",
   "test/integration/local-cluster",
   "test/integration/metad",
+  "test/integration/proxies/grpc-proxy.",
   "test/integration/proxies/pages",
   "test/integration/setup",
   "test/integration/top",
+  "test/sim/cluster/cold-reads",
+  "test/sim/cluster/leader-priority",
+  "test/sim/index-memory",
 ];
 
 /** Whether CI runs `file`. */
 export function isInCi(file: string): boolean {
-  return !NIGHTLY_PREFIXES.some((prefix) => file.startsWith(prefix));
+  return isQuick(file) || !NIGHTLY_PREFIXES.some((prefix) => file.startsWith(prefix));
 }
 
 /** A file runs alone if its text matches one of these. */
