@@ -12,12 +12,14 @@ import type { KeyPage, Survey } from "./survey.ts";
 
 /** Bounds the memory of the search. One missing key is enough. */
 const SOUGHT_KEYS_MAX = 10_000;
+/** A cluster takes fewer writes than this while its snapshot is downloaded. */
+const DOWNLOAD_ENTRIES_MAX = 100_000;
 
 /** Says why the tree of the last commit, though well-formed, is not the real one; or null. */
 export function lostTreeProblem(survey: Survey): string | null {
   const [meta] = survey.pages.metas;
   const commit = meta === undefined ? null : commitOf(survey, new Stitcher(survey), meta);
-  if (commit === null || commit.isVerified) return null;
+  if (commit === null || commit.isVerified || mayBeJustRestored(commit)) return null;
   const end = commit.tree?.lastLeaf.last.main ?? 1;
   const later = survey.leaves.filter(({ last }) => last.main > end && last.main >= commit.revision);
   if (later.length === 0) return null;
@@ -29,6 +31,15 @@ export function lostTreeProblem(survey: Survey): string | null {
     `the bucket \`key\` has lost its tree: it ends at revision ${end}, ` +
     `but free pages go on to revision ${newest}`
   );
+}
+
+/**
+ * The free pages of etcd's snapshot have writes from the time of its download, and a restore keeps
+ * them. Only a restore gives more revisions than entries. A single leaf is downloaded at once.
+ */
+function mayBeJustRestored({ list, tree, revision }: Commit): boolean {
+  const hasBranch = tree !== null && tree.page.links !== null;
+  return hasBranch && list.index < Math.min(revision - 1, DOWNLOAD_ENTRIES_MAX);
 }
 
 /** True if a later put is of a key that must have existed at the commit, but is not in it. */

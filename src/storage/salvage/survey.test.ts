@@ -104,3 +104,23 @@ test("newer changes in free pages prove a lost tree, unless one commit explains 
   const lost = sound.replaced(sound.rootOf(), sound, FIRST_LEAF.id);
   assert.match(lostTreeProblem(surveyOf(lost)) ?? "", /has lost its tree/);
 });
+
+test("the free pages of a restored file may have several later commits of its source", () => {
+  const source = fill(new Recording(), 28);
+  const db = source.commit();
+  const { survey, commit } = new Layout(db);
+  const leaves = [0, 1].map((at) => {
+    source.send(put(`later${at}`, "1"));
+    const later = new Layout(source.commit());
+    return later.page(later.leafAt(Infinity), db.length / PAGE_BYTES + at);
+  });
+  const oldLists = survey.otherPages.filter((id) => id !== commit.list.id);
+  const file = Buffer.concat([zeroed(db, ...oldLists), ...leaves]);
+  assert.match(lostTreeProblem(surveyOf(file)) ?? "", /has lost its tree/);
+  // A restore counts the entries from 1 again.
+  file.writeBigUInt64BE(1n, file.indexOf("consistent_index") + "consistent_index".length);
+  assert.equal(lostTreeProblem(surveyOf(file)), null);
+  const restored = new Layout(file);
+  const lost = restored.replaced(restored.rootOf(), restored, restored.leafAt(2));
+  assert.match(lostTreeProblem(surveyOf(lost)) ?? "", /has lost its tree/);
+});
