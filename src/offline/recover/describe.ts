@@ -4,22 +4,11 @@ import { ProtoError } from "../../proto/wire.ts";
 import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { ConfChangeType } from "../../raft/conf-change.ts";
 import { decodeMemberContext } from "../../state/membership/membership.ts";
-import {
-  type BucketList,
-  readBuckets,
-  unlessMalformed,
-} from "../../storage/salvage/bucket-lists.ts";
+import type { BucketList } from "../../storage/salvage/bucket-lists.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
-import { type MemberRecord, readMembers } from "../../storage/schema/members.ts";
 import { intactCommit } from "./bases.ts";
-import type { Evidence } from "./evidence.ts";
+import { type Evidence, membersIn } from "./evidence.ts";
 import type { OldMember, RecoveryReport } from "./report.ts";
-
-/** The members in a list; none if they are lost. */
-export function membersIn(list: BucketList): MemberRecord[] {
-  const buckets = readBuckets(list, ["members"]);
-  return (buckets && unlessMalformed(() => readMembers(buckets))) ?? [];
-}
 
 /** The members of the newest list that has any, with the log's later changes. */
 export function describeMembers(

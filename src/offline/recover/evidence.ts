@@ -7,6 +7,7 @@ import { FEDERATION } from "../../proto/features.ts";
 import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import { isKeySpaceRequest } from "../../proto/log-request.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
+import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import {
   type BucketList,
   findLists,
@@ -19,6 +20,7 @@ import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
 import { Stitcher } from "../../storage/salvage/stitch.ts";
 import { Survey } from "../../storage/salvage/survey.ts";
 import { readAuthRevision } from "../../storage/schema/auth.ts";
+import { type MemberRecord, readMembers } from "../../storage/schema/members.ts";
 import { readSettings } from "../../storage/schema/settings.ts";
 import type { DamagedLog } from "./log.ts";
 import { LongValues } from "./values/long-values.ts";
@@ -39,6 +41,12 @@ export function federationRefusal(): ToolError {
 export function authRevisionOf(list: BucketList): number | null {
   const buckets = readBuckets(list, ["auth"]);
   return buckets && unlessMalformed(() => readAuthRevision(buckets));
+}
+
+/** The members in a list; none if they are lost. */
+export function membersIn(list: BucketList): MemberRecord[] {
+  const buckets = readBuckets(list, ["members"]);
+  return (buckets && unlessMalformed(() => readMembers(buckets))) ?? [];
 }
 
 /** The facts against which each possible result is checked. */
@@ -134,8 +142,9 @@ export class Evidence {
 
   /** The free pages of a restored file have lists with the indexes of the former cluster. */
   #listsOfThisCluster(): BucketList[] {
-    const lists = findLists(this.survey).filter(({ index }) => index > 0);
-    if (!this.log.isRestored) return lists;
+    const found = findLists(this.survey).filter(({ index }) => index > 0);
+    const lists = withoutOtherMembers(found, this.log.memberId);
+    if (!this.log.isRestored && !this.#hasFormerList(lists)) return lists;
     const { metas } = this.survey.pages;
     const last = lists.find(({ id }) => id === metas[0]?.rootPage);
     return lists.filter(
@@ -143,6 +152,25 @@ export class Evidence {
         list === last ||
         (list.id === metas[1]?.rootPage && list.index <= (last?.index ?? Infinity)),
     );
+  }
+
+  /**
+   * True if a list in a free page contradicts the log or the commits, and an old restore explains
+   * that. Once the log's record of it is purged, a restore shows by more revisions than entries.
+   */
+  #hasFormerList(lists: readonly BucketList[]): boolean {
+    const [anchor] = this.puts.anchors();
+    if (anchor === undefined || anchor.revision - FIRST_REVISION <= anchor.index) return false;
+    const kept = new Set(withoutRegressions(lists));
+    const isCommitted = ({ id }: BucketList): boolean =>
+      this.survey.pages.metas.some(({ rootPage }) => rootPage === id);
+    // If a commit itself has gone back, a server has run on the damaged file.
+    if (lists.some((list) => isCommitted(list) && !kept.has(list))) return false;
+    const hasOtherTerm = ({ index, term }: BucketList): boolean => {
+      const run = this.log.runs.findLast(({ first }) => first <= index);
+      return run !== undefined && term > 0 && term !== run.termAt(index);
+    };
+    return lists.some((list) => !isCommitted(list) && (!kept.has(list) || hasOtherTerm(list)));
   }
 
   #readRequests(progress: ProgressBar): PutIndex {
@@ -207,6 +235,15 @@ function noteRequest(run: Run, entry: Entry, { index, header, request }: LoggedR
   if (!changesAlarms && request.case !== "compaction" && !changesAuth(request)) return;
   run.events.push(requestOf(copyOf(entry))!);
   run.lastWrite = index;
+}
+
+/** Leaves out the lists that share no member with those which have the member of the WAL. */
+function withoutOtherMembers(lists: BucketList[], memberId: bigint | null): BucketList[] {
+  const idsOfLists = lists.map((list) => membersIn(list).map(({ id }) => id));
+  const known = new Set(idsOfLists.filter((ids) => ids.some((id) => id === memberId)).flat());
+  if (known.size === 0) return lists;
+  const fits = (ids: bigint[]): boolean => ids.length === 0 || ids.some((id) => known.has(id));
+  return lists.filter((_, at) => fits(idsOfLists[at]!));
 }
 
 /** In one history, the compaction mark and the auth revision never fall, and members remain. */

@@ -23,8 +23,7 @@ import type { World } from "../world.ts";
 import type { Workplace } from "./attempt.ts";
 import type { Base } from "./base.ts";
 import { commitBase } from "./bases.ts";
-import { membersIn } from "./describe.ts";
-import type { Evidence } from "./evidence.ts";
+import { type Evidence, membersIn } from "./evidence.ts";
 import type { Segment } from "./log.ts";
 
 /** Another reader holds the lock only for a moment, and a server holds it for good. */

@@ -183,6 +183,7 @@ function reportOf(
       ...(isOfLaterStart ? [`the WAL and the database disagree after term ${contents.term}`] : []),
     ],
     checked: findings.checked,
+    hasUncheckedPages: base.trust === "intact" && base.run.length === 0,
     uncheckedKeys: findings.uncheckedKeys,
     doubts: [
       ...new Set([...findings.doubts, ...(base.trust === "salvaged" ? search.firstDoubts : [])]),

@@ -37,6 +37,8 @@ export interface RecoveryReport extends Contents {
   readonly source: string;
   readonly damage: readonly string[];
   readonly checked: readonly string[];
+  /** True if neither the WAL nor checksums show that each page is of the same moment. */
+  readonly hasUncheckedPages: boolean;
   /** Keys whose long values are not in the log, so that a changed byte in them cannot be seen. */
   readonly uncheckedKeys: readonly string[];
   /** Why the result is partial. */

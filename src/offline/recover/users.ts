@@ -12,6 +12,7 @@ import {
   readBuckets,
   unlessMalformed,
 } from "../../storage/salvage/bucket-lists.ts";
+import { pairsOf } from "../../storage/salvage/leaves.ts";
 import { byteText, PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
 import {
   checkAuthBuckets,
@@ -27,6 +28,8 @@ import { type Base, isWithin } from "./base.ts";
 import { authRevisionOf, type Evidence } from "./evidence.ts";
 import type { Findings } from "./findings.ts";
 import { changesAuth } from "./requests.ts";
+import { SETTLED_BYTES } from "./run.ts";
+import { BLOCK_BYTES } from "./values/long-values.ts";
 
 /** The buckets of users and roles. */
 export const AUTH_BUCKETS = ["auth", "authRoles", "authUsers"] as const;
@@ -127,6 +130,7 @@ function isProven(
   buckets: PlainBuckets,
 ): boolean {
   if (list.index < base.run.first - 1 || failsChecksum(list, AUTH_BUCKETS)) return false;
+  if (mayHaveOldBlock(base, list)) return false;
   const revision = readAuthRevision(buckets);
   const isLast = base.trust === "intact" && list.index === evidence.lists.at(-1)?.index;
   const mayBeLater = !isWithin(list, base) || (!isDated(list, "auth") && !isLast);
@@ -136,6 +140,15 @@ function isProven(
   const isOverwritten = evidence.lists.some((later) => (authRevisionOf(later) ?? 0) > revision + 1);
   if (isOverwritten) return false;
   return includesLog(base, list);
+}
+
+/** True if a recent change may have written a leaf of several blocks, of which one can be lost. */
+function mayHaveOldBlock({ run }: Base, { pages, roots, index }: BucketList): boolean {
+  const change = run.events.findLast((each) => each.index <= index && changesAuth(each.request));
+  if (change === undefined || run.bytesIn(change.index, run.last) >= SETTLED_BYTES) return false;
+  return AUTH_BUCKETS.flatMap((name) => allLeaves(pages, roots.get(name)) ?? [])
+    .flatMap(pairsOf)
+    .some(({ value }) => value.byteOffset + value.length > BLOCK_BYTES);
 }
 
 /** True if the store had these users no later than the list's index and the end of the log. */

@@ -49,7 +49,7 @@ test("a member with peers is first told to rejoin them", async () => {
 test("the commands come with a warning if the WAL may be elsewhere", async () => {
   const member = fill(new Recording(), 20);
   const db = member.commit();
-  const warning = /--wal-dir, these commands do not fit/;
+  const warning = /Not checked: +whether the last.*--wal-dir, these commands do not fit/s;
   assert.match((await run(worldWith({ db }), RECOVER)).text, warning);
   assert.doesNotMatch((await run(worldWith({ db, wal: member.wal() }), RECOVER)).text, warning);
 });

@@ -78,6 +78,18 @@ function section(label: string, lines: readonly string[]): string[] {
   return shown.map((line, at) => `${(at === 0 ? `${label}:` : "").padEnd(LABEL_COLUMNS)}${line}`);
 }
 
+function uncheckedLines({ hasUncheckedPages, uncheckedKeys }: RecoveryReport): string[] {
+  const lines: string[] = [];
+  if (hasUncheckedPages)
+    lines.push("whether the last changes of keys, leases and users are there: the WAL lacks them");
+  if (uncheckedKeys.length > 0)
+    lines.push(
+      `the insides of ${uncheckedKeys.length} long values that are not in the WAL; ` +
+        "-w json lists them",
+    );
+  return lines;
+}
+
 function missingLines(report: RecoveryReport): string[] {
   const { unusedEntries, newestRevision, revision, partialRevision, otherHistory } = report;
   const lines: string[] = [];
@@ -149,7 +161,6 @@ function restoreAdvice(report: RecoveryReport, commands: readonly string[]): str
 /** The report for a person. */
 export function recoveryText(report: RecoveryReport, commands: readonly string[]): string {
   const { index, term, revision, keys, leases, users, damage, output } = report;
-  const unchecked = report.uncheckedKeys.length;
   const verdict =
     report.verdict === "consistent"
       ? `consistent: all evidence agrees on the state after log entry ${index} (term ${term})`
@@ -165,15 +176,7 @@ export function recoveryText(report: RecoveryReport, commands: readonly string[]
       `from ${report.source}`,
     ]),
     ...section("Checked", report.verdict === "consistent" ? report.checked : []),
-    ...section(
-      "Not checked",
-      unchecked > 0
-        ? [
-            `the insides of ${unchecked} long values that ` +
-              "are not in the WAL; -w json lists them",
-          ]
-        : [],
-    ),
+    ...section("Not checked", uncheckedLines(report)),
     ...section("Doubts", report.doubts),
     ...section(
       "Lost revisions",

@@ -31,7 +31,7 @@ export function worldWith(files: Files, world = machineWith(new Uint8Array(1)).w
 
 /** Recovers the files. Asserts that a consistent result is the true state of `recording`. */
 export async function recovered(
-  recording: Recording,
+  recording: Pick<Recording, "stateAt">,
   files: Files,
   options: Partial<Recovery> = {},
 ): Promise<RecoveryReport & { readonly state: string }> {
