@@ -30,6 +30,13 @@ interface Renewal {
   settle: { resolve(ttl: number): void; reject(error: EtcdError): void } | null;
 }
 
+/** How long a renewal that has timed out still waits for its answer, and who gets that. */
+export interface LateAnswer {
+  readonly waitMs: number;
+  /** Gets what `renew` would have resolved with. */
+  readonly onAnswer: (ttl: number) => void;
+}
+
 /** Multiplexes a client's lease renewals on one stream. */
 export class KeepAlives {
   readonly #rpc: Rpc;
@@ -64,12 +71,16 @@ export class KeepAlives {
    * Renews a lease. Resolves with its TTL in seconds, or 0 if the lease does not exist. Rejects
    * with EtcdError on timeout; later renewals then use a new stream.
    */
-  renew(id: bigint, timeoutMs: number): Promise<number> {
+  renew(id: bigint, timeoutMs: number, late: LateAnswer): Promise<number> {
     return new Promise((resolve, reject) => {
       const renewal: Renewal = { id, timer: 0, stream: null, settle: { resolve, reject } };
       renewal.timer = this.#platform.startTimer(timeoutMs, () => {
         if (this.#stream === renewal.stream) this.#drain();
-        renewal.stream?.timeOut(renewal);
+        reject(deadlineExceeded());
+        renewal.settle = { resolve: late.onAnswer, reject };
+        renewal.timer = this.#platform.startTimer(late.waitMs, () =>
+          renewal.stream?.giveUp(renewal),
+        );
       });
       this.#send(renewal);
     });
@@ -127,9 +138,9 @@ class RenewalStream implements DuplexHandler {
     this.#endIfDone();
   }
 
-  /** Fails a renewal with `DeadlineExceeded`. */
-  timeOut(renewal: Renewal): void {
-    this.#settle(renewal)?.reject(deadlineExceeded());
+  /** Stops waiting for the answer to a renewal. */
+  giveUp(renewal: Renewal): void {
+    this.#settle(renewal);
     this.#endIfDone();
   }
 

@@ -121,10 +121,15 @@ export class KeptLease implements AsyncDisposable {
     if (leftMs <= 0) return this.#expire();
     try {
       const timeoutMs = Math.min(leftMs, this.#attemptMs());
-      const ttl = await this.#keepAlives.renew(this.id, timeoutMs);
+      // A member that is only slow still renews the lease, perhaps before the next attempt does.
+      const late = {
+        waitMs: leftMs - timeoutMs,
+        onAnswer: (ttl: number) => this.#extend(sentMs, ttl),
+      };
+      const ttl = await this.#keepAlives.renew(this.id, timeoutMs, late);
       if (ttl <= 0) throw new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND);
       this.#failures = 0;
-      this.#safeUntilMs = sentMs + ttl * MS_PER_S;
+      this.#extend(sentMs, ttl);
       if (!this.#isOver) this.#schedule(sentMs + (ttl * MS_PER_S) / RENEWALS_PER_TTL);
     } catch (error) {
       if (this.#isOver) return;
@@ -133,6 +138,11 @@ export class KeptLease implements AsyncDisposable {
       if (error instanceof EtcdError && error.code === "LeaseNotFound") this.#lose(error);
       else this.#schedule(sentMs + RETRY_MS);
     }
+  }
+
+  /** Answers can arrive out of order, on different streams. */
+  #extend(sentMs: number, ttl: number): void {
+    this.#safeUntilMs = Math.max(this.#safeUntilMs, sentMs + ttl * MS_PER_S);
   }
 
   #attemptMs(): number {

@@ -106,6 +106,28 @@ test("a member that is silent, or slow, loses no lease that another one renews",
   client.close();
 });
 
+test("a renewal counts however late its answer is, as long as the lease lives", async () => {
+  // A renewal is sent after 2 of the 6 s, and its answer has to last until the next one arrives.
+  for (const delayMs of [500, 1100, 2100, 2900]) {
+    const { cluster, client } = await rig();
+    const renews = member(() => 6);
+    cluster.servers[0]!.behaviour = renews;
+    const keeping = client.lease.keep(6);
+    await cluster.run();
+    const lease = await keeping;
+    cluster.servers[0]!.behaviour = (call) => void cluster.startTimer(delayMs, () => renews(call));
+    await cluster.advance(60_000);
+    assert.equal(lease.lost, null, `answers take ${delayMs} ms`);
+    assert.ok(keepAlives(cluster) <= 60, "a slow member gets at most twice the renewals");
+    cluster.servers[0]!.behaviour = silent;
+    await cluster.advance(6000);
+    assert.notEqual(lease.lost, null, "the TTL counts from the request, and not from its answer");
+    client.close();
+    await cluster.run();
+    assert.equal(cluster.pending, 0);
+  }
+});
+
 test("a listener that throws does not block the other listeners", async () => {
   const { cluster, client } = await rig();
   let ttl = 6;

@@ -68,10 +68,10 @@ export async function smallContainerScenario(host: DockerHost): Promise<void> {
     }
     const failures = (await Promise.all(rounds)).flat();
     await load.stop();
-    const lost = sessions.filter((session) => session.lost !== null).length;
-    console.log(`${failures.length} probes have failed, and ${lost} sessions were lost`);
+    const lost = sessions.flatMap((session) => session.lost?.message ?? []);
+    console.log(`${failures.length} probes have failed, and ${lost.length} sessions were lost`);
     assert.deepEqual(failures, []);
-    assert.equal(lost, 0);
+    assert.deepEqual(lost, []);
     await load.verify(connection);
 
     // On a fast processor, the probes alone may not use up the quota often enough.
