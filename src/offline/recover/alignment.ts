@@ -57,10 +57,15 @@ function bytesFromFirstAnchor({ evidence, base: { run } }: Trial): number {
 }
 
 /** etcd replays the log of a restored member on a new database, if the folder `snap` is gone. */
-function hasLostRestoredKeys({ evidence: { log, puts } }: Trial): boolean {
-  if (!log.isRestored) return false;
-  for (const { revision } of puts.anchors()) {
-    if (revision === FIRST_REVISION + 1) return true;
+function hasLostRestoredKeys({ evidence: { log, puts, survey } }: Trial): boolean {
+  const [oldest] = survey.leaves;
+  if (!log.isRestored || oldest?.first.main !== FIRST_REVISION + 1) return false;
+  if (puts.firstEntryOf(survey.changesIn(oldest)[0]!.kv) === 0) return false;
+  // A client may have repeated the store's first put. The log is then too short for the rest.
+  const lastIndex = log.runs.at(-1)!.last;
+  if (survey.leaves.at(-1)!.last.main - FIRST_REVISION > lastIndex) return false;
+  for (const { index, revision } of puts.anchors()) {
+    if (revision - FIRST_REVISION > index) return false;
   }
-  return false;
+  return true;
 }

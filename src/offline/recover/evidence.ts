@@ -130,8 +130,7 @@ export class Evidence {
 
   /** The lists that a meta page names. Unlike others, they cannot be a part of a client's value. */
   get committedLists(): BucketList[] {
-    const { metas } = this.survey.pages;
-    return this.lists.filter(({ id }) => metas.some(({ rootPage }) => rootPage === id));
+    return this.lists.filter((list) => this.#isCommitted(list));
   }
 
   /** False if no entry of the first run can have given this key a value of this length. */
@@ -140,14 +139,37 @@ export class Evidence {
     return this.#shapes.has(crc32(key, value.length)) || this.#shapes.has(crc32(key, 0));
   }
 
+  /**
+   * The first entry after `term` whose put the database has; null if there is none. A server skips
+   * the entries before it if its database was ahead of its log.
+   */
+  firstAnchorAfter(term: number): number | null {
+    let first = Infinity;
+    for (const { index } of this.puts.anchors()) {
+      const isLater = this.log.runs.some((run) => run.reaches(index) && run.termAt(index) > term);
+      if (isLater) first = Math.min(first, index);
+    }
+    return first === Infinity ? null : first;
+  }
+
+  #isCommitted({ id }: BucketList): boolean {
+    return this.survey.pages.metas.some(({ rootPage }) => rootPage === id);
+  }
+
   /** The free pages of a restored file have lists with the indexes of the former cluster. */
   #listsOfThisCluster(): BucketList[] {
     const found = findLists(this.survey).filter(({ index }) => index > 0);
-    const lists = withoutOtherMembers(found, this.log.memberId);
-    if (!this.log.isRestored && !this.#hasFormerList(lists)) return lists;
+    if (!this.log.isRestored) {
+      const strangers = listsOfOtherMembers(found, this.log.memberId);
+      const lists = found.filter((list) => this.#isCommitted(list) || !strangers.has(list));
+      const former = this.#formerLists(lists);
+      const isLikeFormer = ({ term, compactRevision }: BucketList): boolean =>
+        former.some((each) => each.term === term && each.compactRevision >= compactRevision);
+      return lists.filter((list) => this.#isCommitted(list) || !isLikeFormer(list));
+    }
     const { metas } = this.survey.pages;
-    const last = lists.find(({ id }) => id === metas[0]?.rootPage);
-    return lists.filter(
+    const last = found.find(({ id }) => id === metas[0]?.rootPage);
+    return found.filter(
       (list) =>
         list === last ||
         (list.id === metas[1]?.rootPage && list.index <= (last?.index ?? Infinity)),
@@ -155,22 +177,28 @@ export class Evidence {
   }
 
   /**
-   * True if a list in a free page contradicts the log or the commits, and an old restore explains
+   * The lists in free pages that contradict the log or the commits, if an old restore explains
    * that. Once the log's record of it is purged, a restore shows by more revisions than entries.
    */
-  #hasFormerList(lists: readonly BucketList[]): boolean {
-    const [anchor] = this.puts.anchors();
-    if (anchor === undefined || anchor.revision - FIRST_REVISION <= anchor.index) return false;
+  #formerLists(lists: readonly BucketList[]): BucketList[] {
+    let isRestored = false;
+    for (const { index, revision } of this.puts.anchors())
+      isRestored ||= revision - FIRST_REVISION > index;
+    if (!isRestored) return [];
     const kept = new Set(withoutRegressions(lists));
-    const isCommitted = ({ id }: BucketList): boolean =>
-      this.survey.pages.metas.some(({ rootPage }) => rootPage === id);
     // If a commit itself has gone back, a server has run on the damaged file.
-    if (lists.some((list) => isCommitted(list) && !kept.has(list))) return false;
+    if (lists.some((list) => this.#isCommitted(list) && !kept.has(list))) return [];
+    // If the log has lost the end of a term, that term's lists reach up to the next anchor.
+    const terms = new Set(lists.map(({ term }) => term));
+    const ends = new Map([...terms].map((term) => [term, this.firstAnchorAfter(term) ?? Infinity]));
     const hasOtherTerm = ({ index, term }: BucketList): boolean => {
       const run = this.log.runs.findLast(({ first }) => first <= index);
-      return run !== undefined && term > 0 && term !== run.termAt(index);
+      if (run === undefined || term === 0) return false;
+      return term > run.termAt(index) || index >= ends.get(term)!;
     };
-    return lists.some((list) => !isCommitted(list) && (!kept.has(list) || hasOtherTerm(list)));
+    return lists.filter(
+      (list) => !this.#isCommitted(list) && (!kept.has(list) || hasOtherTerm(list)),
+    );
   }
 
   #readRequests(progress: ProgressBar): PutIndex {
@@ -237,13 +265,13 @@ function noteRequest(run: Run, entry: Entry, { index, header, request }: LoggedR
   run.lastWrite = index;
 }
 
-/** Leaves out the lists that share no member with those which have the member of the WAL. */
-function withoutOtherMembers(lists: BucketList[], memberId: bigint | null): BucketList[] {
+/** The lists that share no member with those which have the member of the WAL. */
+function listsOfOtherMembers(lists: BucketList[], memberId: bigint | null): Set<BucketList> {
   const idsOfLists = lists.map((list) => membersIn(list).map(({ id }) => id));
   const known = new Set(idsOfLists.filter((ids) => ids.some((id) => id === memberId)).flat());
-  if (known.size === 0) return lists;
+  if (known.size === 0) return new Set();
   const fits = (ids: bigint[]): boolean => ids.length === 0 || ids.some((id) => known.has(id));
-  return lists.filter((_, at) => fits(idsOfLists[at]!));
+  return new Set(lists.filter((_, at) => !fits(idsOfLists[at]!)));
 }
 
 /** In one history, the compaction mark and the auth revision never fall, and members remain. */

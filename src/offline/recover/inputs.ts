@@ -118,8 +118,11 @@ function openFile(world: World, path: string, files: DisposableStack): OpenFile 
 }
 
 /** @throws ToolError if the database does not know the member that wrote the WAL. */
-export function refuseOtherLog({ log: { memberId }, lists }: Evidence, walDir: string): void {
-  const list = lists.findLast((each) => membersIn(each).length > 0);
+export function refuseOtherLog(
+  { log: { memberId }, lists, committedLists }: Evidence,
+  walDir: string,
+): void {
+  const list = [...lists, ...committedLists].findLast((each) => membersIn(each).length > 0);
   if (memberId === null || list === undefined) return;
   const removed = readBuckets(list, ["members_removed"]);
   if (removed === null || unlessMalformed(() => readRemovedMembers(removed))?.includes(memberId))

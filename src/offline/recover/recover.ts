@@ -197,23 +197,10 @@ function reportOf(
       ? `a server started on the damaged files after term ${contents.term}, ` +
         "and took writes that are not in the result"
       : null,
-    otherHistoryEntry: isOfLaterStart ? firstAnchorAfter(evidence, contents.term) : null,
+    otherHistoryEntry: isOfLaterStart ? evidence.firstAnchorAfter(contents.term) : null,
     lostRevisions: findings.lostRevisions,
     keysInDoubt: [...findings.keysInDoubt].sort(),
     member,
     otherMembers,
   };
-}
-
-/**
- * The first entry after `term` whose put the database has; null if there is none. A server skips
- * the entries before it if its database was ahead of its log.
- */
-function firstAnchorAfter({ log, puts }: Evidence, term: number): number | null {
-  let first = Infinity;
-  for (const { index } of puts.anchors()) {
-    const isLater = log.runs.some((run) => run.reaches(index) && run.termAt(index) > term);
-    if (isLater) first = Math.min(first, index);
-  }
-  return first === Infinity ? null : first;
 }

@@ -439,33 +439,6 @@ test("the report names the entry from which each kind of second history is recov
   }
 });
 
-test("the free pages have a list from before a restore, whose record is purged", async () => {
-  // The former cluster has another member, an earlier term, or an earlier compaction.
-  for (const [memberId, index, term] of [
-    [8n, 22, 3],
-    [7n, 22, 2],
-    [7n, 99, 3],
-  ] as const) {
-    const former = new Recording({ memberIds: [memberId] });
-    former.send(grant(1n));
-    former.state.committer.advance(index, term);
-    const list = new Layout(former.commit());
-    const source = new Layout(fill(new Recording(), 30).commit());
-    const oldLists = source.survey.otherPages.filter((id) => id !== source.commit.list.id);
-    const restored = zeroed(source.bytes, ...oldLists);
-    restored.writeBigUInt64BE(0n, restored.indexOf("consistent_index") + "consistent_index".length);
-    const first = fill(new Recording({ after: { db: restored, entries: [] } }), 10, "first");
-    first.send(compact(5));
-    const member = new Recording({ after: { db: first.commit(), entries: first.entries } });
-    const db = fill(member, 40, "second").commit();
-    const withList = Buffer.concat([db, list.page(list.commit.list.id, db.length / PAGE_BYTES)]);
-    const truth = { stateAt: () => stateText(member.state) };
-    const report = await recovered(truth, { db: withList, wal: member.wal() });
-    assert.deepEqual(report.doubts, []);
-    assert.deepEqual(report.damage, []);
-  }
-});
-
 test("a long leaf of users is believed only if its last change is not recent", async () => {
   const member = new Recording();
   member.send(addUser("u".repeat(PAGE_BYTES)));

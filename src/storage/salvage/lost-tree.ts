@@ -14,12 +14,14 @@ import type { KeyPage, Survey } from "./survey.ts";
 const SOUGHT_KEYS_MAX = 10_000;
 /** A cluster takes fewer writes than this while its snapshot is downloaded. */
 const DOWNLOAD_ENTRIES_MAX = 100_000;
+/** The bump that etcd's guide and `skeinutl recover` advise. */
+const BUMPED_REVISION_MIN = 1_000_000_000;
 
 /** Says why the tree of the last commit, though well-formed, is not the real one; or null. */
 export function lostTreeProblem(survey: Survey): string | null {
   const [meta] = survey.pages.metas;
   const commit = meta === undefined ? null : commitOf(survey, new Stitcher(survey), meta);
-  if (commit === null || commit.isVerified || mayBeJustRestored(commit)) return null;
+  if (commit === null || commit.isVerified || mayBeJustRestored(survey, commit)) return null;
   const end = commit.tree?.lastLeaf.last.main ?? 1;
   const later = survey.leaves.filter(({ last }) => last.main > end && last.main >= commit.revision);
   if (later.length === 0) return null;
@@ -35,11 +37,15 @@ export function lostTreeProblem(survey: Survey): string | null {
 
 /**
  * The free pages of etcd's snapshot have writes from the time of its download, and a restore keeps
- * them. Only a restore gives more revisions than entries. A single leaf is downloaded at once.
+ * them. Only a restore gives more revisions than entries. Such writes add a few leaves, so they do
+ * not explain a root that is only a part of a larger tree.
  */
-function mayBeJustRestored({ list, tree, revision }: Commit): boolean {
-  const hasBranch = tree !== null && tree.page.links !== null;
-  return hasBranch && list.index < Math.min(revision - 1, DOWNLOAD_ENTRIES_MAX);
+function mayBeJustRestored({ branches }: Survey, { list, tree, revision }: Commit): boolean {
+  if (tree === null || tree.page.links === null) return false;
+  if (branches.some(({ first }) => first.main > tree.lastLeaf.last.main)) return false;
+  // A restore with a bump marks the store as compacted far beyond the revisions of those writes.
+  if (list.compactRevision >= BUMPED_REVISION_MIN) return false;
+  return list.index < Math.min(revision - 1, DOWNLOAD_ENTRIES_MAX);
 }
 
 /** True if a later put is of a key that must have existed at the commit, but is not in it. */

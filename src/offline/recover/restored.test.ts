@@ -1,0 +1,104 @@
+// A restore keeps the free pages of its snapshot, and uses each index and term a second time.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
+import { encodeSnapshot } from "../../storage/wal/codec.ts";
+import { RecordType } from "../../storage/wal/format.ts";
+import { type Files, recovered } from "./testing/directory.ts";
+import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
+import { fill, Recording, segmentOf, stateText } from "./testing/recording.ts";
+import { compact, del, grant, put, txn } from "./testing/requests.ts";
+
+/** A member that starts on the database of `source`, without its old lists. */
+function restore(source: Recording): Recording {
+  const { bytes, survey, commit } = new Layout(source.commit());
+  const db = zeroed(bytes, ...survey.otherPages.filter((id) => id !== commit.list.id));
+  db.writeBigUInt64BE(0n, db.indexOf("consistent_index") + "consistent_index".length);
+  return new Recording({ after: { db, entries: [] } });
+}
+
+/** A copy of `db` with the last list of `other` in a free page. */
+function withListOf(other: Buffer, db: Buffer): Buffer {
+  const layout = new Layout(other);
+  return Buffer.concat([db, layout.page(layout.commit.list.id, db.length / PAGE_BYTES)]);
+}
+
+/** A consistent result must be the last state of `member`. */
+function recoveredLast(member: Recording, files: Files) {
+  return recovered({ stateAt: () => stateText(member.state) }, files);
+}
+
+test("a list of the former cluster is ignored, and the member's own lists are not", async () => {
+  const first = fill(restore(fill(new Recording(), 30)), 10, "first");
+  first.send(compact(5));
+  const member = new Recording({ after: { db: first.commit(), entries: first.entries } });
+  const earlier = fill(member, 30, "second").commit();
+  const { bytes, survey } = new Layout(fill(member, 10, "third").commit());
+  const cut = withListOf(
+    earlier,
+    zeroed(bytes, ...survey.pages.metas.map((meta) => meta.rootPage)),
+  );
+  for (const [sign, memberId, index, term] of [
+    ["another member", 8n, 5, 2],
+    ["a later term", 7n, 5, 9],
+    ["an earlier term", 7n, 22, 2],
+    ["an earlier compaction", 7n, 99, 3],
+  ] as const) {
+    const former = new Recording({ memberIds: [memberId] });
+    former.send(grant(1n));
+    former.state.committer.advance(index, term);
+    for (const db of [bytes, cut]) {
+      const files = { db: withListOf(former.commit(), db), wal: member.wal() };
+      const report = await recoveredLast(member, files);
+      assert.deepEqual(report.doubts, [], sign);
+      if (db === bytes) assert.deepEqual(report.damage, [], sign);
+    }
+  }
+});
+
+test("a restored member that has run on a short WAL has a second history", async () => {
+  const member = fill(restore(fill(new Recording(), 30)), 10, "first");
+  const truth = stateText(member.state);
+  const before = member.commit();
+  member.send(del("first1"));
+  const db = member.commit();
+  const second = new Recording({ after: { db, entries: member.entries.slice(0, -1) } });
+  const last = fill(second, 10, "second").commit();
+  const files = { db: withListOf(before, withListOf(db, last)), wal: second.wal() };
+  const report = await recovered({ stateAt: () => truth }, files);
+  assert.equal(report.verdict, "consistent");
+  assert.equal(report.otherHistoryEntry, member.index + 1);
+});
+
+test("the WAL of the former member is refused", async () => {
+  const former = fill(new Recording(), 30);
+  const member = fill(new Recording({ memberIds: [8n] }), 20);
+  const files = { db: withListOf(former.commit(), member.commit()), wal: former.wal() };
+  await assert.rejects(recovered(member, files), /which the database does not know/);
+});
+
+test("a repeated first put neither feigns nor hides a database that began empty", async () => {
+  const create = txn([put("schema", "1")], 0);
+  const source = new Recording();
+  source.send(create);
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const verdictOf = async (member: Recording, repeats: number): Promise<string> => {
+    for (let at = 0; at < repeats; at++) member.send(create);
+    const db = fill(member, 10, "new").commit();
+    const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+    return (await recoveredLast(member, { db, wal })).verdict;
+  };
+  assert.equal(await verdictOf(restore(fill(source, 30)), 1), "consistent");
+  assert.equal(await verdictOf(new Recording(), 2), "partial");
+});
+
+test("a restore does not explain a root that is an inner branch", () => {
+  const source = new Recording();
+  for (let at = 0; at < 500; at++) source.send(put(`key${at}`, "v".repeat(1500)));
+  const member = restore(fill(source, 1, "last"));
+  member.send(put("a", "1"));
+  const now = new Layout(member.commit());
+  const lost = now.replaced(now.rootOf(), now, now.commit.tree!.page.links![0]!.child);
+  assert.match(lostTreeProblem(new Layout(lost).survey) ?? "", /has lost its tree/);
+});
