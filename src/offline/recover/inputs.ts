@@ -42,8 +42,13 @@ function realPath(path: string): string {
 
 /** @throws ToolError if the directories or the output are not suitable. */
 export function checkPaths({ disk }: World, { dataDir, walDir }: MemberDirs, output: string): void {
-  // Unlike `existsSync`, this tells a missing directory from one that this user may not read.
-  if (disk.listSync(dataDir).includes("member")) disk.listSync(`${dataDir}/member`);
+  try {
+    // Unlike `existsSync`, this tells a missing directory from one that this user may not read.
+    if (disk.listSync(dataDir).includes("member")) disk.listSync(`${dataDir}/member`);
+  } catch (error) {
+    if (!(error instanceof DiskError) || error.code !== "ENOENT") throw error;
+    throw refusal(`${error.path} does not exist. Give the --data-dir of the server.`);
+  }
   if (disk.existsSync(shardsDirOf({ dataDir })))
     throw refusal(
       `${dataDir} belongs to a sharded cluster, which recover does not support. ` +

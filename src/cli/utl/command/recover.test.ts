@@ -64,6 +64,17 @@ test("the printed flags recover the state of a server that ran on a short WAL", 
   assert.match((await run(worldWith(files), `${RECOVER} ${flags}`)).text, /keys: 30,.*Written/s);
 });
 
+test("in a clone, the printed command goes through npm", async () => {
+  const world = worldWith({ db: fill(new Recording(), 5).commit() });
+  const { text } = await run({ ...world, env: { npm_lifecycle_event: "skeinutl" } }, RECOVER);
+  assert.match(text, /^ {2}npm run -s skeinutl -- snapshot restore /m);
+});
+
+test("a wrong path is answered with the flag to correct", async () => {
+  const { text } = await run(worldWith({}), "recover --data-dir /typo /out");
+  assert.match(text, /typo does not exist. Give the --data-dir/);
+});
+
 test("a partial store is written only on request, with a warning for Kubernetes", async () => {
   const member = fill(new Recording(), 40, "/registry/pods/");
   const world = worldWith({ db: new Layout(member.commit()).without(12), wal: member.wal(30) });

@@ -55,7 +55,10 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   );
   const suffix = world.hashSeed.toString(16).padStart(8, "0");
   const hasMember = world.disk.existsSync(`${dataDir}/member`);
-  const commands = restoreCommands(report, { dataDir, walDir, keyFlags, suffix, hasMember });
+  // A clone has no `skeinutl` on the PATH.
+  const isFromNpm = world.env["npm_lifecycle_event"] === "skeinutl";
+  const tool = isFromNpm ? ["npm", "run", "-s", "skeinutl", "--"] : ["skeinutl"];
+  const commands = restoreCommands(report, { tool, dataDir, walDir, keyFlags, suffix, hasMember });
   world.out(
     isJson ? `${JSON.stringify({ ...report, commands })}\n` : recoveryText(report, commands),
   );

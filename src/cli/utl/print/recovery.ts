@@ -15,6 +15,8 @@ const WAL_DIR_WARNING =
 
 /** Where the old member was. */
 export interface RestorePlace {
+  /** The words that start this tool in the user's shell. */
+  readonly tool: readonly string[];
   readonly dataDir: string;
   /** Empty for the default. */
   readonly walDir: string;
@@ -49,7 +51,7 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
   const walDir = resolve(place.walDir || `${dataDir}/member/wal`);
   const commands = [
     [
-      "skeinutl",
+      ...place.tool,
       "snapshot",
       "restore",
       resolve(output),
