@@ -57,15 +57,14 @@ function bytesFromFirstAnchor({ evidence, base: { run } }: Trial): number {
 }
 
 /** etcd replays the log of a restored member on a new database, if the folder `snap` is gone. */
-function hasLostRestoredKeys({ evidence: { log, puts, survey } }: Trial): boolean {
+function hasLostRestoredKeys({ evidence }: Trial): boolean {
+  const { log, puts, survey, commits, newestIndex } = evidence;
   const [oldest] = survey.leaves;
   if (!log.isRestored || oldest?.first.main !== FIRST_REVISION + 1) return false;
   if (puts.firstEntryOf(survey.changesIn(oldest)[0]!.kv) === 0) return false;
-  // A client may have repeated the store's first put. The log is then too short for the rest.
-  const lastIndex = log.runs.at(-1)!.last;
-  if (survey.leaves.at(-1)!.last.main - FIRST_REVISION > lastIndex) return false;
-  for (const { index, revision } of puts.anchors()) {
-    if (revision - FIRST_REVISION > index) return false;
-  }
-  return true;
+  // A client may have repeated the store's first put. There are then too few entries for the rest.
+  // Only a commit or an anchor shows that, because the log may have lost its end.
+  if (commits.some((commit) => commit !== null && commit.revision - FIRST_REVISION > newestIndex))
+    return false;
+  return !evidence.hasMoreRevisionsThanEntries();
 }

@@ -126,7 +126,7 @@ export function attempt(place: Workplace, base: Base, path: string): Attempt {
       `${agreements} stored changes against the replay of ${replay.index - base.index} entries`,
     );
     if (replay.comparedLists > 0 && base.run.length > 0)
-      findings.checked.push(`leases and users against ${replay.comparedLists} commits`);
+      findings.checked.push(`leases and users against ${replay.comparedLists} of the commits`);
     const term = base.run.termAt(replay.index) || ((base.list ?? evidence.lists.at(-1))?.term ?? 0);
     state.committer.advance(replay.index, term);
     settle(state, disk);

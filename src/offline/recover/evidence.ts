@@ -152,6 +152,14 @@ export class Evidence {
     return first === Infinity ? null : first;
   }
 
+  /** True if an anchor shows a restore: an entry makes at most one revision. */
+  hasMoreRevisionsThanEntries(): boolean {
+    for (const { index, revision } of this.puts.anchors()) {
+      if (revision - FIRST_REVISION > index) return true;
+    }
+    return false;
+  }
+
   #isCommitted({ id }: BucketList): boolean {
     return this.survey.pages.metas.some(({ rootPage }) => rootPage === id);
   }
@@ -181,10 +189,7 @@ export class Evidence {
    * that. Once the log's record of it is purged, a restore shows by more revisions than entries.
    */
   #formerLists(lists: readonly BucketList[]): BucketList[] {
-    let isRestored = false;
-    for (const { index, revision } of this.puts.anchors())
-      isRestored ||= revision - FIRST_REVISION > index;
-    if (!isRestored) return [];
+    if (!this.hasMoreRevisionsThanEntries()) return [];
     const kept = new Set(withoutRegressions(lists));
     // If a commit itself has gone back, a server has run on the damaged file.
     if (lists.some((list) => this.#isCommitted(list) && !kept.has(list))) return [];

@@ -93,6 +93,18 @@ test("a repeated first put neither feigns nor hides a database that began empty"
   assert.equal(await verdictOf(new Recording(), 2), "partial");
 });
 
+test("a short WAL does not hide a database that began empty", async () => {
+  const member = fill(new Recording(), 40);
+  const { bytes, survey } = new Layout(member.commit());
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const wal = segmentOf([[RecordType.snapshot, record], ...member.entries.slice(0, -15)]);
+  const roots = survey.pages.metas.map(({ rootPage }) => rootPage);
+  for (const lost of [[], roots.slice(0, 1), roots]) {
+    const report = await recovered(member, { db: zeroed(bytes, ...lost), wal });
+    assert.match(report.doubts.join(), /began empty/, `lost lists: ${lost.length}`);
+  }
+});
+
 test("a restore does not explain a root that is an inner branch", () => {
   const source = new Recording();
   for (let at = 0; at < 500; at++) source.send(put(`key${at}`, "v".repeat(1500)));
