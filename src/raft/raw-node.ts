@@ -114,6 +114,7 @@ export class RawNode {
   /**
    * Call for every configuration entry when it is applied. If the application refuses the
    * change, pass one that does nothing. Returns the configuration that snapshots must contain.
+   * A leader may call `Storage.snapshot` meanwhile, so count the entry as applied only afterwards.
    * @throws AssertionError for a change that is not possible.
    */
   applyConfChange(change: ConfChangeV2): ConfState {

@@ -282,10 +282,11 @@ export class Member {
     // A snapshot that was received meanwhile already includes these entries.
     if (entry.index <= this.#coveredIndex()) return;
     assert.equal(entry.index, this.registers.applied + 1, "applied in order, each once");
+    // The core may ask for a snapshot during this call, so the applied index advances after it.
+    if (entry.type !== EntryType.normal)
+      this.confState = this.node.applyConfChange(decodeConfChange(entry));
     const result = this.registers.apply(entry);
     if (result !== null) this.#requests.commandApplied(result.command, result.outcome);
-    if (entry.type === EntryType.normal) return;
-    this.confState = this.node.applyConfChange(decodeConfChange(entry));
   }
 
   /**
