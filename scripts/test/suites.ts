@@ -729,7 +729,8 @@ export const SUITES: Readonly<Record<string, Suite>> = {
       "--record REGEX, --only REGEX, --keep",
     needs: ["oracles"],
     ci: "always",
-    release: { size: "full", lane: "shared", minutes: 20 },
+    // Beside two other suites, it would exceed their time limit.
+    release: { size: "full", lane: "alone", minutes: 40 },
   },
   "snapshot-files": {
     proves: "damaged snapshots of etcd, and zip and gzip above 4 GiB",

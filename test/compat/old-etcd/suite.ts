@@ -61,7 +61,12 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const random = new Prng(seed);
   const makers: Maker[] = ["etcd-3.4", "etcd-3.5"];
   if (oraclePath("etcd", "3.5.17") !== undefined) makers.push("etcd-3.5.17");
-  else if (size === "full") console.log("without etcd 3.5.17: npm run oracles etcd-3.5-early");
+  else if (size === "full") {
+    const lack = "etcd 3.5.17 is missing; run: npm run oracles etcd-3.5-early";
+    // A row of the qualification must not be green with a third of its scenarios left out.
+    if (process.env["CI"]) throw new Error(lack);
+    console.log(lack);
+  }
   const all = makers.flatMap((maker) => scenariosOf(maker, random));
   const matching = (pattern: RegExp) => all.filter(([name]) => pattern.test(name));
   const chosen =
