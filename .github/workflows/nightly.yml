@@ -38,6 +38,8 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - if: matrix.suite == 'kubernetes-storage'
         run: npm run oracles -- kubernetes
+      - if: matrix.suite == 'old-etcd'
+        run: npm run oracles -- etcd-3.5-early
       - run: npm run long -- ${{ matrix.suite }}
 
   # CI leaves out a few slow test files.
