@@ -44,8 +44,9 @@ function mayBeJustRestored({ branches }: Survey, { list, tree, revision }: Commi
   if (tree === null || tree.page.links === null) return false;
   if (branches.some(({ first }) => first.main > tree.lastLeaf.last.main)) return false;
   // A restore with a bump marks the store as compacted far beyond the revisions of those writes.
-  if (list.compactRevision >= BUMPED_REVISION_MIN) return false;
-  return list.index < Math.min(revision - 1, DOWNLOAD_ENTRIES_MAX);
+  // So only the revisions after such a mark can show a further restore, without a bump.
+  const start = list.compactRevision >= BUMPED_REVISION_MIN ? list.compactRevision : 1;
+  return list.index < Math.min(revision - start, DOWNLOAD_ENTRIES_MAX);
 }
 
 /** True if a later put is of a key that must have existed at the commit, but is not in it. */

@@ -8,6 +8,7 @@ import { checksumsPathOf } from "../member-dirs.ts";
 import { newRig, writeFile } from "../restore/testing/rig.ts";
 import { findLists } from "./bucket-lists.ts";
 import { commitOf } from "./commits.ts";
+import { scheduleBump } from "../restore/restore.ts";
 import { lostTreeProblem } from "./lost-tree.ts";
 import { copiesOf } from "./merge.ts";
 import { Stitcher, type Tree } from "./stitch.ts";
@@ -105,8 +106,8 @@ test("newer changes in free pages prove a lost tree, unless one commit explains 
   assert.match(lostTreeProblem(surveyOf(lost)) ?? "", /has lost its tree/);
 });
 
-test("the free pages of a restored file may have several later commits of its source", () => {
-  const source = fill(new Recording(), 28);
+/** A snapshot as etcd sends it: its free pages have leaves of two later commits. */
+function downloaded(source: Recording): Buffer {
   const db = source.commit();
   const { survey, commit } = new Layout(db);
   const leaves = [0, 1].map((at) => {
@@ -115,10 +116,27 @@ test("the free pages of a restored file may have several later commits of its so
     return later.page(later.leafAt(Infinity), db.length / PAGE_BYTES + at);
   });
   const oldLists = survey.otherPages.filter((id) => id !== commit.list.id);
-  const file = Buffer.concat([zeroed(db, ...oldLists), ...leaves]);
+  return Buffer.concat([zeroed(db, ...oldLists), ...leaves]);
+}
+
+function setIndex(file: Buffer, index: bigint): void {
+  file.writeBigUInt64BE(index, file.indexOf("consistent_index") + "consistent_index".length);
+}
+
+test("only a bump by the last restore rules out later commits of the source", () => {
+  const first = new Recording();
+  scheduleBump(first.state.backend, 1, 1_000_000_000, undefined);
+  const file = downloaded(fill(new Recording({ after: { db: first.commit(), entries: [] } }), 28));
+  assert.match(lostTreeProblem(surveyOf(file)) ?? "", /has lost its tree/);
+  setIndex(file, 27n);
+  assert.equal(lostTreeProblem(surveyOf(file)), null);
+});
+
+test("the free pages of a restored file may have several later commits of its source", () => {
+  const file = downloaded(fill(new Recording(), 28));
   assert.match(lostTreeProblem(surveyOf(file)) ?? "", /has lost its tree/);
   // A restore counts the entries from 1 again.
-  file.writeBigUInt64BE(1n, file.indexOf("consistent_index") + "consistent_index".length);
+  setIndex(file, 1n);
   assert.equal(lostTreeProblem(surveyOf(file)), null);
   const restored = new Layout(file);
   const lost = restored.replaced(restored.rootOf(), restored, restored.leafAt(2));
