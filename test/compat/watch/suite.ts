@@ -1,5 +1,6 @@
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
+import { until } from "../../until.ts";
 import { message } from "../errors/proto-writer.ts";
 import { generateProgram, type Step } from "./program.ts";
 import { WatchPair } from "./watch-pair.ts";
@@ -12,6 +13,7 @@ const FAILURES_MAX = 5;
  * most 2 MiB.
  */
 const LARGE_VALUES = [700_000, 800_000, 900_000, 500_000, 100, 1_400_000];
+/** Time in which a surplus response would arrive, in ms. */
 const LARGE_WAIT_MS = 300;
 
 /**
@@ -93,9 +95,13 @@ async function largeRevisions(pair: WatchPair): Promise<string | null> {
     }
   }
   await pair.write("/etcdserverpb.KV/DeleteRange", message([1, "large"], [2, "largf"]));
+  const [fromEtcd, fromSkein] = pair.told(0);
+  const eventCount = fromEtcd.filter(({ isCreated }) => isCreated).length * LARGE_VALUES.length;
+  await until(() => fromEtcd.flatMap(({ events }) => events).length >= eventCount, {
+    what: "etcd's events of the deletion",
+  });
   const difference = await pair.settle(LARGE_WAIT_MS);
   if (difference !== null) return `the deletion: ${difference}`;
-  const [, told] = pair.told(0);
-  const fragments = told.filter(({ isFragment }) => isFragment).length;
+  const fragments = fromSkein.filter(({ isFragment }) => isFragment).length;
   return fragments > 1 ? null : `the deletion: ${fragments} fragments`;
 }

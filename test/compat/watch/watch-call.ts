@@ -49,6 +49,8 @@ export interface Response {
   /** Everything except the events and the ids of cluster, member and term, as text. */
   readonly head: string;
   readonly events: readonly string[];
+  /** True for the answer to a create request, also if it was refused. */
+  readonly isCreated: boolean;
   readonly isFragment: boolean;
   readonly bytes: number;
 }
@@ -95,7 +97,8 @@ export function readResponse(bytes: Uint8Array): Response {
   if (fields.has(7)) parts.push("fragment");
   const events = (fields.get(11) ?? []).map((event) => readEvent(bytesOf(event)));
   const head = parts.join(", ");
-  return { watchId, head, events, isFragment: fields.has(7), bytes: bytes.length };
+  const flags = { isCreated: fields.has(3), isFragment: fields.has(7) };
+  return { watchId, head, events, ...flags, bytes: bytes.length };
 }
 
 function readEvent(bytes: Uint8Array): string {

@@ -1,4 +1,5 @@
 import { type ClientHttp2Session, connect } from "node:http2";
+import { until } from "../../until.ts";
 import { skeinProgram, startServer } from "../ctl/servers.ts";
 import type { RunningServer } from "../ctl/servers.ts";
 import { message, parse } from "../errors/proto-writer.ts";
@@ -22,6 +23,8 @@ const LIVE_MS = 30;
 const EQUAL_LIMIT_MS = 30_000;
 const POLL_MS = 10;
 const STREAMS = 2;
+/** A request that changes nothing and is always answered: its range is empty, so it is refused. */
+const BARRIER = createRequest({ key: "b", rangeEnd: "a" });
 
 /** A server with the watch calls of the current program. */
 interface Side {
@@ -104,7 +107,8 @@ export class WatchPair {
 
   /**
    * Waits `waitMs`, and then until both servers have sent the same. Returns null, or the difference
-   * that remains.
+   * that remains. Two servers that have not answered yet also agree, so a caller that needs a
+   * certain response must wait for it first.
    */
   async settle(waitMs: number): Promise<string | null> {
     await sleep(waitMs);
@@ -127,10 +131,28 @@ export class WatchPair {
     for (const { calls } of this.#sides) calls[stream]!.send(request);
   }
 
+  /**
+   * Sends a create request, and waits until both servers have answered it. A call's requests are
+   * handled in order, so no later write can overtake this request or an earlier one.
+   */
+  async #sayAndWait(stream: number, create: Uint8Array): Promise<void> {
+    const answered = this.#sides.map(({ calls }) => {
+      const call = calls[stream]!;
+      const count = call.responses.length;
+      return () => call.status !== null || call.responses.slice(count).some((r) => r.isCreated);
+    });
+    this.#say(stream, create);
+    await until(() => answered.every((isAnswered) => isAnswered()), {
+      what: "the answers to a create request",
+      intervalMs: POLL_MS,
+    });
+  }
+
   /** First waits for the events of earlier writes: a cancelled watcher might not receive them. */
   async #ask(stream: number, request: Uint8Array): Promise<string | null> {
     const before = await this.settle(LIVE_MS);
     this.#say(stream, request);
+    await this.#sayAndWait(stream, BARRIER);
     return before ?? this.settle(LIVE_MS);
   }
 
@@ -154,7 +176,7 @@ export class WatchPair {
     const asked = Number(fields.startRevision ?? 0);
     const relative = Math.max(1, Number(this.revision) + asked);
     const startRevision = asked === 0 || asked === -1 ? asked : relative;
-    this.#say(stream, createRequest({ ...fields, startRevision }));
+    await this.#sayAndWait(stream, createRequest({ ...fields, startRevision }));
     return before ?? this.settle(startRevision > 0 ? CATCH_UP_MS : LIVE_MS);
   }
 
@@ -178,8 +200,9 @@ function byWatcher({ responses, status }: WatchCall<Response>): Map<string, stri
   const add = (id: string, line: string): void => {
     told.set(id, [...(told.get(id) ?? []), line]);
   };
-  for (const { watchId, head, events } of responses) {
-    add(String(watchId), [head, ...events].join("; "));
+  for (const { watchId, head, events, isCreated } of responses) {
+    // A refusal has the same id as a progress report, and can overtake it.
+    add(isCreated && watchId === -1n ? "refused" : String(watchId), [head, ...events].join("; "));
   }
   if (status !== null) add("end", status);
   return told;
