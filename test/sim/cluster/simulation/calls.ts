@@ -80,12 +80,13 @@ export class Calls {
   repeated = 0;
   /** Range calls that a learner has answered. */
   learnerReads = 0;
-  /** Null if any call may fail. */
-  judge: AvailabilityJudge | null = null;
+  /** Null if any call may fail. It never changes, because it also decides how a call is made. */
+  readonly judge: AvailabilityJudge | null;
   /** If set, it gets the end of each later unary call, and all those have the longest deadline. */
   onEnd: ((end: CallEnd) => void) | null = null;
 
-  constructor(world: ClusterWorld, prng: Prng) {
+  constructor(world: ClusterWorld, prng: Prng, judge: AvailabilityJudge | null = null) {
+    this.judge = judge;
     this.#world = world;
     this.#prng = prng;
   }

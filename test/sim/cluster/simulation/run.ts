@@ -11,7 +11,7 @@ import { Tally } from "../../seeds/tally.ts";
 import { Violation, type ViolationKind } from "../../seeds/violation.ts";
 import type { SimMember } from "../../sim-member.ts";
 import { ClusterWorld } from "../world.ts";
-import { Calls } from "./calls.ts";
+import { type AvailabilityJudge, Calls } from "./calls.ts";
 import { HistoryChecker } from "./history-checker.ts";
 import { Clients } from "./clients.ts";
 import { clusterFaults } from "./faults.ts";
@@ -118,6 +118,7 @@ class ClusterSimulation {
   readonly #isSkewed: boolean;
   /** Ends each of the faults that are in flight. */
   readonly #ends = new Set<() => void>();
+  #minority: SickMinority | null = null;
   #hash = 0;
   /** Number of steps that the world has taken. */
   #steps = 0;
@@ -149,7 +150,11 @@ class ClusterSimulation {
     };
     this.#faultTarget = new FaultTarget(this.#world, this.#tally);
     this.#checker.leases.keptUntilMs = (id) => this.#faultTarget.leaseEndMs(id);
-    this.#calls = new Calls(this.#world, prng.fork());
+    const judge: AvailabilityJudge = {
+      isHealthy: (machine, sinceMs) => this.#minority?.isHealthy(machine, sinceMs) ?? true,
+      onFailure: (problem) => this.#checker.problems.push(problem),
+    };
+    this.#calls = new Calls(this.#world, prng.fork(), hasSickMinority ? judge : null);
     const { clock } = this.#world;
     const shared = { clock, calls: this.#calls, checker: this.#checker, tally: this.#tally };
     this.#clients = new Clients({ ...shared, prng: prng.fork() });
@@ -241,12 +246,8 @@ class ClusterSimulation {
 
   #startSickMinority(): void {
     const { without } = this.#plan;
-    const minority = new SickMinority(this.#faultTarget, this.#prng.fork(), this.#tally, without);
-    this.#calls.judge = {
-      isHealthy: (machine, sinceMs) => minority.isHealthy(machine, sinceMs),
-      onFailure: (problem) => this.#checker.problems.push(problem),
-    };
-    this.#ends.add(minority.start());
+    this.#minority = new SickMinority(this.#faultTarget, this.#prng.fork(), this.#tally, without);
+    this.#ends.add(this.#minority.start());
   }
 
   #startLongOutage(): void {
