@@ -15,6 +15,14 @@ const TWO_SIDES =
   "run skeinctl federation promote --force at the other side. This standby then follows; if it " +
   "does not find that side, run skeinctl federation rejoin here with its client URLs";
 
+/** The reason and the remedy if the participant `name` knows another primary of this epoch. */
+export function twoPromotions(epoch: number, name: string): string {
+  return (
+    `there were two promotions to epoch ${epoch}, and ${name} knows the other one. ` +
+    "Run skeinctl federation promote --force at the cluster whose data you want to keep"
+  );
+}
+
 /**
  * This cluster's statement of its history, which it sends with every message to another cluster.
  * Undefined until the cluster has the federation's data.
@@ -155,10 +163,7 @@ export class Fencing {
       return { ...createFence(), reason: TWO_SIDES };
     if (epoch!.primary !== stored!.id || point!.epoch !== epoch!.number) return null;
     if (!isInEpoch(shared, point!)) {
-      const reason =
-        `there were two promotions to epoch ${point!.epoch}, and ${name} knows the other one. ` +
-        "Run skeinctl federation promote --force at the cluster whose data you want to keep";
-      return { ...createFence(), reason };
+      return { ...createFence(), reason: twoPromotions(point!.epoch, name) };
     }
     if (contains(shared, point!) && !wasRefused) return null;
     const reason =

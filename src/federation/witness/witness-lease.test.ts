@@ -125,6 +125,14 @@ test("the record of a rival or of a later epoch fences the primary", (t) => {
   }
 });
 
+test("a forced promotion is advised against a rival, and not against a later epoch", (t) => {
+  for (const epoch of [1, 2]) {
+    const { lease, read } = member(t);
+    read(0n, { epoch, primary: WEST });
+    assert.equal(lease.problem.text.includes("promote --force"), epoch === 1);
+  }
+});
+
 const NO_ROUNDS: Record<string, (parts: Holder) => unknown> = {
   "is fenced": ({ fencing }) => (fencing.fence = {}),
   "has no quorum": ({ east }) => (east.hasQuorum = false),

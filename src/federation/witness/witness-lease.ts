@@ -3,7 +3,7 @@ import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { Shared } from "../../proto/gen/federationpb.ts";
 import type { Witness as WitnessSettings } from "../../proto/gen/skeinpb.ts";
 import { type Context, Problem } from "../context.ts";
-import type { Fencing } from "../fencing.ts";
+import { type Fencing, twoPromotions } from "../fencing.ts";
 import { CallError } from "../remote.ts";
 import { epochOf } from "../history.ts";
 import {
@@ -164,6 +164,8 @@ export class WitnessLease {
       const isOwn = record.epoch === number && record.primary === primary;
       if (!isOwn && record.epoch >= number) {
         this.#fencing.heard(record.epoch);
+        // A standby's record keeps the point of the previous epoch, so it has caused no fence.
+        if (record.epoch === number) return this.#end(round, twoPromotions(number, "the witness"));
         return this.#end(round, `another cluster is the primary of epoch ${record.epoch}`);
       }
       if (lease === 0n) return this.#acquire(round, seen, isOwn);

@@ -69,7 +69,7 @@ export function recover(faultTarget: EventField): void {
     setStandbyOf(cluster, primary.urls);
     world.start(cluster.hosts);
   }
-  if (!isPrimary(primary)) {
+  if (!isPrimary(primary) || statusOf(host)!.problem.includes("two promotions")) {
     if (!calls.promote(host).ok && calls.promote(host, { force: true }).ok)
       tally.count("promoted by force");
   }
