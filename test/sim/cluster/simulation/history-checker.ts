@@ -57,6 +57,8 @@ export class HistoryChecker {
   readonly #writes = new Map<string, Write>();
   /** Deletions. They write no value by which they could be recognised. */
   readonly #deletions: Write[] = [];
+  /** For each revision that no answer explains, the unanswered deletions that would make it. */
+  readonly #candidates = new Map<number, Write[]>();
   /** The index of each committed request, by the end of its entry, which has the request id. */
   readonly #indexes = new Map<string, number>();
   readonly #span = newSpan();
@@ -211,12 +213,34 @@ export class HistoryChecker {
   }
 
   #deletionOf(revision: number, changes: readonly Change[], keys: Keys): Write | undefined {
-    const fits = (write: Write): boolean =>
-      write.foundRevision === 0 && write.floor < revision && isSame(write.effect(keys), changes);
-    return (
-      this.#deletions.find(({ answer }) => answer?.hasEffect && answer.revision === revision) ??
-      this.#deletions.find((write) => write.answer === null && fits(write))
+    const answered = this.#deletions.find(
+      ({ answer }) => answer?.hasEffect && answer.revision === revision,
     );
+    if (answered !== undefined) return answered;
+    const fits = ({ answer, floor, effect }: Write): boolean =>
+      answer === null && floor < revision && isSame(effect(keys), changes);
+    this.#candidates.set(revision, this.#deletions.filter(fits));
+    return this.#unusedCandidate(revision, new Set());
+  }
+
+  /**
+   * A candidate for this revision that explains no other revision. Deletions of different ranges
+   * can have the same effect, so an earlier revision may hold the only candidate of this one. It
+   * then takes another candidate of its own (an augmenting path of a bipartite matching).
+   * Invariant: a deletion explains at most one revision.
+   */
+  #unusedCandidate(revision: number, tried: Set<Write>): Write | undefined {
+    for (const write of this.#candidates.get(revision)!) {
+      if (write.foundRevision === 0) return write;
+      if (tried.has(write)) continue;
+      tried.add(write);
+      const substitute = this.#unusedCandidate(write.foundRevision, tried);
+      if (substitute === undefined) continue;
+      substitute.foundRevision = write.foundRevision;
+      write.foundRevision = 0;
+      return write;
+    }
+    return undefined;
   }
 
   /**
