@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { databasesOf, type Facts, quotaShare, storedBytesMax } from "../../../src/doctor/facts.ts";
-import { estimatesOf, partsOf } from "../../../src/doctor/space/parts.ts";
+import { estimatesOf, fullBarBytes, partsOf } from "../../../src/doctor/space/parts.ts";
 import { ALL_KEYS } from "../../../src/doctor/space/source.ts";
 import { surveySpace } from "../../../src/doctor/space/survey.ts";
 import type { Row, Space } from "../../../src/doctor/space/tally.ts";
@@ -222,11 +222,10 @@ export function SpaceCards(props: {
   quotaBytes?: number;
 }) {
   const { title, parts, space, tools, note, quotaBytes = 0 } = props;
-  const allBytes = Object.values(parts).reduce((a, b) => a + b);
   return (
     <div class="space insight stack">
       <Card title={title} tools={tools}>
-        <Bar parts={parts} whole={Math.max(allBytes, quotaBytes)} />
+        <Bar parts={parts} whole={fullBarBytes(parts, quotaBytes)} />
         <div class="legend">
           {(Object.entries(parts) as [keyof Parts, number][]).map(([part, bytes]) => (
             <span>

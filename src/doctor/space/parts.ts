@@ -28,3 +28,12 @@ export function partsOf(
   if (isSharded) return { live, history, free };
   return { live, history, other: Math.max(0, inUseBytes - live - history), free };
 }
+
+/**
+ * The size in bytes at which the bar of these parts is full. That is the quota, so that a database
+ * with room never looks full. Without a quota (0), or above it, the parts fill the bar.
+ */
+export function fullBarBytes(parts: ReturnType<typeof partsOf>, quotaBytes: number): number {
+  const allBytes = Object.values(parts).reduce((a, b) => a + b);
+  return Math.max(allBytes, quotaBytes);
+}

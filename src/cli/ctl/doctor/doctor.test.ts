@@ -81,7 +81,7 @@ WARNING   No recent compaction: 899 revisions keep about 600 MB of history
           Use the commands above.
 
 SPACE     920 MB on a, 92% of the quota of 1.0 GB
-          ████████▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▒▒▒▒▒▒▒▒░░░░░░░░░
+          ███████▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▓▒▒▒▒▒▒▒░░░░░░░░······
           █ live 100 MB   ▓ history ~600 MB   ▒ other ~100 MB   ░ free 120 MB
 
 LARGEST RESOURCES                           KEYS     LIVE  HISTORY
@@ -103,6 +103,17 @@ Not checked: disk and peer latency of c: no metrics (see skeinctl doctor
 --metrics-urls).
 `,
   );
+});
+
+test("the bar is full only at the quota, or without one", () => {
+  const barOf = (fileBytes: number, quotaBytes: number): string => {
+    const facts = factsOf([{ state: { fileBytes, inUseBytes: fileBytes, quotaBytes } }]);
+    return /^SPACE.*\n +(.*)/m.exec(new Screen(LAYOUT).end(report(facts, "skipped")))![1]!;
+  };
+  assert.equal(barOf(MB, 1000 * MB), "·".repeat(70));
+  assert.equal(barOf(500 * MB, 1000 * MB), "▒".repeat(35) + "·".repeat(35));
+  assert.equal(barOf(1100 * MB, 1000 * MB), "▒".repeat(70));
+  assert.equal(barOf(MB, 0), "▒".repeat(70));
 });
 
 test("a skipped hash is listed, and leaves the exit code alone", () => {

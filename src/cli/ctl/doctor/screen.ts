@@ -6,12 +6,12 @@ import { displayed, isRepeated } from "../../../doctor/commands.ts";
 import { type Facts, isRunning, leaderOf, quotaShare, revisionOf } from "../../../doctor/facts.ts";
 import { versionsOf } from "../../../doctor/member-rules.ts";
 import { SPACE_FINDINGS } from "../../../doctor/space-rules.ts";
-import { estimatesOf, partsOf } from "../../../doctor/space/parts.ts";
+import { estimatesOf, fullBarBytes, partsOf } from "../../../doctor/space/parts.ts";
 import type { Row, Space } from "../../../doctor/space/tally.ts";
 import { totalBytes } from "../../../doctor/space/usage.ts";
 import { fit } from "../top/layout.ts";
 import type { Report } from "./report.ts";
-import { wrapWords } from "../../common/text-width.ts";
+import { widthOf, wrapWords } from "../../common/text-width.ts";
 
 /** ANSI styles, and the cells that tell the parts apart without colour. */
 const STYLES = {
@@ -28,6 +28,8 @@ const STYLES = {
   faint: "2",
 } as const;
 const CELLS = { live: "█", history: "▓", other: "▒", free: "░" } as const;
+/** The cell for the part of the quota that the file has not taken. */
+const ROOM_CELL = "·";
 const BAR_COLUMNS = 12;
 const FIGURE_COLUMNS = 9;
 /** The lines of a finding begin below its title. */
@@ -230,10 +232,12 @@ function databaseLines({ database, space, cluster }: Report, layout: Layout): st
     return `${paint(layout, part, CELLS[part])} ${text} ${size(bytes, isEstimate)}`;
   });
   const title = paint(layout, "bold", "SPACE".padEnd(INDENT.length));
-  const whole = Object.values(parts).reduce((a, b) => a + b);
+  const columns = layout.columns - INDENT.length;
+  const used = bar(layout, parts, fullBarBytes(parts, quotaBytes), columns);
+  const room = paint(layout, "faint", ROOM_CELL.repeat(Math.max(0, columns - widthOf(used))));
   return [
     `${title}${humanBytes(fileBytes)}${where}${quota}`,
-    INDENT + bar(layout, parts, whole, layout.columns - INDENT.length),
+    INDENT + used + room,
     INDENT + legend.join("   "),
   ];
 }
