@@ -74,7 +74,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
 /** The command `recover`, which etcdutl does not have. */
 export const RECOVER: Command = {
   name: "recover",
-  args: "<output file>",
+  args: "--data-dir <dir> <output file>",
   summary: "Makes a snapshot from a data directory on which no server starts",
   argCount: 1,
   flags: FLAGS,
