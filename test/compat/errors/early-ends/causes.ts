@@ -3,6 +3,7 @@
 import { mock } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Client } from "../../../../src/client/index.ts";
+import { appendWindow } from "../../../../src/consensus/group/new-node.ts";
 import type { InMemoryCluster } from "../../../../src/embed/test-cluster.ts";
 import { DiskError } from "../../../../src/platform/disk.ts";
 import type { Dispatcher } from "../../../../src/rpc/dispatcher.ts";
@@ -10,7 +11,7 @@ import { WIRE_ERRORS } from "../../../../src/rpc/errors.ts";
 import { RangeSource } from "../../../../src/service/range/range-source.ts";
 import { VIEW_IDLE_MAX_MS } from "../../../../src/state/mvcc/store/store.ts";
 import { waitFor } from "../../../until.ts";
-import type { Reply } from "./readers.ts";
+import { type Reply, valueOf } from "./readers.ts";
 
 /** The members' Raft logs keep about this many entries. */
 export const LOG_ENTRIES = 10;
@@ -74,10 +75,13 @@ export const CAUSES: Readonly<Record<string, Cause>> = {
   "snapshot install": {
     async happen({ cluster, member, leader, dispatcher }) {
       const { service } = dispatcher;
+      const value = valueOf("later");
+      // The entries that the leader has in flight still arrive, so the member must miss more.
+      const inFlight = appendWindow(member.running!.memory, true).bytes / value.length;
       member.freeze();
       member.isolate();
-      // More than the messages that a leader has in flight.
-      for (let at = 0; at < 600; at += 1) await leader.kv.put("later", "");
+      for (let at = 0; at < 2 * inFlight + LOG_ENTRIES; at += 1)
+        await leader.kv.put("later", value);
       cluster.heal();
       await waitFor("a new replica", async () => ![service, null].includes(dispatcher.service));
     },
