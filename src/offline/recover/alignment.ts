@@ -2,6 +2,8 @@
 // because clients repeat puts, and whole sequences of them.
 
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/restore/restored-revisions.ts";
+import type { Commit } from "../../storage/salvage/commits.ts";
 import type { CheckedReplay } from "./checked-replay.ts";
 import type { Trial } from "./findings.ts";
 import type { LookBack } from "./look-back.ts";
@@ -64,7 +66,8 @@ function hasLostRestoredKeys({ evidence }: Trial): boolean {
   if (puts.firstEntryOf(survey.changesIn(oldest)[0]!.kv) === 0) return false;
   // A client may have repeated the store's first put. There are then too few entries for the rest.
   // Only a commit or an anchor shows that, because the log may have lost its end.
-  if (commits.some((commit) => commit !== null && commit.revision - FIRST_REVISION > newestIndex))
-    return false;
-  return !evidence.hasMoreRevisionsThanEntries();
+  const showsRestore = (commit: Commit | null): boolean =>
+    commit !== null &&
+    hasMoreRevisionsThanEntries({ index: newestIndex, revision: commit.revision });
+  return !commits.some(showsRestore) && !evidence.hasAnchorAfterRestore();
 }

@@ -7,7 +7,7 @@ import { FEDERATION } from "../../proto/features.ts";
 import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import { isKeySpaceRequest } from "../../proto/log-request.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
-import { FIRST_REVISION } from "../../state/mvcc/types.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/restore/restored-revisions.ts";
 import {
   type BucketList,
   findLists,
@@ -152,10 +152,10 @@ export class Evidence {
     return first === Infinity ? null : first;
   }
 
-  /** True if an anchor shows a restore: an entry makes at most one revision. */
-  hasMoreRevisionsThanEntries(): boolean {
-    for (const { index, revision } of this.puts.anchors()) {
-      if (revision - FIRST_REVISION > index) return true;
+  /** True if an anchor has more revisions than entries, which only a restore explains. */
+  hasAnchorAfterRestore(): boolean {
+    for (const anchor of this.puts.anchors()) {
+      if (hasMoreRevisionsThanEntries(anchor)) return true;
     }
     return false;
   }
@@ -189,7 +189,7 @@ export class Evidence {
    * that. Once the log's record of it is purged, a restore shows by more revisions than entries.
    */
   #formerLists(lists: readonly BucketList[]): BucketList[] {
-    if (!this.hasMoreRevisionsThanEntries()) return [];
+    if (!this.hasAnchorAfterRestore()) return [];
     const kept = new Set(withoutRegressions(lists));
     // If a commit itself has gone back, a server has run on the damaged file.
     if (lists.some((list) => this.#isCommitted(list) && !kept.has(list))) return [];

@@ -4,6 +4,7 @@
 // A sound file has newer changes in free pages too, if its writer died in the middle of a commit.
 // So newer changes alone prove nothing.
 
+import { ADVISED_BUMP, hasMoreRevisionsThanEntries } from "../restore/restored-revisions.ts";
 import { findLists } from "./bucket-lists.ts";
 import { type Commit, commitOf } from "./commits.ts";
 import { byteText } from "./plain-buckets.ts";
@@ -14,8 +15,6 @@ import type { KeyPage, Survey } from "./survey.ts";
 const SOUGHT_KEYS_MAX = 10_000;
 /** A cluster takes fewer writes than this while its snapshot is downloaded. */
 const DOWNLOAD_ENTRIES_MAX = 100_000;
-/** The bump that etcd's guide and `skeinutl recover` advise. */
-const BUMPED_REVISION_MIN = 1_000_000_000;
 
 /** Says why the tree of the last commit, though well-formed, is not the real one; or null. */
 export function lostTreeProblem(survey: Survey): string | null {
@@ -45,8 +44,9 @@ function mayBeJustRestored({ branches }: Survey, { list, tree, revision }: Commi
   if (branches.some(({ first }) => first.main > tree.lastLeaf.last.main)) return false;
   // A restore with a bump marks the store as compacted far beyond the revisions of those writes.
   // So only the revisions after such a mark can show a further restore, without a bump.
-  const start = list.compactRevision >= BUMPED_REVISION_MIN ? list.compactRevision : 1;
-  return list.index < Math.min(revision - start, DOWNLOAD_ENTRIES_MAX);
+  const { index, compactRevision } = list;
+  const start = compactRevision >= ADVISED_BUMP ? compactRevision : 1;
+  return index < DOWNLOAD_ENTRIES_MAX && hasMoreRevisionsThanEntries({ index, revision }, start);
 }
 
 /** True if a later put is of a key that must have existed at the commit, but is not in it. */

@@ -9,6 +9,7 @@ import { parseTime, timeText } from "../../../offline/backup/times.ts";
 import { newProgress } from "../../../offline/world.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
+import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
 import { Exit } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import {
@@ -33,7 +34,7 @@ const FLAGS: readonly FlagSpec[] = [
   {
     name: "bump-revision",
     type: "int64",
-    fallback: "1000000000",
+    fallback: String(ADVISED_BUMP),
     usage: "amount to add to the revision, which is then marked as compacted",
   },
   {

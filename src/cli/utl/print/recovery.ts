@@ -4,9 +4,8 @@ import { resolve } from "node:path";
 import { maskControls } from "../../../base/terminal/escape.ts";
 import { quoted } from "../../../base/terminal/shell.ts";
 import type { RecoveryReport } from "../../../offline/recover/report.ts";
+import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
 
-/** More revisions than clients can have seen beyond the newest trace. etcd's guide uses it too. */
-const REVISION_BUMP = 1_000_000_000;
 /** Longer lists are complete only in JSON. */
 const SHOWN_MAX = 10;
 const LABEL_COLUMNS = 16;
@@ -46,7 +45,7 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     "--initial-cluster": urls.map((url) => `${name}=${url}`).join(),
     "--initial-advertise-peer-urls": urls.join(),
     "--initial-cluster-token": `recovered-${place.suffix}`,
-    "--bump-revision": String(REVISION_BUMP + report.newestRevision - report.revision),
+    "--bump-revision": String(ADVISED_BUMP + report.newestRevision - report.revision),
   };
   const walDir = resolve(place.walDir || `${dataDir}/member/wal`);
   const commands = [
