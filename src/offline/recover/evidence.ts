@@ -167,8 +167,8 @@ export class Evidence {
   /** The free pages of a restored file have lists with the indexes of the former cluster. */
   #listsOfThisCluster(): BucketList[] {
     const found = findLists(this.survey).filter(({ index }) => index > 0);
+    const strangers = listsOfOtherMembers(found, this.log.memberId);
     if (!this.log.isRestored) {
-      const strangers = listsOfOtherMembers(found, this.log.memberId);
       const lists = found.filter((list) => this.#isCommitted(list) || !strangers.has(list));
       const former = this.#formerLists(lists);
       const isLikeFormer = ({ term, compactRevision }: BucketList): boolean =>
@@ -176,8 +176,12 @@ export class Evidence {
       return lists.filter((list) => this.#isCommitted(list) || !isLikeFormer(list));
     }
     const { metas } = this.survey.pages;
-    const last = found.find(({ id }) => id === metas[0]?.rootPage);
-    return found.filter(
+    // After a lost write, a meta page may name such a list. Its commit is then not whole.
+    const own = found.filter(
+      (list) => !strangers.has(list) || this.commits.some((commit) => commit?.list.id === list.id),
+    );
+    const last = own.find(({ id }) => id === metas[0]?.rootPage);
+    return own.filter(
       (list) =>
         list === last ||
         (list.id === metas[1]?.rootPage && list.index <= (last?.index ?? Infinity)),

@@ -78,6 +78,18 @@ test("the WAL of the former member is refused", async () => {
   await assert.rejects(recovered(member, files), /which the database does not know/);
 });
 
+test("a lost write has left a list of the former cluster in the last commit", async () => {
+  const former = new Layout(fill(new Recording({ memberIds: [8n] }), 300).commit());
+  const member = fill(restore(fill(new Recording(), 30)), 20, "new");
+  const now = new Layout(member.commit());
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+  const db = now.replaced(now.commit.list.id, former, former.commit.list.id);
+  assert.equal((await recoveredLast(member, { db, wal })).verdict, "consistent");
+  const other = withListOf(now.bytes, former.bytes);
+  await assert.rejects(recovered(member, { db: other, wal }), /which the database does not know/);
+});
+
 test("a repeated first put neither feigns nor hides a database that began empty", async () => {
   const create = txn([put("schema", "1")], 0);
   const source = new Recording();
