@@ -8,7 +8,7 @@ import { RecordType } from "../../storage/wal/format.ts";
 import { type Files, recovered } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
 import { fill, Recording, segmentOf, stateText } from "./testing/recording.ts";
-import { compact, del, grant, put, txn } from "./testing/requests.ts";
+import { addUser, compact, del, grant, put, txn } from "./testing/requests.ts";
 
 /** A member that starts on the database of `source`, without its old lists. */
 function restore(source: Recording): Recording {
@@ -88,6 +88,30 @@ test("a lost write has left a list of the former cluster in the last commit", as
   assert.equal((await recoveredLast(member, { db, wal })).verdict, "consistent");
   const other = withListOf(now.bytes, former.bytes);
   await assert.rejects(recovered(member, { db: other, wal }), /which the database does not know/);
+});
+
+test("a list of the former cluster proves no users, although it fits the log", async () => {
+  const source = fill(new Recording(), 30);
+  const former = new Layout(source.commit());
+  source.send(addUser("later"));
+  const member = fill(restore(source), 70, "new");
+  const now = new Layout(member.commit());
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+  const [last, previous] = now.survey.pages.metas.map(({ rootPage }) => rootPage);
+  for (const [stale, lost] of [
+    [last!, []],
+    [last!, [previous!]],
+    [previous!, [last!]],
+  ] as const) {
+    const db = zeroed(now.replaced(stale, former, former.commit.list.id), ...lost);
+    const report = await recoveredLast(member, { db, wal });
+    assert.match(report.doubts.join(), /users and roles may be from another moment/);
+  }
+  const torn = await recoveredLast(member, { db: zeroed(now.bytes, now.rootOf()), wal });
+  assert.equal(torn.verdict, "consistent", "the lists of both commits agree");
+  const alone = await recoveredLast(member, { db: zeroed(now.bytes, last!), wal });
+  assert.equal(alone.verdict, "consistent", "the previous commit fits the log");
 });
 
 test("a repeated first put neither feigns nor hides a database that began empty", async () => {

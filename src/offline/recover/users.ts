@@ -130,7 +130,7 @@ function isProven(
   buckets: PlainBuckets,
 ): boolean {
   if (list.index < base.run.first - 1 || failsChecksum(list, AUTH_BUCKETS)) return false;
-  if (mayHaveOldBlock(base, list)) return false;
+  if (mayHaveOldBlock(base, list) || mayBeOfFormerCluster(evidence, base, list)) return false;
   const revision = readAuthRevision(buckets);
   const isLast = base.trust === "intact" && list.index === evidence.lists.at(-1)?.index;
   const mayBeLater = !isWithin(list, base) || (!isDated(list, "auth") && !isLast);
@@ -140,6 +140,38 @@ function isProven(
   const isOverwritten = evidence.lists.some((later) => (authRevisionOf(later) ?? 0) > revision + 1);
   if (isOverwritten) return false;
   return includesLog(base, list);
+}
+
+/**
+ * True if a lost write may have left a list from before a restore in the page of `list`. A former
+ * list can have the member, the index and the term of a true one. So its keys must fit the log, or
+ * the list of the other commit must confirm its users.
+ */
+function mayBeOfFormerCluster(evidence: Evidence, base: Base, list: BucketList): boolean {
+  const { log, lists } = evidence;
+  if (!log.isRestored || base.trust === "intact" || fitsAnchors(evidence, list)) return false;
+  const confirms = (other: BucketList): boolean => {
+    // The replay compares its own users with those of each list that it passes.
+    const isCompared = other.index > Math.max(list.index, base.index) && isWithin(other, base);
+    if (isCompared && isDated(other, "auth")) return true;
+    const users = usersOf(other);
+    return users !== null && usersText(users) === usersText(usersOf(list)!);
+  };
+  return !lists.some((other) => other !== list && confirms(other));
+}
+
+/** True if the list's commit is whole, and ends between the same two anchors as its index does. */
+function fitsAnchors({ commits, puts }: Evidence, { id, index }: BucketList): boolean {
+  const revision = commits.find((commit) => commit?.list.id === id)?.revision;
+  if (revision === undefined) return false;
+  let hasAnchor = false;
+  for (const anchor of puts.anchors()) {
+    const isApplied = anchor.index <= index;
+    const isStored = anchor.revision <= revision;
+    if (isApplied !== isStored) return false;
+    hasAnchor ||= isStored;
+  }
+  return hasAnchor;
 }
 
 /** True if a recent change may have written a leaf of several blocks, of which one can be lost. */
