@@ -725,12 +725,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Tools",
     module: "test/compat/recover/suite.ts",
     options:
-      "--records DIR, --cuts N, --histories N, --starts-every N, " +
+      "--records DIR, --cuts N, --histories N, --restores N, --starts-every N, " +
       "--record REGEX, --only REGEX, --keep",
     needs: ["oracles"],
     ci: "always",
     // Beside two other suites, it would exceed their time limit.
-    release: { size: "full", lane: "alone", minutes: 40 },
+    release: { size: "full", lane: "alone", minutes: 55 },
   },
   "snapshot-files": {
     proves: "damaged snapshots of etcd, and zip and gzip above 4 GiB",

@@ -28,6 +28,8 @@ export interface Damage {
   readonly floorIndex: number;
   /** True if a compaction began in the lost seconds. */
   readonly hasCompaction: boolean;
+  /** The file to give as `--base`. */
+  readonly base?: Buffer;
 }
 
 /**
@@ -35,7 +37,7 @@ export interface Damage {
  * seconds has, with a chance of 10 to 90 %, its contents from one of those seconds.
  */
 export function cut({ frames, history }: ServerRecord, prng: Prng): Damage {
-  const seconds = prng.between(1, LOST_SECONDS_MAX);
+  const seconds = prng.between(1, Math.min(LOST_SECONDS_MAX, frames.length - 1));
   const at = prng.between(seconds, frames.length - 1);
   const percent = prng.between(10, 90);
   const earlier = frames.slice(at - seconds, at);

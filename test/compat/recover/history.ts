@@ -37,12 +37,33 @@ export interface History {
   readonly states: readonly State[];
 }
 
+/** What a store has before the first entry of its log. */
+export interface Origin {
+  readonly changes: readonly Change[];
+  readonly state: State;
+}
+
 /** The first byte of a request of the v2 API, with which etcd 3.5 publishes a member. */
 const V2_REQUEST_TAG = 0x08;
 
+const EMPTY_STORE: Origin = {
+  changes: [],
+  state: { revision: 1, compacted: 0, leases: new Map(), users: NO_USERS },
+};
+
+/** The store that a restore makes of a snapshot from log index `index`. A `bump` of 0 is none. */
+export function restoredFrom({ changes, states }: History, index: number, bump: number): Origin {
+  const saved = states[index]!;
+  const revision = saved.revision + bump;
+  return {
+    changes: changes.filter((change) => change.revision <= saved.revision),
+    state: bump === 0 ? saved : { ...saved, revision, compacted: revision },
+  };
+}
+
 /** Applies a whole log. */
-export function historyOf(entries: readonly Entry[]): History {
-  const model = new Model();
+export function historyOf(entries: readonly Entry[], origin = EMPTY_STORE): History {
+  const model = new Model(origin);
   const states = [model.state];
   for (const { index, type, data } of entries) {
     assert.equal(index, states.length, "the log has every entry once");
@@ -67,11 +88,17 @@ export function liveAt(changes: readonly Change[], revision: number): Map<string
 }
 
 class Model {
-  readonly changes: Change[] = [];
-  state: State = { revision: 1, compacted: 0, leases: new Map(), users: NO_USERS };
+  readonly changes: Change[];
+  state: State;
   readonly #live = new Map<string, KeyValue>();
   /** The number of changes that the current request has made. */
   #sub = 0;
+
+  constructor({ changes, state }: Origin) {
+    this.changes = [...changes];
+    this.state = state;
+    for (const [key, { kv }] of liveAt(changes, state.revision)) this.#live.set(key, kv!);
+  }
 
   apply(request: LogRequest, user: string): void {
     this.#sub = 0;

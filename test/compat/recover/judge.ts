@@ -35,7 +35,9 @@ export function readStore(file: Buffer): Store {
     leases.set(id, ttl);
   }
   const revision = Math.max(1, compacted, changes.at(-1)?.revision ?? 0);
-  return { changes, revision, compacted, leases, users: storedUsers(buckets) };
+  // A restore with a bump adds a change without a key, which no client can read.
+  const keyed = changes.filter(({ key }) => key !== "");
+  return { changes: keyed, revision, compacted, leases, users: storedUsers(buckets) };
 }
 
 /**

@@ -12,7 +12,7 @@ import { type LaunchedServer, launchServer, type ServerProgram } from "../ctl/se
 import { programs, QUICK_START } from "../handover/programs.ts";
 import { bytesOf, DATABASE, type Files, readFiles, segmentsOf } from "./files.ts";
 import { numberOf, readBuckets, readEntries } from "./formats.ts";
-import { type History, historyOf } from "./history.ts";
+import { type History, historyOf, type Origin } from "./history.ts";
 import { differenceAt, readStore } from "./judge.ts";
 import { ROOT_LOGIN, Workload } from "./workload.ts";
 
@@ -26,8 +26,8 @@ const FIRST_SEGMENT = "member/wal/0000000000000000-0000000000000000.wal";
  * once in a tick and Skein once in a second, as they do by default.
  */
 const TICKS = 10;
-const TICK_MS = 20;
-const TICK_STEPS = 3;
+export const TICK_MS = 20;
+export const TICK_STEPS = 3;
 /** About a third of the cuts then have a compaction in their lost seconds. */
 const COMPACTION_SECONDS = 30;
 
@@ -49,6 +49,8 @@ export interface Frame {
   readonly files: Files;
   /** The last log entry that the server had applied. */
   readonly index: number;
+  /** The term of the member. */
+  readonly term: number;
 }
 
 /** The result of a recording. The database of its last frame has all entries. */
@@ -56,6 +58,8 @@ export interface ServerRecord {
   readonly writer: Writer;
   readonly frames: readonly Frame[];
   readonly history: History;
+  /** If the member came from a restore: that snapshot, and the flags that name the member. */
+  readonly restore?: { readonly snapshot: Buffer; readonly flags: readonly string[] };
 }
 
 /** The version of etcd that opens the files of `writer`. */
@@ -80,25 +84,35 @@ export function nameOf(plan: RecordPlan): string {
   return `${plan.writer}-${log}${plan.hasAuth ? "-auth" : ""}-${plan.objects}-seed-${plan.seed}`;
 }
 
-/** Reads the record from `dir`, or makes it and keeps it there. A seed does not fix its pages. */
-export async function recordIn(dir: string, plan: RecordPlan): Promise<ServerRecord> {
-  const file = path.join(dir, `${nameOf(plan)}.record`);
+/** Reads a record from `dir`, or makes it and keeps it there. A seed does not fix its pages. */
+export async function recordIn(
+  dir: string,
+  name: string,
+  make: (emptyDir: string) => Promise<ServerRecord>,
+): Promise<ServerRecord> {
+  const file = path.join(dir, `${name}.record`);
   if (fs.existsSync(file)) return deserialize(fs.readFileSync(file)) as ServerRecord;
-  const record = await withTempDir((dataDir) => makeRecord(plan, dataDir));
+  const record = await withTempDir(make);
   fs.mkdirSync(dir, { recursive: true });
   fs.writeFileSync(`${file}.${process.pid}`, serialize(record));
   fs.renameSync(`${file}.${process.pid}`, file);
   return record;
 }
 
-async function makeRecord(plan: RecordPlan, dataDir: string): Promise<ServerRecord> {
-  const commitMs = plan.writer === "skein" ? TICKS * TICK_MS : TICK_MS;
-  const flags = [
+/** The flags of a server that is recorded. */
+export function flagsOf(writer: Writer, snapshotCount: number): string[] {
+  const commitMs = writer === "skein" ? TICKS * TICK_MS : TICK_MS;
+  return [
     ...QUICK_START,
     "--bcrypt-cost=4",
-    `--snapshot-count=${plan.snapshotCount}`,
+    `--snapshot-count=${snapshotCount}`,
     `--backend-batch-interval=${commitMs}ms`,
   ];
+}
+
+/** Records a member of a new cluster. */
+export async function makeRecord(plan: RecordPlan, dataDir: string): Promise<ServerRecord> {
+  const flags = flagsOf(plan.writer, plan.snapshotCount);
   const server = await launchServer(programOf(plan.writer), flags, dataDir);
   await server.ready;
   const workload = new Workload(server.endpoint, new Prng(plan.seed));
@@ -130,10 +144,10 @@ async function makeRecord(plan: RecordPlan, dataDir: string): Promise<ServerReco
 }
 
 /** The history of an intact directory. @throws Error if its database disagrees with the model. */
-export function checkedHistory(dataDir: string): History {
+export function checkedHistory(dataDir: string, origin?: Origin): History {
   const files = readFiles(dataDir);
   const entries = segmentsOf(files).flatMap((name) => readEntries(bytesOf(files.get(name)!)));
-  const history = historyOf(entries);
+  const history = historyOf(entries, origin);
   const store = readStore(bytesOf(files.get(DATABASE)!));
   assert.equal(differenceAt(history, storedIndexOf(files), store), null);
   return history;
@@ -145,18 +159,21 @@ function storedIndexOf(files: Files): number {
 
 /** Copies the files of a running server. */
 export class Recorder {
-  readonly frames: Frame[] = [];
+  readonly frames: Frame[];
   readonly #server: LaunchedServer;
   readonly #dataDir: string;
   readonly #client: Client;
   /** etcd purges only every 30 s. Leaving the file out has the same result. */
   readonly #purged: string | undefined;
 
+  /** It adds to `frames`, which may be those of an earlier server on the same directory. */
   constructor(
     server: LaunchedServer,
     dataDir: string,
     plan: Pick<RecordPlan, "isPurged" | "hasAuth">,
+    frames: Frame[] = [],
   ) {
+    this.frames = frames;
     this.#server = server;
     this.#dataDir = dataDir;
     this.#purged = plan.isPurged ? FIRST_SEGMENT : undefined;
@@ -165,8 +182,8 @@ export class Recorder {
   }
 
   async addFrame(): Promise<void> {
-    const { raftAppliedIndex: index } = await this.#client.maintenance.status();
-    this.frames.push({ index, files: await this.#read() });
+    const { raftAppliedIndex: index, raftTerm: term } = await this.#client.maintenance.status();
+    this.frames.push({ index, term, files: await this.#read() });
   }
 
   /** Adds a frame whose database has the entry of `write`, which must be the last one. */
@@ -174,9 +191,9 @@ export class Recorder {
     // A login is an entry too, so it has to come first.
     await this.#client.maintenance.status();
     await write();
-    const { raftIndex: index } = await this.#client.maintenance.status();
+    const { raftIndex: index, raftTerm: term } = await this.#client.maintenance.status();
     await until(async () => storedIndexOf(await this.#read()) >= index, { intervalMs: 100 });
-    this.frames.push({ index, files: await this.#read() });
+    this.frames.push({ index, term, files: await this.#read() });
   }
 
   close(): void {

@@ -1,6 +1,6 @@
 /** Runs `skeinutl recover` in this process, and judges its result. */
 import assert from "node:assert/strict";
-import { readFileSync, rmSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { realWorld } from "../../../src/cli/utl/program.ts";
 import { recover } from "../../../src/offline/recover/recover.ts";
@@ -13,8 +13,6 @@ import { differenceAt, readStore, type Store } from "./judge.ts";
 import type { Trial } from "./starts.ts";
 
 const CUTS_OF_HISTORY = 15;
-/** A record has one election. */
-const RECORD_TERM = 2;
 const WORLD = { ...realWorld(), isTerminal: false };
 
 /**
@@ -41,13 +39,16 @@ export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): P
   const { record, damage, dataDir } = trial;
   const before = readFiles(dataDir, damage.files);
   const output = outputOf(trial);
+  const base = damage.base === undefined ? "" : path.join(dataDir, "..", "base.db");
+  if (damage.base !== undefined) writeFileSync(base, damage.base);
+  const floorTerm = record.frames.find(({ index }) => index >= damage.floorIndex)!.term;
   const run = async (allowsPartial: boolean) => {
     rmSync(output, { force: true });
-    const report = await recover(WORLD, { dataDir, output, allowsPartial });
+    const report = await recover(WORLD, { dataDir, output, base, allowsPartial });
     assert.deepEqual(changedFiles(before, dataDir), [], "the directory is only read");
-    // After the first term, the entries are those of etcd's attempts, and have other indexes.
+    // The entries of a later term may be those of etcd's attempts, and have other indexes.
     const index =
-      report.term > RECORD_TERM && report.output !== null
+      report.term > floorTerm && report.output !== null
         ? indexOfState(record.history, readStore(readFileSync(output)))
         : report.index;
     const difference =

@@ -8,9 +8,10 @@ import { launchServer, type ServerProgram } from "../ctl/servers.ts";
 import { databaseOf, QUICK_START } from "../handover/programs.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import type { Damage } from "./damage.ts";
-import { changedFiles } from "./files.ts";
+import { changedFiles, writeFiles } from "./files.ts";
 import { isTrueList } from "./judge.ts";
 import { etcdVersionOf, programOf, type ServerRecord } from "./record.ts";
+import type { Tally } from "./tally.ts";
 import { ROOT_LOGIN } from "./workload.ts";
 
 /** On some damaged files, etcd and its tools neither succeed nor exit. */
@@ -50,9 +51,10 @@ export interface Start {
 
 /** Starts a server, lists its keys and kills it. If they are wrong, it first takes a write. */
 export async function tryStart(program: ServerProgram, trial: Trial): Promise<Start> {
-  const { history } = trial.record;
+  const { history, restore } = trial.record;
+  const flags = [...QUICK_START, ...(restore?.flags ?? [])];
   const timeoutMs = program.label === "skein" ? undefined : HANG_MS;
-  const server = await launchServer(program, QUICK_START, trial.dataDir, timeoutMs);
+  const server = await launchServer(program, flags, trial.dataDir, timeoutMs);
   try {
     await server.ready;
   } catch {
@@ -78,8 +80,23 @@ export async function tryStart(program: ServerProgram, trial: Trial): Promise<St
   return { outcome, log: server.log() };
 }
 
+/** Lets Skein and etcd try the directory. It stays as etcd has left it. */
+export async function startServers(trial: Trial, group: string, tally: Tally): Promise<void> {
+  const skein = await tryStart(programOf("skein"), trial);
+  const owner = trial.record.writer === "skein" ? "its own" : "etcd's";
+  tally.add(`${group}, Skein on ${owner} files`, skein.outcome);
+  assert.doesNotMatch(skein.log, /TypeError|RangeError/, "damage is no bug of Skein");
+  if (skein.outcome === "nothing") checkRefusal(trial, skein);
+  writeFiles(trial.damage.files, trial.dataDir);
+  const starts = await attemptEtcd(trial);
+  const { outcome } = starts.at(-1)!;
+  tally.add(`${group}, etcd`, outcome);
+  const failures = starts.filter((start) => start.outcome === "nothing");
+  for (const message of new Set(failures.map(messageOf))) tally.add("etcd's errors", message);
+}
+
 /** Checks that Skein has named the way out, and has left the damaged files as they were. */
-export function checkRefusal({ damage, dataDir }: Trial, { log }: Start): void {
+function checkRefusal({ damage, dataDir }: Trial, { log }: Start): void {
   assert.doesNotMatch(log, /waiting for a healthy majority/, "a single member has no peers");
   // Without checksums, some damage shows only after the storage has opened.
   if (log.includes("read the log")) return;
@@ -132,7 +149,7 @@ export async function tryRestored(trial: Trial, snapshot: string): Promise<Start
 }
 
 /** The known error text in the output of an etcd that did not start. */
-export function messageOf({ log }: Start): string {
+function messageOf({ log }: Start): string {
   return MESSAGES.find((message) => log.includes(message)) ?? "another error";
 }
 

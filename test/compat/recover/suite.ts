@@ -15,15 +15,10 @@ import { compareMethods, comparisonTable } from "./comparison.ts";
 import { cut, singleDamages } from "./damage.ts";
 import { writeFiles } from "./files.ts";
 import { cutRandomHistory, outputOf, tryRecovery } from "./recovery.ts";
-import { nameOf, programOf, recordIn, type RecordPlan, WRITERS } from "./record.ts";
-import {
-  attemptEtcd,
-  checkRefusal,
-  messageOf,
-  type Trial,
-  tryRestored,
-  tryStart,
-} from "./starts.ts";
+import { makeRecord, nameOf, recordIn, type RecordPlan, WRITERS } from "./record.ts";
+import { tryRestoredMember } from "./restored-trials.ts";
+import { startServers, tryRestored } from "./starts.ts";
+import { Tally } from "./tally.ts";
 
 const RECORD_SIZES = {
   ci: { objects: 400, seconds: 24, snapshotCount: 200 },
@@ -33,8 +28,11 @@ const RECORD_SIZES = {
 const CUTS = { ci: 10, full: 250 } as const;
 /** Small histories without a server, which their seeds fix completely. */
 const HISTORIES = { ci: 4, full: 200 } as const;
+/** Members that came from a restore. Each takes several starts of servers, so CI has none. */
+const RESTORES = { ci: 0, full: 12 } as const;
 const OPTIONS = {
   histories: { type: "string" },
+  restores: { type: "string" },
   /** A directory that keeps the records. With it, a seed makes the same cuts again. */
   records: { type: "string" },
   cuts: { type: "string" },
@@ -49,23 +47,6 @@ const OPTIONS = {
   keep: { type: "boolean", default: false },
 } as const;
 
-/** Counts outcomes, in rows. */
-class Tally {
-  readonly #rows = new Map<string, Map<string, number>>();
-
-  add(row: string, outcome: string): void {
-    const counts = this.#rows.get(row) ?? new Map<string, number>();
-    this.#rows.set(row, counts.set(outcome, (counts.get(outcome) ?? 0) + 1));
-  }
-
-  print(): void {
-    for (const row of [...this.#rows.keys()].sort()) {
-      const counts = [...this.#rows.get(row)!].map(([outcome, count]) => `${count} ${outcome}`);
-      console.log(`${row}: ${counts.join("; ")}`);
-    }
-  }
-}
-
 export async function run(options: LongOptions): Promise<LongResult> {
   const { values } = parseArgs({ args: [...options.args], options: OPTIONS });
   const scratch = mkdtempSync(path.join(tmpdir(), "recover-"));
@@ -76,7 +57,7 @@ export async function run(options: LongOptions): Promise<LongResult> {
   const result = { passed: 0, failed: 0 };
   for (const [position, plan] of plansOf(options).entries()) {
     if (!new RegExp(values.record).test(nameOf(plan))) continue;
-    const record = await recordIn(records, plan);
+    const record = await recordIn(records, nameOf(plan), (dir) => makeRecord(plan, dir));
     const prng = new Prng(options.seed + position * 2 ** 32);
     const singles = singleDamages(record, prng.fork());
     const cuts = Number(values.cuts ?? CUTS[options.size]) / (plan.isPurged ? 1 : 10);
@@ -120,6 +101,11 @@ export async function run(options: LongOptions): Promise<LongResult> {
       tally.add("random histories, recover", verdict);
     result.passed += 1;
   }
+  const restores = values.compare ? 0 : Number(values.restores ?? RESTORES[options.size]);
+  const startsEvery = Number(values["starts-every"]);
+  const place = { records, dataDir, tally, result, startsEvery, only: new RegExp(values.only) };
+  for (let at = 0; at < restores; at++)
+    await tryRestoredMember(options.seed + at, new RegExp(values.record), place);
   tally.print();
   if (values.compare) console.log(comparisonTable(compared));
   if (result.failed > 0) console.log(`To get the same files again, add --records ${records}`);
@@ -139,19 +125,4 @@ function plansOf({ seed, size }: LongOptions): readonly RecordPlan[] {
   });
   const purged = WRITERS.map((writer) => plan(writer, true));
   return variantsFor([...purged, plan("3.7", false), plan("skein", false)], { seed, size });
-}
-
-/** Lets Skein and etcd try the directory. It stays as etcd has left it. */
-async function startServers(trial: Trial, group: string, tally: Tally): Promise<void> {
-  const skein = await tryStart(programOf("skein"), trial);
-  const owner = trial.record.writer === "skein" ? "its own" : "etcd's";
-  tally.add(`${group}, Skein on ${owner} files`, skein.outcome);
-  assert.doesNotMatch(skein.log, /TypeError|RangeError/, "damage is no bug of Skein");
-  if (skein.outcome === "nothing") checkRefusal(trial, skein);
-  writeFiles(trial.damage.files, trial.dataDir);
-  const starts = await attemptEtcd(trial);
-  const { outcome } = starts.at(-1)!;
-  tally.add(`${group}, etcd`, outcome);
-  const failures = starts.filter((start) => start.outcome === "nothing");
-  for (const message of new Set(failures.map(messageOf))) tally.add("etcd's errors", message);
 }

@@ -18,20 +18,23 @@ const SEGMENT_MEGABYTES = 68;
  * requests are there because they are hard to replay.
  */
 export class Workload {
-  readonly #endpoint: string;
   readonly #prng: Prng;
-  readonly #objects: string[] = [];
-  readonly #modRevisions = new Map<string, number>();
-  readonly #leases: bigint[] = [];
-  readonly #guests: string[] = [];
+  readonly #valueBytesMax: number;
+  #endpoint: string;
+  #objects: string[] = [];
+  #modRevisions = new Map<string, number>();
+  #leases: bigint[] = [];
+  #guests: string[] = [];
   #root: Client;
   #app: Client;
   #revokedLease = 0n;
+  #hasAuth = false;
   #hasAppRole = false;
   #names = 0;
   #nextCompaction = 0;
 
-  constructor(endpoint: string, prng: Prng) {
+  constructor(endpoint: string, prng: Prng, valueBytesMax = Infinity) {
+    this.#valueBytesMax = valueBytesMax;
     this.#endpoint = endpoint;
     this.#prng = prng;
     this.#root = new Client({ endpoints: [endpoint], timeoutMs: TIMEOUT_MS });
@@ -51,10 +54,31 @@ export class Workload {
     await Promise.all(Array.from({ length: objects }, () => this.#create()));
     if (!hasAuth) return;
     await auth.enable();
+    this.#hasAuth = true;
+    this.connect(this.#endpoint);
+  }
+
+  /** Sends all further requests to this server. */
+  connect(endpoint: string): void {
     this.close();
-    const options = { endpoints: [this.#endpoint], timeoutMs: TIMEOUT_MS };
-    this.#root = new Client({ ...options, auth: ROOT_LOGIN });
-    this.#app = new Client({ ...options, auth: APP_LOGIN });
+    this.#endpoint = endpoint;
+    const options = { endpoints: [endpoint], timeoutMs: TIMEOUT_MS };
+    this.#root = new Client(this.#hasAuth ? { ...options, auth: ROOT_LOGIN } : options);
+    this.#app = this.#hasAuth ? new Client({ ...options, auth: APP_LOGIN }) : this.#root;
+  }
+
+  /** A workload that continues from this moment with other requests. Connect it first. */
+  fork(): Workload {
+    const copy = new Workload(this.#endpoint, this.#prng.fork(), this.#valueBytesMax);
+    copy.#objects = [...this.#objects];
+    copy.#modRevisions = new Map(this.#modRevisions);
+    copy.#leases = [...this.#leases];
+    copy.#guests = [...this.#guests];
+    copy.#revokedLease = this.#revokedLease;
+    copy.#hasAuth = this.#hasAuth;
+    copy.#hasAppRole = this.#hasAppRole;
+    copy.#names = this.#names;
+    return copy;
   }
 
   /** Fills a WAL segment with transactions that change nothing. */
@@ -72,7 +96,7 @@ export class Workload {
     const dice = prng.below(200);
     if (dice < 70) await this.heartbeat();
     else if (dice < 130) await this.#write(prng.pick(this.#objects), this.#object());
-    else if (dice < 145) await this.#create();
+    else if (dice < 145 || this.#objects.length === 1) await this.#create();
     else if (dice < 160) await this.#delete();
     else if (dice < 180) await this.#event();
     else if (dice < 186) await this.#conflict();
@@ -181,7 +205,7 @@ export class Workload {
   }
 
   #value(length: number): Uint8Array {
-    const value = Buffer.alloc(length);
+    const value = Buffer.alloc(Math.min(length, this.#valueBytesMax));
     this.#prng.fill(value);
     value.write("k8s\0");
     return value;
