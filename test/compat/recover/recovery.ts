@@ -10,7 +10,7 @@ import { RandomHistory } from "../../../src/offline/recover/testing/random-cuts.
 import { changedFiles, readFiles } from "./files.ts";
 import type { History } from "./history.ts";
 import { differenceAt, readStore, type Store } from "./judge.ts";
-import type { Trial } from "./starts.ts";
+import { CREATED_KEY, type Trial } from "./starts.ts";
 
 const CUTS_OF_HISTORY = 15;
 const WORLD = { ...realWorld(), isTerminal: false };
@@ -27,6 +27,15 @@ function indexOfState(history: History, store: Store): number {
     ({ revision }, index) =>
       revision === store.revision && differenceAt(history, index, store) === null,
   );
+}
+
+/**
+ * Takes back the put of `tryStart`, which the true history lacks. If etcd has served only a damaged
+ * value, the log repairs that value, and the put rightly continues the true state.
+ */
+function withoutCreatedKey(store: Store): Store {
+  if (store.changes.at(-1)?.key !== CREATED_KEY) return store;
+  return { ...store, revision: store.revision - 1, changes: store.changes.slice(0, -1) };
 }
 
 /** The file that `tryRecovery` leaves. */
@@ -46,13 +55,14 @@ export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): P
     rmSync(output, { force: true });
     const report = await recover(WORLD, { dataDir, output, base, allowsPartial });
     assert.deepEqual(changedFiles(before, dataDir), [], "the directory is only read");
+    const store =
+      report.output === null ? null : withoutCreatedKey(readStore(readFileSync(output)));
     // The entries of a later term may be those of etcd's attempts, and have other indexes.
     const index =
-      report.term > floorTerm && report.output !== null
-        ? indexOfState(record.history, readStore(readFileSync(output)))
+      report.term > floorTerm && store !== null
+        ? indexOfState(record.history, store)
         : report.index;
-    const difference =
-      report.output && differenceAt(record.history, index, readStore(readFileSync(output)));
+    const difference = store && differenceAt(record.history, index, store);
     if (report.verdict === "consistent")
       assert.equal(difference, null, `${difference}: ${JSON.stringify(report)}`);
     return { report, isRight: difference === null && index >= damage.floorIndex };

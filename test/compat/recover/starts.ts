@@ -34,6 +34,9 @@ const MESSAGES = [
   "max entry size limit exceeded",
 ];
 
+/** The key that a server gets if it serves a wrong state. No workload writes it. */
+export const CREATED_KEY = "/registry/namespaces/default";
+
 /** A damaged directory that has been written to `dataDir`. */
 export interface Trial {
   readonly record: ServerRecord;
@@ -69,7 +72,7 @@ export async function tryStart(program: ServerProgram, trial: Trial): Promise<St
     if (kvs.length === 0 || !isTrueList(history, header.revision, kvs)) {
       outcome = "wrong";
       // An API server creates what it misses, so one revision gets two contents.
-      await client.kv.put("/registry/namespaces/default", "created again");
+      await client.kv.put(CREATED_KEY, "created again");
     }
   } catch (error) {
     if (!(error instanceof EtcdError)) throw error;
