@@ -58,8 +58,14 @@ export interface ServerRecord {
   readonly writer: Writer;
   readonly frames: readonly Frame[];
   readonly history: History;
-  /** If the member came from a restore: that snapshot, and the flags that name the member. */
-  readonly restore?: { readonly snapshot: Buffer; readonly flags: readonly string[] };
+  /** Set if the member came from a restore. */
+  readonly restore?: {
+    readonly snapshot: Buffer;
+    /** The flags that name the member. */
+    readonly flags: readonly string[];
+    /** True if the free pages may have changes that a former cluster made after its snapshot. */
+    readonly mayHaveLaterChanges: boolean;
+  };
 }
 
 /** The version of etcd that opens the files of `writer`. */
