@@ -59,10 +59,13 @@ function bytesFromFirstAnchor({ evidence, base: { run } }: Trial): number {
 }
 
 /** etcd replays the log of a restored member on a new database, if the folder `snap` is gone. */
-function hasLostRestoredKeys({ evidence }: Trial): boolean {
+function hasLostRestoredKeys({ evidence, base }: Trial): boolean {
   const { log, puts, survey, commits, newestIndex } = evidence;
+  if (!log.isRestored) return false;
+  // Updates of the restored keys fail on a new database, so it may have no change at all.
+  if (base.list !== null && base.revision === FIRST_REVISION) return true;
   const [oldest] = survey.leaves;
-  if (!log.isRestored || oldest?.first.main !== FIRST_REVISION + 1) return false;
+  if (oldest?.first.main !== FIRST_REVISION + 1) return false;
   if (puts.firstEntryOf(survey.changesIn(oldest)[0]!.kv) === 0) return false;
   // A client may have repeated the store's first put. There are then too few entries for the rest.
   // Only a commit or an anchor shows that, because the log may have lost its end.

@@ -129,6 +129,19 @@ test("a repeated first put neither feigns nor hides a database that began empty"
   assert.equal(await verdictOf(new Recording(), 2), "partial");
 });
 
+test("a database that began empty is doubted although it has stored no change", async () => {
+  const member = new Recording();
+  const update = txn([put("restored", "1")], 5);
+  member.send(update);
+  member.commit();
+  member.send(update);
+  const db = member.commit();
+  member.send(put("uncommitted", "1"));
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+  assert.match((await recovered(member, { db, wal })).doubts.join(), /began empty/);
+});
+
 test("a short WAL does not hide a database that began empty", async () => {
   const member = fill(new Recording(), 40);
   const { bytes, survey } = new Layout(member.commit());
