@@ -72,5 +72,5 @@ function hasLostRestoredKeys({ evidence, base }: Trial): boolean {
   const showsRestore = (commit: Commit | null): boolean =>
     commit !== null &&
     hasMoreRevisionsThanEntries({ index: newestIndex, revision: commit.revision });
-  return !commits.some(showsRestore) && !evidence.hasAnchorAfterRestore();
+  return !commits.some(showsRestore) && !evidence.hasAnchorAfterRestore;
 }

@@ -60,6 +60,8 @@ export class Evidence {
   readonly stitcher: Stitcher;
   /** One for each valid meta page, newest first; null for a commit that is not whole. */
   readonly commits: readonly (Commit | null)[];
+  /** True if an anchor has more revisions than entries, which only a restore explains. */
+  readonly hasAnchorAfterRestore: boolean = false;
   /** By ascending index, without those that have gone back in time. */
   readonly lists: readonly BucketList[];
   /** True if a later list lacks what an earlier one had, as after a start on a damaged file. */
@@ -95,6 +97,8 @@ export class Evidence {
     this.survey = survey;
     this.stitcher = new Stitcher(survey);
     this.commits = survey.pages.metas.map((meta) => commitOf(survey, this.stitcher, meta));
+    for (const anchor of this.puts.anchors())
+      this.hasAnchorAfterRestore ||= hasMoreRevisionsThanEntries(anchor);
     const found = this.#listsOfThisCluster();
     this.lists = withoutRegressions(found);
     this.hasRegressed = this.lists.length < found.length;
@@ -152,14 +156,6 @@ export class Evidence {
     return first === Infinity ? null : first;
   }
 
-  /** True if an anchor has more revisions than entries, which only a restore explains. */
-  hasAnchorAfterRestore(): boolean {
-    for (const anchor of this.puts.anchors()) {
-      if (hasMoreRevisionsThanEntries(anchor)) return true;
-    }
-    return false;
-  }
-
   #isCommitted({ id }: BucketList): boolean {
     return this.survey.pages.metas.some(({ rootPage }) => rootPage === id);
   }
@@ -193,7 +189,7 @@ export class Evidence {
    * that. Once the log's record of it is purged, a restore shows by more revisions than entries.
    */
   #formerLists(lists: readonly BucketList[]): BucketList[] {
-    if (!this.hasAnchorAfterRestore()) return [];
+    if (!this.hasAnchorAfterRestore) return [];
     const kept = new Set(withoutRegressions(lists));
     // If a commit itself has gone back, a server has run on the damaged file.
     if (lists.some((list) => this.#isCommitted(list) && !kept.has(list))) return [];

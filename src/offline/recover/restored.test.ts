@@ -33,12 +33,12 @@ test("a list of the former cluster is ignored, and the member's own lists are no
   const first = fill(restore(fill(new Recording(), 30)), 10, "first");
   first.send(compact(5));
   const member = new Recording({ after: { db: first.commit(), entries: first.entries } });
-  const earlier = fill(member, 30, "second").commit();
-  const { bytes, survey } = new Layout(fill(member, 10, "third").commit());
-  const cut = withListOf(
-    earlier,
-    zeroed(bytes, ...survey.pages.metas.map((meta) => meta.rootPage)),
-  );
+  // A single list could be a former one, so the users need two.
+  const earliest = fill(member, 20, "second").commit();
+  const earlier = fill(member, 10, "third").commit();
+  const { bytes, survey } = new Layout(fill(member, 10, "fourth").commit());
+  const withoutLists = zeroed(bytes, ...survey.pages.metas.map((meta) => meta.rootPage));
+  const cut = withListOf(earliest, withListOf(earlier, withoutLists));
   for (const [sign, memberId, index, term] of [
     ["another member", 8n, 5, 2],
     ["a later term", 7n, 5, 9],
@@ -90,29 +90,33 @@ test("a lost write has left a list of the former cluster in the last commit", as
   await assert.rejects(recovered(member, { db: other, wal }), /which the database does not know/);
 });
 
-test("a list of the former cluster proves no users, although it fits the log", async () => {
-  const source = fill(new Recording(), 30);
-  const former = new Layout(source.commit());
-  source.send(addUser("later"));
-  const member = fill(restore(source), 70, "new");
-  const now = new Layout(member.commit());
-  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
-  const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
-  const [last, previous] = now.survey.pages.metas.map(({ rootPage }) => rootPage);
-  for (const [stale, lost] of [
-    [last!, []],
-    [last!, [previous!]],
-    [previous!, [last!]],
-  ] as const) {
-    const db = zeroed(now.replaced(stale, former, former.commit.list.id), ...lost);
-    const report = await recoveredLast(member, { db, wal });
-    assert.match(report.doubts.join(), /users and roles may be from another moment/);
-  }
-  const torn = await recoveredLast(member, { db: zeroed(now.bytes, now.rootOf()), wal });
-  assert.equal(torn.verdict, "consistent", "the lists of both commits agree");
-  const alone = await recoveredLast(member, { db: zeroed(now.bytes, last!), wal });
-  assert.equal(alone.verdict, "consistent", "the previous commit fits the log");
-});
+for (const showsRestore of [true, false]) {
+  const log = showsRestore ? "that shows the restore" : "whose record of the restore is purged";
+  test(`a list of the former cluster proves no users, although it fits a log ${log}`, async () => {
+    const source = fill(new Recording(), 30);
+    const former = new Layout(source.commit());
+    source.send(addUser("later"));
+    const member = fill(restore(source), 70, "new");
+    const now = new Layout(member.commit());
+    const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+    const restored = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+    const wal = showsRestore ? restored : member.wal();
+    const [last, previous] = now.survey.pages.metas.map(({ rootPage }) => rootPage);
+    for (const [stale, lost] of [
+      [last!, []],
+      [last!, [previous!]],
+      [previous!, [last!]],
+    ] as const) {
+      const db = zeroed(now.replaced(stale, former, former.commit.list.id), ...lost);
+      const report = await recoveredLast(member, { db, wal });
+      assert.match(report.doubts.join(), /the users (and roles may be from another moment|differ)/);
+    }
+    const torn = await recoveredLast(member, { db: zeroed(now.bytes, now.rootOf()), wal });
+    assert.equal(torn.verdict, "consistent", "the lists of both commits agree");
+    const alone = await recoveredLast(member, { db: zeroed(now.bytes, last!), wal });
+    assert.equal(alone.verdict, "consistent", "the previous commit fits the log");
+  });
+}
 
 test("a repeated first put neither feigns nor hides a database that began empty", async () => {
   const create = txn([put("schema", "1")], 0);

@@ -145,11 +145,12 @@ function isProven(
 /**
  * True if a lost write may have left a list from before a restore in the page of `list`. A former
  * list can have the member, the index and the term of a true one. So its keys must fit the log, or
- * the list of the other commit must confirm its users.
+ * another list must confirm its users.
  */
 function mayBeOfFormerCluster(evidence: Evidence, base: Base, list: BucketList): boolean {
-  const { log, lists } = evidence;
-  if (!log.isRestored || base.trust === "intact" || fitsAnchors(evidence, list)) return false;
+  const { log, lists, hasAnchorAfterRestore } = evidence;
+  const isRestored = log.isRestored || hasAnchorAfterRestore;
+  if (!isRestored || base.trust === "intact" || fitsAnchors(evidence, list)) return false;
   const confirms = (other: BucketList): boolean => {
     // The replay compares its own users with those of each list that it passes.
     const isCompared = other.index > Math.max(list.index, base.index) && isWithin(other, base);
