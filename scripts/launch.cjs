@@ -86,6 +86,7 @@ function heapOptions() {
     `--max-semi-space-size=${semiSpaceMib}`,
     // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB
     // after the last collection: beyond it each new buffer starts a full collection, five a second.
+    // Such a collection inside a method of Buffer can also abort the process (ADR 0096).
     "--external-memory-accounted-in-global-limit",
     "--external-memory-max-growing-factor=1.15",
     // This is V8's default. The server changes the factor later, if it finds the option here.

@@ -1,4 +1,5 @@
 import { assert } from "./assert.ts";
+import { SMALL_ARRAY_BYTES } from "./span.ts";
 import { VARINT_BYTES_MAX, writePair, writeVarint } from "./varint.ts";
 
 export { varintSize } from "./varint.ts";
@@ -78,9 +79,6 @@ export class ByteWriter {
   }
 }
 
-/** Up to this length a loop is faster than a builtin call (measured). */
-const LOOP_COPY_BYTES_MAX = 40;
-
 /**
  * `Buffer.prototype.copy` works on any Uint8Array. It is twice as fast as `set` with a subarray,
  * and six times as fast on shared memory, where `set` copies byte by byte.
@@ -95,11 +93,12 @@ export function copyBytes(
   target: Uint8Array,
   at: number,
 ): void {
-  if (end - start <= LOOP_COPY_BYTES_MAX) {
+  // Otherwise the copy would be cut off silently.
+  assert(at + end - start <= target.length, "copyBytes: target too small");
+  // A small array must not reach the native copy. Up to 40 bytes, the loop is also faster.
+  if (end - start <= SMALL_ARRAY_BYTES) {
     for (let i = start, to = at; i < end; i += 1, to += 1) target[to] = source[i]!;
     return;
   }
-  // Otherwise the copy would be cut off silently.
-  assert(at + end - start <= target.length, "copyBytes: target too small");
   copy.call(source, target, at, start, end);
 }

@@ -11,9 +11,10 @@ export interface ByteSpan {
 const EMPTY = new Uint8Array(0);
 /**
  * V8 stores typed arrays up to this size on its heap. Taking a view moves the array off the heap,
- * which is ten times slower than copying it.
+ * which is ten times slower than copying it. The native methods of Buffer move it too, and V8 can
+ * abort the process if that starts a garbage collection (ADR 0096).
  */
-const SMALL_ARRAY_BYTES = 64;
+export const SMALL_ARRAY_BYTES = 64;
 
 /** A new reusable span, empty or over the whole of `bytes`. */
 export function newSpan(bytes: Uint8Array = EMPTY): ByteSpan {
