@@ -1,5 +1,4 @@
 import { createHash, randomBytes } from "node:crypto";
-import { setFlagsFromString } from "node:v8";
 import type { World } from "../../offline/world.ts";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
@@ -41,8 +40,6 @@ export function realWorld(): World {
 export async function main(): Promise<never> {
   if (process.pid === 1) return runAsChild();
   if (programName("skeinutl") === "etcdutl") setProcessName("etcdutl");
-  // A garbage collection inside a fast call of a method of Buffer can abort the process (ADR 0096).
-  setFlagsFromString("--no-turbo-fast-api-calls");
   const { version } = ownManifest();
   const world: World = { ...realWorld(), removeAfterExit };
   exitProcess(await runUtl(process.argv.slice(2), world, version, isReadByPerson("skeinutl")));

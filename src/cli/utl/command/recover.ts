@@ -1,3 +1,4 @@
+import { setFlagsFromString } from "node:v8";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { recover } from "../../../offline/recover/recover.ts";
 import type { FlagSpec } from "../../common/flags.ts";
@@ -49,6 +50,9 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const allowsPartial = flags.flag("allow-partial");
   const fromEntry = Number(flags.number("from-entry"));
   const output = args[0]!;
+  // V8 can abort in a fast call that hashes or compares a short key (ADR 0096). The option comes
+  // this late because V8 rejects precompiled code after it.
+  setFlagsFromString("--no-turbo-fast-api-calls");
   const report = await recover(world, { dataDir, walDir, base, output, allowsPartial, fromEntry });
   const keyFlags = KEY_FLAGS.flatMap(({ name }) =>
     textFlag(flags, name) === "" ? [] : [`--${name}`, textFlag(flags, name)],
