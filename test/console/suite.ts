@@ -25,7 +25,7 @@ import {
 
 /** All that the browser loads for the first view, compressed. */
 const FIRST_VIEW_BYTES_MAX = 150_000;
-/** Windows between a desktop and a phone, in px. 1001 is the narrowest with the side bar. */
+/** Windows between a desktop and a phone, in px. 1100 is the narrowest with the side bar. */
 const NARROW_WIDTHS = [1100, 1001, 800];
 const SCENARIOS = [
   ...KEY_SCENARIOS,
