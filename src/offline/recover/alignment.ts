@@ -2,7 +2,7 @@
 // because clients repeat puts, and whole sequences of them.
 
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
-import { hasMoreRevisionsThanEntries } from "../../storage/restore/restored-revisions.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import type { Commit } from "../../storage/salvage/commits.ts";
 import type { CheckedReplay } from "./checked-replay.ts";
 import type { Trial } from "./findings.ts";

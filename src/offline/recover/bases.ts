@@ -3,8 +3,12 @@
 import { assert } from "../../base/assert.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import { KEY_BUCKET } from "../../storage/bolt/pages/revision-key.ts";
-import type { Commit } from "../../storage/salvage/commits.ts";
+import { type Commit, pointOf } from "../../storage/salvage/commits.ts";
 import { byRevision } from "../../storage/salvage/leaves.ts";
+import {
+  entriesWithoutRevision,
+  hasMoreRevisionsThanEntries,
+} from "../../storage/salvage/log-point.ts";
 import { leavesIn, type Tree } from "../../storage/salvage/stitch.ts";
 import type { KeyPage, Survey } from "../../storage/salvage/survey.ts";
 import type { Base } from "./base.ts";
@@ -98,7 +102,7 @@ export function intactCommit({
   const treeEnd = last.tree?.lastLeaf.last.main ?? 0;
   if (survey.leaves.some((each) => each.last.main > treeEnd)) return null;
   const revisions = last.revision - previous.revision;
-  if (revisions > last.list.index - previous.list.index && !log.isRestored) return null;
+  if (hasMoreRevisionsThanEntries(pointOf(last), pointOf(previous)) && !log.isRestored) return null;
   // Only a new change or a compaction moves the last leaf. If neither shows, it is an old copy.
   const leaf = last.tree?.lastLeaf;
   const hasMoved = leaf?.start === 0 && leaf !== previous.tree?.lastLeaf && previous.tree !== null;
@@ -115,9 +119,8 @@ export function mayLag(evidence: Evidence, logged: Anchor | null): boolean {
   const logEnd = log.runs.at(-1)?.last;
   if (logEnd === undefined || log.isCutOff) return false;
   if (logged === null && last.list.index <= logEnd) return false;
-  // An entry makes at most one revision.
-  if (logged !== null && last.revision - logged.revision >= last.list.index - logged.index)
-    return false;
+  // A tree that lags would have fewer revisions than its entries allow.
+  if (logged !== null && entriesWithoutRevision(pointOf(last), logged) <= 0) return false;
   return !isFarAhead(evidence, logged);
 }
 
@@ -179,7 +182,7 @@ function baseAt(
   for (let left = FALSE_ANCHORS_MAX; anchor !== null && left > 0; left--) {
     // A refused put can equal an older change. The next anchor is then too many revisions ahead.
     const next = anchorIn(evidence, run, anchor.revision + 1, "first");
-    if (next === null || next.revision - anchor.revision <= next.index - anchor.index) break;
+    if (next === null || !hasMoreRevisionsThanEntries(next, anchor)) break;
     anchor = next;
   }
   if (anchor === null) return null;

@@ -7,7 +7,7 @@ import { FEDERATION } from "../../proto/features.ts";
 import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import { isKeySpaceRequest } from "../../proto/log-request.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
-import { hasMoreRevisionsThanEntries } from "../../storage/restore/restored-revisions.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import {
   type BucketList,
   findLists,

@@ -10,6 +10,7 @@ import { ROOT } from "../../state/auth/auth-store.ts";
 import { Comparer } from "../../state/kv/txn/compare.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../snapshot-reader.ts";
 import type { Base } from "./base.ts";
@@ -151,8 +152,7 @@ export class LookBack {
       return false;
     if (kv !== null) {
       this.confirmedKeys += 1;
-      // An entry makes at most one revision.
-      const fits = this.#base.revision - kv.modRevision <= this.#base.index - index;
+      const fits = !hasMoreRevisionsThanEntries(this.#base, { index, revision: kv.modRevision });
       this.hasAnchor ||= fits && this.#puts.isUnique(put);
     }
     this.#explained.add(name);

@@ -4,6 +4,7 @@ import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import { KEY_BUCKET } from "../../storage/bolt/pages/revision-key.ts";
 import { findChanges } from "../../storage/salvage/find-changes.ts";
 import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import type { Root } from "../../storage/salvage/walk.ts";
 import type { Base } from "./base.ts";
@@ -41,7 +42,7 @@ export function salvagedBase(evidence: Evidence): Base {
     anchor !== null &&
     found !== undefined &&
     found.last >= listed &&
-    stored - anchor.revision <= found.last - anchor.index;
+    !hasMoreRevisionsThanEntries({ index: found.last, revision: stored }, anchor);
   const index = goesOn ? anchor.index : listed;
   const revision = goesOn ? anchor.revision : stored;
   const run = goesOn ? found : emptyRun(index);

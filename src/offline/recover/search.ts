@@ -2,7 +2,8 @@
 
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { isDated } from "../../storage/salvage/bucket-lists.ts";
-import type { Commit } from "../../storage/salvage/commits.ts";
+import { type Commit, pointOf } from "../../storage/salvage/commits.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import { type Attempt, attempt, isUnchecked, type Workplace } from "./attempt.ts";
 import type { Base } from "./base.ts";
 import {
@@ -158,10 +159,10 @@ export class BaseSearch {
     const found = base && this.#try(base);
     if (found === null || commit === null) return true;
     if (found.contents === null) return found.base.trust === "exact";
-    const entries = commit.list.index - found.contents.index;
-    const revisions = commit.revision - found.contents.revision;
     return (
-      found.findings.damage.size === 0 && entries >= 0 && revisions >= 0 && revisions <= entries
+      found.findings.damage.size === 0 &&
+      commit.revision >= found.contents.revision &&
+      !hasMoreRevisionsThanEntries(pointOf(commit), found.contents)
     );
   }
 

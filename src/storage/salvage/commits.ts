@@ -3,6 +3,7 @@ import type { Meta } from "../bolt/pages/meta.ts";
 import { KEY_BUCKET } from "../bolt/pages/revision-key.ts";
 import { allLeaves, type BucketList, listAt, readBuckets } from "./bucket-lists.ts";
 import { pairsOf } from "./leaves.ts";
+import type { LogPoint } from "./log-point.ts";
 import { pagesOf, type Stitcher, type Tree } from "./stitch.ts";
 import type { Survey } from "./survey.ts";
 import { leavesOf } from "./walk.ts";
@@ -17,6 +18,11 @@ export interface Commit {
   readonly revision: number;
   /** True if all its pages match their checksums; false if there are no checksums. */
   readonly isVerified: boolean;
+}
+
+/** The log index that a commit states, with its revision. */
+export function pointOf({ list, revision }: Commit): LogPoint {
+  return { index: list.index, revision };
 }
 
 /** The commit of a meta page; null if a link does not fit, or a page fails its checksum. */

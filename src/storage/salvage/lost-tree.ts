@@ -4,9 +4,10 @@
 // A sound file has newer changes in free pages too, if its writer died in the middle of a commit.
 // So newer changes alone prove nothing.
 
-import { ADVISED_BUMP, hasMoreRevisionsThanEntries } from "../restore/restored-revisions.ts";
+import { ADVISED_BUMP } from "../restore/restored-revisions.ts";
 import { findLists } from "./bucket-lists.ts";
 import { type Commit, commitOf } from "./commits.ts";
+import { hasMoreRevisionsThanEntries } from "./log-point.ts";
 import { byteText } from "./plain-buckets.ts";
 import { leavesIn, Stitcher } from "./stitch.ts";
 import type { KeyPage, Survey } from "./survey.ts";
@@ -45,7 +46,7 @@ function mayBeJustRestored({ branches }: Survey, { list, tree, revision }: Commi
   // A restore with a bump marks the store as compacted far beyond the revisions of those writes.
   // So only the revisions after such a mark can show a further restore, without a bump.
   const { index, compactRevision } = list;
-  const start = compactRevision >= ADVISED_BUMP ? compactRevision : 1;
+  const start = { index: 0, revision: compactRevision >= ADVISED_BUMP ? compactRevision : 1 };
   return index < DOWNLOAD_ENTRIES_MAX && hasMoreRevisionsThanEntries({ index, revision }, start);
 }
 
