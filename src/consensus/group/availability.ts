@@ -28,6 +28,29 @@ const ROOM_FRACTION = 3 / 4;
  */
 export type Obstacle = "no-quorum" | "own-disk" | "needed-disk";
 
+/**
+ * How a member's disk keeps up with the cluster.
+ * - `behind`: its syncs are slow, and the others have committed entries that it lacks.
+ * - `hung`: an operation has been running for longer than load can explain.
+ */
+type DiskState = "keeps-up" | "behind" | "hung";
+
+/**
+ * Whether a member can go on applying without its disk. The first state that holds counts.
+ * - `lags`: an entry is not applied although it was committed several ticks ago.
+ * - `gets-no-appends`: the leader has stopped sending, so the member would not learn of commits.
+ * - `awaits-commit`: the disk hangs and nothing commits, because another member has failed too.
+ * - `short-of-room`: the member has used `ROOM_FRACTION` of the room for unsynced entries.
+ * - `in-new-term`: it may have to reject the leader's first append, and that answer needs its disk.
+ */
+type ApplyState =
+  | "lags"
+  | "gets-no-appends"
+  | "awaits-commit"
+  | "short-of-room"
+  | "in-new-term"
+  | "proceeds";
+
 /** What the judge is told at each tick. */
 export interface Observation {
   readonly applied: { readonly index: number; readonly term: number };
@@ -44,7 +67,6 @@ export interface Observation {
 /** Finds the obstacle of one member. Load alone is never one, and an only voter has none. */
 export class Availability {
   readonly #node: RawNode;
-  /** Ticks since the leader was last heard or, on a leader, since a quorum was. */
   #silentTicks = 0;
   /** The other voters that have answered this leader since a quorum was last complete. */
   readonly #answered = new Set<bigint>();
@@ -84,6 +106,11 @@ export class Availability {
     return hasLasted ? this.obstacle : null;
   }
 
+  /** Ticks since the leader was last heard or, on a leader, since a quorum was. 1 is usual. */
+  get silentTicks(): number {
+    return this.#silentTicks;
+  }
+
   /** True if the other voters can commit entries while this member's disk completes nothing. */
   get isDiskOptional(): boolean {
     const { id, tracker } = this.#node.core;
@@ -114,38 +141,47 @@ export class Availability {
     this.#silentTicks = tracker.decidesAlone(id) ? 0 : this.#silentTicks + 1;
     const isUnreached = lead !== id && lead !== NONE && !seen.reachesLeader;
     this.#unreachedTicks = isUnreached ? this.#unreachedTicks + 1 : 0;
-    this.#judgeDisk(seen);
+    this.#diskObstacle = this.#judgeDisk(seen);
     this.#obstacleTicks = this.obstacle === null ? 0 : this.#obstacleTicks + 1;
   }
 
-  #judgeDisk({ applied, walWaitTicks, isDiskHung, usedRoom }: Observation): void {
-    const { log, settings, state, term } = this.#node.core;
+  #judgeDisk(seen: Observation): Obstacle | null {
+    const { log, state } = this.#node.core;
+    // The others had committed this index several ticks ago.
     const overdueIndex = this.#earlierAnnounced.shift()!;
     this.#earlierAnnounced.push(Math.max(this.#announced, log.committed));
-    this.isLagging = applied.index < overdueIndex;
-    // If all disks are equally slow, nothing is committed long before this disk has it.
-    const isBehindOthers = log.stableIndex < overdueIndex;
+    const disk = this.#observeDisk(seen, overdueIndex);
+    const apply = this.#observeApply(seen, overdueIndex, disk);
+    this.isLagging = apply === "lags";
+    if (disk === "keeps-up" || apply === "proceeds") return null;
+    // A leader's queue has the writes of all members. It hands over instead of holding them.
+    if (state === StateType.leader || !this.isDiskOptional) return null;
+    return apply === "awaits-commit" ? "needed-disk" : "own-disk";
+  }
+
+  #observeDisk({ walWaitTicks, isDiskHung }: Observation, overdueIndex: number): DiskState {
+    const { log, settings } = this.#node.core;
     if (walWaitTicks >= LATE_TICKS) this.#slowTicksLeft = settings.electionTicks;
     else if (this.#slowTicksLeft > 0) this.#slowTicksLeft -= 1;
+    if (isDiskHung) return "hung";
     // The WAL is idle while a member that it has held up waits for a Raft snapshot.
     const wasSlow = this.#slowTicksLeft > 0 || this.#diskObstacle !== null;
-    const isSlow = isDiskHung || (wasSlow && isBehindOthers);
+    // If all disks are equally slow, nothing is committed long before this disk has it.
+    return wasSlow && log.stableIndex < overdueIndex ? "behind" : "keeps-up";
+  }
+
+  #observeApply(seen: Observation, overdueIndex: number, disk: DiskState): ApplyState {
+    const { log, settings, term } = this.#node.core;
     // A leader sends a lagging follower an append in each tick, unless it needs a Raft snapshot.
     this.#ticksWithoutAppend = log.stableIndex < log.lastIndex() ? this.#ticksWithoutAppend + 1 : 0;
-    const getsAppends = this.#ticksWithoutAppend <= LATE_TICKS;
-    const isOutOfRoom = usedRoom > ROOM_FRACTION || !getsAppends;
-    // If another member fails too, the quorum needs this disk after all.
     const isUncommitted = log.committed === overdueIndex && log.committed < log.lastIndex();
     this.#ticksWithoutCommit = isUncommitted ? this.#ticksWithoutCommit + 1 : 0;
-    const isNeeded = isDiskHung && this.#ticksWithoutCommit > settings.electionTicks;
-    // A member may have to reject a new leader's first append, and that answer waits for its disk.
-    const mayStall = this.isLagging || isOutOfRoom || isNeeded || applied.term < term;
-    // A leader's queue has the writes of all members. It hands over instead of holding them.
-    const isHeld = isSlow && mayStall && state !== StateType.leader && this.isDiskOptional;
-    // Without appends, this member would not learn that the others commit.
-    const isUpToDate = getsAppends && !this.isLagging;
-    if (!isHeld) this.#diskObstacle = null;
-    else this.#diskObstacle = isNeeded && isUpToDate ? "needed-disk" : "own-disk";
+    if (seen.applied.index < overdueIndex) return "lags";
+    if (this.#ticksWithoutAppend > LATE_TICKS) return "gets-no-appends";
+    if (disk === "hung" && this.#ticksWithoutCommit > settings.electionTicks)
+      return "awaits-commit";
+    if (seen.usedRoom > ROOM_FRACTION) return "short-of-room";
+    return seen.applied.term < term ? "in-new-term" : "proceeds";
   }
 }
 

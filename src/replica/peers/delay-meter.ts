@@ -19,8 +19,11 @@ const WINDOWS = 5;
 /** With a longer election timeout than this, `SLOW_MS` and `WINDOW_MS` grow in proportion. */
 const BASE_TIMEOUT_MS = 1000;
 
-/** What delays a member: pauses of its process, or the disk of its log. */
-export type DelayCause = "pauses" | "slow-disk";
+/**
+ * What delays a member: pauses of its process, the disk of its log or, on a leader, late answers of
+ * its quorum. Answers are late if the leader loses packets, because TCP then waits for a time-out.
+ */
+export type DelayCause = "pauses" | "slow-disk" | "late-answers";
 
 /** A delay and its cause. */
 export interface Delay {
@@ -30,7 +33,7 @@ export interface Delay {
 
 const NO_DELAY: Delay = { cause: "pauses", ms: 0 };
 
-/** Measures this member's pauses and its waits for the disk over the last seconds. */
+/** Measures this member's delays over the last seconds. */
 export class DelayMeter {
   /** The shortest delay that counts as slow, in ms. */
   readonly slowMs: number;
@@ -52,11 +55,13 @@ export class DelayMeter {
 
   /**
    * Records the delays since the previous tick. Call it once per tick. `diskWaitTicks` is how long
-   * the current write of the log has been waiting.
+   * the current write of the log has been waiting. `silentTicks` is how long a leader has not heard
+   * from a quorum, which is one tick if all is well.
    */
-  tick(nowMs: number, diskWaitTicks: number): void {
+  tick(nowMs: number, diskWaitTicks: number, silentTicks = 0): void {
     this.#observe("pauses", nowMs - (this.#lastTickMs ?? nowMs) - this.#tickMs);
     this.#observe("slow-disk", diskWaitTicks * this.#tickMs);
+    this.#observe("late-answers", (silentTicks - 1) * this.#tickMs);
     this.#lastTickMs = nowMs;
     this.#windowEndMs ??= nowMs + this.#windowMs;
     if (nowMs < this.#windowEndMs) return;

@@ -53,6 +53,7 @@ function newLeader(delayMs: number, others: readonly Other[]) {
       commitIndex: 9,
       lastIndex: 9,
       diskLag,
+      availability: { silentTicks: 1 },
       matchOf: (id) => (otherOf(id).is === "behind" ? 8 : 9),
       transferLeadership: (to) => void transfers.push(to),
     }),

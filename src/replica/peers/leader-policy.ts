@@ -2,6 +2,7 @@
 // ADRs 0072, 0082 and 0094 have the reasons.
 
 import { IdMap } from "../../base/id-map.ts";
+import type { Availability } from "../../consensus/group/availability.ts";
 import type { DiskLag } from "../../consensus/group/disk-lag.ts";
 import type { Group } from "../../consensus/group/group.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
@@ -15,10 +16,14 @@ import { type Message, MessageType } from "../../raft/message.ts";
 import type { PeerPoll } from "../../service/cluster/peer-poll.ts";
 import {
   readDelayMs,
-  readProblems,
   type TransfereeCheck,
   transfereeTarget,
 } from "../../service/cluster/transferee-check.ts";
+import {
+  describeProblem,
+  readProblems,
+  type TransfereeProblem,
+} from "../../service/cluster/transferee-problem.ts";
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
 import { type Delay, DelayMeter } from "./delay-meter.ts";
@@ -51,6 +56,10 @@ const TRANSFER_TIMEOUTS = 2;
 const ANNOUNCEMENTS = {
   pauses: ["warn", "transferring leadership because this member keeps pausing"],
   "slow-disk": ["warn", "transferring leadership because this member's disk is slow"],
+  "late-answers": [
+    "warn",
+    "transferring leadership because the voters' answers keep arriving late",
+  ],
   "stuck-disk": ["warn", "transferring leadership because this member's disk is stuck"],
   reach: ["warn", "transferring leadership because the link to a voter is broken"],
   priority: ["info", "transferring leadership to a member of higher priority"],
@@ -81,7 +90,10 @@ export interface LeaderPolicyOptions {
   readonly group: () => Pick<
     Group,
     "leader" | "term" | "isLeader" | "commitIndex" | "lastIndex" | "matchOf" | "transferLeadership"
-  > & { readonly diskLag: Pick<DiskLag, "waitTicks" | "successors"> };
+  > & {
+    readonly diskLag: Pick<DiskLag, "waitTicks" | "successors">;
+    readonly availability: Pick<Availability, "silentTicks">;
+  };
   readonly check: () => Pick<
     TransfereeCheck,
     "run" | "problems" | "unreached" | "isHeldBack" | "holdBack"
@@ -174,9 +186,10 @@ export class LeaderPolicy {
    * Measures delays, and begins any check or leadership transfer that is due. Call it each tick.
    */
   tick(): void {
-    const { leader, term, isLeader, diskLag } = this.#options.group();
+    const { leader, term, isLeader, diskLag, availability } = this.#options.group();
     const nowMs = this.#nowMs;
-    this.delays.tick(nowMs, diskLag.waitTicks);
+    // A follower does not count its leader's silence, or it would seem as slow as that leader.
+    this.delays.tick(nowMs, diskLag.waitTicks, isLeader ? availability.silentTicks : 0);
     if (leader !== 0n) {
       this.#backoff.observe(leader, term, nowMs, (from) => this.#wasPlanned(from));
     }
@@ -447,8 +460,13 @@ function describe({ voter, problem, delayMs }: Finding): string {
   return `${voter.id.toString(16)}: ${problem ?? delays}`;
 }
 
-function firstExcept(problems: readonly string[], tolerated: readonly string[]): string | null {
-  return problems.find((problem) => !tolerated.includes(problem)) ?? null;
+/** Describes the first problem that is not tolerated; null if there is none. */
+function firstExcept(
+  problems: readonly TransfereeProblem[],
+  tolerated: readonly TransfereeProblem[],
+): string | null {
+  const first = problems.find((problem) => !tolerated.includes(problem));
+  return first === undefined ? null : describeProblem(first);
 }
 
 function seconds(ms: number): string {

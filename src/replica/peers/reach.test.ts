@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../base/testing/bytes.ts";
 import { PADDED_PROBE_TARGET } from "../../service/cluster/round-trip.ts";
-import { unreachedProblem } from "../../service/cluster/transferee-check.ts";
+import { unreachedProblem } from "../../service/cluster/transferee-problem.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import { Reach } from "./reach.ts";
 
@@ -52,7 +52,8 @@ test("the search begins after an election timeout", () => {
 
 const NO_TRANSFER: Record<string, Partial<typeof BROKEN_LINK>> = {
   "the candidate is etcd": { candidateStatus: 404 },
-  "the candidate has a problem": { candidateProblem: "it has the alarm CORRUPT" },
+  "the candidate has a problem": { candidateProblem: "corrupt" },
+  "the candidate names a problem of another version": { candidateProblem: "overheated" },
   "the silent voter has just come back": { answersRoundTrips: true },
   "a Raft snapshot fills the link": { answersHeartbeats: true, getsSnapshot: true },
 };

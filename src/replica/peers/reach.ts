@@ -9,13 +9,8 @@ import type { Group } from "../../consensus/group/group.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { PeerPoll } from "../../service/cluster/peer-poll.ts";
 import { paddedRoundTrips } from "../../service/cluster/round-trip.ts";
-import {
-  HELD_BACK,
-  readProblems,
-  type TransfereeCheck,
-  transfereeTarget,
-  unreachedProblem,
-} from "../../service/cluster/transferee-check.ts";
+import { type TransfereeCheck, transfereeTarget } from "../../service/cluster/transferee-check.ts";
+import { readProblems, unreachedProblem } from "../../service/cluster/transferee-problem.ts";
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { MemberConfig } from "../config.ts";
 
@@ -151,7 +146,7 @@ export class Reach {
     const voterIds = this.#voters().map(({ id }) => id);
     const candidates = this.#voters().filter(({ id }) => !this.#isSuspect(id));
     // The clients of a lost voter cannot wait for the minute after a `move-leader`.
-    const tolerated = [...check().problems(), ...lost.map(unreachedProblem), HELD_BACK];
+    const tolerated = check().problems().concat(lost.map(unreachedProblem), "held-back");
     const found: BetterLeader[] = [];
     pollPeers({
       path: transfereeTarget(null, voterIds),

@@ -8,6 +8,12 @@ import type { PendingReads } from "../reads.ts";
 import type { ClusterControl } from "./cluster-control.ts";
 import type { PeerPoll } from "./peer-poll.ts";
 import { paddedRoundTrips } from "./round-trip.ts";
+import {
+  refusalProblem,
+  type TransfereeProblem,
+  unreachedProblem,
+  writeProblems,
+} from "./transferee-problem.ts";
 
 /** The peer route that `TransfereeCheck.answer` serves. etcd answers 404. */
 export const TRANSFEREE_PATH = "/skein/transferee";
@@ -18,10 +24,6 @@ export const TRANSFEREE_PATH = "/skein/transferee";
 export const HELD_BACK_MS = 60_000;
 /** The response header with the member's longest recent delay, in whole ms. */
 const DELAY_FIELD = "x-skein-delay-ms";
-/** The problem that a member reports for `HELD_BACK_MS`. */
-export const HELD_BACK = "it has just given up the leadership on request";
-const BACKING_OFF = "its last leadership was short";
-const BEHIND = "it has not applied the log in time";
 
 /** The parts of a member that `TransfereeCheck` examines. */
 export interface TransfereeCheckOptions {
@@ -37,10 +39,7 @@ export interface TransfereeCheckOptions {
   readonly electionTimeoutMs: number;
 }
 
-/**
- * Lists the reasons why this member should not be given the leadership. Each reason is a
- * sentence, and equal reasons have equal texts on all members.
- */
+/** Lists the reasons why this member should not be given the leadership. */
 export class TransfereeCheck {
   readonly #options: TransfereeCheckOptions;
   #heldBackUntilMs = Number.NEGATIVE_INFINITY;
@@ -66,28 +65,28 @@ export class TransfereeCheck {
    * Calls `done` with `problems()`, and with one more unless this member applies a read index
    * within an election timeout.
    */
-  run(done: (problems: readonly string[]) => void): void {
+  run(done: (problems: readonly TransfereeProblem[]) => void): void {
     const { clock, reads, electionTimeoutMs } = this.#options;
     const endMs = clock.monotonicMs() + electionTimeoutMs;
-    const behind = (): void => done([...this.problems(), BEHIND]);
+    const behind = (): void => done([...this.problems(), "behind"]);
     reads.add(() => (clock.monotonicMs() > endMs ? behind() : done(this.problems())), behind);
   }
 
-  /** Answers a request for a `transfereeTarget`. The body has one line for each problem. */
+  /** Answers a request for a `transfereeTarget`. Read its body with `readProblems`. */
   answer(target: string, done: (body: string, fields: readonly HeadField[]) => void): void {
     const { consensus, control } = this.#options;
-    const reply = (known: readonly string[]): void => {
+    const reply = (known: readonly TransfereeProblem[]): void => {
       this.#probe(target, (unreached) => {
         const problems = [...known, ...unreached];
-        if (control.isBackingOff()) problems.push(BACKING_OFF);
+        if (control.isBackingOff()) problems.push("backing-off");
         const delayMs = control.recentDelayMs();
-        const body = problems.map((problem) => `${problem}\n`).join("");
+        const body = writeProblems(problems);
         done(body, delayMs === null ? [] : [[DELAY_FIELD, String(Math.round(delayMs))]]);
       });
     };
     const index = /[?&]applied=(\d+)/u.exec(target)?.[1];
     if (index === undefined) this.run(reply);
-    else if (consensus.status().appliedIndex < Number(index)) reply([...this.problems(), BEHIND]);
+    else if (consensus.status().appliedIndex < Number(index)) reply([...this.problems(), "behind"]);
     else reply(this.problems());
   }
 
@@ -95,7 +94,7 @@ export class TransfereeCheck {
    * Makes a round trip to each other member that `target` names, and reports a problem for each
    * failure. An open stream proves little: it outlives a dead member by some seconds.
    */
-  #probe(target: string, done: (problems: readonly string[]) => void): void {
+  #probe(target: string, done: (problems: readonly TransfereeProblem[]) => void): void {
     const { memberId, membership, electionTimeoutMs, pollPeers } = this.#options;
     const named = [...target.matchAll(/[?&]reach=([\da-f]{1,16})/gu)];
     const ids = named.map(([, hex]) => BigInt(`0x${hex}`)).filter((id) => id !== memberId);
@@ -107,27 +106,22 @@ export class TransfereeCheck {
   }
 
   /** The reasons that this member knows without asking the leader. */
-  problems(): readonly string[] {
+  problems(): readonly TransfereeProblem[] {
     const { memberId, alarms, dispatcher } = this.#options;
-    const problems = dispatcher.refusals().map(({ name }) => `it refuses requests with ${name}`);
-    if (alarms.has(memberId, AlarmType.corrupt)) problems.push("it has the alarm CORRUPT");
-    if (this.isHeldBack) problems.push(HELD_BACK);
+    const problems = dispatcher.refusals().map(({ name }) => refusalProblem(name));
+    if (alarms.has(memberId, AlarmType.corrupt)) problems.push("corrupt");
+    if (this.isHeldBack) problems.push("held-back");
     return [...problems, ...this.unreached()];
   }
 
   /** One reason for each member that this member does not reach. */
-  unreached(): readonly string[] {
+  unreached(): readonly TransfereeProblem[] {
     const { memberId, membership, control } = this.#options;
     return membership
       .list()
       .filter(({ id }) => id !== memberId && control.activeSinceMs(id) === null)
       .map(({ id }) => unreachedProblem(id));
   }
-}
-
-/** The problem of a member that does not reach member `id`. */
-export function unreachedProblem(id: bigint): string {
-  return `it does not reach member ${id.toString(16)}`;
 }
 
 /**
@@ -144,10 +138,4 @@ export function transfereeTarget(appliedIndex: number | null, reach: readonly bi
 export function readDelayMs(fields: ReadonlyMap<string, string>): number | null {
   const text = fields.get(DELAY_FIELD) ?? "";
   return /^\d+$/u.test(text) ? Number(text) : null;
-}
-
-/** The problems in the body of a member's answer. */
-export function readProblems(body: Uint8Array): readonly string[] {
-  const lines = new TextDecoder().decode(body).split("\n");
-  return lines.filter((line) => line !== "");
 }

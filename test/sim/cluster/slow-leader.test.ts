@@ -105,6 +105,22 @@ for (const [reason, sicken] of Object.entries<Sickness>(SICKNESSES)) {
   });
 }
 
+/** Holds the packets to `machine` for 400 of each 500 ms, as TCP does on a link with losses. */
+function losePackets({ machines, network }: ClusterWorld, machine: Machine, atMs: number): void {
+  for (const { name } of machines.filter((other) => other !== machine)) {
+    if (atMs % 500 < 400) network.block(name, machine.name);
+    else network.unblock(name, machine.name);
+  }
+}
+
+test("a leader that loses many packets gives way, and its successor stays", () => {
+  const { world, first, reasons } = started();
+  underLoad(world, 8000, (atMs) => losePackets(world, first, atMs));
+  assert.notEqual(world.leader, first);
+  assert.ok(underLoad(world, 20_000, (atMs) => losePackets(world, first, atMs)) < 50);
+  assert.deepEqual(reasons, ["late-answers"]);
+});
+
 test("single long pauses move nothing", () => {
   const { world, first, reasons } = started();
   underLoad(world, 20_000, (atMs) => stutter(800, 5000)(world, first, atMs));
