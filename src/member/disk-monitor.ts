@@ -9,9 +9,7 @@ import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { PathWith } from "../rpc/methods.ts";
 import { isReadOnly } from "../rpc/reads.ts";
-import { repeatingClientOf } from "../rpc/redirect-status.ts";
 import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
-import type { CallId } from "../rpc/rpc.ts";
 import { isLongTxn } from "../state/kv/txn/long-txn.ts";
 
 const CHECK_MS = 1000;
@@ -32,10 +30,12 @@ const REFUSED_METHODS: ReadonlySet<string> = new Set<PathWith<"effect", "write">
 ]);
 
 /**
- * What a member does with writes while its disk is hung. It serves while it can apply what others
- * commit. Then it redirects the clients that can be redirected, and refuses the others.
+ * What a member does with writes while its disk is hung.
+ * - `serves`: it can still apply what the other members commit.
+ * - `holds`: they wait as on etcd, unless `Redirects` sends their client elsewhere.
+ * - `refuses`: it has shards or belongs to a federation, and so can redirect nobody.
  */
-export type WithoutDisk = "serves" | "redirects" | "refuses";
+export type WithoutDisk = "serves" | "holds" | "refuses";
 
 /** What the monitor needs from the member's current replica. */
 export interface MonitoredReplica {
@@ -48,7 +48,7 @@ export interface MonitoredReplica {
   handOver(done: () => void): void;
 }
 
-/** Reports a disk that has stopped making progress, and refuses the writes that need it. */
+/** Reports a disk that has stopped making progress, and refuses calls that must not wait for it. */
 export class DiskMonitor {
   readonly #platform: Pick<Platform, "clock" | "disk" | "logger">;
   readonly #dispatcher: Dispatcher;
@@ -166,19 +166,13 @@ export class DiskMonitor {
     });
   }
 
-  #takesWrite(callId: CallId): boolean {
-    const mode = this.#replica.withoutDisk();
-    if (mode !== "redirects") return mode === "serves";
-    return repeatingClientOf(this.#dispatcher.sink, callId) !== null;
-  }
-
   /** Registered only while the disk is stalled, so that it costs a healthy member nothing. */
   readonly #gate: Interceptor = {
-    admit: ({ id, method, frontEnd }, bytes, start, end) => {
+    admit: ({ method, frontEnd }, bytes, start, end) => {
       // A lock that was given up must still be able to delete its key through the leader.
       if (!this.#isHung() || frontEnd?.isInProcess === true) return null;
       if (method.path === "etcdserverpb.Maintenance/Defragment") return WIRE_ERRORS.diskHung;
-      if (this.#takesWrite(id)) return null;
+      if (this.#replica.withoutDisk() !== "refuses") return null;
       const isWrite =
         method.path === "etcdserverpb.KV/Txn"
           ? !isLongTxn(bytes, start, end) && !isReadOnly(decodeTxnRequest(bytes, start, end))

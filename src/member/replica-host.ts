@@ -207,16 +207,18 @@ export class ReplicaHost {
   /** True if a linearizable read must wait for committed entries that are not applied yet. */
   #isBehind(): boolean {
     if (!this.isOpen) return true;
-    const { group } = this.replica;
-    if (this.#withoutDisk() !== "refuses") return group.availability.isLagging;
+    const { group, keySpace } = this.replica;
+    const { isDiskOptional, isLagging } = group.availability;
+    if (keySpace.appliesUnsynced && isDiskOptional) return isLagging;
     return !group.readNow() && group.appliedIndex < group.commitIndex;
   }
 
   #withoutDisk(): WithoutDisk {
     if (!this.isOpen) return "refuses";
     const { group, keySpace } = this.replica;
-    if (!keySpace.appliesUnsynced || !group.availability.isDiskOptional) return "refuses";
-    return group.availability.lasting === null ? "serves" : "redirects";
+    if (!keySpace.appliesUnsynced) return "refuses";
+    const { isDiskOptional, lasting } = group.availability;
+    return isDiskOptional && lasting === null ? "serves" : "holds";
   }
 
   #events(config: MemberConfig, metrics: MetricsRegistry): ReplicaEvents {

@@ -287,7 +287,8 @@ export class Replica implements Stores {
     this.storage.expireFreeSpace();
     this.#peers.tick();
     // The writes of federations and shards take other ways, which the group does not judge.
-    this.service.tick(this.#keySpace.appliesUnsynced ? group.availability.lasting : null);
+    const { lasting, silentTicks } = group.availability;
+    this.service.tick(this.#keySpace.appliesUnsynced ? lasting : null, silentTicks);
     this.#startAutoCompaction();
     this.storage.tick();
     this.selfCheck?.tick();

@@ -1,5 +1,6 @@
 // Which clients can be sent to another member, and by which status (ADR 0093).
 import { isRedirect, REDIRECTS_KEY } from "../wire/grpc/redirect.ts";
+import type { Call } from "./call.ts";
 import type { WireError } from "./errors.ts";
 import type { RpcMethod } from "./methods.ts";
 import { type CallId, Code, type ReplySink } from "./rpc.ts";
@@ -7,8 +8,14 @@ import { type CallId, Code, type ReplySink } from "./rpc.ts";
 /** etcd's Go client repeats every call after `Unavailable` with exactly this text. */
 const NO_CONNECTION = { code: Code.unavailable, message: "there is no connection available" };
 
-/** The clients that are known to repeat a call at another member when they are told to. */
-export type RepeatingClient = "go" | "skein";
+/** The Go client names only the first two numbers of its version, such as "3.5". */
+const NEW_GO_VERSION = /^3\.([6-9]|\d\d)\b/u;
+
+/**
+ * The clients that are known to repeat a call at another member when they are told to. `go` is
+ * etcd's Go client from 3.6 on, and `old-go` is an earlier one, which may resume watches earlier.
+ */
+export type RepeatingClient = "go" | "old-go" | "skein";
 
 /** The client of a call, or null if a redirect might make it fail where it would have waited. */
 export function repeatingClientOf(
@@ -17,8 +24,10 @@ export function repeatingClientOf(
 ): RepeatingClient | null {
   if (sink.metadata(callId, REDIRECTS_KEY) !== undefined) return "skein";
   // The interceptor that repeats calls adds this key. A bare stub of grpc-go has neither.
-  if (sink.metadata(callId, "client-api-version") === undefined) return null;
-  return sink.metadata(callId, "user-agent")?.includes("grpc-go/") === true ? "go" : null;
+  const version = sink.metadata(callId, "client-api-version");
+  if (version === undefined) return null;
+  if (sink.metadata(callId, "user-agent")?.includes("grpc-go/") !== true) return null;
+  return NEW_GO_VERSION.test(version) ? "go" : "old-go";
 }
 
 /**
@@ -42,6 +51,11 @@ export function redirectStatus(
 /** True for the text of any status from `redirectStatus`. */
 export function isRedirectStatus(message: string): boolean {
   return isRedirect(message) || message === NO_CONNECTION.message;
+}
+
+/** True for a stream that its client may have opened because a member has redirected another. */
+export function mayBeResumed(sink: Pick<ReplySink, "metadata">, { id, method }: Call): boolean {
+  return isResumed(method.path) && repeatingClientOf(sink, id) !== null;
 }
 
 /** The Go client opens only these streams again. A RangeStream, for example, would fail. */

@@ -32,6 +32,8 @@ const ALL_KEYS: ReadAccess = {
   check: () => null,
   checkGet: () => null,
   waive: () => {},
+  loginOf: () => null,
+  mayWatchAgain: () => true,
 };
 
 /**

@@ -9,6 +9,7 @@ import { ChangeStreams } from "./changes/change-streams.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
 import { isServedByLearner } from "./cluster/learner-calls.ts";
 import { WIRE_ERRORS, type WireError } from "../rpc/errors.ts";
+import { mayBeResumed } from "../rpc/redirect-status.ts";
 import type { Refusal } from "../rpc/refusal.ts";
 import { HealthService } from "./health/health-service.ts";
 import { InsightService } from "./insight/insight-service.ts";
@@ -69,7 +70,8 @@ export class Service implements RpcService {
     this.shared = shared;
     this.proposer = shared.proposer;
     this.clusterReads = clusterReads;
-    this.#leaderAbsence = new LeaderAbsence(clock, config.electionTimeoutMs, () =>
+    const electionTicks = Math.ceil(config.electionTimeoutMs / config.heartbeatIntervalMs);
+    this.#leaderAbsence = new LeaderAbsence(clock, electionTicks, () =>
       shared.keyConsensus.hasLeader(),
     );
 
@@ -154,8 +156,10 @@ export class Service implements RpcService {
         return WIRE_ERRORS.learnerUnsupported;
       }
     }
-    const withoutLeader = this.#leaderAbsence.verdict();
-    if (withoutLeader !== null && needsLeader(sink, id)) return withoutLeader;
+    this.#redirects.arrived(call, bytes, start, end);
+    if (this.#leaderAbsence.affectsCalls && needsLeader(sink, id)) {
+      return this.#leaderAbsence.verdict(mayBeResumed(sink, call));
+    }
     if (this.#isStopping && method.isLongLived) return WIRE_ERRORS.stopped;
     return gate.admit(call, bytes, start, end);
   }
@@ -203,13 +207,13 @@ export class Service implements RpcService {
 
   /**
    * Call once per Raft tick. Ends calls that have timed out, and closes idle read views. With an
-   * `obstacle`, it sends clients to other members.
+   * `obstacle`, it sends clients to other members. See `Availability` for both parameters.
    */
-  tick(obstacle: Obstacle | null): void {
+  tick(obstacle: Obstacle | null, silentTicks = 0): void {
     const { platform, config, stores, dispatcher } = this.#options;
     const { keyReads, sink, unread } = this.shared;
     const nowMs = platform.clock.monotonicMs();
-    if (this.#leaderAbsence.check()) {
+    if (this.#leaderAbsence.tick(silentTicks)) {
       // These streams would wait here for events that only other members have.
       this.#abortStreams(WIRE_ERRORS.noLeader, (callId) => needsLeader(sink, callId));
     }

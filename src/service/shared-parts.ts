@@ -36,6 +36,7 @@ import type { BoltBackend } from "../storage/bolt/tree/bolt-backend.ts";
 export interface ServiceConfig {
   readonly bcryptCost: number;
   readonly electionTimeoutMs: number;
+  readonly heartbeatIntervalMs: number;
   readonly maxRequestBytes: number;
   readonly maxTxnOps: number;
   readonly maxTxnRepeatedKeys: number;

@@ -9,6 +9,12 @@ export const GO_METADATA: ReadonlyMap<string, string> = new Map([
   ["user-agent", "grpc-go/1.83.2"],
 ]);
 
+/** The same for version 3.5.7, the last that resumes a watch at a notification's revision. */
+export const OLD_GO_METADATA: ReadonlyMap<string, string> = new Map([
+  ["client-api-version", "3.5"],
+  ["user-agent", "grpc-go/1.41.0"],
+]);
+
 /** The client gives a call up after this many attempts. */
 export const ATTEMPTS_MAX = 100;
 /** The pause after each quorum of attempts. The attempts in between follow at once. */

@@ -17,6 +17,7 @@ import type { CallId } from "../../rpc/rpc.ts";
 import { ANONYMOUS, type AuthInfo, ROOT } from "../../state/auth/auth-store.ts";
 import type { AuthError } from "../../state/auth/errors.ts";
 import { KeySet } from "../../state/auth/key-set.ts";
+import type { KeyRange } from "../../state/auth/permissions.ts";
 import type { AuthorizedRequest, Authorizer } from "../../state/kv/authorizer.ts";
 import type { RequestError } from "../../state/kv/errors.ts";
 import { Authenticator, type AuthenticatorOptions, type Identity } from "./authenticator.ts";
@@ -54,7 +55,16 @@ export interface AccessControlOptions extends AuthenticatorOptions {
 }
 
 /** What handlers that read keys need. */
-export type ReadAccess = Pick<AccessControl, "isEnabled" | "check" | "checkGet" | "waive">;
+export type ReadAccess = Pick<
+  AccessControl,
+  "isEnabled" | "check" | "checkGet" | "waive" | "loginOf" | "mayWatchAgain"
+>;
+
+/** A user, with the password that it had at some time. */
+export interface Login {
+  readonly name: string;
+  readonly passwordHash: string;
+}
 
 /** Each check returns the error that the caller must be given, or null if it may proceed. */
 export class AccessControl {
@@ -175,6 +185,29 @@ export class AccessControl {
       typeof info === "string" ? null : this.#options.authStore.account(info.username);
     if (account === null) return new KeySet([]);
     return account.isRoot ? null : account.read;
+  }
+
+  /** The user of a call with its present password; null if it has none or needs none. */
+  loginOf(callId: CallId): Login | null {
+    if (!this.isEnabled) return null;
+    const info = this.authenticator.identify(callId);
+    const account =
+      typeof info === "string" ? null : this.#options.authStore.account(info.username);
+    return account && { name: account.name, passwordHash: account.passwordHash };
+  }
+
+  /**
+   * True if the client of an earlier `login` could log in now, and create a watcher of `range`. As
+   * in etcd, a watcher outlives its user's permissions, so it must not be created again otherwise.
+   */
+  mayWatchAgain(login: Login | null, range: KeyRange): boolean {
+    if (!this.isEnabled) return true;
+    const { authStore, authorizer } = this.#options;
+    if (login === null || authStore.account(login.name)?.passwordHash !== login.passwordHash) {
+      return false;
+    }
+    const info = { username: login.name, authRevision: authStore.revision };
+    return authorizer.check(info, { case: "read", value: range }) === null;
   }
 
   /** The identity for the header of the call's log entry, or the error if it has no user. */

@@ -14,14 +14,14 @@ const LARGE_EVENT_BYTES = 4 * 1024;
 /** The position of events that a full stream refused. */
 export type MissedEvents = Pick<
   Delivery,
-  "eventMain" | "eventSub" | "last" | "events" | "eventBytes"
+  "eventMain" | "eventSub" | "lastEventMain" | "last" | "events" | "eventBytes"
 >;
 
 /** Returns the position of a refused delivery, or null if catching up from history is cheap. */
 export function missedEvents(delivery: Delivery): MissedEvents | null {
-  const { eventMain, eventSub, last, events, eventBytes } = delivery;
+  const { eventMain, eventSub, lastEventMain, last, events, eventBytes } = delivery;
   if (delivery.view === null || eventBytes < events * LARGE_EVENT_BYTES) return null;
-  return { eventMain, eventSub, last, events, eventBytes };
+  return { eventMain, eventSub, lastEventMain, last, events, eventBytes };
 }
 
 /** Reads remembered events again; null if they are too large or far apart, uncached or damaged. */

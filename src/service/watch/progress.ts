@@ -39,21 +39,6 @@ export class WatchProgress {
     });
   }
 
-  /**
-   * Reports progress to all live watchers, even if they have not asked for it. A client resumes
-   * after the last revision that it was told, and the other members may have compacted that one.
-   */
-  prepareResume(stream: WatchStream): void {
-    // These are the stream's last messages, so they may fill it beyond its capacity.
-    if (!stream.hasCapacity) return;
-    for (const watcher of stream.watchers) {
-      if (watcher.state !== "live") continue;
-      const position = this.#options.hub.positionOf(watcher);
-      const isAhead = Math.max(watcher.deliveredRevision, watcher.startRevision) > position;
-      if (!isAhead) stream.sendProgress(position, watcher);
-    }
-  }
-
   /** Makes the timer of a stream; it counts as if it had run since the stream began. */
   timer(stream: WatchStream): ProgressTimer {
     const { random, intervalMs } = this.#options;

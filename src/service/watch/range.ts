@@ -1,8 +1,10 @@
 import { compareSpans, copyOf, newSpan } from "../../base/span.ts";
+import type { KeyRange } from "../../state/auth/permissions.ts";
 import { NO_END, WatchFlag, type WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
 
 const FIRST_KEY = Uint8Array.of(0);
+const NO_BYTES = new Uint8Array(0);
 /** WatchCreateRequest.FilterType. */
 const FilterType = { noPut: 0, noDelete: 1 } as const;
 
@@ -20,6 +22,11 @@ export function readSpec(request: WatchCreateRequest): WatchSpec | null {
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { key, end: NO_END, flags };
   if (compareSpans(newSpan(key), newSpan(rangeEnd)) >= 0) return null;
   return { key, end: copyOf(rangeEnd), flags };
+}
+
+/** The range of a spec, as a request would name it. */
+export function rangeOf({ key, end }: WatchSpec): KeyRange {
+  return { key, rangeEnd: end === NO_END ? FIRST_KEY : (end ?? NO_BYTES) };
 }
 
 /** An empty key stands for the lowest key. */

@@ -10,6 +10,18 @@ export interface WatcherOptions {
   readonly progressNotify: boolean;
 }
 
+/**
+ * The last response of a watcher, from which its client derives where to resume (resumption.ts).
+ * - `event`: the client resumes after `revision`. A requested start revision counts as this kind.
+ * - `created`: the watcher has asked for start revision 0, and was created at `revision`.
+ * - `progress`: a progress notification has named `revision`.
+ * - `stuck`: the client would resume at `revision`, which has an event that it must not get.
+ */
+export interface LastResponse {
+  readonly kind: "event" | "created" | "progress" | "stuck";
+  readonly revision: number;
+}
+
 /** A watcher of a client's stream. */
 export class StreamWatcher extends Watcher implements WatchId {
   readonly id: bigint;
@@ -22,6 +34,11 @@ export class StreamWatcher extends Watcher implements WatchId {
   isQuiet = true;
   /** The last revision covered by a delivery to the stream; 0 before the first. */
   deliveredRevision = 0;
+  /** The fields of `LastResponse`. Read them with `WatchStream.lastResponseOf`. */
+  lastKind: LastResponse["kind"] = "event";
+  lastRevision = 0;
+  /** How many progress notifications the whole stream had got before that response. */
+  earlierReports = 0;
   /** True once the compaction error was sent. The id stays in use until the client cancels it. */
   isCompacted = false;
 

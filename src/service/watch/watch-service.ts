@@ -6,11 +6,13 @@ import type { Random } from "../../platform/random.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import type { Handler } from "../../rpc/call.ts";
+import type { RepeatingClient } from "../../rpc/redirect-status.ts";
 import type { HeaderWriter } from "../header.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { CompactionNotices } from "./compaction-notices.ts";
 import { ResponseBatch } from "./response-batch.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
+import { Resumption } from "./resumption.ts";
 import { WatchResponses } from "./responses.ts";
 import { WatchStream, type WatchStreamContext, type SuspendedStream } from "./watch-stream.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
@@ -43,6 +45,7 @@ export class WatchService implements Handler {
   readonly memory: MemoryAccount;
   readonly #options: WatchServiceOptions;
   readonly #progress: WatchProgress;
+  readonly #resumption: Resumption;
   readonly #context: WatchStreamContext;
   readonly #streams = new Map<CallId, WatchStream>();
   readonly #timers = new Map<CallId, ProgressTimer>();
@@ -69,6 +72,7 @@ export class WatchService implements Handler {
       scheduler,
       intervalMs: progressIntervalMs,
     });
+    this.#resumption = new Resumption({ clock, store, hub, access: options.access });
     const responses = new WatchResponses(options.header);
     const batch = new ResponseBatch(sink, responses);
     this.#context = {
@@ -133,12 +137,16 @@ export class WatchService implements Handler {
     if (stream.wantsProgress) this.#timers.get(callId)!.start();
   }
 
-  /** Call before a call is ended so that its client resumes it. Ignores calls of other methods. */
-  prepareResume(callId: CallId): void {
+  /**
+   * Call before a call is ended so that `client` resumes it. Returns false if the call must stay;
+   * see `Resumption.prepare`. Returns true for a call that is not an open watch stream.
+   */
+  prepareResume(callId: CallId, client: RepeatingClient, deadlineMs: number): boolean {
     const stream = this.#streams.get(callId);
-    if (stream === undefined) return;
-    this.#progress.prepareResume(stream);
+    if (stream === undefined) return true;
+    const isReady = this.#resumption.prepare(stream, client, deadlineMs);
     this.#context.batch.flush();
+    return isReady;
   }
 
   writable(callId: CallId): void {

@@ -17,8 +17,8 @@ import type { ResponseBatch, BatchOwner } from "./response-batch.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
 import { readSpec, watchedKey } from "./range.ts";
 import { type ControlAnswer, NO_WATCH_ID, type WatchId, type WatchResponses } from "./responses.ts";
-import { StreamWatcher, type WatcherOptions } from "./stream-watcher.ts";
-import type { ReadAccess } from "../auth/access-control.ts";
+import { type LastResponse, StreamWatcher, type WatcherOptions } from "./stream-watcher.ts";
+import type { Login, ReadAccess } from "../auth/access-control.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
 
 /** etcd's reason when the history that a watcher needs was compacted. */
@@ -38,12 +38,14 @@ interface SuspendedWatcher extends WatcherOptions {
   /** The first revision whose events are neither sent nor in `SuspendedStream.unsent`. */
   readonly from: number;
   readonly isCompacted: boolean;
+  readonly last: LastResponse;
 }
 
 /** What a stream takes along to the next service. */
 export interface SuspendedStream {
   readonly watchers: readonly SuspendedWatcher[];
   readonly nextId: bigint;
+  readonly login: Login | null;
   /** Encoded responses that precede all new ones: remaining fragments, then queued answers. */
   readonly unsent: Uint8Array[];
   /** True if nothing may be sent before the next `writable`. */
@@ -74,6 +76,8 @@ export interface WatchStreamContext {
 /** One Watch call: its watchers and its unsent responses. */
 export class WatchStream implements WatchOwner, BatchOwner {
   liveWatchers = 0;
+  /** The user at the first creation of a watcher while authentication was enabled, or null. */
+  login: Login | null = null;
   readonly callId: CallId;
   readonly #context: WatchStreamContext;
   readonly #watchers = new IdMap<StreamWatcher>();
@@ -94,6 +98,9 @@ export class WatchStream implements WatchOwner, BatchOwner {
   #isSendingBacklog = false;
   #isClosed = false;
   #wantsProgress = false;
+  /** The number of progress notifications for the whole stream, and the revision of the last. */
+  #reports = 0;
+  #reportedRevision = 0;
 
   constructor(context: WatchStreamContext, callId: CallId) {
     this.#context = context;
@@ -154,8 +161,25 @@ export class WatchStream implements WatchOwner, BatchOwner {
    * them.
    */
   sendProgress(revision: number, watcher: StreamWatcher | null): void {
-    if (watcher === null) this.#context.access.waive(this.callId);
+    if (watcher === null) {
+      this.#context.access.waive(this.callId);
+      this.#reports += 1;
+      this.#reportedRevision = revision;
+    } else this.setLastResponse(watcher, "progress", revision);
     this.#control(revision, watcher ?? NO_WATCH_ID, {});
+  }
+
+  /** The last response that the client has been sent for `watcher`, alone or with all others. */
+  lastResponseOf({ lastKind, lastRevision, earlierReports }: StreamWatcher): LastResponse {
+    if (earlierReports === this.#reports) return { kind: lastKind, revision: lastRevision };
+    return { kind: "progress", revision: this.#reportedRevision };
+  }
+
+  /** Records a response for `watcher`, or one after which its client would resume alike. */
+  setLastResponse(watcher: StreamWatcher, kind: LastResponse["kind"], revision: number): void {
+    watcher.lastKind = kind;
+    watcher.lastRevision = revision;
+    watcher.earlierReports = this.#reports;
   }
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {
@@ -211,19 +235,23 @@ export class WatchStream implements WatchOwner, BatchOwner {
       // The hub does not advance `from` while a watcher is in a group.
       const scanned = watcher.state === "live" ? hub.positionOf(watcher) : 0;
       const from = Math.max(watcher.from, watcher.deliveredRevision + 1, scanned + 1);
-      return { id, spec, startRevision, fragment, progressNotify, isCompacted, from };
+      const last = this.lastResponseOf(watcher);
+      return { id, spec, startRevision, fragment, progressNotify, isCompacted, from, last };
     });
-    return { watchers, nextId: this.#nextId, unsent: [...fragments, ...this.#answers], isBlocked };
+    const unsent = [...fragments, ...this.#answers];
+    return { watchers, nextId: this.#nextId, login: this.login, unsent, isBlocked };
   }
 
   /** Continues a suspended stream. Its watchers catch up from history, or learn of a compaction. */
-  resume({ watchers, nextId, unsent, isBlocked }: SuspendedStream): void {
+  resume({ watchers, nextId, login, unsent, isBlocked }: SuspendedStream): void {
     const { hub, memory } = this.#context;
     this.#nextId = nextId;
+    this.login = login;
     for (const suspended of watchers) {
       memory.takeFor(this.callId, watcherBytes(suspended.spec));
       const watcher = this.#addWatcher(suspended.spec, suspended);
       watcher.isCompacted = suspended.isCompacted;
+      this.setLastResponse(watcher, suspended.last.kind, suspended.last.revision);
       hub.add(watcher, suspended.from);
     }
     for (const { length } of unsent) memory.takeFor(this.callId, WATCHER_BYTES + length);
@@ -288,6 +316,9 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const id = request.watchId === 0n ? this.#autoId() : request.watchId;
     const options = { id, startRevision, fragment, progressNotify };
     const watcher = this.#addWatcher(spec, options);
+    this.login ??= this.#context.access.loginOf(this.callId);
+    if (startRevision === 0) this.setLastResponse(watcher, "created", revision);
+    else this.setLastResponse(watcher, "event", startRevision - 1);
     this.#control(revision, watcher, { created: true });
     hub.add(watcher, startRevision === 0 ? revision + 1 : startRevision);
   }
@@ -343,6 +374,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const { store, batch, onEvents } = this.#context;
     watcher.isQuiet = false;
     watcher.deliveredRevision = delivery.last;
+    this.setLastResponse(watcher, "event", delivery.lastEventMain);
     onEvents(delivery.events);
     const revision = delivery.isLive ? delivery.last : store.currentRevision;
     if (delivery.body === null) this.#deliverLarge(watcher, delivery, revision);

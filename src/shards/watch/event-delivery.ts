@@ -92,6 +92,7 @@ export class EventDelivery {
       last,
       eventMain: first,
       eventSub: sub,
+      lastEventMain: last,
       events: end - start,
       eventBytes: body.length,
       body,

@@ -77,6 +77,20 @@ for (const [name, newWorld] of Object.entries(WORLDS)) {
   }
 }
 
+test("a lone member completes the writes that arrive during a hang, as etcd does", () => {
+  const world = WORLDS["a lone member"]!(5);
+  world.start();
+  const machine = world.newLeader();
+  const endHang = machine.disk.faults.hang();
+  writeFor(world, 8000);
+  const outcomes: boolean[] = [];
+  machine.member!.call("Put", putBytes("late", "v"), ({ ok }) => outcomes.push(ok));
+  world.clock.runFor(3000);
+  endHang();
+  world.clock.runFor(1000);
+  assert.deepEqual(outcomes, [true]);
+});
+
 test("a leader whose database hangs beside a working WAL hands over, and goes on serving", () => {
   const world = WORLDS["three members"]!(5);
   world.start();

@@ -1,7 +1,6 @@
 // A member that cannot serve sends its clients elsewhere (ADR 0093). Each test is one trap.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeWatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { isRedirect, REDIRECTS_KEY } from "../../../src/wire/grpc/redirect.ts";
 import { field, message } from "../../compat/errors/proto-writer.ts";
@@ -134,15 +133,16 @@ test("without a quorum, the calls that need none work, and other clients keep wa
   assert.equal(watch.text, "waits");
 });
 
-test("the attempts of a Go client with one endpoint last for a minute", () => {
+test("a Go client's first attempts are held briefly, and all of them last for a minute", () => {
   const rig = new Rig("follower");
   rig.cut();
+  rig.run(2000);
   const { clock } = rig.world;
   const beganMs = clock.monotonicMs();
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     const result = rig.call("Range", GET);
     clock.runUntil(() => result.text !== "waits", 2000);
-    assertRedirected(result, Code.deadlineExceeded, attempt === 0 ? 1600 : 810);
+    assertRedirected(result, Code.deadlineExceeded, attempt < 3 ? 310 : 910);
   }
   assert.ok(clock.monotonicMs() - beganMs > 60_000);
 });
@@ -150,7 +150,7 @@ test("the attempts of a Go client with one endpoint last for a minute", () => {
 test("new streams are held, a lease's only briefly, and a required leader is missed", () => {
   const rig = new Rig("follower");
   rig.cut();
-  rig.run(3300);
+  rig.run(5100);
   const watch = rig.call("Watch/Watch", WATCH);
   const renewal = rig.call("Lease/LeaseKeepAlive", field(1, 1n));
   const demanding = rig.call(
@@ -160,7 +160,7 @@ test("new streams are held, a lease's only briefly, and a required leader is mis
   );
   const login = rig.call("Auth/Authenticate", message([1, "ann"], [2, "secret"]));
   rig.run(1000);
-  assertRedirected(watch, Code.unavailable, 810);
+  assertRedirected(watch, Code.unavailable, 910);
   assert.ok(watch.tookMs >= 600);
   assertRedirected(renewal, Code.unavailable, 310);
   assert.equal(demanding.text, "etcdserver: no leader");
@@ -192,7 +192,7 @@ for (const [what, hang] of Object.entries(HANGS)) {
     for (const { text } of puts) assert.ok(text === "OK" || isRedirect(text), text);
     assert.match(watch.text, /disk is too far behind/u);
     assert.equal(renewal.text, "waits", "the stream of renewals stays open");
-    assert.match(other.text, /disk does not complete its writes/u);
+    assert.equal(other.text, "waits", "a client that is not redirected waits as on etcd");
   });
 }
 
@@ -224,25 +224,6 @@ test("neither a pause of the member itself nor an election redirects its clients
   assert.equal(watch.text, "waits");
 });
 
-test("each watcher that has begun is told where to resume", () => {
-  const rig = new Rig("follower");
-  const member = rig.sick.member!;
-  const reports: string[] = [];
-  const onMessage = (bytes: Uint8Array): void => {
-    const { header, watchId, created, events } = decodeWatchResponse(bytes, 0, bytes.length);
-    if (!created && events.length === 0) reports.push(`watcher ${watchId} at ${header!.revision}`);
-  };
-  const callId = member.open("Watch/Watch", onMessage, () => {}, GO_METADATA);
-  const idle = field(1, field(1, "idle"));
-  const past = field(1, message([1, "idle"], [3, 2n]));
-  const future = field(1, message([1, "idle"], [3, 100n]));
-  for (const request of [idle, WATCH, future, past]) member.send(callId, request);
-  for (const key of "kkkx") assert.ok(rig.world.put(rig.sick, key, "v").ok);
-  rig.cut();
-  rig.run(2000);
-  assert.deepEqual(reports, ["watcher 0 at 5", "watcher 1 at 5", "watcher 3 at 5"]);
-});
-
 test("a short outage does not end the streams of a Go client that would log in again", () => {
   const rig = new Rig("follower");
   const watch = rig.call("Watch/Watch", WATCH, new Map([...GO_METADATA, ["token", "t"]]));
@@ -253,7 +234,7 @@ test("a short outage does not end the streams of a Go client that would log in a
   assertRedirected(watch, Code.unavailable, 9000);
 });
 
-test("a member whose hung disk the quorum needs refuses writes, and keeps its streams", () => {
+test("a member whose hung disk the quorum needs holds writes, and keeps its streams", () => {
   const rig = new Rig("follower");
   const { machines, leader } = rig.world;
   for (const machine of machines) if (machine !== leader) machine.disk.faults.hang();
@@ -263,5 +244,9 @@ test("a member whose hung disk the quorum needs refuses writes, and keeps its st
   rig.run(20_000);
   assert.equal(watch.text, "waits");
   assert.equal(renewal.text, "waits");
-  assert.match(rig.call("Put", PUT, new Map()).text, /disk does not complete its writes/u);
+  const put = rig.call("Put", PUT, new Map());
+  rig.run(6000);
+  assert.equal(put.text, "waits");
+  rig.run(2000);
+  assert.equal(put.text, "etcdserver: request timed out");
 });

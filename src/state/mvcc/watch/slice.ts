@@ -36,6 +36,7 @@ export class Slice implements Delivery {
   isLive = false;
   eventMain = 0;
   eventSub = 0;
+  lastEventMain = 0;
   events = 0;
   eventBytes = 0;
   body: Uint8Array | null = null;
@@ -133,6 +134,7 @@ export class Slice implements Delivery {
       subscription.eventMain = encoder.main;
       subscription.eventSub = encoder.sub;
     }
+    subscription.lastEventMain = encoder.main;
     subscription.events += 1;
     subscription.eventBytes += this.#sizes[form]!;
     if (encoder.main !== this.#lastRevision) {
@@ -207,6 +209,7 @@ export class Slice implements Delivery {
   #buildDelivery(subscription: Subscription): void {
     this.eventMain = subscription.eventMain;
     this.eventSub = subscription.eventSub;
+    this.lastEventMain = subscription.lastEventMain;
     this.events = subscription.events;
     this.eventBytes = subscription.eventBytes;
     this.body = null;

@@ -45,6 +45,8 @@ export interface Delivery {
   /** The revision of the first event, and its index there. */
   readonly eventMain: number;
   readonly eventSub: number;
+  /** The revision of the last event. */
+  readonly lastEventMain: number;
   /** How many events, and their bytes as elements of WatchResponse.events. */
   readonly events: number;
   readonly eventBytes: number;
@@ -134,6 +136,7 @@ export class Subscription {
   lastLink = -1;
   eventMain = 0;
   eventSub = 0;
+  lastEventMain = 0;
   events = 0;
   eventBytes = 0;
   /** True while the encoded events are kept in memory. */
