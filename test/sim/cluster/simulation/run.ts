@@ -14,6 +14,7 @@ import { ClusterWorld } from "../world.ts";
 import { type AvailabilityJudge, Calls } from "./calls.ts";
 import { HistoryChecker } from "./history-checker.ts";
 import { Clients } from "./clients.ts";
+import { runConsumerPlan } from "./consumers/run.ts";
 import { clusterFaults } from "./faults.ts";
 import { DISK_MS, FaultTarget, type Host } from "./fault-target.ts";
 import { Holders } from "./holders.ts";
@@ -74,6 +75,8 @@ const SCENARIOS: readonly Scenario[] = [
   ...(["sick minority", "any faults", "any faults", "any faults"] as const),
   ...(["sick minority", "long outage", "sick member", "any faults"] as const),
 ];
+/** One seed in this many also runs the consumers through a fault, in a cluster of their own. */
+const CONSUMERS_EVERY = 3;
 /** The election timeouts of members whose flags differ, as they do during a rollout. */
 const MIXED_TIMEOUTS_MS = [500, 1000, 2500] as const;
 /** What a sync of each queue takes in addition, on members whose disks differ. */
@@ -467,7 +470,13 @@ function show({ name, running }: Host): string {
 
 /** Runs one cluster simulation. The plan determines everything that happens. */
 export function runPlan(plan: Plan): Outcome {
-  return new ClusterSimulation(plan, { scenario: SCENARIOS[plan.seed % SCENARIOS.length]! }).run();
+  const consumers = plan.seed % CONSUMERS_EVERY === 0 ? runConsumerPlan(plan) : null;
+  if (consumers !== null && consumers.wrong !== null) return consumers;
+  const scenario = SCENARIOS[plan.seed % SCENARIOS.length]!;
+  const outcome = new ClusterSimulation(plan, { scenario }).run();
+  if (consumers === null) return outcome;
+  const counts = [...outcome.counts, ...consumers.counts];
+  return { ...outcome, counts, hash: outcome.hash ^ consumers.hash };
 }
 
 /** The same with learners that serve reads and promote themselves, and with demotions. */

@@ -1,6 +1,7 @@
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { runSeeds } from "../../seeds/suite.ts";
+import { CONSUMER_FAULTS } from "./consumers/faults.ts";
 import { CLUSTER_FAULTS } from "./faults.ts";
 import { LONG_OUTAGES } from "./long-outages.ts";
 import { SICKNESSES } from "./sick-member.ts";
@@ -19,7 +20,13 @@ export function run(options: LongOptions): Promise<LongResult> {
     seeds: { ci: 80, full: 5000 },
     twiceEvery: { ci: 20, full: 20 },
     troubleMsMax: TROUBLE_MS,
-    faults: [...CLUSTER_FAULTS, ...MINORITY_FAULTS, ...LONG_OUTAGES, ...SICKNESSES],
+    faults: [
+      ...CLUSTER_FAULTS,
+      ...MINORITY_FAULTS,
+      ...LONG_OUTAGES,
+      ...SICKNESSES,
+      ...Object.keys(CONSUMER_FAULTS),
+    ],
     happenings: [
       ...["put", "create", "swap", "delete", "compact"],
       ...["get", "read", "read stale", "read the past"],
@@ -28,6 +35,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       ...["member added", "learner promoted", "member removed", "machine lost", "leader moved"],
       ...["proposal repeated", "leader refused", "leader silent", "mixed timeouts"],
       ...["mixed disks", "applied ahead of the disk", "call repeated"],
+      ...["stream moved", "stream without a leader", "notified of a move"],
       ...["Raft snapshot", "stopped by its disk", "stopped when removed"],
     ],
   };
