@@ -731,6 +731,17 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     ci: "always",
     // Beside two other suites, it would exceed their time limit.
     release: { size: "full", lane: "alone", minutes: 55 },
+    variants: {
+      "--kubernetes": {
+        proves: "a real API server runs on the results; the full size needs micromamba",
+        module: "test/compat/recover/kubernetes/suite.ts",
+        options:
+          "--records DIR, --directories N, --starts N, --record REGEX, --only REGEX, " +
+          "--keep DIR, --new-sample",
+        ci: "never",
+        release: { size: "full", lane: "alone", minutes: 30 },
+      },
+    },
   },
   "snapshot-files": {
     proves: "damaged snapshots of etcd, and zip and gzip above 4 GiB",

@@ -32,11 +32,17 @@ export interface Damage {
   readonly base?: Buffer;
 }
 
+/** A directory after a power cut. */
+export interface Cut extends Damage {
+  /** The position of the frame at which the power failed. */
+  readonly second: number;
+}
+
 /**
  * A power cut of a disk that ignores flushes. Each block that has changed in the last 1 to 20
  * seconds has, with a chance of 10 to 90 %, its contents from one of those seconds.
  */
-export function cut({ frames, history }: ServerRecord, prng: Prng): Damage {
+export function cut({ frames, history }: ServerRecord, prng: Prng): Cut {
   const seconds = prng.between(1, Math.min(LOST_SECONDS_MAX, frames.length - 1));
   const at = prng.between(seconds, frames.length - 1);
   const percent = prng.between(10, 90);
@@ -56,6 +62,7 @@ export function cut({ frames, history }: ServerRecord, prng: Prng): Damage {
     name: `${percent} % of the ${seconds} s before second ${at}`,
     files,
     floorIndex,
+    second: at,
     hasCompaction: states[floorIndex]!.compacted !== states[frames[at]!.index]!.compacted,
   };
 }

@@ -91,13 +91,13 @@ export function nameOf(plan: RecordPlan): string {
 }
 
 /** Reads a record from `dir`, or makes it and keeps it there. A seed does not fix its pages. */
-export async function recordIn(
+export async function recordIn<T = ServerRecord>(
   dir: string,
   name: string,
-  make: (emptyDir: string) => Promise<ServerRecord>,
-): Promise<ServerRecord> {
+  make: (emptyDir: string) => Promise<T>,
+): Promise<T> {
   const file = path.join(dir, `${name}.record`);
-  if (fs.existsSync(file)) return deserialize(fs.readFileSync(file)) as ServerRecord;
+  if (fs.existsSync(file)) return deserialize(fs.readFileSync(file)) as T;
   const record = await withTempDir(make);
   fs.mkdirSync(dir, { recursive: true });
   fs.writeFileSync(`${file}.${process.pid}`, serialize(record));
