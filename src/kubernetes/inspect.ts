@@ -3,6 +3,7 @@
 // Invariant: a value is "damaged" only if it is meant for an API server, and that cannot serve it.
 // A rescue may leave such a value out, so every doubt yields "unknown".
 
+import { FRAME_MAGIC, unframe } from "./compression.ts";
 import { KINDS } from "./gen/schemas.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "./keys.ts";
 import { isOpaque } from "./recognize.ts";
@@ -198,8 +199,8 @@ function inspectJson(text: string, builtIn: BuiltIn | undefined, isObject: boole
   return object.uid === "" && !isObject ? UNKNOWN : { state: "decoded", object };
 }
 
-/** The folder of a built-in resource that `key` names below another prefix than the default. */
-function builtInElsewhere(key: string): BuiltIn | undefined {
+/** The built-in resource that `key` names, if some part of it is the API server's prefix. */
+function builtInBelowAnyPrefix(key: string): BuiltIn | undefined {
   for (let slash = key.indexOf("/"); slash >= 0; slash = key.indexOf("/", slash + 1)) {
     const resource = parseKubernetesKey(key, key.slice(0, slash + 1))?.resource ?? "";
     if (BUILT_INS.has(resource)) return BUILT_INS.get(resource);
@@ -211,7 +212,7 @@ function builtInElsewhere(key: string): BuiltIn | undefined {
 function inspectProtobufElsewhere(key: string, value: Uint8Array): Inspection {
   const inspection = inspectProtobuf(value, undefined);
   if (inspection.state === "decoded") return inspection;
-  const builtIn = builtInElsewhere(key);
+  const builtIn = builtInBelowAnyPrefix(key);
   const typeMeta = utf8Text(value.subarray(0, TYPE_META_BYTES_MAX));
   return builtIn && typeMeta.includes(`${builtIn.kind}\x12`)
     ? inspectProtobuf(value, builtIn)
@@ -223,23 +224,19 @@ function isOtherText(text: string): boolean {
   return !/[^\P{Cc}\t\n\r]|\ufffd|"apiVersion":|^\s*\{/u.test(text);
 }
 
-/**
- * Decodes the value of `key` as an API server would. It never throws.
- *
- * @param definedResources The custom resources that have a definition, such as
- *   `example.com/widgets`. Without it, one that has lost its `apiVersion` is "unknown".
- */
-export function inspectValue(
-  key: Uint8Array,
+function headOf(value: Uint8Array): string {
+  return String.fromCharCode(...value.subarray(0, HEAD_BYTES));
+}
+
+function inspectUncompressed(
+  path: string,
   value: Uint8Array,
   definedResources?: ReadonlySet<string>,
 ): Inspection {
-  const path = utf8Text(key);
   const resource = parseKubernetesKey(path)?.resource ?? "";
   const builtIn = BUILT_INS.get(resource);
-  const head = String.fromCharCode(...value.subarray(0, HEAD_BYTES));
+  const head = headOf(value);
   if (INTERNAL_FOLDERS.includes(resource) || isOpaque(head)) return UNKNOWN;
-  if (head.startsWith("\0k8s")) return UNKNOWN;
   if (head.startsWith(MAGIC)) {
     if (!path.startsWith(REGISTRY_PREFIX)) return inspectProtobufElsewhere(path, value);
     return inspectProtobuf(value, builtIn);
@@ -257,4 +254,23 @@ export function inspectValue(
     definedResources?.has(resource) === true ||
     (group !== undefined && text.includes(`"apiVersion":"${group}/`));
   return inspectJson(text, builtIn, isObject);
+}
+
+/**
+ * Decodes the value of `key` as an API server would. It never throws.
+ *
+ * @param definedResources The custom resources that have a definition, such as
+ *   `example.com/widgets`. Without it, one that has lost its `apiVersion` is "unknown".
+ */
+export function inspectValue(
+  key: Uint8Array,
+  value: Uint8Array,
+  definedResources?: ReadonlySet<string>,
+): Inspection {
+  const path = utf8Text(key);
+  const content = headOf(value).startsWith(FRAME_MAGIC) ? unframe(value) : value;
+  if (content === "unreadable") return UNKNOWN;
+  if (content !== "damaged") return inspectUncompressed(path, content, definedResources);
+  const isCustom = parseKubernetesKey(path)?.resource.includes(".") === true;
+  return isCustom || builtInBelowAnyPrefix(path) !== undefined ? DAMAGED : UNKNOWN;
 }

@@ -1,11 +1,19 @@
 // Recognizes the values that a Kubernetes API server stores. It needs no schemas.
 
+import { bytesToKeyText } from "../base/text.ts";
 import type { Bytes } from "../remote-store/store.ts";
+import { FRAME_MAGIC, unframe } from "./compression.ts";
 
 /** A protobuf object begins with these bytes. A `runtime.Unknown` message follows. */
 const MAGIC = "k8s\0";
 /** The tag "self-described CBOR", with which a custom resource begins if it is not JSON. */
 const CBOR_MAGIC = "\xd9\xd9\xf7";
+/** The type of a Secret in protobuf. It shows a Secret whose first bytes are damaged. */
+const PROTOBUF_SECRET_TYPE = "\n\x02v1\x12\x06Secret";
+/** The kind of a Secret in CBOR. The letters are the headers of text strings and byte strings. */
+const CBOR_SECRET_KIND = /[Dd]kind[Ff]Secret/;
+/** The beginning of a frame, with one damaged byte in its magic. */
+const DAMAGED_FRAME = /^(.k8s|\0.8s|\0k.s|\0k8.)[\0\x01]/s;
 const DECODER = new TextDecoder();
 /** The bytes of the two wire types that have a fixed size. */
 const FIXED_BYTES: Readonly<Record<number, number>> = { 1: 8, 5: 4 };
@@ -94,8 +102,19 @@ function fromJson(body: Bytes): KubernetesObject | null {
   }
 }
 
-/** Identifies a built-in object (protobuf) or a custom resource (JSON); null for other values. */
-export function kubernetesObject(value: Bytes): KubernetesObject | null {
+/** The content of a compressed value, or null if it cannot be read. Other values stay as they are. */
+function uncompressed(stored: Bytes): Bytes | null {
+  if (!stored.startsWith(FRAME_MAGIC)) return stored;
+  const content = unframe(Uint8Array.from(stored, (byte) => byte.charCodeAt(0)));
+  return typeof content === "string" ? null : bytesToKeyText(content);
+}
+
+/**
+ * Identifies a built-in object (protobuf) or a custom resource (JSON), also if it is compressed.
+ * Null for other values.
+ */
+export function kubernetesObject(stored: Bytes): KubernetesObject | null {
+  const value = uncompressed(stored) ?? "";
   if (value.startsWith(MAGIC)) return fromProtobuf(value.slice(MAGIC.length));
   return value.includes('"apiVersion"') ? fromJson(value) : null;
 }
@@ -109,12 +128,17 @@ export function isEncrypted(value: Bytes): boolean {
  * True if the API server has encrypted the value, or has stored it in CBOR, which is not decoded.
  */
 export function isOpaque(value: Bytes): boolean {
-  return isEncrypted(value) || value.startsWith(CBOR_MAGIC);
+  return isEncrypted(value) || uncompressed(value)?.startsWith(CBOR_MAGIC) === true;
+}
+
+/** True if the value begins with bytes that only an API server writes. */
+export function hasKubernetesMagic(value: Bytes): boolean {
+  return value.startsWith(MAGIC) || value.startsWith(FRAME_MAGIC) || isEncrypted(value);
 }
 
 /** True if an API server has written the value. A manifest that a user has stored has no UID. */
 export function isStoredObject(value: Bytes): boolean {
-  if (value.startsWith(MAGIC) || isOpaque(value)) return true;
+  if (hasKubernetesMagic(value) || isOpaque(value)) return true;
   return value.includes('"uid":') && kubernetesObject(value) !== null;
 }
 
@@ -125,9 +149,14 @@ export function hasSecretManifest(text: string): boolean {
 
 /**
  * True if the value must be shown only on request: it is a Secret, or contains the manifest of one.
- * The key plays no part, so this holds under every prefix.
+ * The key plays no part, so this holds under every prefix. A compressed value that cannot be read
+ * may be a Secret, and counts as one.
  */
-export function holdsSecret(value: Bytes): boolean {
+export function holdsSecret(stored: Bytes): boolean {
+  const value = uncompressed(stored);
+  // No API server puts a frame into a frame.
+  if (value === null || value.startsWith(FRAME_MAGIC) || DAMAGED_FRAME.test(value)) return true;
   if (!value.includes("Secret")) return false;
+  if (value.includes(PROTOBUF_SECRET_TYPE) || CBOR_SECRET_KIND.test(value)) return true;
   return hasSecretManifest(value) || kubernetesObject(value)?.kind === "Secret";
 }

@@ -1,7 +1,11 @@
 /** The panel beside the tree: one key, or one prefix. */
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import { isEncrypted, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
+import {
+  hasKubernetesMagic,
+  isEncrypted,
+  kubernetesObject,
+} from "../../../src/kubernetes/recognize.ts";
 import { mapCalls } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
 import { isReadOnly, isSnapshot } from "../api/server.ts";
@@ -99,7 +103,7 @@ export function LazyEditor(props: EditorOptions) {
 
 /** An edit would bypass the API server's validation. A manifest stored by a user has no uid. */
 function belongsToKubernetes({ key, value }: Kv): boolean {
-  if (value.startsWith("k8s\0") || isEncrypted(value)) return true;
+  if (hasKubernetesMagic(value)) return true;
   return (
     (key.startsWith("/registry/") || value.includes('"uid":')) && kubernetesObject(value) !== null
   );

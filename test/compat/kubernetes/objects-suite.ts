@@ -5,6 +5,7 @@ import { globSync, readFileSync } from "node:fs";
 import { parse } from "yaml";
 import { moduleDir } from "../../../scripts/generate/kubernetes-schemas.ts";
 import type { LongResult } from "../../../scripts/test/long.ts";
+import { inspectValue } from "../../../src/kubernetes/inspect.ts";
 import { kubernetesYaml } from "../../../src/kubernetes/yaml.ts";
 import { kubernetesObject } from "../../../src/kubernetes/recognize.ts";
 
@@ -20,6 +21,8 @@ export function run(): Promise<LongResult> {
     try {
       const yaml = kubernetesYaml(kubernetesObject(readFileSync(file, "latin1"))!, true);
       assert.deepEqual(parse(yaml ?? ""), expected);
+      const inspection = inspectValue(Buffer.from("/registry/any/name"), readFileSync(file));
+      assert.equal(inspection.state, "decoded");
       result.passed++;
     } catch (error) {
       console.log(`FAILED ${file}\n${String(error)}`);

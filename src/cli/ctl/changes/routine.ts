@@ -3,7 +3,11 @@
 // Invariant: a change is routine only with evidence that a program made it. The kind of an object
 // is no evidence, because a person can edit a status, a lease or an event too.
 
-import { isEncrypted, kubernetesObject } from "../../../kubernetes/recognize.ts";
+import {
+  hasKubernetesMagic,
+  isEncrypted,
+  kubernetesObject,
+} from "../../../kubernetes/recognize.ts";
 import { byteText } from "../print/simple.ts";
 import { FieldManagers } from "./field-managers.ts";
 import type { Change } from "./from-backup.ts";
@@ -80,7 +84,7 @@ function typeOf({ content }: ObjectVersion): string {
 }
 
 function isKubernetesValue(value: string): boolean {
-  return isEncrypted(value) || kubernetesObject(value) !== null;
+  return hasKubernetesMagic(value) || kubernetesObject(value) !== null;
 }
 
 /** True if only the time has changed in a Lease, or in the annotation of a leader. */

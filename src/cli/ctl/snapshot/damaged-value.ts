@@ -1,4 +1,5 @@
 import { isUtf8 } from "node:buffer";
+import { FRAME_MAGIC, unframe } from "../../../kubernetes/compression.ts";
 import { decodeObject } from "../../../kubernetes/decode.ts";
 import { kubernetesObject } from "../../../kubernetes/recognize.ts";
 import { byteText } from "../print/simple.ts";
@@ -13,6 +14,8 @@ const PROTOBUF_START = "k8s\0";
  */
 export function isDamagedObject(value: Uint8Array): boolean {
   const start = byteText(value.subarray(0, JSON_START.length));
+  // A frame has a checksum.
+  if (start.startsWith(FRAME_MAGIC)) return unframe(value) === "damaged";
   try {
     if (start === JSON_START) {
       JSON.parse(Buffer.from(value).toString());
