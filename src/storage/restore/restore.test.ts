@@ -1,11 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Layout } from "../../offline/recover/testing/pages.ts";
+import { fill, Recording } from "../../offline/recover/testing/recording.ts";
+import { compact, del, put } from "../../offline/recover/testing/requests.ts";
 import type { Disk } from "../../platform/disk.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualDisk } from "../../sim/world/disk.ts";
 import { checkDatabase } from "../bolt/pages/check.ts";
 import { BoltReader } from "../bolt/tree/reader.ts";
 import { openBolt } from "../bolt/tree/bolt-backend.ts";
+import { findLists } from "../salvage/bucket-lists.ts";
+import { commitOf } from "../salvage/commits.ts";
+import { Stitcher } from "../salvage/stitch.ts";
 import { readAlarms, writeAlarm } from "../schema/alarms.ts";
 import { readConsistentIndex } from "../schema/consistent-index.ts";
 import { readMembers, readRemovedMembers } from "../schema/members.ts";
@@ -119,6 +125,30 @@ test("the snapshot is not changed, and its old members are gone", () => {
   assert.equal(readMembers(readerOf(rig.disk, "/snap"))[0]?.id, OLD_MEMBER);
   restoreIn(rig.disk, rig);
   assert.deepEqual(bytesOf(rig.disk, "/snap"), before);
+});
+
+test("no page of a restored database is from another state of the former cluster", () => {
+  const rig = newRig();
+  const source = fill(new Recording({ memberIds: [OLD_MEMBER] }), 60);
+  source.send(put("key0", "forgotten"), del("key0"));
+  source.commit();
+  source.send(compact(source.revision));
+  const snapshot = source.commit();
+  assert.ok(snapshot.includes("forgotten"), "a free page has a compacted value");
+  writeFile(rig.disk, "/snap", snapshot);
+  restoreIn(rig.disk, rig, { skipDigest: true });
+  const restored = Buffer.from(bytesOf(rig.disk.crash("power"), DB));
+  assert.ok(!restored.includes("forgotten"));
+  const { survey, leaves } = new Layout(restored);
+  assert.deepEqual(survey.leaves, leaves);
+  assert.deepEqual(new Set(findLists(survey).map(({ index }) => index)), new Set([2]));
+  for (const meta of survey.pages.metas) {
+    assert.equal(
+      commitOf(survey, new Stitcher(survey), meta)?.list.index,
+      2,
+      "each commit is whole",
+    );
+  }
 });
 
 test("a raised revision: an empty change and a compaction to be done", () => {

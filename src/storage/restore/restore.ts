@@ -121,9 +121,7 @@ export function restore(restoring: Restore): bigint {
     const { bumpRevision, onBump } = restoring;
     if (bumpRevision !== null) bump(backend, bumpRevision, onBump);
     const commit = restoring.cluster.members.length;
-    writeConsistentIndex(backend, { index: commit, term: TERM });
-    backend.commit();
-    disk.settle();
+    commitWithoutPast(disk, backend, commit);
     // Otherwise a power loss could leave a WAL without a database, which looks like a new member.
     disk.syncDirSync(snapDir);
     writeLog(disk, snapDir, { ...restoring, cluster }, entriesOf(backend, cluster));
@@ -133,6 +131,23 @@ export function restore(restoring: Restore): bigint {
   }
   endRestore(disk, restoring.dataDir);
   return cluster.clusterId;
+}
+
+/**
+ * Leaves nothing of the former cluster but its last state. The free pages of etcd's snapshot have
+ * older and later states, and the new cluster uses their indexes and revisions again. A recovery
+ * could not tell the two apart.
+ */
+function commitWithoutPast(disk: BlockingDisk, backend: BoltBackend, index: number): void {
+  const commit = (): void => {
+    writeConsistentIndex(backend, { index, term: TERM });
+    backend.commit();
+    disk.settle();
+  };
+  commit();
+  backend.zeroFreePages();
+  // This replaces the other meta page, which still belongs to the snapshot.
+  commit();
 }
 
 /** Deletes what a failed restore made: `member`, `shards/`, and the log when it is elsewhere. */
@@ -202,7 +217,7 @@ function openBackend(
   const onFailure = (error: DiskError): never => {
     throw error;
   };
-  // There is only one commit, so it must write the checksums of all pages.
+  // There are only two commits, so the first must write the checksums of all pages.
   const checksums = {
     path: checksumsPathOf(path),
     tuning: { partPages: Number.POSITIVE_INFINITY },

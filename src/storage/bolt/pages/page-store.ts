@@ -29,6 +29,8 @@ import { LongLeaves } from "../values/long-leaves.ts";
  * Freed runs that are looked at after each commit, in about 2 ms. Nearly all commits free fewer.
  */
 const RELEASE_RUNS_MAX = 16 * 1024;
+/** The pages of one write of zeros: enough to make the cost of the system call small. */
+const ZEROED_PAGES_MAX = 256;
 /** Freed runs that are looked at in one step of `release`, for those that are left over. */
 const RELEASE_STEP_RUNS = 2048;
 
@@ -276,6 +278,27 @@ export class PageStore implements TreePages, PageSource {
     // A pinned page that was never committed exists only in memory.
     hold: ({ id }: FreedRun): void => this.#memory.detach(id),
   };
+
+  /** False for a page that is free, or lies beyond the last one. */
+  isUsed(id: number): boolean {
+    return id < this.endPage && !this.#free.has(id);
+  }
+
+  /** Overwrites all pages that are not used with zeros. The next commit makes that durable. */
+  zeroFreePages(): void {
+    this.release(Number.POSITIVE_INFINITY);
+    const { disk, file } = this.#options;
+    const { pageBytes } = this;
+    const zeros = new Uint8Array(ZEROED_PAGES_MAX * pageBytes);
+    const fileEnd = Math.floor(disk.sizeSync(file) / pageBytes);
+    for (let id = 0; id < fileEnd;) {
+      const countMax = Math.min(ZEROED_PAGES_MAX, fileEnd - id);
+      let count = 0;
+      while (count < countMax && !this.isUsed(id + count)) count++;
+      if (count > 0) disk.writeSync(file, zeros.subarray(0, count * pageBytes), id * pageBytes);
+      id += Math.max(count, 1);
+    }
+  }
 
   /** Number of free pages below `end`; counts no further than `enough`. */
   freeBelow(end: number, enough: number): number {

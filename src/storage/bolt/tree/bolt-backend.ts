@@ -397,6 +397,15 @@ class FileBackend implements BoltBackend, BatchView {
     return this.#store.snapshot(this.#topPage);
   }
 
+  isUsedPage(id: number): boolean {
+    return this.#store.isUsed(id);
+  }
+
+  zeroFreePages(): void {
+    assert(this.isIdle && !this.#isChanged, "bolt: free pages are zeroed during a commit");
+    this.#store.zeroFreePages();
+  }
+
   newScrub(): PageScrub {
     return this.#store.newScrub();
   }

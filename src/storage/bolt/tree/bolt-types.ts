@@ -66,6 +66,13 @@ export interface BoltBackend extends Backend {
   newDefragmentation(): Defragmentation;
   /** Opens a database snapshot, readable until closed. Asserts that all writes are committed. */
   openSnapshot(): FileSnapshot;
+  /** False for a page that is free, or lies beyond the last one. */
+  isUsedPage(id: number): boolean;
+  /**
+   * Overwrites the free pages with zeros, and with them the previous commit. It blocks. Call it only
+   * when `isIdle`, and commit afterwards.
+   */
+  zeroFreePages(): void;
   /** Begins to verify the file while it is in use. */
   newScrub(): PageScrub;
   /** Closes the file; what was not committed is lost. Call it only when `isIdle`. */
