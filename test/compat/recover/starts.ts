@@ -7,6 +7,7 @@ import { Client, EtcdError } from "../../../src/client/index.ts";
 import { launchServer, type ServerProgram } from "../ctl/servers.ts";
 import { databaseOf, QUICK_START } from "../handover/programs.ts";
 import { oraclePath } from "../oracles/oracles.ts";
+import { skeinutl } from "../utl/tools.ts";
 import type { Damage } from "./damage.ts";
 import { changedFiles, writeFiles } from "./files.ts";
 import { isTrueList } from "./judge.ts";
@@ -33,6 +34,10 @@ const MESSAGES = [
   "unexpected EOF",
   "max entry size limit exceeded",
 ];
+
+const LOST_TREE = "has lost its tree";
+/** The problems with which `check` says that changes are gone. */
+const LOSS = new RegExp(`${LOST_TREE}|changes are missing|page \\d+ at byte`);
 
 /** The key that a server gets if it serves a wrong state. No workload writes it. */
 export const CREATED_KEY = "/registry/namespaces/default";
@@ -85,7 +90,9 @@ export async function tryStart(program: ServerProgram, trial: Trial): Promise<St
 
 /** Lets Skein and etcd try the directory. It stays as etcd has left it. */
 export async function startServers(trial: Trial, group: string, tally: Tally): Promise<void> {
+  const check = await skeinutl()(["check", databaseOf(trial.dataDir)]);
   const skein = await tryStart(programOf("skein"), trial);
+  compareWithCheck(skein, check.stdout);
   const owner = trial.record.writer === "skein" ? "its own" : "etcd's";
   tally.add(`${group}, Skein on ${owner} files`, skein.outcome);
   assert.doesNotMatch(skein.log, /TypeError|RangeError/, "damage is no bug of Skein");
@@ -96,6 +103,15 @@ export async function startServers(trial: Trial, group: string, tally: Tally): P
   tally.add(`${group}, etcd`, outcome);
   const failures = starts.filter((start) => start.outcome === "nothing");
   for (const message of new Set(failures.map(messageOf))) tally.add("etcd's errors", message);
+}
+
+/**
+ * A start and `check` have one judge of the database. A start also has the log, so it may refuse
+ * more. `report` is the output of `check` before the start.
+ */
+export function compareWithCheck({ outcome, log }: Start, report: string): void {
+  if (LOSS.test(report)) assert.equal(outcome, "nothing", `a start serves despite: ${report}`);
+  if (log.includes(LOST_TREE)) assert.match(report, LOSS, log);
 }
 
 /** Checks that Skein has named the way out, and has left the damaged files as they were. */
