@@ -1,3 +1,4 @@
+import { inOneGo } from "../base/sliced.ts";
 import type { FileId } from "../platform/disk.ts";
 import { readOrigin } from "../shards/store/origin.ts";
 import { readCompactionMarks } from "../state/mvcc/store/compaction.ts";
@@ -7,8 +8,8 @@ import {
   type CheckStage,
   type SnapshotReport,
 } from "../storage/restore/snapshot-check.ts";
-import { lostTreeProblem } from "../storage/salvage/lost-tree.ts";
-import { Survey } from "../storage/salvage/survey.ts";
+import { DamagedPages } from "../storage/salvage/damaged-pages.ts";
+import { findingLostTree } from "../storage/salvage/lost-tree.ts";
 import { newProgress, type World } from "./world.ts";
 
 /** How the progress of each stage is shown. */
@@ -23,7 +24,7 @@ function compactedOf(reader: BackendReader): number {
   return readOrigin(reader) === null ? readCompactionMarks(reader).scheduled : Infinity;
 }
 
-/** Runs all checks on an open file, with a progress bar. @throws DiskError. */
+/** Runs all checks on an open file, with a progress bar, and warns of a doubt. @throws DiskError. */
 export function checkWithProgress(world: World, file: FileId, path: string): SnapshotReport {
   const { disk, newDigest } = world;
   const progress = newProgress(world);
@@ -35,8 +36,12 @@ export function checkWithProgress(world: World, file: FileId, path: string): Sna
     if (report.problems.length > 0 || report.digest !== "absent") return report;
     const onSearch = (done: number, total: number): void =>
       progress.show("searching free pages", done, total);
-    const problem = lostTreeProblem(new Survey({ disk, file, path }, { onProgress: onSearch }));
-    return problem === null ? report : { ...report, problems: [problem] };
+    const pages = new DamagedPages({ disk, file, path });
+    const lost = inOneGo(findingLostTree(pages, { onProgress: onSearch }));
+    if (lost?.isProven === true) return { ...report, problems: [lost.text] };
+    progress.end();
+    if (lost !== null) world.err(`Warning: ${path}: ${lost.text}.\n`);
+    return report;
   } finally {
     progress.end();
   }

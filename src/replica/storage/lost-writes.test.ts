@@ -35,7 +35,20 @@ function update(key: string, revision: number, more: Partial<pb.Compare> = {}): 
   return { case: "txn", value: { compare: [compare], success, failure: [] } };
 }
 
-const DELETE: LogRequest = { case: "deleteRange", value: pb.createDeleteRangeRequest() };
+function del(key: string, rangeEnd = "") {
+  const value = { ...pb.createDeleteRangeRequest(), key: utf8(key), rangeEnd: utf8(rangeEnd) };
+  return { case: "deleteRange", value } as const;
+}
+
+function withDeletion(key: string, deletedKey: string): LogRequest {
+  const success: pb.RequestOp[] = [
+    { request: { case: "requestPut", value: put(key).value } },
+    { request: { case: "requestDeleteRange", value: del(deletedKey).value } },
+  ];
+  return { case: "txn", value: { compare: [], success, failure: [] } };
+}
+
+const DELETE = del("a");
 const REVOKE: LogRequest = { case: "leaseRevoke", value: { id: 1n } };
 const COMPACT: LogRequest = { case: "compaction", value: { revision: 9, physical: false } };
 const ALARM: LogRequest = { case: "alarm", value: pb.createAlarmRequest() };
@@ -62,7 +75,8 @@ const LOST: Readonly<Record<string, Case>> = {
   "a put of root": { log: [put("c")], prepare: withAuth, user: "root" },
   "a put after a deletion": { log: [DELETE, put("c")], prepare: deleted },
   "a put after a compaction": { log: [DELETE, COMPACT, put("c"), DELETE], prepare: compacted },
-  "the keys of an idle Kubernetes": { log: [...HEARTBEATS, REVOKE, COMPACT], prepare: compacted },
+  "a put in a transaction with a deletion": { log: [withDeletion("c", "x")] },
+  "a put before the deletion of another key": { log: [put("c"), del("x")], prepare: deleted },
 };
 
 const SOUND: Readonly<Record<string, Case>> = {
@@ -89,13 +103,10 @@ const SOUND: Readonly<Record<string, Case>> = {
     prepare: (backend) => writeAlarm(backend, { memberId: 1n, type: 1 }),
   },
   "a put before an alarm ended": { log: [put("c"), ALARM] },
-  "a deletion": { log: [DELETE], prepare: deleted },
+  "a deletion": { log: [put("c"), DELETE], prepare: deleted },
+  "a deletion of a range": { log: [put("c"), del("0", "b")], prepare: deleted },
   "an expired lease": { log: [REVOKE], prepare: deleted },
   "a compacted mass deletion": { log: [put("c"), DELETE, COMPACT], prepare: compacted },
-  "clients of an earlier history": {
-    log: [DELETE, COMPACT, ...HEARTBEATS.slice(1), ...HEARTBEATS],
-    prepare: compacted,
-  },
   "an entry that only etcd can read": { log: [put("c"), "unreadable"] },
   "a forced new cluster": { log: [put("c"), "conf change"] },
   "a start of etcd on a short log": { log: [put("a"), "new term"] },

@@ -1,5 +1,6 @@
-// Finds out whether a database lacks its newest changes, although all its pages are well-formed.
-// That happens when a disk loses the write of a page, and the page's old contents fit in its place.
+// Proves from the log that a database lacks its newest changes. `storage/salvage/lost-tree.ts`
+// judges the pages alone. It cannot tell a last leaf that is an older copy of itself from a commit
+// that a crash has interrupted, because only the log says which entries were applied.
 //
 // In a sound database, no entry that was applied after the newest change has changed a key. So all
 // those entries met the keys as they are now. If one of them must write when it meets these keys,
@@ -29,12 +30,6 @@ const NEUTRAL_REQUESTS: ReadonlySet<LogRequest["case"]> = new Set([
   ...(["put", "deleteRange", "txn", "compaction", "authenticate"] as const),
   ...(["leaseGrant", "leaseRevoke", "leaseCheckpoint", "clusterMemberAttrSet"] as const),
 ]);
-
-/**
- * After a restore, each client may expect one revision of the old history. This many rising
- * revisions of one key are more than such clients explain.
- */
-const RISING_REVISIONS = 8;
 
 /** The fields of a key that the index has, by their number in `Compare.target`. */
 const INDEXED_TARGETS = ["version", "createRevision", "modRevision"] as const;
@@ -66,12 +61,8 @@ export function* findingLostWrite(
   if (readSettings(reader).features.length > 0) return null;
   const compacted = readCompactionMarks(reader).scheduled;
   const lost = yield* findingCertainWrite(stored, applied, compacted);
-  const end = `its changes end at revision ${lastMain}`;
-  if (lost !== null) return `${end}, without the write of log entry ${lost.index}`;
-  if (lastMain >= compacted) return null;
-  const seen = yield* findingSeenRevision(applied, compacted);
-  if (seen === null) return null;
-  return `${end}, but it was compacted at ${compacted}, and its clients have seen ${seen}`;
+  if (lost === null) return null;
+  return `its changes end at revision ${lastMain}, without the write of log entry ${lost.index}`;
 }
 
 /**
@@ -129,28 +120,6 @@ function* findingCertainWrite(
   return null;
 }
 
-/**
- * An idle Kubernetes only updates keys, and all those transactions would fail on a store without
- * keys. But each expects the revision that the previous one was answered with. Returns the end of
- * such a chain above `revision`, or null.
- */
-function* findingSeenRevision(applied: readonly Entry[], revision: number): Sliced<number | null> {
-  const chains = new Map<string, { readonly last: number; readonly length: number }>();
-  for (const entry of applied) {
-    if (entry.index % PAUSE_ENTRIES === 0) yield;
-    const request = requestOf(entry)?.request;
-    const compare = request?.case === "txn" ? request.value.compare[0] : undefined;
-    if (compare?.targetUnion?.case !== "modRevision" || !isEquality(compare)) continue;
-    const key = compare.key.join();
-    const expected = compare.targetUnion.value;
-    const { last, length } = chains.get(key) ?? { last: revision, length: 0 };
-    if (expected <= last) continue;
-    if (length + 1 === RISING_REVISIONS) return expected;
-    chains.set(key, { last: expected, length: length + 1 });
-  }
-  return null;
-}
-
 /** Null for an entry that only an old etcd can decode, as with a name that is not UTF-8. */
 function requestOf({ type, data }: Entry): Partial<pb.InternalRaftRequest> | null {
   if (type !== EntryType.normal || peekV2Method(data, 0, data.length) !== undefined) return {};
@@ -181,7 +150,11 @@ function mayHaveMade(
     return [...success, ...failure].some((op) => mayHaveMade(op.request, change));
   }
   if (change === null || change.value === null) {
-    return ["deleteRange", "requestDeleteRange", "leaseRevoke"].includes(request?.case ?? "");
+    if (request?.case !== "deleteRange" && request?.case !== "requestDeleteRange") {
+      return request?.case === "leaseRevoke";
+    }
+    const { key, rangeEnd } = request.value;
+    return change === null || rangeEnd.length > 0 || compareBytes(key, change.key) === 0;
   }
   if (request?.case !== "put" && request?.case !== "requestPut") return false;
   const { key, value, ignoreValue } = request.value;
@@ -196,7 +169,8 @@ function certainPuts(request: LogRequest, index: KeyIndex): pb.PutRequest[] {
   const { compare, success } = request.value;
   if (!compare.every((each) => certainlyHolds(each, index))) return [];
   const puts = success.flatMap(({ request: op }) => (op?.case === "requestPut" ? [op.value] : []));
-  return puts.length === success.length && puts.every(cannotFail) ? puts : [];
+  const deletions = success.filter(({ request: op }) => op?.case === "requestDeleteRange");
+  return puts.length + deletions.length === success.length && puts.every(cannotFail) ? puts : [];
 }
 
 function cannotFail({ lease, ignoreLease, ignoreValue }: pb.PutRequest): boolean {

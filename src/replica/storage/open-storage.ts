@@ -1,4 +1,5 @@
 import type { Sliced } from "../../base/sliced.ts";
+import { newSpan } from "../../base/span.ts";
 import { ttlMinSeconds } from "../../state/lease/limits.ts";
 import { Lessor } from "../../state/lease/lessor.ts";
 import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
@@ -21,6 +22,8 @@ import {
 import type { CommitObserver } from "../../storage/bolt/pages/page-store.ts";
 import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import { isHalfRestored } from "../../storage/restore/half-restored.ts";
+import { DamagedPages } from "../../storage/salvage/damaged-pages.ts";
+import { findingLostTree } from "../../storage/salvage/lost-tree.ts";
 import { beginAuthRevision } from "../../storage/schema/auth.ts";
 import { SchemaError } from "../../storage/schema/error.ts";
 import { readLeases } from "../../storage/schema/leases.ts";
@@ -111,6 +114,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
       // Checksums prove more than the log can. Another layout keeps its keys in other files.
       if (file.fingerprint !== null || config.clusterLayout !== "") return;
       yield* checkingContents({ ...restored, reader: file }, schema, found);
+      yield* checkingTree(platform, path, file, restored);
     });
     const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
     logger.log("info", "read the log", end);
@@ -168,6 +172,31 @@ function* checkingContents(keys: StoredKeys, schema: SchemaState, log: FoundLog)
   const hasPeers = schema.members.length > 1;
   if (hasPeers && (yield* endsWithForeignChange(keys, applied, log.snapshotTerm))) return;
   throw new DamagedStoreError(`the database has lost keys: ${evidence}`);
+}
+
+/**
+ * Asks the judge of `skeinutl check` whether the database has lost its tree.
+ * @throws DamagedStoreError if that is proven. A doubt is only logged.
+ */
+function* checkingTree(
+  { disk, logger }: ProcessPlatform,
+  path: string,
+  backend: BoltBackend,
+  { index }: RestoredIndex,
+): Sliced<void> {
+  const file = disk.openSync(path, {});
+  try {
+    const lost = yield* findingLostTree(new DamagedPages({ disk, file, path }), {
+      isUsedPage: (id) => backend.isUsedPage(id),
+      hasKey: (key) => index.find(newSpan(key)) !== 0,
+    });
+    if (lost === null) return;
+    if (lost.isProven) throw new DamagedStoreError(lost.text);
+    const remedy = "If keys are missing, stop this member at once, and run skeinutl recover";
+    logger.log("warn", lost.text, { path, remedy });
+  } finally {
+    disk.closeSync(file);
+  }
 }
 
 /** Puts a received database into place, if there is one. Returns the v2 store of the result. */

@@ -15,7 +15,7 @@ import type { Survey } from "./survey.ts";
 import { branchKey, bucketsOf, leavesOf, type Root } from "./walk.ts";
 
 /** The first bucket of every database. */
-const FIRST_BUCKET = "alarm";
+export const FIRST_BUCKET = "alarm";
 /** Bounds the memory of the lists, of which the newest are kept. A few are enough. */
 const LISTS_MAX = 2000;
 

@@ -62,7 +62,7 @@ export class DamagedPages {
 
   #loadMeta(id: number): Meta | null {
     const { disk, path } = this.#source;
-    const bytes = this.#bytesAt(id * this.pageBytes, META_PAGE_BYTES);
+    const bytes = this.bytesAt(id * this.pageBytes, META_PAGE_BYTES);
     const meta = readMeta(bytes, 0);
     if (typeof meta === "string") return null;
     const checksums = new PageChecksums();
@@ -87,11 +87,11 @@ export class DamagedPages {
   readUnchecked(id: number): Uint8Array | null {
     const { pageBytes } = this;
     if (id < META_PAGES || id >= this.endPage) return null;
-    let bytes = this.#bytesAt(id * pageBytes, pageBytes);
+    let bytes = this.bytesAt(id * pageBytes, pageBytes);
     if (bytes.length < PAGE_HEADER_BYTES || !isPageAt(bytes, 0, id)) return null;
     const pages = Math.min(1 + pageOverflow(bytes, 0), this.endPage - id);
     if (pages * pageBytes > PAGE_BYTES_MAX) return null;
-    if (pages > 1) bytes = this.#bytesAt(id * pageBytes, pages * pageBytes);
+    if (pages > 1) bytes = this.bytesAt(id * pageBytes, pages * pageBytes);
     // A page remains useful if some of its children are cut off.
     return pageProblem(bytes, 0, bytes.length, { id, endPage: Infinity }) === null ? bytes : null;
   }
@@ -120,8 +120,23 @@ export class DamagedPages {
     return [...this.#checksums.values()].some((known) => known.get(id) === checksum);
   }
 
+  /** Fills `buffer` with the pages from `firstId` on, and with zeros for what cannot be read. */
+  readInto(buffer: Uint8Array, firstId: number): void {
+    const { disk, file } = this.#source;
+    const { pageBytes } = this;
+    try {
+      buffer.fill(0, disk.readSync(file, buffer, firstId * pageBytes));
+    } catch (error) {
+      if (!isBadSector(error)) throw error;
+      buffer.fill(0);
+      for (let at = 0; at < buffer.length; at += pageBytes) {
+        buffer.set(this.bytesAt(firstId * pageBytes + at, pageBytes), at);
+      }
+    }
+  }
+
   /** Fewer bytes at the end of the file, and none if the device cannot read them. */
-  #bytesAt(offset: number, count: number): Uint8Array {
+  bytesAt(offset: number, count: number): Uint8Array {
     const { disk, file } = this.#source;
     const bytes = new Uint8Array(count);
     try {
@@ -147,7 +162,7 @@ export class DamagedPages {
     const counts = PAGE_SIZES.map((pageBytes) => {
       let count = 0;
       for (let id = META_PAGES; id < SAMPLED_PAGES; id++) {
-        const header = this.#bytesAt(id * pageBytes, PAGE_HEADER_BYTES);
+        const header = this.bytesAt(id * pageBytes, PAGE_HEADER_BYTES);
         if (header.length === PAGE_HEADER_BYTES && isPageAt(header, 0, id)) count++;
       }
       return count;

@@ -1,90 +1,177 @@
-// A file can be well-formed although it has lost its keys: after a lost write, the root page of
-// `key` may hold a leaf that was there earlier. The real tree then lies in the free pages.
+// The one judge of whether a well-formed file has lost its keys, for a start, `check` and `recover`.
 //
-// A sound file has newer changes in free pages too, if its writer died in the middle of a commit.
-// So newer changes alone prove nothing.
+// After a lost write, the root page of `key` may hold a page that was there earlier. The real tree
+// then lies in the free pages, and has changes from after the end of the false one.
+//
+// A sound file can have such later changes in its free pages too, so alone they prove nothing:
+//
+//   their writer                              what they are
+//   a commit that a crash has interrupted     the future of this store, each change once
+//   the leader, while it sent a snapshot      the future of this store, from several commits
+//   the source of a restored snapshot         the future of another history, from several commits
+//
+// Only etcd sends its free pages with a snapshot, and only etcdutl keeps them in a restore.
 
-import { ADVISED_BUMP } from "../restore/restored-revisions.ts";
-import { findLists } from "./bucket-lists.ts";
-import { type Commit, commitOf } from "./commits.ts";
+import { inOneGo, type Sliced } from "../../base/sliced.ts";
+import type { Meta } from "../bolt/pages/meta.ts";
+import { KEY_BUCKET } from "../bolt/pages/revision-key.ts";
+import { readMembers } from "../schema/members.ts";
+import { type BucketList, listAt, readBuckets, unlessMalformed } from "./bucket-lists.ts";
+import { commitOf } from "./commits.ts";
+import type { DamagedPages } from "./damaged-pages.ts";
+import { findingLaterPages, type LaterLeaf, type LaterPages } from "./later-pages.ts";
+import { changesOf, type Leaf } from "./leaves.ts";
 import { hasMoreRevisionsThanEntries } from "./log-point.ts";
 import { byteText } from "./plain-buckets.ts";
-import { leavesIn, Stitcher } from "./stitch.ts";
-import type { KeyPage, Survey } from "./survey.ts";
+import { Stitcher } from "./stitch.ts";
+import type { Survey } from "./survey.ts";
+import { lastLeafOf, leavesOf } from "./walk.ts";
 
-/** Bounds the memory of the search. One missing key is enough. */
-const SOUGHT_KEYS_MAX = 10_000;
+/** Bounds the memory of the keys that are sought. One missing key is enough. */
+const SOUGHT_BYTES_MAX = 1024 * 1024;
 /** A cluster takes fewer writes than this while its snapshot is downloaded. */
 const DOWNLOAD_ENTRIES_MAX = 100_000;
 
-/** Says why the tree of the last commit, though well-formed, is not the real one; or null. */
-export function lostTreeProblem(survey: Survey): string | null {
-  const [meta] = survey.pages.metas;
-  const commit = meta === undefined ? null : commitOf(survey, new Stitcher(survey), meta);
-  if (commit === null || commit.isVerified || mayBeJustRestored(survey, commit)) return null;
-  const end = commit.tree?.lastLeaf.last.main ?? 1;
-  const later = survey.leaves.filter(({ last }) => last.main > end && last.main >= commit.revision);
-  if (later.length === 0) return null;
-  if (!lacksUpdatedKey(survey, commit, later) && !lacksSeveralCommits(survey, commit, later))
-    return null;
-  const newest = later.reduce((max, { last }) => Math.max(max, last.main), 0);
+/** A sign that the tree of the last commit is not the real one. */
+export interface LostTree {
+  /** False if a restore or a Raft snapshot can have left the same pages in a sound file. */
+  readonly isProven: boolean;
+  readonly text: string;
+}
 
-  return (
-    `the bucket \`key\` has lost its tree: it ends at revision ${end}, ` +
-    `but free pages go on to revision ${newest}`
-  );
+/** What the caller already knows of the last commit. It saves work, and changes no verdict. */
+export interface TreeHints {
+  /** True for a page of the commit, which is then not searched. */
+  readonly isUsedPage?: (id: number) => boolean;
+  /** True if the commit has a change of the key. Without it, the whole tree may be read. */
+  readonly hasKey?: (key: Uint8Array) => boolean;
+  readonly onProgress?: (done: number, total: number) => void;
+}
+
+/** Where the keys of a commit end. */
+interface TreeEnd {
+  readonly list: BucketList;
+  /** The revision of its last change; 1 if it has none. */
+  readonly end: number;
+  /** The revision at which a store on this commit would be. */
+  readonly revision: number;
+  readonly isOneLeaf: boolean;
 }
 
 /**
- * The free pages of etcd's snapshot have writes from the time of its download, and a restore keeps
- * them. Only a restore gives more revisions than entries. Such writes add a few leaves, so they do
- * not explain a root that is only a part of a larger tree.
+ * Judges the last commit of a file whose pages are well-formed. Null if nothing speaks against it.
+ * Of a sound file it reads each free page once, and keeps nothing. @throws DiskError
  */
-function mayBeJustRestored({ branches }: Survey, { list, tree, revision }: Commit): boolean {
-  if (tree === null || tree.page.links === null) return false;
-  if (branches.some(({ first }) => first.main > tree.lastLeaf.last.main)) return false;
-  // A restore with a bump marks the store as compacted far beyond the revisions of those writes.
-  // So only the revisions after such a mark can show a further restore, without a bump.
-  const { index, compactRevision } = list;
-  const start = { index: 0, revision: compactRevision >= ADVISED_BUMP ? compactRevision : 1 };
-  return index < DOWNLOAD_ENTRIES_MAX && hasMoreRevisionsThanEntries({ index, revision }, start);
+export function* findingLostTree(pages: DamagedPages, hints: TreeHints): Sliced<LostTree | null> {
+  const [meta, previousMeta] = pages.metas;
+  const last = meta === undefined ? null : treeEndOf(pages, meta);
+  // Checksums prove more than free pages can.
+  if (last === null || pages.checksumsOf(meta!) !== undefined) return null;
+  const { list, end, revision } = last;
+  const laterMin = Math.max(end + 1, revision);
+  const later = yield* findingLaterPages(
+    pages,
+    { revision: laterMin, index: list.index + 1 },
+    hints,
+  );
+  if (later.leaves.length === 0) return null;
+  const lacksKey = yield* lackingUpdatedKey(last, later.leaves, hints);
+  if (!lacksKey && !lacksSeveralCommits(last, later)) return null;
+
+  const previous = previousMeta === undefined ? null : treeEndOf(pages, previousMeta);
+  // No snapshot has left the pages of the previous commit, because this member has written them.
+  const hasGoneBack = previous !== null && previous.end > revision && !later.hasList;
+  // A compaction keeps a put at its own revision, and free pages have one there.
+  const endsBeforeCompaction = lacksKey && end < list.compactRevision;
+  const mayBeFromSnapshot = mayBeJustRestored(last) || (!lacksKey && hasPeers(list));
+  const isProven = hasGoneBack || endsBeforeCompaction || !mayBeFromSnapshot;
+  const newest = later.leaves.reduce((max, { lastMain }) => Math.max(max, lastMain), 0);
+  const evidence = `it ends at revision ${end}, but free pages go on to revision ${newest}`;
+  const text = isProven
+    ? `the bucket \`key\` has lost its tree: ${evidence}`
+    : `the bucket \`key\` may lack changes: ${evidence}. A snapshot of etcd can leave such pages`;
+  return { isProven, text };
+}
+
+/** Says why the last commit of a surveyed file has provably lost its tree; or null. */
+export function lostTreeProblem(survey: Survey): string | null {
+  const [meta] = survey.pages.metas;
+  if (meta === undefined || commitOf(survey, new Stitcher(survey), meta) === null) return null;
+  const lost = inOneGo(findingLostTree(survey.pages, {}));
+  return lost?.isProven === true ? lost.text : null;
+}
+
+function treeEndOf(pages: DamagedPages, { rootPage }: Meta): TreeEnd | null {
+  const list = listAt(pages, rootPage);
+  const root = list?.roots.get(KEY_BUCKET);
+  const leaf = lastLeafOf(pages, root);
+  const changes = leaf && changesOf(leaf);
+  if (list === null || changes === null) return null;
+  const isOneLeaf = leaf === root || leaf!.id === root;
+  const end = changes.at(-1)?.main ?? 1;
+  return { list, end, revision: Math.max(end, list.compactRevision), isOneLeaf };
+}
+
+/** Only a restore gives more revisions than entries. A bump may hide an earlier restore. */
+function mayBeJustRestored({ list, revision, isOneLeaf }: TreeEnd): boolean {
+  // A store that never had a second leaf is a few pages, which etcd copies at once.
+  if (isOneLeaf && list.compactRevision === 0) return false;
+  const { index } = list;
+  return index < DOWNLOAD_ENTRIES_MAX && hasMoreRevisionsThanEntries({ index, revision });
+}
+
+/** Only a member with peers gets Raft snapshots. In doubt, it has some. */
+function hasPeers(list: BucketList): boolean {
+  const buckets = readBuckets(list, ["members"]);
+  return (buckets && unlessMalformed(() => readMembers(buckets)))?.length !== 1;
 }
 
 /** True if a later put is of a key that must have existed at the commit, but is not in it. */
-function lacksUpdatedKey(
-  survey: Survey,
-  { tree, revision }: Commit,
-  later: readonly KeyPage[],
-): boolean {
+function* lackingUpdatedKey(
+  { list, revision }: TreeEnd,
+  later: readonly LaterLeaf[],
+  { hasKey }: TreeHints,
+): Sliced<boolean> {
+  const { pages } = list;
   const sought = new Set<string>();
-  for (const leaf of later) {
-    if (sought.size >= SOUGHT_KEYS_MAX) break;
-    for (const { main, kv } of survey.changesIn(leaf)) {
-      if (main >= revision && kv.version > 0 && kv.createRevision <= revision)
-        sought.add(byteText(kv.key));
+  let soughtBytes = 0;
+  for (const { id } of later) {
+    if (soughtBytes >= SOUGHT_BYTES_MAX) break;
+    const page = pages.readUnchecked(id);
+    for (const { main, kv } of changesIn(page && { id, page, start: 0 })) {
+      if (main < revision || kv.version === 0 || kv.createRevision > revision) continue;
+      if (hasKey?.(kv.key) === false) return true;
+      if (hasKey !== undefined || sought.has(byteText(kv.key))) continue;
+      sought.add(byteText(kv.key));
+      soughtBytes += kv.key.length;
     }
+    yield;
   }
-  for (const leaf of leavesIn(tree)) {
-    if (sought.size === 0) break;
-    for (const { kv } of survey.changesIn(leaf)) sought.delete(byteText(kv.key));
+  for (const leaf of leavesOf(pages, list.roots.get(KEY_BUCKET))) {
+    const changes = sought.size === 0 ? null : leaf && changesOf(leaf);
+    // A leaf that cannot be read may have the keys.
+    if (changes === null) return false;
+    for (const { kv } of changes) sought.delete(byteText(kv.key));
+    yield;
   }
   return sought.size > 0;
 }
 
-/** One unfinished commit writes each change once. Leaves that overlap are from several commits. */
-function lacksSeveralCommits(
-  survey: Survey,
-  { list, revision }: Commit,
-  later: readonly KeyPage[],
-): boolean {
-  if (findLists(survey).some(({ index }) => index > list.index)) return false;
-  return later.some(({ first, last }, at) => {
-    const before = later[at - 1];
-    return (
-      before?.first.main === first.main &&
-      Math.min(before.last.main, last.main) > revision &&
-      before.first.sub === first.sub &&
-      before.last.main !== last.main
-    );
+function changesIn(leaf: Leaf | null) {
+  return (leaf && changesOf(leaf)) ?? [];
+}
+
+/**
+ * One unfinished commit writes each change once, so leaves that overlap are from several commits.
+ * If those commits were later than the last one, they have left a later list of buckets.
+ */
+function lacksSeveralCommits({ revision }: TreeEnd, { leaves, hasList }: LaterPages): boolean {
+  if (hasList) return false;
+  const sorted = leaves
+    .filter(({ lastMain }) => lastMain > revision)
+    .sort((a, b) => a.main - b.main || a.sub - b.sub);
+  return sorted.some(({ main, sub, lastMain }, at) => {
+    const before = sorted[at - 1];
+    return before?.main === main && before.sub === sub && before.lastMain !== lastMain;
   });
 }

@@ -8,8 +8,6 @@ import { checksumsPathOf } from "../member-dirs.ts";
 import { newRig, writeFile } from "../restore/testing/rig.ts";
 import { findLists } from "./bucket-lists.ts";
 import { commitOf } from "./commits.ts";
-import { scheduleBump } from "../restore/restore.ts";
-import { lostTreeProblem } from "./lost-tree.ts";
 import { copiesOf } from "./merge.ts";
 import { Stitcher, type Tree } from "./stitch.ts";
 import { Survey } from "./survey.ts";
@@ -93,52 +91,4 @@ test("a page inside a client's value is not among the leaves", () => {
   const survey = surveyOf(bytes);
   assert.ok(survey.keyPage(planted), "the planted page is well-formed");
   assert.ok(survey.leaves.every(({ id }) => id !== planted));
-});
-
-test("newer changes in free pages prove a lost tree, unless one commit explains them", () => {
-  const other = fill(new Recording(), 30);
-  const before = other.commit();
-  for (let at = 0; at < 30; at++) other.send(put(`key${at}`, "v".repeat(400)));
-  const interrupted = other.commit();
-  before.copy(interrupted, 0, 0, 2 * PAGE_BYTES);
-  assert.equal(lostTreeProblem(surveyOf(interrupted)), null);
-  const lost = sound.replaced(sound.rootOf(), sound, FIRST_LEAF.id);
-  assert.match(lostTreeProblem(surveyOf(lost)) ?? "", /has lost its tree/);
-});
-
-/** A snapshot as etcd sends it: its free pages have leaves of two later commits. */
-function downloaded(source: Recording): Buffer {
-  const db = source.commit();
-  const { survey, commit } = new Layout(db);
-  const leaves = [0, 1].map((at) => {
-    source.send(put(`later${at}`, "1"));
-    const later = new Layout(source.commit());
-    return later.page(later.leafAt(Infinity), db.length / PAGE_BYTES + at);
-  });
-  const oldLists = survey.otherPages.filter((id) => id !== commit.list.id);
-  return Buffer.concat([zeroed(db, ...oldLists), ...leaves]);
-}
-
-function setIndex(file: Buffer, index: bigint): void {
-  file.writeBigUInt64BE(index, file.indexOf("consistent_index") + "consistent_index".length);
-}
-
-test("only a bump by the last restore rules out later commits of the source", () => {
-  const first = new Recording();
-  scheduleBump(first.state.backend, 1, 1_000_000_000, undefined);
-  const file = downloaded(fill(new Recording({ after: { db: first.commit(), entries: [] } }), 28));
-  assert.match(lostTreeProblem(surveyOf(file)) ?? "", /has lost its tree/);
-  setIndex(file, 27n);
-  assert.equal(lostTreeProblem(surveyOf(file)), null);
-});
-
-test("the free pages of a restored file may have several later commits of its source", () => {
-  const file = downloaded(fill(new Recording(), 28));
-  assert.match(lostTreeProblem(surveyOf(file)) ?? "", /has lost its tree/);
-  // A restore counts the entries from 1 again.
-  setIndex(file, 1n);
-  assert.equal(lostTreeProblem(surveyOf(file)), null);
-  const restored = new Layout(file);
-  const lost = restored.replaced(restored.rootOf(), restored, restored.leafAt(2));
-  assert.match(lostTreeProblem(surveyOf(lost)) ?? "", /has lost its tree/);
 });

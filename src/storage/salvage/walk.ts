@@ -54,6 +54,18 @@ export function* leavesOf(
   yield* below(root, { low: null, high: null }, 0);
 }
 
+/** The last leaf of a tree; null if a page on the way is lost. */
+export function lastLeafOf(pages: Pick<DamagedPages, "read">, root: Root | undefined): Leaf | null {
+  if (typeof root !== "number") return root ?? null;
+  for (let id = root, depth = 0; depth <= DEPTH_MAX; depth++) {
+    const page = pages.read(id);
+    if (page === null) return null;
+    if (pageFlags(page, 0) === PageFlag.leaf) return { id, page, start: 0 };
+    id = branchChild(page, elementAt(0, pageCount(page, 0) - 1));
+  }
+  return null;
+}
+
 /** The buckets in a leaf, by name. */
 export function bucketsOf(leaf: Leaf): [string, Root][] {
   const buckets = pairsOf(leaf).filter(({ isBucket }) => isBucket);

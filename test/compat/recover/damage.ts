@@ -113,7 +113,7 @@ export function lastIntactIndex({ frames }: ServerRecord, files: Files): number 
 }
 
 /** The write of the root is lost, and its page was a leaf before. */
-function withLeafAsRoot(files: Files, prng: Prng): Files {
+export function withLeafAsRoot(files: Files, prng: Prng): Files {
   const bytes = bytesOf(files.get(DATABASE)!);
   const { pages, shortLeaves } = readBuckets(bytes).get("key")!;
   const root = pages[0]!;

@@ -1,0 +1,148 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Prng } from "../../base/prng.ts";
+import { inOneGo } from "../../base/sliced.ts";
+import { sized } from "../../base/testing/tier.ts";
+import { Layout, PAGE_BYTES, zeroed } from "../../offline/recover/testing/pages.ts";
+import { fill, Recording } from "../../offline/recover/testing/recording.ts";
+import { compact, del, grant, put, txn } from "../../offline/recover/testing/requests.ts";
+import { scheduleBump } from "../restore/restore.ts";
+import { findingLostTree } from "./lost-tree.ts";
+import { byteText } from "./plain-buckets.ts";
+
+const SEEDS = sized({ quick: 3, full: 20 });
+
+/** The verdict of `check`. The hints of a start must lead to the same one. */
+function verdictOn(file: Buffer): "sound" | "in doubt" | "lost" {
+  const { survey, leaves } = new Layout(file);
+  const changes = leaves.flatMap((leaf) => survey.changesIn(leaf));
+  const keys = new Set(changes.map(({ kv }) => byteText(kv.key)));
+  const hints = {
+    hasKey: (key: Uint8Array) => keys.has(byteText(key)),
+    isUsedPage: (id: number) => leaves.some((leaf) => leaf.id === id && leaf.start === 0),
+  };
+  const lost = inOneGo(findingLostTree(survey.pages, {}));
+  assert.deepEqual(inOneGo(findingLostTree(survey.pages, hints)), lost);
+  if (lost === null) return "sound";
+  return lost.isProven ? "lost" : "in doubt";
+}
+
+/** The write of the root is lost, and its page has the first leaf. */
+function withLeafAsRoot(file: Buffer): Buffer {
+  const layout = new Layout(file);
+  return layout.replaced(layout.rootOf(), layout, layout.leaves[0]!.id);
+}
+
+/** Both meta pages of a snapshot name the same commit. */
+function asSnapshot(file: Buffer): Buffer {
+  const { survey, commit } = new Layout(file);
+  const oldLists = survey.otherPages.filter((id) => id !== commit.list.id);
+  return zeroed(file, ...oldLists);
+}
+
+/** A snapshot as etcd sends it: its free pages have leaves of two later commits. */
+function downloaded(source: Recording): Buffer {
+  const db = source.commit();
+  const leaves = [0, 1].map((at) => {
+    source.send(put(`later${at}`, "1"));
+    const later = new Layout(source.commit());
+    return later.page(later.leafAt(Infinity), db.length / PAGE_BYTES + at);
+  });
+  return Buffer.concat([asSnapshot(db), ...leaves]);
+}
+
+/** A restore counts the entries from 1 again. */
+function restored(file: Buffer): Buffer {
+  const copy = Buffer.from(file);
+  copy.writeBigUInt64BE(1n, copy.indexOf("consistent_index") + "consistent_index".length);
+  return copy;
+}
+
+test("the pages of an interrupted commit are no sign of a loss, whatever it has written", () => {
+  for (let seed = 1; seed <= SEEDS; seed++) {
+    const prng = new Prng(seed);
+    const member = new Recording();
+    const key = (): string => `key${prng.below(20)}`;
+    const value = (): string => "v".repeat(prng.pick([1, 400, 5000]));
+    const requests = [
+      () => put(key(), value()),
+      () => put(key(), value()),
+      () => txn([put(key(), value()), put("other", value()), del("gone")]),
+      () => del(key()),
+      () => del("a", "z"),
+      () => grant(BigInt(member.index + 1)),
+      () => compact(prng.between(1, member.revision)),
+    ];
+    let before = member.commit();
+    for (let round = 0; round < 15; round++) {
+      for (let left = prng.between(1, 12); left > 0; left--) member.send(prng.pick(requests)());
+      // Without steps of a compaction, this is exactly one commit.
+      const after = member.commit(0);
+      const interrupted = Buffer.alloc(Math.max(before.length, after.length));
+      before.copy(interrupted);
+      if (new Layout(after).commit.meta.txid === new Layout(before).commit.meta.txid + 1) {
+        for (let at = 2 * PAGE_BYTES; at < after.length; at += PAGE_BYTES) {
+          if (prng.chance(0.7)) after.copy(interrupted, at, at, at + PAGE_BYTES);
+        }
+      }
+      assert.equal(verdictOn(interrupted), "sound", `seed ${seed}, round ${round}`);
+      before = member.commit();
+    }
+  }
+});
+
+test("a root that is an old leaf is a loss, by an updated key or by several commits", () => {
+  const onlyNewKeys = fill(new Recording(), 30);
+  assert.equal(verdictOn(asSnapshot(withLeafAsRoot(onlyNewKeys.commit()))), "lost");
+  const cluster = fill(new Recording({ memberIds: [7n, 8n, 9n] }), 30);
+  cluster.send(compact(20));
+  assert.equal(verdictOn(asSnapshot(withLeafAsRoot(cluster.commit()))), "lost");
+});
+
+test("a Raft snapshot explains several later commits, but not a commit that has gone back", () => {
+  const cluster = (): Recording => fill(new Recording({ memberIds: [7n, 8n, 9n] }), 28);
+  assert.equal(verdictOn(downloaded(cluster())), "in doubt");
+  assert.equal(verdictOn(downloaded(fill(new Recording(), 28))), "lost", "it has no peers");
+  assert.equal(verdictOn(withLeafAsRoot(cluster().commit())), "lost");
+});
+
+test("a later list of buckets shows that the later commits were not lost", () => {
+  const source = fill(new Recording(), 28);
+  const file = downloaded(source);
+  const later = new Layout(source.commit());
+  const list = later.page(later.commit.list.id, file.length / PAGE_BYTES);
+  assert.equal(verdictOn(Buffer.concat([file, list])), "sound");
+});
+
+test("a restore explains later commits, also after an earlier restore with a bump", () => {
+  assert.equal(verdictOn(restored(downloaded(fill(new Recording(), 28)))), "in doubt");
+  const first = new Recording();
+  scheduleBump(first.state.backend, 1, 1_000_000_000, undefined);
+  const second = fill(new Recording({ after: { db: first.commit(), entries: [] } }), 28);
+  second.send(compact(second.revision));
+  assert.equal(verdictOn(restored(downloaded(second))), "in doubt");
+});
+
+test("a restore does not explain a root that is an old leaf", () => {
+  const source = fill(new Recording(), 28);
+  assert.equal(verdictOn(withLeafAsRoot(restored(asSnapshot(source.commit())))), "lost");
+  source.send(compact(source.revision));
+  assert.equal(verdictOn(withLeafAsRoot(restored(asSnapshot(source.commit())))), "lost");
+});
+
+test("a page inside a client's value is no evidence", () => {
+  const other = fill(new Recording(), 30);
+  other.send(put("key0", "again"));
+  const forged = new Layout(other.commit());
+  const member = new Recording();
+  const value = Buffer.alloc(3 * PAGE_BYTES, "v");
+  member.send(put("long", value));
+  const file = member.commit();
+  const end = file.length / PAGE_BYTES;
+  const leaf = forged.leafAt(Infinity);
+  assert.equal(verdictOn(Buffer.concat([file, forged.page(leaf, end)])), "lost");
+  const planted = Math.ceil(file.indexOf(value) / PAGE_BYTES);
+  file.set(forged.page(leaf, planted), planted * PAGE_BYTES);
+  const { pages } = new Layout(file).survey;
+  assert.equal(inOneGo(findingLostTree(pages, {})), null);
+});
