@@ -102,7 +102,7 @@ function fromJson(body: Bytes): KubernetesObject | null {
   }
 }
 
-/** The content of a compressed value, or null if it cannot be read. Other values stay as they are. */
+/** The content of a compressed value, or null if it is unreadable. Other values are unchanged. */
 function uncompressed(stored: Bytes): Bytes | null {
   if (!stored.startsWith(FRAME_MAGIC)) return stored;
   const content = unframe(Uint8Array.from(stored, (byte) => byte.charCodeAt(0)));

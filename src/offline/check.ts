@@ -24,7 +24,7 @@ function compactedOf(reader: BackendReader): number {
   return readOrigin(reader) === null ? readCompactionMarks(reader).scheduled : Infinity;
 }
 
-/** Runs all checks on an open file, with a progress bar, and warns of a doubt. @throws DiskError. */
+/** Runs all checks on an open file, with a progress bar. It prints a doubt. @throws DiskError. */
 export function checkWithProgress(world: World, file: FileId, path: string): SnapshotReport {
   const { disk, newDigest } = world;
   const progress = newProgress(world);

@@ -1,4 +1,4 @@
-// The one judge of whether a well-formed file has lost its keys, for a start, `check` and `recover`.
+// Judges whether a well-formed file has lost its keys, for a start, `check` and `recover`.
 //
 // After a lost write, the root page of `key` may hold a page that was there earlier. The real tree
 // then lies in the free pages, and has changes from after the end of the false one.

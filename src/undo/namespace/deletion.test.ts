@@ -1,17 +1,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { compressed } from "../../kubernetes/testing/frames.ts";
 import { json, TERMINATING } from "../../kubernetes/testing/objects.ts";
 import { namespaceGoal, type Version } from "./deletion.ts";
 
 const VALUES: Record<string, string> = {
   a: json("n"),
   t: json("n", TERMINATING),
+  c: compressed(json("n", TERMINATING)),
   e: "k8s:enc:",
   p: "",
   x: "",
 };
 
-/** A letter for each of the revisions 10, 20 …: active, terminating, encrypted, empty, deleted. */
+/**
+ * A letter for each of the revisions 10, 20 …: active, terminating, compressed and terminating,
+ * encrypted, empty, deleted.
+ */
 function versions(letters: string): Version[] {
   return Array.from(letters, (letter, at) => ({
     value: VALUES[letter]!,
@@ -23,6 +28,7 @@ function versions(letters: string): Version[] {
 test("the goal is the revision before the newest deletion began", () => {
   const cases: [source: string, cluster: string, revisions: number[] | null][] = [
     ["aattx", "", [29]],
+    ["accx", "", [19]],
     ["ax", "", [19]],
     ["apx", "", [29]],
     ["at", "", [19]],

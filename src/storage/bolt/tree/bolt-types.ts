@@ -69,8 +69,8 @@ export interface BoltBackend extends Backend {
   /** False for a page that is free, or lies beyond the last one. */
   isUsedPage(id: number): boolean;
   /**
-   * Overwrites the free pages with zeros, and with them the previous commit. It blocks. Call it only
-   * when `isIdle`, and commit afterwards.
+   * Overwrites the free pages with zeros, and with them the previous commit. It blocks. Call it
+   * only when `isIdle`, and commit afterwards.
    */
   zeroFreePages(): void;
   /** Begins to verify the file while it is in use. */
