@@ -91,6 +91,21 @@ test("the pages of an interrupted commit are no sign of a loss, whatever it has 
   }
 });
 
+test("a key that was put and deleted at the compaction's revision may leave no change", () => {
+  const member = fill(new Recording(), 30);
+  member.send(txn([put("z", "1"), del("y", "\0")]));
+  const before = new Layout(member.commit());
+  const { revision } = member;
+  member.send(compact(revision));
+  member.commit();
+  // Old releases of etcd also remove a deletion at that revision.
+  member.state.backend.deleteChange(revision, 1);
+  const file = member.commit();
+  assert.ok(new Layout(file).leaves.at(-1)!.last.main < revision);
+  const old = before.page(before.leafAt(revision), file.length / PAGE_BYTES);
+  assert.equal(verdictOn(Buffer.concat([file, old])), "sound");
+});
+
 test("a root that is an old leaf is a loss, by an updated key or by several commits", () => {
   const onlyNewKeys = fill(new Recording(), 30);
   assert.equal(verdictOn(asSnapshot(withLeafAsRoot(onlyNewKeys.commit()))), "lost");

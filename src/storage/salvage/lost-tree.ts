@@ -20,7 +20,7 @@ import { type BucketList, listAt, readBuckets, unlessMalformed } from "./bucket-
 import { commitOf } from "./commits.ts";
 import type { DamagedPages } from "./damaged-pages.ts";
 import { findingLaterPages, type LaterLeaf, type LaterPages } from "./later-pages.ts";
-import { changesOf, type Leaf } from "./leaves.ts";
+import { changesOf, type SalvagedChange } from "./leaves.ts";
 import { hasMoreRevisionsThanEntries } from "./log-point.ts";
 import { byteText } from "./plain-buckets.ts";
 import { Stitcher } from "./stitch.ts";
@@ -138,12 +138,11 @@ function* lackingUpdatedKey(
   for (const { id } of later) {
     if (soughtBytes >= SOUGHT_BYTES_MAX) break;
     const page = pages.readUnchecked(id);
-    for (const { main, kv } of changesIn(page && { id, page, start: 0 })) {
-      if (main < revision || kv.version === 0 || kv.createRevision > revision) continue;
-      if (hasKey?.(kv.key) === false) return true;
-      if (hasKey !== undefined || sought.has(byteText(kv.key))) continue;
-      sought.add(byteText(kv.key));
-      soughtBytes += kv.key.length;
+    for (const key of keysAliveAt(revision, (page && changesOf({ id, page, start: 0 })) ?? [])) {
+      if (hasKey?.(key) === false) return true;
+      if (hasKey !== undefined || sought.has(byteText(key))) continue;
+      sought.add(byteText(key));
+      soughtBytes += key.length;
     }
     yield;
   }
@@ -157,8 +156,15 @@ function* lackingUpdatedKey(
   return sought.size > 0;
 }
 
-function changesIn(leaf: Leaf | null) {
-  return (leaf && changesOf(leaf)) ?? [];
+/** The keys that these changes show to have existed at `revision`. */
+function keysAliveAt(revision: number, changes: readonly SalvagedChange[]): Uint8Array[] {
+  // One transaction can put and delete a key. Old releases of etcd then compact both changes.
+  const deletions = changes.filter(({ main, isTombstone }) => isTombstone && main === revision);
+  const deleted = new Set(deletions.map(({ kv }) => byteText(kv.key)));
+  return changes
+    .filter(({ main, kv }) => main >= revision && kv.version > 0 && kv.createRevision <= revision)
+    .map(({ kv }) => kv.key)
+    .filter((key) => deleted.size === 0 || !deleted.has(byteText(key)));
 }
 
 /**
