@@ -36,8 +36,8 @@ const MESSAGES = [
 ];
 
 const LOST_TREE = "has lost its tree";
-/** The problems with which `check` says that changes are gone. */
-const LOSS = new RegExp(`${LOST_TREE}|changes are missing|page \\d+ at byte`);
+/** How `check` says that changes are gone. A start may survive a damaged value, which it names. */
+const LOSS = new RegExp(`${LOST_TREE}|changes are missing`);
 
 /** The key that a server gets if it serves a wrong state. No workload writes it. */
 export const CREATED_KEY = "/registry/namespaces/default";
