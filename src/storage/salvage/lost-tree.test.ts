@@ -110,6 +110,10 @@ test("a root that is an old leaf is a loss, by an updated key or by several comm
   const onlyNewKeys = fill(new Recording(), 30);
   assert.equal(verdictOn(asSnapshot(withLeafAsRoot(onlyNewKeys.commit()))), "lost");
   const cluster = fill(new Recording({ memberIds: [7n, 8n, 9n] }), 30);
+  cluster.send(put("key0", "again"));
+  const layout = new Layout(cluster.commit());
+  const withoutKey = layout.replaced(layout.rootOf(), layout, layout.leaves[1]!.id);
+  assert.equal(verdictOn(asSnapshot(withoutKey)), "lost");
   cluster.send(compact(20));
   assert.equal(verdictOn(asSnapshot(withLeafAsRoot(cluster.commit()))), "lost");
 });
