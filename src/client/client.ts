@@ -1,3 +1,4 @@
+import { encodeMemberListRequestToBytes } from "../proto/gen/etcdserverpb.ts";
 import { checkLimits, string, wrongType } from "./arguments.ts";
 import { Auth } from "./admin/auth.ts";
 import { Channel, closedError } from "./transport/channel.ts";
@@ -307,7 +308,10 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
       probes.unary(method, request, { timeoutMs, token: credentials?.token });
     const hasKeepalive = options.keepalive !== null;
     const hasPings = hasKeepalive && options.keepalive !== undefined;
-    pool.watchdog = new Watchdog({ platform, pool, hasKeepalive, hasPings, call });
+    const probeRequest = encodeMemberListRequestToBytes({ linearizable: true });
+    const probe = (connection: object, timeoutMs: number) =>
+      call({ ...METHODS.memberList, connection }, probeRequest, timeoutMs);
+    pool.watchdog = new Watchdog({ platform, pool, hasKeepalive, hasPings, probe });
     // A federation has no shards, and only the history guard may choose among its connections.
     if (options.shardRouting === false || options.clusters !== undefined) return;
     pool.router = new ShardRouter({

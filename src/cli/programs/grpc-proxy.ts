@@ -6,6 +6,7 @@ import type { TlsOptions } from "../../client/platform.ts";
 import { ShardRouter } from "../../client/shards/router.ts";
 import { TlsConfigError } from "../../client/tls.ts";
 import { parseEndpoint } from "../../client/transport/endpoint.ts";
+import type { ConnectionListener } from "../../client/transport/events.ts";
 import { Pool } from "../../client/transport/pool.ts";
 import { ClientPort } from "../../edge/client-port.ts";
 import { grpcLimits } from "../../edge/grpc/limits.ts";
@@ -15,6 +16,8 @@ import type { TlsEndpoint, TlsVersion } from "../../platform/tls.ts";
 import { Dispatcher } from "../../rpc/dispatcher.ts";
 import { memberMetrics } from "../../programs/grpc-proxy/member-metrics.ts";
 import { GrpcProxy } from "../../programs/grpc-proxy/proxy.ts";
+import { supervise } from "../../programs/grpc-proxy/supervision.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import { CODE_NAMES } from "../../wire/grpc/status.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
@@ -47,6 +50,8 @@ import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 
 /** The value of --max-concurrent-streams that means "no limit". */
 const STREAMS_UNLIMITED = 4_294_967_295;
+/** An overloaded member can change between slow and responsive several times in a second. */
+const SLOW_LOG_PERIOD_MS = 10_000;
 
 /** `skein grpc-proxy`. */
 export const COMMAND: ProgramCommand = {
@@ -151,7 +156,9 @@ async function openPool(
       connectTimeoutMs: flags.durationMs("dial-timeout"),
       trustsPeer: true,
       maxReceiveBytes: Number(flags.number("max-recv-bytes")),
+      onEvent: slowMemberLog(context),
     });
+    supervise(pool, context.platform.clock, pingMs > 0);
     context.onStop(() => pool.close());
     context.onStop(logOutages(pool, (...line) => logger.log(...line)));
     const useEndpoints = (listed: readonly string[]): void => {
@@ -166,6 +173,19 @@ async function openPool(
     if (!(error instanceof RangeError || error instanceof TlsConfigError)) throw error;
     throw new ToolError(Exit.error, error.message);
   }
+}
+
+/** Logs when a member is set aside, and when it is used again. */
+function slowMemberLog({ platform: { clock, logger } }: ProgramContext): ConnectionListener {
+  const throttle = new LogThrottle(SLOW_LOG_PERIOD_MS);
+  return ({ type, endpoint }) => {
+    if (type !== "slow" && type !== "recovered") return;
+    const omitted = throttle.admit(clock.monotonicMs(), type, endpoint);
+    if (omitted === null) return;
+    const fields = { endpoint, ...omitted };
+    if (type === "recovered") logger.log("info", "a member answers in time again", fields);
+    else logger.log("warn", "a member does not answer in time, so the proxy avoids it", fields);
+  };
 }
 
 /** A cluster could take the name in the proxy's certificate for the user of every client. */
@@ -188,6 +208,7 @@ async function serve(
 ): Promise<string> {
   const { platform } = context;
   const tls = await openListenerTls(context, flags);
+  checkClientCertificates(context, flags);
   const plain = defended(context, flags.flag("enable-pprof") ? await withProfiles(routes) : routes);
   const streams = Number(flags.number("max-concurrent-streams"));
   const limits = grpcLimits({
@@ -219,6 +240,20 @@ async function serve(
   const metricsAddress = flags.text("metrics-addr");
   if (metricsAddress !== "") await serveHttp(context, metricsAddress, routes, tls);
   return address;
+}
+
+/** Where a certificate is the cluster's only lock, the proxy must ask its own clients for one. */
+function checkClientCertificates({ platform }: ProgramContext, flags: FlagSet): void {
+  const { scheme, text } = parseAddress(flags.text("listen-addr"), true);
+  const requiresCertificates = flags.text("trusted-ca-file") !== "";
+  if (requiresCertificates && scheme !== "https" && scheme !== "unixs") {
+    const problem = `--listen-addr ${text} would serve keys without TLS and client certificates`;
+    throw new ToolError(Exit.error, `${problem}. Use https or unixs, or omit --trusted-ca-file.`);
+  }
+  if (requiresCertificates || flags.text("cert") === "") return;
+  platform.logger.log("warn", "clients without a certificate reach the cluster through the proxy", {
+    remedy: "Set --trusted-ca-file, unless the cluster requires users to log in.",
+  });
 }
 
 function openListenerTls(

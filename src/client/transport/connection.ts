@@ -77,8 +77,12 @@ export class Connection implements H2Handler {
   isSlow = false;
   /** Ticks of `Watchdog` since the connection was set aside. */
   slowTicks = 0;
+  /** True from a keepalive until the next byte from the server. */
+  awaitsKeepalive = false;
   /** Ticks of `Watchdog` since the last byte from the server, without those of idle times. */
   silentTicks = 0;
+  /** True if the server has sent nothing since a probe that is now late. */
+  isFrozen = false;
   #platform: ClientPlatform;
   #options: ConnectionOptions;
   #events: ConnectionEvents;
@@ -160,6 +164,7 @@ export class Connection implements H2Handler {
    * that pings more often than they allow, and a client cannot learn that limit.
    */
   sendKeepalive(): void {
+    this.awaitsKeepalive = true;
     this.#h2.sendEmptySettings();
     this.#scheduleFlush();
   }
@@ -333,6 +338,8 @@ export class Connection implements H2Handler {
   #receive(chunk: Uint8Array): void {
     if (this.#state === "closed") return;
     this.silentTicks = 0;
+    this.isFrozen = false;
+    this.awaitsKeepalive = false;
     this.#h2.receive(chunk);
     if (this.#h2.hasOutput()) this.#scheduleFlush();
   }

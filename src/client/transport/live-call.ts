@@ -40,6 +40,8 @@ export interface CallHandler {
   onMessage(message: Uint8Array): void;
   /** Return false to withhold flow-control credit until `LiveCall.release`. */
   wantsMore(): boolean;
+  /** `Watchdog` is about to end this attempt in favour of another member. Return false to stay. */
+  agreesToMove?(): boolean;
   /** Called once, after all messages. */
   onEnd(status: CallStatus): void;
 }

@@ -39,6 +39,13 @@ interface Slot {
   lastError: string;
 }
 
+type Health = "responsive" | "slow" | "frozen";
+
+function healthOf({ isSlow, isFrozen }: Connection): Health {
+  if (!isSlow) return "responsive";
+  return isFrozen ? "frozen" : "slow";
+}
+
 function newSlot(endpoint: Endpoint): Slot {
   return { endpoint, connection: null, failures: 0, readyAtMs: null, timer: 0, lastError: "" };
 }
@@ -140,16 +147,23 @@ export class Pool {
     return this.#slots.some((slot) => this.#takes(slot, method) && !slot.connection!.isSlow);
   }
 
-  /** The next ready connection that may carry `method`, or null. Slow ones are the last resort. */
+  /**
+   * The next ready connection that may carry `method`, or null. While a frozen leader is replaced,
+   * all members are slow, so a slow connection is still preferred to a frozen one.
+   */
   pick(method?: Method): Connection | null {
-    return this.#pickAmong(false, method) ?? this.#pickAmong(true, method);
+    return (
+      this.#pickAmong("responsive", method) ??
+      this.#pickAmong("slow", method) ??
+      this.#pickAmong("frozen", method)
+    );
   }
 
-  #pickAmong(isSlow: boolean, method: Method | undefined): Connection | null {
+  #pickAmong(health: Health, method: Method | undefined): Connection | null {
     const count = this.#slots.length;
     for (let i = 0; i < count; i++) {
       const slot = this.#slots[(this.#next + i) % count] as Slot;
-      if (!this.#takes(slot, method) || slot.connection!.isSlow !== isSlow) continue;
+      if (!this.#takes(slot, method) || healthOf(slot.connection!) !== health) continue;
       this.#next = (this.#next + i + 1) % count;
       return slot.connection;
     }

@@ -3,7 +3,7 @@
  *
  * 1. A connection is suspect if a response on it is overdue, or if it ignores a keepalive.
  * 2. A suspect connection gets a probe, which is a cheap linearizable read. The probe tells a slow
- *    member from a costly request.
+ *    member from a costly request. A keepalive beside it tells a frozen member from a slow one.
  * 3. If the probe is late too, the connection is set aside until a probe is answered in time. Its
  *    calls move to another connection if they are safe to repeat. The other calls keep waiting.
  * 4. A costly call may be the reason why its member is slow, and would slow the next member down
@@ -13,11 +13,9 @@
  *
  * Time is counted in ticks, so that a pause of the client's own process is not blamed on a member.
  */
-import { encodeMemberListRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { type EtcdError, GrpcCode } from "../errors.ts";
 import type { ClientPlatform, TimerHandle } from "../platform.ts";
 import type { Connection } from "./connection.ts";
-import { type Method, METHODS } from "./method.ts";
 import type { Pool } from "./pool.ts";
 
 const TICK_MS = 200;
@@ -44,19 +42,18 @@ const REDIAL_TICKS = 6000 / TICK_MS;
 const CLOSE_TICKS = 40_000 / TICK_MS;
 /** A probe is sent again after this, in case the member has lost it in an election. */
 const PROBE_TIMEOUT_MS = 2000;
-const PROBE_REQUEST = encodeMemberListRequestToBytes({ linearizable: true });
 /** Any other error, such as a refused token, still shows that the member answers. */
 const PROBE_FAILURES: readonly number[] = [GrpcCode.unavailable, GrpcCode.deadlineExceeded];
 
 export interface WatchdogOptions {
-  readonly platform: ClientPlatform;
+  readonly platform: Pick<ClientPlatform, "startTimer" | "cancelTimer">;
   readonly pool: Pool;
   /** If false, a connection may be silent for any time. */
   readonly hasKeepalive: boolean;
   /** True if the user has configured pings. Their timeout then decides when writes fail. */
   readonly hasPings: boolean;
-  /** Makes one attempt of a call. Rejects with EtcdError. */
-  readonly call: (method: Method, request: Uint8Array, timeoutMs: number) => Promise<unknown>;
+  /** Makes one attempt of a cheap linearizable read on this connection. Rejects with EtcdError. */
+  readonly probe: (connection: Connection, timeoutMs: number) => Promise<unknown>;
 }
 
 /** Checks the connections of a pool, for as long as any of them has a call or is in doubt. */
@@ -131,18 +128,20 @@ export class Watchdog {
     const last = this.#probes.get(connection);
     const isOld = last === undefined || this.#tick - last.tick >= LATE_TICKS;
     if (last?.isRunning === true) {
-      if (isOld) this.#options.pool.setSlow(connection, true);
+      if (!isOld) return;
+      if (this.#tick - last.tick === LATE_TICKS) connection.isFrozen = connection.awaitsKeepalive;
+      this.#options.pool.setSlow(connection, true);
     } else if (connection.ready && (connection.isSlow ? isOld : connection.isSuspect)) {
       void this.#probe(connection);
     }
   }
 
   async #probe(connection: Connection): Promise<void> {
-    const { pool, call } = this.#options;
+    const { pool } = this.#options;
     const probe = { tick: this.#tick, isRunning: true };
     this.#probes.set(connection, probe);
-    const method = { ...METHODS.memberList, connection };
-    const hasFailed = await call(method, PROBE_REQUEST, PROBE_TIMEOUT_MS).then(
+    connection.sendKeepalive();
+    const hasFailed = await this.#options.probe(connection, PROBE_TIMEOUT_MS).then(
       () => false,
       (error: EtcdError) => PROBE_FAILURES.includes(error.grpcCode),
     );
@@ -158,6 +157,7 @@ export class Watchdog {
       if (call.movable === null || call.quietTicks < LATE_TICKS * 2 ** call.moves) continue;
       if (!call.isAwaited && connection.slowTicks < IDLE_STREAM_TICKS) continue;
       if (!this.#options.pool.hasResponsive(call.movable)) continue;
+      if (call.handler.agreesToMove?.() === false) continue;
       call.moves++;
       connection.interrupt(call, `${connection.endpoint.text} does not answer in time`);
     }

@@ -122,6 +122,7 @@ export function forwardStream(
 }
 
 interface Renewal {
+  readonly id: bigint;
   reply: Reply | null;
   cancel: () => void;
 }
@@ -155,7 +156,7 @@ export class KeepAliveStream implements Stream {
     this.#callId = callId;
     this.#renew = renew;
     this.#memory = memory;
-    this.#metadata = metadataOf(responseQueues.calls, callId);
+    this.#metadata = { ...metadataOf(responseQueues.calls, callId), continuesStream: true };
     this.#counts = counts;
     this.#client = clientOf(this.#metadata.caller ?? PROXY);
     this.#responses = new ResponseQueue(responseQueues, callId);
@@ -193,6 +194,20 @@ export class KeepAliveStream implements Stream {
     else this.#counts.set(this.#client, count);
   }
 
+  /**
+   * Gives the reply of a renewal to the earlier renewals of its lease that still wait. A healthy
+   * member of etcd may have forwarded those to a frozen leader, and they would hold up the stream.
+   */
+  #answerEarlier(later: Renewal): void {
+    for (let at = 0; at < this.#inFlight.size; at++) {
+      const renewal = this.#inFlight.at(at)!;
+      if (renewal === later) return;
+      if (renewal.id !== later.id || renewal.reply !== null) continue;
+      renewal.cancel();
+      renewal.reply = later.reply;
+    }
+  }
+
   #advance(): void {
     const inFlight = this.#inFlight;
     const waiting = this.#waiting;
@@ -206,13 +221,16 @@ export class KeepAliveStream implements Stream {
     while (waiting.size > 0 && inFlight.size < RENEWALS_IN_FLIGHT_MAX && !responses.isBlocked) {
       if (inFlight.size > 0 && this.#counts.get(this.#client)! >= CLIENT_RENEWALS_MAX) break;
       this.#memory.releaseFor(this.#callId, WAITING_RENEWAL_BYTES);
-      const request = pb.encodeLeaseKeepAliveRequestToBytes({ id: waiting.shift()! });
+      const id = waiting.shift()!;
+      const request = pb.encodeLeaseKeepAliveRequestToBytes({ id });
       const renewal: Renewal = {
+        id,
         reply: null,
         cancel: this.#renew(request, this.#metadata, (reply) => {
           // A second answer is the fault that the first one has caused.
           if (renewal.reply !== null) return responses.finish(reply as WireError);
           renewal.reply = reply;
+          if (reply instanceof Uint8Array) this.#answerEarlier(renewal);
           this.#advance();
         }),
       };

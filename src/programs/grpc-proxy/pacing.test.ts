@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Connection } from "../../client/transport/connection.ts";
 import type { CallHandler, LiveCall } from "../../client/transport/live-call.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import type { Party } from "../../platform/sched/fair-share.ts";
@@ -24,7 +25,8 @@ function newRig() {
   const upstream = new Upstream(options as UpstreamOptions);
   const open = new Map<CallHandler, Party | undefined>();
   const codes: number[] = [];
-  upstream.attempt = ({ metadata }, handler) => {
+  upstream.choose = () => ({}) as Connection;
+  upstream.attempt = ({ metadata }, _connection, handler) => {
     open.set(handler, metadata.caller);
     return { abandon: (): void => void open.delete(handler) } as LiveCall;
   };

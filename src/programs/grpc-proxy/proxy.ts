@@ -73,6 +73,8 @@ export class GrpcProxy implements RpcService {
   readonly #cache: RangeCache | null = null;
   /** The users of the tokens that members have issued through this proxy, oldest first. */
   readonly #users = new Map<string, string>();
+  /** The latest of those tokens for each user. */
+  readonly #newestTokens = new Map<string, string>();
   /** The highest revision that a read has returned, with `ordersReads`. */
   #readRevision = 0;
 
@@ -95,7 +97,9 @@ export class GrpcProxy implements RpcService {
     });
     this.own = new OwnCalls(this.#upstream, options.login, logger);
     this.#responseQueues = new ResponseQueues(dispatcher.calls, memory.account("replyBuffers"));
-    this.#hub = new ProxyWatchHub(this.#upstream, metrics);
+    this.#hub = new ProxyWatchHub(this.#upstream, metrics, ({ caller }) =>
+      caller?.user ? this.#newestTokens.get(caller.user) : undefined,
+    );
     if (entriesMax > 0) {
       const limits = { entriesMax, stalenessMaxMs: options.cacheStalenessMaxMs };
       const account = memory.account("ranges");
@@ -185,16 +189,23 @@ export class GrpcProxy implements RpcService {
   }
 
   #notingUsers(login: Responder): Responder {
-    const users = this.#users;
     return (request, metadata, done) =>
       login(request, metadata, (reply) => {
         if (!(reply instanceof Uint8Array)) return done(reply);
         const { name } = pb.decodeAuthenticateRequest(request, 0, request.length);
         const { token } = pb.decodeAuthenticateResponse(reply, 0, reply.length);
-        if (token !== "") users.set(token, name);
-        if (users.size > TOKENS_MAX) users.delete(users.keys().next().value!);
+        if (token !== "") this.#noteLogin(name, token);
         done(reply);
       });
+  }
+
+  #noteLogin(name: string, token: string): void {
+    this.#users.set(token, name);
+    this.#newestTokens.set(name, token);
+    if (this.#users.size <= TOKENS_MAX) return;
+    const [oldest, itsUser] = this.#users.entries().next().value!;
+    this.#users.delete(oldest);
+    if (this.#newestTokens.get(itsUser) === oldest) this.#newestTokens.delete(itsUser);
   }
 
   /** With `ordersReads`, repeats a read whose revision is below that of an earlier reply. */

@@ -173,6 +173,7 @@ function later(callback: () => void): () => void {
 
 /** A response, and the subscription that tells for how many revisions it stays valid. */
 class Entry implements Subscriber {
+  readonly isLasting = false;
   /** The revision at which the response was read. */
   readonly revision: number;
   /** The response without its header. */
@@ -199,7 +200,8 @@ class Entry implements Subscriber {
     const failure = [{ request: { case: "requestRange", value: range } as const }];
     this.checkRequest = pb.encodeTxnRequestToBytes({ compare: [], success: [], failure });
     const spec = { key: range.key, rangeEnd: range.rangeEnd, filters: [], prevKv: false };
-    this.#subscription = hub.subscribe(spec, this.revision + 1, metadata, this);
+    const start = { revision: this.revision + 1, overlaps: false };
+    this.#subscription = hub.subscribe(spec, start, metadata, this);
   }
 
   /** Finds out whether the response is valid at `revision`. Returns a cancel function. */

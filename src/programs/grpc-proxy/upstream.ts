@@ -1,10 +1,16 @@
 // The proxy's calls to the cluster. Each carries the token of the client that it is made for.
 
 import type { Connection } from "../../client/transport/connection.ts";
-import type { CallHandler, CallStatus, LiveCall } from "../../client/transport/live-call.ts";
+import {
+  type CallHandler,
+  type CallStatus,
+  COSTLY_CALL_MS,
+  type LiveCall,
+} from "../../client/transport/live-call.ts";
+import { METHODS } from "../../client/transport/method.ts";
 import type { Pool } from "../../client/transport/pool.ts";
 import type { Clock } from "../../platform/clock.ts";
-import { backoffMs } from "../../platform/sched/retry.ts";
+import { backoffMs, RETRY_MS } from "../../platform/sched/retry.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import type { MethodPath } from "../../rpc/methods.ts";
 import { isRead, isReadOnly } from "../../rpc/reads.ts";
@@ -21,11 +27,14 @@ import { FORWARDED_FOR, FROM_CONSOLE } from "../../wire/grpc/metadata.ts";
 import { REDIRECTS_KEY } from "../../wire/grpc/redirect.ts";
 import { repeatingClientOf } from "../../rpc/redirect-status.ts";
 import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Resets } from "./pacing.ts";
+import { isHarmless, mayTakeLong, readsEverything } from "./supervision.ts";
 
 /** How long a call waits while no member is reachable. */
 const CONNECT_WAIT_MS = 30_000;
 /** Concurrent calls share the round robin, so a retry may reach the same member again. */
 const ATTEMPTS_PER_ENDPOINT = 3;
+/** A member keeps an open stream for three to four default election timeouts without a leader. */
+const STREAM_GRACE_MS = 4000;
 /** A response that the proxy rewrites is held as it came, decoded, and encoded again. */
 const REWRITTEN_COPIES = 3;
 /** Larger than any real token. A huge header could make the member close the shared connection. */
@@ -56,6 +65,11 @@ export interface Metadata {
   readonly needsLeader: boolean;
   /** True if a member may redirect the call, because its client repeats it (ADR 0093). */
   readonly takesRedirects?: boolean;
+  /**
+   * True if the call continues a client's open stream. A member refuses new calls as soon as it has
+   * no leader, but would keep that stream. So the call is repeated for `STREAM_GRACE_MS`.
+   */
+  readonly continuesStream?: boolean;
   /** True for a call of the web console, which `skeinctl console` forwards. */
   readonly isFromConsole?: boolean;
   /** Absent in a call of the proxy itself. */
@@ -95,6 +109,8 @@ export interface UpstreamHandler {
   onMessage(message: Uint8Array): void;
   /** Return false to hold the member back until `UpstreamCall.release`. */
   wantsMore?(): boolean;
+  /** The call has had a response, so it stays. But its member is slow, and another one is not. */
+  onStalled?(): void;
   onEnd(status: WireError): void;
 }
 
@@ -163,18 +179,23 @@ export class Upstream {
     };
   }
 
-  /** Starts one attempt; null if no connection is ready. Only a call's first attempt is routed. */
+  /** The connection for an attempt; null if none is ready. Only the first attempt is routed. */
+  choose({ path, request, metadata }: Request, isFirst: boolean): Connection | null {
+    const { pool } = this.options;
+    const message = request as Uint8Array;
+    const chosen = isFirst ? (metadata.connection ?? pool.router?.pick(`/${path}`, message)) : null;
+    return chosen?.ready === true ? chosen : pool.pick();
+  }
+
+  /** Starts one attempt; null if the connection takes no call. */
   attempt(
     { path, request, metadata }: Request,
+    connection: Connection,
     handler: CallHandler,
-    isFirst: boolean,
   ): LiveCall | null {
     const { pool } = this.options;
     const fullPath = `/${path}`;
     const message = request as Uint8Array;
-    const chosen = isFirst ? (metadata.connection ?? pool.router?.pick(fullPath, message)) : null;
-    const connection = chosen?.ready === true ? chosen : pool.pick();
-    if (connection === null) return null;
     const extraFields: [string, string][] = [];
     // With this field, a member never takes the name in the proxy's certificate for the user.
     if (!this.options.lendsCertificate) extraFields.push(["grpcgateway-accept", "*/*"]);
@@ -185,6 +206,7 @@ export class Upstream {
     if (metadata.caller) extraFields.push([FORWARDED_FOR, metadata.caller.address]);
     const isOpen = path === "etcdserverpb.Watch/Watch";
     const start = { path: fullPath, extraFields, message, isOpen, hasBackpressure: true };
+    pool.watchdog?.wake();
     return connection.start(start, handler);
   }
 
@@ -217,7 +239,8 @@ interface Request {
 }
 
 /**
- * One call to the cluster. Until its first response, it fails over to other members.
+ * One call to the cluster. Until its first response, it fails over to other members. A read also
+ * moves when the pool's watchdog has set its member aside.
  *
  * Invariant: a write is repeated only if the member certainly did not apply it.
  */
@@ -228,8 +251,16 @@ export class UpstreamCall implements CallHandler, PacedCall {
   readonly #request: Request;
   #handler: UpstreamHandler | null;
   #live: LiveCall | null = null;
+  /** The connection of the latest attempt. */
+  #connection: Connection | null = null;
   #stopWaiting: (() => void) | null = null;
+  /** The attempts that have failed. Those that the watchdog has ended count as `#moves` instead. */
   #attempts = 0;
+  #moves = 0;
+  /** The time until which refusals do not use up the attempts, in monotonic ms. */
+  readonly #graceEndMs: number;
+  /** The result of `isHarmless`, once it was needed. */
+  #isHarmless: boolean | null = null;
   #isAnswered = false;
   /** The memory of the large response that is being received. */
   #reservation: Reservation | null = null;
@@ -242,9 +273,29 @@ export class UpstreamCall implements CallHandler, PacedCall {
     this.#upstream = upstream;
     this.#request = request;
     this.#handler = handler;
+    const { clock } = upstream.options;
+    const hasGrace = request.metadata.continuesStream === true;
+    this.#graceEndMs = hasGrace ? clock.monotonicMs() + STREAM_GRACE_MS : -Infinity;
     const refusal = request.request;
     if (refusal instanceof Uint8Array) this.#try();
-    else upstream.options.clock.defer(() => this.#end(refusal));
+    else clock.defer(() => this.#end(refusal));
+  }
+
+  /** True if the watchdog has set the call's member aside, and another member is responsive. */
+  get isStalled(): boolean {
+    if (this.#connection?.isSlow !== true) return false;
+    return this.#upstream.options.pool.hasResponsive(METHODS.range);
+  }
+
+  /** Asks the watchdog to probe the call's member. */
+  suspectMember(): void {
+    if (this.#connection !== null) this.#connection.isSuspect = true;
+  }
+
+  /** While a call is costly, it stays at a slow member unless that one is silent for seconds. */
+  setCostly(isCostly: boolean): void {
+    if (this.#live === null) return;
+    this.#live.expectedDelayMs = isCostly ? COSTLY_CALL_MS * 2 ** this.#moves : 0;
   }
 
   /** Sends a further request on a Watch call that has had a response. */
@@ -268,8 +319,14 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   begin(): void {
     try {
-      this.#live = this.#upstream.attempt(this.#request, this, this.#attempts === 0);
-      if (this.#live === null) this.#awaitConnection();
+      const connection = this.#upstream.choose(this.#request, this.#attempts + this.#moves === 0);
+      this.#connection = connection;
+      this.#live = connection && this.#upstream.attempt(this.#request, connection, this);
+      if (this.#live === null) return this.#awaitConnection();
+      // The watchdog asks `agreesToMove` about every call, so no request is inspected before that.
+      this.#live.movable = METHODS.range;
+      this.#live.moves = this.#moves;
+      this.setCostly(readsEverything(this.#request.path));
     } catch (error) {
       this.#upstream.options.clock.defer(() => this.#abort(this.#upstream.fault(error)));
     }
@@ -313,17 +370,48 @@ export class UpstreamCall implements CallHandler, PacedCall {
     return this.#handler !== null && (this.#handler.wantsMore?.() ?? true);
   }
 
+  agreesToMove(): boolean {
+    const { path, request } = this.#request;
+    try {
+      if (this.#isAnswered) this.#handler?.onStalled?.();
+      if (this.#isAnswered || !this.#mayRunTwice()) return false;
+      return this.#connection!.isFrozen || !mayTakeLong(path, request as Uint8Array);
+    } catch (error) {
+      this.#abort(this.#upstream.fault(error));
+      return false;
+    }
+  }
+
   onEnd({ code, message, unprocessed }: CallStatus): void {
+    const isMoved = this.#live !== null && this.#live.moves > this.#moves;
     this.#endAttempt();
     if (this.#lackingBytes > 0) return this.#awaitMemory(0);
-    const mayRepeat =
-      unprocessed ||
-      message === WIRE_ERRORS.learnerUnsupported.message ||
-      (code === Code.unavailable && isRead(this.#request.path));
+    const status = { code: code as Code, message };
+    const hadNoEffect = unprocessed || message === WIRE_ERRORS.learnerUnsupported.message;
+    const decide = (): void => {
+      const mayRepeat = hadNoEffect || (code === Code.unavailable && this.#mayRunTwice());
+      if (mayRepeat && !this.#isAnswered) this.#repeat(isMoved, status);
+      else this.#end(status);
+    };
+    if (code === Code.ok) this.#end(status);
+    else this.#guarded(decide)();
+  }
+
+  #mayRunTwice(): boolean {
+    const { path, request } = this.#request;
+    return (this.#isHarmless ??= isHarmless(path, request as Uint8Array));
+  }
+
+  /** Makes another attempt, or ends the call with `status` if it has had all its attempts. */
+  #repeat(isMoved: boolean, status: WireError): void {
     const { clock, pool } = this.#upstream.options;
-    if (mayRepeat && !this.#isAnswered && ++this.#attempts < ATTEMPTS_PER_ENDPOINT * pool.size) {
-      clock.defer(this.#guarded(() => this.#try()));
-    } else this.#end({ code: code as Code, message });
+    const retry = this.#guarded(() => this.#try());
+    if (isMoved) this.#moves++;
+    else this.#attempts++;
+    if (isMoved || this.#attempts < ATTEMPTS_PER_ENDPOINT * pool.size) return clock.defer(retry);
+    if (clock.monotonicMs() >= this.#graceEndMs) return this.#end(status);
+    const timer = clock.startTimer(RETRY_MS.unavailable, retry);
+    this.#stopWaiting = () => clock.cancelTimer(timer);
   }
 
   #reserve(bytes: number, insists: boolean): boolean {

@@ -5,15 +5,22 @@
 // feed of the same range: the one that is further behind takes all subscriptions, and each of them
 // skips the revisions that it has had.
 //
+// A feed leaves a slow member through a successor, which is a feed at another member. The
+// subscriptions change over only when the successor delivers. If that member refuses the token, or
+// has compacted the revision, they stay where they are, as on a direct connection. So a feed takes
+// no redirects, and requires a leader only if its clients do.
+//
 // Invariant: a subscription joins a shared feed only after a member accepted its own token.
 // Invariant: a subscription gets each event from its start revision on exactly once, in order.
 // Invariant: no subscription moves back to a feed that a slow client has held back.
+// Invariant: a slow member ends no lasting subscription, and its subscriber notices no move.
 
 import { joinBytes } from "../../base/span.ts";
 import { bytesToKeyText } from "../../base/text.ts";
 import { encodeWatchCreation } from "../../client/transport/watch-messages.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
+import { backoffMs } from "../../platform/sched/retry.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import type { Metadata, Upstream, UpstreamCall, UpstreamHandler } from "./upstream.ts";
@@ -23,9 +30,18 @@ import { Code } from "../../rpc/rpc.ts";
 export const NO_WATCH_ID = -1n;
 /** A feed of old revisions asks whether it has caught up, at intervals that double. */
 const CATCH_UP_CHECK_MS = { first: 100, max: 5000 } as const;
+/**
+ * At this interval, idle feeds ask for their progress. They can then resume at a recent revision,
+ * which a compaction has probably not reached.
+ */
+const REFRESH_MS = 1000;
+/** Bounds the cost of one refresh to some milliseconds. Further feeds take turns. */
+const REFRESHED_FEEDS_MAX = 1000;
 const PROGRESS_REQUEST = pb.encodeWatchRequestToBytes({
   requestUnion: { case: "progressRequest", value: pb.createWatchProgressRequest() },
 });
+
+const STALLED: WireError = { code: Code.unavailable, message: "skein: the member is too slow" };
 
 /** What a watch selects. Only watches with equal specs share a feed. */
 export type WatchSpec = Pick<pb.WatchCreateRequest, "key" | "rangeEnd" | "filters" | "prevKv">;
@@ -41,6 +57,8 @@ export interface Events {
 
 /** Receives what happens to a subscription. Nothing follows `onCanceled` or `onLost`. */
 export interface Subscriber {
+  /** True if the subscription should survive the failure of its member. */
+  readonly isLasting: boolean;
   onCreated(header: pb.ResponseHeader): void;
   /** The events from position `first` on are new to the subscription. */
   onEvents(events: Events, first: number): void;
@@ -54,6 +72,17 @@ export interface Subscriber {
   wantsMore(): boolean;
 }
 
+/** Where a subscription begins. */
+export interface Start {
+  /** The first revision that the subscriber wants; 0 for the one after the current revision. */
+  readonly revision: number;
+  /**
+   * True if the feed begins one revision earlier. A member answers no progress request of a watcher
+   * whose start revision is still to come, so a resumed watcher overlaps with what it has had.
+   */
+  readonly overlaps: boolean;
+}
+
 /** The feeds of a proxy. */
 export class ProxyWatchHub {
   readonly upstream: Upstream;
@@ -61,8 +90,14 @@ export class ProxyWatchHub {
   readonly coalescedEvents: Counter;
   /** The feed that has caught up, by spec. */
   readonly shared = new Map<string, Feed>();
+  /** The latest token that a member has issued to the user of `caller`, if the proxy knows one. */
+  readonly newestTokenOf: (caller: Metadata) => string | undefined;
+  /** The feeds of lasting subscriptions, in the order of their next refresh. */
+  readonly #lasting = new Set<Feed>();
+  #isRefreshDue = false;
 
-  constructor(upstream: Upstream, metrics: Metrics) {
+  constructor(upstream: Upstream, metrics: Metrics, newestTokenOf: ProxyWatchHub["newestTokenOf"]) {
+    this.newestTokenOf = newestTokenOf;
     this.upstream = upstream;
     this.clock = upstream.options.clock;
     this.coalescedEvents = metrics.counter({
@@ -76,29 +111,53 @@ export class ProxyWatchHub {
     );
   }
 
-  /** Watches from `startRevision` (0: from now) as `caller`. Calls nothing before it returns. */
+  /** Watches as `caller`. Calls nothing before it returns. */
   subscribe(
     spec: WatchSpec,
-    startRevision: number,
+    start: Start,
     caller: Metadata,
     subscriber: Subscriber,
   ): FeedSubscription {
-    return new FeedSubscription(new Feed(this, spec, startRevision, caller), subscriber);
+    const subscription = new FeedSubscription(subscriber, caller, start.revision);
+    new Feed(this, spec, start, caller).add(subscription);
+    return subscription;
+  }
+
+  /** Refreshes `feed` regularly, until `forget`. */
+  keepFresh(feed: Feed): void {
+    this.#lasting.add(feed);
+    if (this.#isRefreshDue) return;
+    this.#isRefreshDue = true;
+    this.clock.startTimer(REFRESH_MS, () => this.#refresh());
+  }
+
+  forget(feed: Feed): void {
+    this.#lasting.delete(feed);
+  }
+
+  #refresh(): void {
+    this.#isRefreshDue = false;
+    for (const feed of [...this.#lasting].slice(0, REFRESHED_FEEDS_MAX)) {
+      this.forget(feed);
+      this.keepFresh(feed);
+      feed.refresh();
+    }
   }
 }
 
 /** One watch, on its own feed or on a shared one. */
 export class FeedSubscription {
   readonly subscriber: Subscriber;
+  readonly caller: Metadata;
   /** Null after the end. */
-  feed: Feed | null;
+  feed: Feed | null = null;
   /** Events below this revision are skipped. */
-  from = 0;
+  from: number;
 
-  constructor(feed: Feed, subscriber: Subscriber) {
-    this.feed = feed;
+  constructor(subscriber: Subscriber, caller: Metadata, from: number) {
     this.subscriber = subscriber;
-    feed.subscriptions.add(this);
+    this.caller = caller;
+    this.from = from;
   }
 
   /** The first revision that the subscriber has not had. Stays valid after the end. */
@@ -126,6 +185,14 @@ export class FeedSubscription {
   }
 }
 
+/** One attempt of a feed to leave its member. */
+interface Move {
+  readonly from: Feed;
+  readonly start: Start;
+  /** The successor acts as the first of these. The others are tried if its token is refused. */
+  readonly callers: readonly Metadata[];
+}
+
 /** One watcher at a member, on a call of its own, with the subscriptions that it serves. */
 class Feed implements UpstreamHandler {
   readonly subscriptions = new Set<FeedSubscription>();
@@ -133,29 +200,53 @@ class Feed implements UpstreamHandler {
   /** The first revision that the member has not reported on. */
   next: number;
   readonly #hub: ProxyWatchHub;
+  readonly #spec: WatchSpec;
   readonly #key: string;
   readonly #startRevision: number;
   /** The member's revision when it created the watcher; null before that. */
   #createdAt: number | null = null;
   #timer: TimerHandle = 0;
-  #progress: "idle" | "due" | "requested" = "idle";
+  /**
+   * The state of the subscribers' progress request. It is `held` while the feed is about to leave a
+   * slow member, whose answers would be stale and would make the call look alive.
+   */
+  #progress: "idle" | "due" | "held" | "requested" = "idle";
+  /** True while the request of a refresh has no answer. That answer may be too old for a client. */
+  #isRefreshing = false;
+  /** The value of `next` at the last refresh. */
+  #refreshedNext = 0;
+  #successor: Feed | null = null;
+  /** Set while this feed is a successor that has not delivered yet. */
+  #move: Move | null = null;
+  /** How often members have refused a successor, and when the next one may start, in ms. */
+  #refusals = { count: 0, untilMs: -Infinity };
   /** The member may have a backlog for this feed, and may have compacted a part of it. */
   #wasHeldBack = false;
   #wasShared = false;
 
-  constructor(hub: ProxyWatchHub, spec: WatchSpec, startRevision: number, caller: Metadata) {
+  constructor(hub: ProxyWatchHub, spec: WatchSpec, start: Start, caller: Metadata) {
     const { key, rangeEnd, prevKv } = spec;
+    const startRevision = start.overlaps ? start.revision - 1 : start.revision;
     // NOPUT and NODELETE. Members ignore other numbers.
     const filters = [0, 1].filter((filter) => spec.filters.includes(filter));
     const range = bytesToKeyText(key) + bytesToKeyText(rangeEnd);
-    this.#key = `${prevKv} ${filters.join()} ${key.length} ${range}`;
+    this.#key = `${caller.needsLeader} ${prevKv} ${filters.join()} ${key.length} ${range}`;
     this.#hub = hub;
+    this.#spec = { key, rangeEnd, prevKv, filters };
     this.#startRevision = this.next = startRevision;
     const options = { key, rangeEnd, prevKv, filters, startRevision, progressNotify: true };
     const bytes = encodeWatchCreation(options);
-    // A member that is cut off from its cluster must not stall everyone who shares the feed.
-    const metadata = { ...caller, needsLeader: true };
+    const metadata = { ...caller, takesRedirects: false };
     this.call = hub.upstream.start("etcdserverpb.Watch/Watch", bytes, metadata, this);
+  }
+
+  /** Takes `subscription` from its feed, if it has one. */
+  add(subscription: FeedSubscription): void {
+    subscription.from = subscription.next;
+    subscription.feed?.subscriptions.delete(subscription);
+    subscription.feed = this;
+    this.subscriptions.add(subscription);
+    if (subscription.subscriber.isLasting) this.#hub.keepFresh(this);
   }
 
   /** Sends at most one request per event-loop iteration. */
@@ -163,13 +254,27 @@ class Feed implements UpstreamHandler {
     if (this.#progress === "due" || this.#createdAt === null) return;
     this.#progress = "due";
     const send = (): void => {
-      this.#progress = "requested";
-      this.call.send(PROGRESS_REQUEST);
+      const isLeaving = this.call.isStalled && this.#refusals.count === 0;
+      this.#progress = isLeaving ? "held" : "requested";
+      if (!isLeaving) this.call.send(PROGRESS_REQUEST);
     };
     this.#hub.clock.defer(this.#hub.upstream.guarded(send, (error) => this.onEnd(error)));
   }
 
+  /** Learns the member's revision. A member whose revision stands still may be cut off. */
+  refresh(): void {
+    if (this.#createdAt === null) return;
+    if (this.next === this.#refreshedNext) this.call.suspectMember();
+    this.#refreshedNext = this.next;
+    if (this.#progress === "held") return this.requestProgress();
+    this.#isRefreshing = true;
+    this.call.send(PROGRESS_REQUEST);
+  }
+
   close(): void {
+    this.#successor?.close();
+    this.#successor = null;
+    this.#hub.forget(this);
     this.call.cancel();
     this.#hub.clock.cancelTimer(this.#timer);
     if (this.#hub.shared.get(this.#key) === this) this.#hub.shared.delete(this.#key);
@@ -185,19 +290,91 @@ class Feed implements UpstreamHandler {
   onMessage(message: Uint8Array): void {
     const response = pb.decodeWatchResponse(message, 0, message.length);
     const header = response.header ?? pb.createResponseHeader();
+    if (this.#move !== null) {
+      if (response.canceled) return this.#move.from.#successorRefused(this.#move, response);
+      // A member reports a compaction only after it has created the watcher.
+      const isProven = !response.created || header.revision < this.#startRevision;
+      if (!isProven) return this.#createdAsSuccessor(header);
+      this.#takeOver(this.#move.from);
+    }
     if (response.canceled) return this.#end((subscriber) => subscriber.onCanceled(response));
     if (response.created) this.#created(header);
     else if (response.events.length > 0) this.#deliver(encodeEvents(header, response));
     else this.#progressed(header, response.watchId !== NO_WATCH_ID);
     const hasCaughtUp = this.next > this.#createdAt!;
+    this.call.setCostly(!hasCaughtUp && this.#startRevision < this.#createdAt!);
     if (hasCaughtUp && this.subscriptions.size > 0) this.#merge();
   }
 
+  onStalled(): void {
+    if (this.#move !== null) return this.#move.from.#dropSuccessor();
+    if (this.#successor !== null || this.#hub.clock.monotonicMs() < this.#refusals.untilMs) return;
+    const subscriptions = [...this.subscriptions];
+    const newest = subscriptions.findLast(({ subscriber }) => subscriber.isLasting);
+    if (newest === undefined) return this.onEnd(STALLED);
+    // A member has accepted this user for this watch. But that token may have expired since.
+    const { caller } = newest;
+    const tokens = new Set([caller.token, this.#hub.newestTokenOf(caller) ?? caller.token]);
+    const callers = [...tokens].map((token) => ({ ...caller, token }));
+    const revision = subscriptions.reduce((least, { next }) => Math.min(least, next), Infinity);
+    const start = { revision, overlaps: revision > this.#startRevision };
+    this.#startSuccessor({ from: this, start, callers });
+  }
+
   onEnd(status: WireError): void {
+    if (this.#move !== null) return this.#move.from.#stay();
     // The limits of the feed's first client must not end the watches of others. They resume.
     const isOthersLimit = this.#wasShared && status.code === Code.resourceExhausted;
     const error = isOthersLimit ? { ...status, code: Code.unavailable } : status;
     this.#end((subscriber) => subscriber.onLost(error));
+  }
+
+  #startSuccessor(move: Move): void {
+    this.#successor = new Feed(this.#hub, this.#spec, move.start, move.callers[0]!);
+    this.#successor.#move = move;
+  }
+
+  #createdAsSuccessor(header: pb.ResponseHeader): void {
+    this.#created(header);
+    this.call.setCostly(true);
+    this.#isRefreshing = true;
+    this.call.send(PROGRESS_REQUEST);
+  }
+
+  #successorRefused(move: Move, { created, compactRevision }: pb.WatchResponse): void {
+    const { start, callers } = move;
+    this.#dropSuccessor();
+    if (created && callers.length > 1) this.#startSuccessor({ ...move, callers: callers.slice(1) });
+    else if (start.overlaps && compactRevision === start.revision) {
+      this.#startSuccessor({ ...move, start: { ...start, overlaps: false } });
+    } else this.#stay();
+  }
+
+  #dropSuccessor(): void {
+    this.#successor?.close();
+    this.#successor = null;
+  }
+
+  /** Gives a move up for now. The feed goes on when its member does. */
+  #stay(): void {
+    const { count } = this.#refusals;
+    const untilMs = this.#hub.clock.monotonicMs() + backoffMs("configuration", count);
+    this.#refusals = { count: count + 1, untilMs };
+    this.#dropSuccessor();
+  }
+
+  #takeOver(predecessor: Feed): void {
+    this.#move = null;
+    predecessor.#successor = null;
+    this.#wasShared = predecessor.#wasShared;
+    this.#absorb(predecessor);
+  }
+
+  /** Takes the subscriptions of `other`, and closes it. */
+  #absorb(other: Feed): void {
+    for (const subscription of other.subscriptions) this.add(subscription);
+    other.close();
+    if (other.#progress !== "idle") this.requestProgress();
   }
 
   #end(tell: (subscriber: Subscriber) => void): void {
@@ -237,8 +414,14 @@ class Feed implements UpstreamHandler {
   }
 
   #progressed(header: pb.ResponseHeader, isPeriodic: boolean): void {
-    if (!isPeriodic && this.#progress === "requested") this.#progress = "idle";
     this.next = Math.max(this.next, header.revision + 1);
+    if (!isPeriodic && this.#isRefreshing) {
+      this.#isRefreshing = false;
+      // The member may have ignored the refresh, and this may be its only answer. So ask again.
+      if (this.#progress !== "idle") this.requestProgress();
+      return;
+    }
+    if (!isPeriodic && this.#progress === "requested") this.#progress = "idle";
     for (const { subscriber } of this.subscriptions) subscriber.onProgress(header, isPeriodic);
   }
 
@@ -249,19 +432,12 @@ class Feed implements UpstreamHandler {
     const hasOtherBegun = other.next > other.#startRevision;
     const isTieWon = this.next === other.next && !hasOtherBegun && this.#startRevision === 0;
     const [kept, dropped] = this.next < other.next || isTieWon ? [this, other] : [other, this];
-    const isLagging = kept.#wasHeldBack && kept.next < dropped.next;
+    const isLagging = kept.call.isStalled || (kept.#wasHeldBack && kept.next < dropped.next);
     shared.set(this.#key, isLagging ? dropped : kept);
     if (kept === dropped || isLagging) return;
-    for (const subscription of dropped.subscriptions) {
-      subscription.from = subscription.next;
-      subscription.feed = kept;
-      kept.subscriptions.add(subscription);
-    }
+    kept.#absorb(dropped);
     kept.#wasShared = true;
-    dropped.subscriptions.clear();
-    dropped.close();
     kept.call.release();
-    if (dropped.#progress !== "idle") kept.requestProgress();
   }
 }
 

@@ -185,6 +185,7 @@ export class ProxyWatchStream implements Stream {
  * and a member checks its token again.
  */
 class Watcher implements Subscriber {
+  readonly isLasting = true;
   id: bigint;
   /** Its charge to the memory account. */
   readonly bytes: number;
@@ -196,6 +197,10 @@ class Watcher implements Subscriber {
   readonly #request: pb.WatchCreateRequest;
   #subscription: FeedSubscription;
   #state: "creating" | "running" | "parked" | "stopped" = "creating";
+  /** The first revision that the member was asked for, when the watcher last subscribed. */
+  #subscribedFrom: number;
+  /** True once a member has created the watcher for the current subscription. */
+  #isEstablished = false;
   #timer: TimerHandle = 0;
 
   constructor(stream: ProxyWatchStream, request: pb.WatchCreateRequest, bytes: number) {
@@ -203,7 +208,9 @@ class Watcher implements Subscriber {
     this.#request = request;
     this.id = request.watchId;
     this.bytes = bytes;
-    this.#subscription = this.#subscribe(request.startRevision);
+    this.#subscribedFrom = request.startRevision;
+    const start = { revision: request.startRevision, overlaps: false };
+    this.#subscription = stream.context.hub.subscribe(request, start, stream.metadata, this);
   }
 
   get next(): number {
@@ -229,7 +236,7 @@ class Watcher implements Subscriber {
     if (this.#state !== "parked") return this.#subscription.release();
     this.#stream.context.hub.clock.cancelTimer(this.#timer);
     this.#state = "running";
-    this.#subscription = this.#subscribe(this.next);
+    this.#subscribeAgain({ continuesStream: true });
   }
 
   stop(): void {
@@ -247,6 +254,7 @@ class Watcher implements Subscriber {
 
   onCreated(header: pb.ResponseHeader): void {
     this.header = header;
+    this.#isEstablished = true;
     if (this.#state !== "creating") return;
     this.#state = "running";
     this.#stream.answered(header, null);
@@ -281,6 +289,11 @@ class Watcher implements Subscriber {
     if (this.#state === "creating") {
       return this.#stream.answered(response.header, response.cancelReason);
     }
+    const { compactRevision } = response;
+    // The feed was behind this watcher, which has had everything that is compacted.
+    if (compactRevision > 0 && compactRevision <= this.next && this.#subscribedFrom < this.next) {
+      return this.#subscribeAgain({ continuesStream: true, mayOverlap: false });
+    }
     this.stop();
     if (!response.created) return this.#stream.send({ ...response, watchId: this.id });
     // As after the loss of a direct connection, the client watches again with its current token.
@@ -290,22 +303,26 @@ class Watcher implements Subscriber {
 
   onLost(error: WireError): void {
     const { metadata, responses, context } = this.#stream;
-    const isAwaited = metadata.needsLeader && error.message === WIRE_ERRORS.noLeader.message;
+    const hasNoLeader = error.message === WIRE_ERRORS.noLeader.message;
+    // One member without a leader ends nothing. Another member may have one.
+    const isAwaited = metadata.needsLeader && hasNoLeader && !this.#isEstablished;
     if (isAwaited || error.code !== Code.unavailable) {
       this.stop();
       return responses.finish(error);
     }
-    const resume = (): void => {
-      this.#subscription = this.#subscribe(
-        this.#state === "creating" ? this.#request.startRevision : this.next,
-      );
-    };
+    // A member that ends a stream for lack of a leader has already given it its grace.
+    const resume = (): void => this.#subscribeAgain({ continuesStream: !hasNoLeader });
     const guarded = context.hub.upstream.guarded(resume, (fault) => this.onLost(fault));
     this.#timer = context.hub.clock.startTimer(RESUME_DELAY_MS, guarded);
   }
 
-  #subscribe(startRevision: number): FeedSubscription {
+  #subscribeAgain({ continuesStream = false, mayOverlap = true }): void {
     const { context, metadata } = this.#stream;
-    return context.hub.subscribe(this.#request, startRevision, metadata, this);
+    const revision = this.#state === "creating" ? this.#request.startRevision : this.next;
+    const overlaps = mayOverlap && this.canReportProgress;
+    const caller = { ...metadata, continuesStream };
+    this.#subscribedFrom = overlaps ? revision - 1 : revision;
+    this.#isEstablished = false;
+    this.#subscription = context.hub.subscribe(this.#request, { revision, overlaps }, caller, this);
   }
 }

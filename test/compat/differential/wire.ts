@@ -90,8 +90,8 @@ export class Wire {
   }
 
   /** Starts a call that stays open. The handler receives its messages and its end. */
-  open(path: string, handler: CallHandler, token = ""): OpenCall {
-    const call = this.#start(path, null, handler, token);
+  open(path: string, handler: CallHandler, token = "", needsLeader = false): OpenCall {
+    const call = this.#start(path, null, handler, token, needsLeader);
     return {
       send: (request) => call?.send(request),
       close: () => call?.abandon(),
@@ -107,8 +107,10 @@ export class Wire {
     message: Uint8Array | null,
     handler: CallHandler,
     token: string,
+    needsLeader = false,
   ): LiveCall | null {
-    const extraFields = token === "" ? [] : [["token", token] as const];
+    const extraFields: [string, string][] = token === "" ? [] : [["token", token]];
+    if (needsLeader) extraFields.push(["hasleader", "true"]);
     const how = { path, extraFields, isOpen: message === null, hasBackpressure: false };
     const call = this.#connection.start({ ...how, message }, handler);
     if (call === null) handler.onEnd(NOT_CONNECTED);

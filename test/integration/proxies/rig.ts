@@ -58,6 +58,8 @@ export class RawWatch {
         wantsMore: () => true,
       },
       token,
+      // As the client library does. Only watchers that agree in this share a feed.
+      true,
     );
     return watch;
   }
