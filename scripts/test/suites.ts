@@ -164,7 +164,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     proves: "Kubernetes' own storage tests",
     group: "Other projects' tests and clients",
     module: "test/compat/kubernetes/suite.ts",
-    options: "--only REGEX, --shards N, --members N",
+    options: "--only REGEX, --shards N, --members N, --proxy skein|etcd",
     needs: ["oracles"],
     ci: "never",
     release: { size: "full", lane: "alone", minutes: 6 },

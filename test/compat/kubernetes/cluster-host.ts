@@ -2,6 +2,7 @@
 // member would take too long, so their clusters run in the suite's process. The tests start only a
 // shell, which sends its flags to the suite. The cluster ends when that connection closes.
 
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { createInterface } from "node:readline";
@@ -11,6 +12,7 @@ import type { FlagValue } from "../../../src/embed/options.ts";
 import { freePorts } from "../../integration/server-process.ts";
 import { waitFor } from "../../until.ts";
 import { assertShape, type ClusterShape } from "../cluster/cluster-shape.ts";
+import type { ServerProgram } from "../ctl/servers.ts";
 
 /** `$0` is the host's port. */
 const SHELL_SCRIPT = 'exec 3<>"/dev/tcp/127.0.0.1/$0"; echo "$@" >&3; read -u 3';
@@ -26,9 +28,14 @@ export interface ClusterHost extends Disposable {
 }
 
 /** A cluster that fails to start, or has another shape, ends this process with its error. */
-export async function hostClusters(shape: ClusterShape): Promise<ClusterHost> {
+export async function hostClusters(
+  shape: ClusterShape,
+  proxy: ServerProgram | null,
+): Promise<ClusterHost> {
   let started = 0;
-  const host = createServer((shell) => void runCluster(shell, shape, started++ % shape.members));
+  const host = createServer(
+    (shell) => void runCluster(shell, shape, started++ % shape.members, proxy),
+  );
   await once(host.listen(0, "127.0.0.1"), "listening");
   return {
     command: ["bash", "-c", SHELL_SCRIPT, String((host.address() as AddressInfo).port)],
@@ -36,8 +43,16 @@ export async function hostClusters(shape: ClusterShape): Promise<ClusterHost> {
   };
 }
 
-/** Once the cluster is ready, the test's client URL leads to the member with `memberIndex`. */
-async function runCluster(shell: Socket, shape: ClusterShape, memberIndex: number): Promise<void> {
+/**
+ * Once the cluster is ready, the test's client URL leads to the proxy, if there is one, and
+ * otherwise to the member with `memberIndex`.
+ */
+async function runCluster(
+  shell: Socket,
+  shape: ClusterShape,
+  memberIndex: number,
+  proxy: ServerProgram | null,
+): Promise<void> {
   const killed = once(shell, "close");
   const [line] = (await once(createInterface(shell), "line")) as [string];
   const given = [...line.matchAll(/--([a-z-]+)=(\S*)/g)].map((it) => [it[1]!, it[2]!] as const);
@@ -49,14 +64,39 @@ async function runCluster(shell: Socket, shape: ClusterShape, memberIndex: numbe
     (await admin.shards.status()).shards.every(({ leader }) => leader !== 0n),
   );
   await assertShape(admin, shape);
-  const port = portOf(called.clientUrls[0]!);
+  const memberPort = portOf(called.clientUrls[0]!);
+  using stack = new DisposableStack();
+  const grpcPort = proxy === null ? memberPort : await startProxy(proxy, members, stack);
   const relay = createServer({ noDelay: true }, (client) => {
-    pipeline(client, connect({ host: "127.0.0.1", port, noDelay: true }), client, () => {});
+    client.on("error", () => {});
+    client.once("data", (first: Buffer) => {
+      // The tests wait for /readyz, which only a member serves.
+      const port = first.toString("latin1").startsWith("GET ") ? memberPort : grpcPort;
+      const server = connect({ host: "127.0.0.1", port, noDelay: true });
+      server.write(first);
+      pipeline(client, server, client, () => {});
+    });
   });
   relay.listen(portOf(new Map(given).get("listen-client-urls")!), "127.0.0.1");
   await killed;
   relay.close();
+  stack.dispose();
   await Promise.all(members.map((member) => member.close()));
+}
+
+/** Starts a gRPC proxy that ends with `stack`. Returns its port, once it serves. */
+async function startProxy(
+  { command, prefix }: ServerProgram,
+  members: readonly EmbeddedMember[],
+  stack: DisposableStack,
+): Promise<number> {
+  const [port] = await freePorts(1);
+  const endpoints = members.map(({ clientUrls }) => clientUrls[0]).join();
+  const flags = [`--endpoints=${endpoints}`, `--listen-addr=127.0.0.1:${port}`];
+  const child = spawn(command, [...prefix, "grpc-proxy", "start", ...flags], { stdio: "ignore" });
+  stack.defer(() => void child.kill("SIGKILL"));
+  await waitFor("the proxy", async () => (await fetch(`http://127.0.0.1:${port}/health`)).ok);
+  return port!;
 }
 
 /** The peers use real sockets. The network of `testCluster` is too slow for some tests' limits. */

@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 import { runJob } from "../../../scripts/test/job.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { SHAPE_OPTIONS } from "../cluster/cluster-shape.ts";
-import { skeinProgram } from "../ctl/servers.ts";
+import { type ServerProgram, skeinProgram } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { hostClusters } from "./cluster-host.ts";
 
@@ -17,15 +17,30 @@ const TIMEOUT_MS = 30 * 60_000;
 const SHOWN_CHARS = 5000;
 const LOG_DIR = path.join(import.meta.dirname, "../../../.cache/kubernetes-storage");
 
+function proxyProgram(name: string): ServerProgram {
+  if (name === "skein") return skeinProgram();
+  if (name !== "etcd") throw new Error(`--proxy ${name}: use skein or etcd`);
+  const command = oraclePath("etcd");
+  if (command === undefined) throw new Error("etcd is missing: npm run oracles");
+  return { label: "etcd", command, prefix: [] };
+}
+
 /**
  * `--only REGEX` selects tests as Go's `-run` does. Tests and their subtests are counted.
  * With `--members N` or `--shards N`, each test gets a cluster in memory instead of one process.
+ * With `--proxy skein` or `--proxy etcd`, it reaches that cluster through this gRPC proxy.
  */
 export async function run({ args }: LongOptions): Promise<LongResult> {
-  const options = { ...SHAPE_OPTIONS, only: { type: "string" } } as const;
+  const options = {
+    ...SHAPE_OPTIONS,
+    only: { type: "string" },
+    proxy: { type: "string" },
+  } as const;
   const { values } = parseArgs({ args: [...args], options });
   const shape = { members: Number(values.members ?? 1), shards: Number(values.shards ?? 0) };
-  using host = shape.members === 1 && shape.shards === 0 ? null : await hostClusters(shape);
+  const proxy = values.proxy === undefined ? null : proxyProgram(values.proxy);
+  const isOneProcess = shape.members === 1 && shape.shards === 0 && proxy === null;
+  using host = isOneProcess ? null : await hostClusters(shape, proxy);
   const skein = skeinProgram();
   const env = { SERVER_COMMAND: JSON.stringify(host?.command ?? [skein.command, ...skein.prefix]) };
   const result = { passed: 0, failed: 0 };
