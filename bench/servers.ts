@@ -73,6 +73,8 @@ export interface Server extends Target {
 export interface TlsSettings {
   readonly serverFlags: readonly string[];
   readonly peerFlags: readonly string[];
+  /** For a gRPC proxy, which shows the members a certificate without a common name. */
+  readonly proxyFlags: readonly string[];
   readonly loadFlags: LoadFlags;
   readonly clientOptions: ClientOptions;
 }
@@ -89,6 +91,12 @@ export async function createCertificates(
   return {
     serverFlags: authority.serverFlags(server),
     peerFlags: authority.serverFlags(server, "peer-"),
+    proxyFlags: [
+      ...authority.clientFlags(await authority.issue("")),
+      `--cert-file=${server.certFile}`,
+      `--key-file=${server.keyFile}`,
+      `--trusted-ca-file=${caFile}`,
+    ],
     loadFlags: { cacert: caFile, cert: certFile, key: keyFile },
     clientOptions: { tls: { caFile, certFile, keyFile } },
   };
@@ -137,6 +145,17 @@ function program(
   }
   const found = oraclePath("etcd", name === "etcd-3.4" ? DEBIAN_VERSION : ETCD_NEW);
   return found === undefined ? undefined : [found];
+}
+
+/** The start of the command line of a server. @throws Error if it is not installed. */
+export function commandOf(options: StartOptions): readonly string[] {
+  const { name, nodeArgs = [], packageDir } = options;
+  const command =
+    packageDir === undefined || name !== "skein"
+      ? program(name, nodeArgs, options.sourceDir)
+      : [NODE, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
+  if (command === undefined) throw notInstalled(name);
+  return command;
 }
 
 function notInstalled(name: ServerName): Error {
@@ -220,12 +239,7 @@ export interface MemberUrls {
 /** Starts the process of a member on a fresh directory, without waiting until it answers. */
 export function spawnMember(options: StartOptions, urls: MemberUrls): Omit<Server, "address"> {
   const { name } = options;
-  const { nodeArgs = [], packageDir } = options;
-  const command =
-    packageDir === undefined || name !== "skein"
-      ? program(name, nodeArgs, options.sourceDir)
-      : [NODE, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
-  if (command === undefined) throw notInstalled(name);
+  const command = commandOf(options);
   const dir = mkdtempSync(path.join(options.baseDir, `skein-bench-${name}-`));
   const dataDir = options.dataDir ?? path.join(dir, "data");
   if (options.copyOf !== undefined) cpSync(options.copyOf, dataDir, { recursive: true });

@@ -35,6 +35,7 @@ var (
 	caFile    = flag.String("cacert", "", "CA certificate; without it, the client uses no TLS")
 	certFile  = flag.String("cert", "", "client certificate")
 	keyFile   = flag.String("key", "", "client key")
+	user      = flag.String("user", "", "name:password; without it, the client does not log in")
 	podCount  = flag.Int("pods", 100_000, "number of pods")
 	nodeCount = flag.Int("nodes", 5000, "number of nodes")
 
@@ -63,6 +64,7 @@ func dial(addresses ...string) *clientv3.Client {
 		DialKeepAliveTime: 30 * time.Second,
 		Logger:            zap.NewNop(),
 	}
+	config.Username, config.Password, _ = strings.Cut(*user, ":")
 	if *caFile != "" {
 		info := transport.TLSInfo{TrustedCAFile: *caFile, CertFile: *certFile, KeyFile: *keyFile}
 		config.TLS = must(info.ClientConfig())

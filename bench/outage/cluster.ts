@@ -9,7 +9,7 @@ import {
 } from "node:fs";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client } from "../../src/client/index.ts";
+import { Client, type ClientOptions } from "../../src/client/index.ts";
 import { Relay } from "../../test/integration/federation/relay.ts";
 import { waitFor } from "../../test/until.ts";
 import { type Server, spawnMember, type StartOptions } from "../servers.ts";
@@ -33,6 +33,8 @@ export interface ClusterOptions extends StartOptions {
   readonly slowSync?: string | undefined;
   /** The members reach each other through relays, which add this much to each round trip. */
   readonly roundTripMs?: number | undefined;
+  /** The benchmark's own login, for a cluster in which it will enable authentication. */
+  readonly auth?: { readonly username: string; readonly password: string };
   /** Keeps the logs and the data directories after the run. */
   readonly isKept?: boolean;
 }
@@ -100,6 +102,12 @@ export class HostedMember {
     );
   }
 
+  /** A client of this member only. */
+  connect(options: ClientOptions = {}): Client {
+    const { auth } = this.#options;
+    return new Client({ endpoints: [this.address], ...(auth && { auth }), ...options });
+  }
+
   signal(signal: NodeJS.Signals): void {
     if (this.#server.alive()) process.kill(this.#server.pid, signal);
   }
@@ -121,7 +129,7 @@ export class HostedMember {
     const { id } = await this.status();
     await this.stop();
     rmSync(this.#dataDir, { recursive: true });
-    using client = new Client({ endpoints: [leader.address] });
+    using client = leader.connect();
     // A cluster refuses these changes until its members have been connected for some seconds.
     await waitFor("the removal", () => client.cluster.memberRemove(id));
     await waitFor("the addition", () => client.cluster.memberAdd([this.#peerUrls.get(this.host)!]));
@@ -166,20 +174,20 @@ export class HostedMember {
 
   /** The member's id, and whether it considers itself the leader. */
   async status(): Promise<{ id: bigint; isLeader: boolean }> {
-    using client = new Client({ endpoints: [this.address] });
+    using client = this.connect();
     const { header, leader } = await client.maintenance.status();
     return { id: header.memberId, isLeader: leader === header.memberId };
   }
 
   /** Asks this member, which must lead, to transfer the leadership. */
   async moveLeader(to: HostedMember): Promise<void> {
-    using client = new Client({ endpoints: [this.address] });
+    using client = this.connect();
     await client.maintenance.moveLeader((await to.status()).id);
   }
 
   /** Defragments the member's database, and waits for the end. */
   async defragment(): Promise<void> {
-    using client = new Client({ endpoints: [this.address], timeoutMs: DEFRAG_MS_MAX });
+    using client = this.connect({ timeoutMs: DEFRAG_MS_MAX });
     await client.maintenance.defragment();
   }
 
@@ -193,16 +201,10 @@ export class HostedMember {
   /** All keys of this member, from a linearizable read. */
   async keys(): Promise<Map<string, StoredKey>> {
     await this.untilReady();
-    const body = JSON.stringify({ key: btoa("/"), range_end: btoa("0"), keys_only: true });
-    const response = await fetch(`http://${this.address}/v3/kv/range`, { method: "POST", body });
-    if (!response.ok) throw new Error(`cannot list the keys: ${await response.text()}`);
-    type Listed = Record<"key" | "version" | "create_revision", string>;
-    const { kvs = [] } = (await response.json()) as { kvs?: Listed[] };
+    using client = this.connect();
+    const kvs = await client.kv.getAll("/", { keysOnly: true });
     return new Map(
-      kvs.map((kv) => [
-        atob(kv.key),
-        { version: Number(kv.version), createRevision: Number(kv.create_revision) },
-      ]),
+      kvs.map((kv) => [kv.keyText(), { version: kv.version, createRevision: kv.createRevision }]),
     );
   }
 }

@@ -10,6 +10,8 @@ import {
   failedOf,
   longestMs,
   meanMs,
+  SLOW_MS,
+  watchDelayMs,
   wrongWrites,
 } from "./figures.ts";
 import { type Observations, underLoad } from "./load.ts";
@@ -23,8 +25,12 @@ export const STARVED_CORE = 0;
 export function report(name: string, { requests, lostSessions }: Observations): void {
   const failed = `${failedOf(requests).length} of ${requests.length} requests failed`;
   const longest = duration(longestMs(requests, "waitMs"));
+  const answered = requests.filter(({ error }) => error === undefined);
+  const slowCount = answered.filter(({ waitMs }) => waitMs > SLOW_MS).length;
+  const slow = `${slowCount} took over ${duration(SLOW_MS)}`;
   const waits = `longest wait ${longest}, mean ${duration(meanMs(requests))}`;
-  console.log(`${name}: ${failed}, ${lostSessions} sessions lost, ${waits}`);
+  const watches = `longest watch delay ${duration(watchDelayMs(answered))}`;
+  console.log(`${name}: ${failed}, ${slow}, ${lostSessions} sessions lost, ${waits}, ${watches}`);
   for (const line of describeErrors(requests)) console.log(line);
 }
 

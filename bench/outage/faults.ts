@@ -84,6 +84,14 @@ export const LEADER_LOSSES: readonly Fault[] = [
   },
 ];
 
+/** Only a client's own timers, or those of its proxy, get past this fault. */
+export const FOLLOWER_FREEZE: Fault = {
+  name: "follower-freeze",
+  title: "A follower freezes",
+  inject: ({ followers }) => followers[0]!.signal("SIGSTOP"),
+  heal: ({ followers }) => followers[0]!.signal("SIGCONT"),
+};
+
 /** Outages in two steps, which leave writes in the log without their members' knowledge. */
 export const DOUBTFUL_OUTAGES: readonly Fault[] = [
   {

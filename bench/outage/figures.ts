@@ -57,6 +57,14 @@ export function describeWrong(wrong: WrongWrites): string[] {
     .map((kind) => `WRONG: ${wrong[kind].length} ${kind} puts, such as ${wrong[kind][0]}`);
 }
 
+/** A request that takes longer has waited for more than an election. */
+export const SLOW_MS = 2000;
+
+/** The longest time from the answer to a write to its watch event. */
+export function watchDelayMs(answered: readonly Request[]): number {
+  return answered.reduce((most, { eventMs = 0, waitMs }) => Math.max(most, eventMs - waitMs), 0);
+}
+
 /** The requests that have ended with an error. */
 export function failedOf(requests: readonly Request[]): Request[] {
   return requests.filter(({ error }) => error !== undefined);

@@ -60,7 +60,7 @@ async function run(): Promise<boolean> {
       verdicts.push(await withCluster(cluster, (members) => repeatFailovers(members, plan)));
     }
     if (repeats !== undefined) {
-      const plan = { generator, faults, rounds: repeats, route };
+      const plan = { generator, faults, rounds: repeats, route, seconds: options.seconds };
       verdicts.push(await repeatOutages({ ...cluster, slowSync }, plan));
     }
     if (minutes !== undefined) {

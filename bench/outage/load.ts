@@ -37,13 +37,18 @@ export async function underLoad(
   program: string,
   clients: readonly (readonly string[])[],
   work: () => Promise<void>,
-  { putsPerSecond = PUTS_PER_SECOND, valueBytes = VALUE_BYTES } = {},
+  {
+    putsPerSecond = PUTS_PER_SECOND,
+    valueBytes = VALUE_BYTES,
+    flags = [] as readonly string[],
+  } = {},
 ): Promise<Observations> {
   const args = [
     `--prefix=/${randomUUID()}/`,
     `--rate=${putsPerSecond}`,
     `--value-bytes=${valueBytes}`,
     `--session-ttl=${SESSION_TTL_SECONDS}`,
+    ...flags,
     ...clients.map((endpoints) => endpoints.join()),
   ];
   using child = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] });

@@ -1,7 +1,7 @@
 import { parseArgs } from "node:util";
 import { SERVER_NAMES, type ServerName } from "../servers.ts";
-import { DOUBTFUL_OUTAGES, FAULTS, LEADER_LOSSES } from "./faults.ts";
-import { ROUTES } from "./repeats.ts";
+import { DOUBTFUL_OUTAGES, FAULTS, FOLLOWER_FREEZE, LEADER_LOSSES } from "./faults.ts";
+import { OUTAGE_SECONDS, ROUTES } from "./repeats.ts";
 
 /** With this many busy loops on its core, a thread gets about a tenth of the core. */
 const BUSY_LOOPS = 8;
@@ -10,8 +10,10 @@ export const OUTAGE_USAGE = `npm run bench -- outage [options]: one member of th
   --faults A,B       only these (all): ${FAULTS.map(({ name }) => name).join(", ")}
   --failovers N      instead, kills, freezes or cuts off the leader of one cluster N times;
                      fails on any error, lost session or wrong write at the other members
-  --repeats N        instead, causes N long faults (also: quorum, deaf) under a client of all
-                     members, --through ${ROUTES.join(", ")}; fails on a wrong write
+  --repeats N        instead, causes N long faults (also: quorum, deaf, follower-freeze) under a
+                     client of all members, --through ${ROUTES.join(", ")};
+                     the proxy has TLS and users; fails on a wrong write
+  --seconds A,B      with --repeats, the shortest times of the faults, in turn (${OUTAGE_SECONDS})
   --starve MINUTES   instead, all members share a core with --loops N busy loops (${BUSY_LOOPS});
                      counts the changes of leader, and fails on a hand-over
   --client 3.5       uses the Go client of etcd 3.5 or 3.6 instead of the newest
@@ -57,6 +59,7 @@ export function parseOutageOptions(argv: readonly string[]) {
       failovers: { type: "string" },
       repeats: { type: "string" },
       through: { type: "string", default: "members" },
+      seconds: { type: "string", default: String(OUTAGE_SECONDS) },
       starve: { type: "string" },
       loops: { type: "string" },
       client: { type: "string" },
@@ -71,7 +74,7 @@ export function parseOutageOptions(argv: readonly string[]) {
     throw new Error("--record is only for the table of this checkout: leave it out");
   }
   let faults = isTable ? FAULTS : LEADER_LOSSES;
-  if (values.repeats !== undefined) faults = [...DOUBTFUL_OUTAGES, ...FAULTS];
+  if (values.repeats !== undefined) faults = [...DOUBTFUL_OUTAGES, ...FAULTS, FOLLOWER_FREEZE];
   const servers = values.servers ?? (isTable ? "skein,etcd-3.7" : "skein");
   return {
     ...values,
@@ -83,6 +86,7 @@ export function parseOutageOptions(argv: readonly string[]) {
     failovers: positive("--failovers", values.failovers),
     repeats: positive("--repeats", values.repeats),
     route: choose("--through", values.through, ROUTES, String)[0]!,
+    seconds: values.seconds.split(",").map((text) => positive("--seconds", text)!),
     starve: positive("--starve", values.starve),
     loops: positive("--loops", values.loops) ?? BUSY_LOOPS,
   };

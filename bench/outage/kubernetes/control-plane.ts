@@ -33,10 +33,9 @@ export class RecoveringControlPlane {
     this.#members = members;
   }
 
-  /** Starts the API server with the URLs of all members. `recover` starts the other components. */
-  async start({ loadFlags }: TlsSettings): Promise<void> {
+  /** Starts the API server with these URLs of etcd. `recover` starts the other components. */
+  async start({ loadFlags }: TlsSettings, urls: readonly string[]): Promise<void> {
     await runKubeadm(this.#harness, API_PORT);
-    const urls = this.#members.map(({ tlsUrl }) => tlsUrl);
     await launchApiServer(this.#harness, urls, [
       `--etcd-cafile=${loadFlags["cacert"]}`,
       `--etcd-certfile=${loadFlags["cert"]}`,

@@ -29,6 +29,8 @@ export interface KubernetesFault {
   readonly title: string;
   /** The role of the sick member when the fault begins. */
   readonly role: "leader" | "follower";
+  /** True if the API server reaches the members through `skein grpc-proxy`. */
+  readonly isProxied?: boolean;
   /** Runs before the load begins. */
   prepare?(members: readonly HostedMember[], defragMb: number): Promise<void>;
   /** Causes the fault, and ends it. @throws AssertionError if it was not triggered. */
@@ -101,6 +103,20 @@ export const KUBERNETES_FAULTS: readonly KubernetesFault[] = [
   { name: "follower-cut", title: "A follower is cut off", role: "follower", run: cut },
   { name: "cut", title: "The leader is cut off", role: "leader", run: cut },
   { name: "freeze", title: "The leader freezes", role: "leader", run: freeze },
+  {
+    name: "proxy-follower-freeze",
+    title: "A follower freezes behind Skein's proxy",
+    role: "follower",
+    isProxied: true,
+    run: freeze,
+  },
+  {
+    name: "proxy-freeze",
+    title: "The leader freezes behind Skein's proxy",
+    role: "leader",
+    isProxied: true,
+    run: freeze,
+  },
   { name: "kill", title: "The leader is killed", role: "leader", run: kill },
   {
     name: "defrag",
@@ -111,14 +127,17 @@ export const KUBERNETES_FAULTS: readonly KubernetesFault[] = [
   },
 ];
 
+/** The number of watchers that a member has. */
+export function watchersOf(member: HostedMember): Promise<number> {
+  return member.metric("etcd_debugging_mvcc_watcher_total");
+}
+
 /** Chooses the member with the most watches, and moves the leadership so that it has `role`. */
 export async function assignRoles(
   members: readonly HostedMember[],
   role: KubernetesFault["role"],
 ): Promise<FaultRoles> {
-  const watches = await Promise.all(
-    members.map((member) => member.metric("etcd_debugging_mvcc_watcher_total")),
-  );
+  const watches = await Promise.all(members.map(watchersOf));
   const most = Math.max(...watches);
   assert(most > 0, "no member has a watch");
   const sick = members[watches.indexOf(most)]!;

@@ -10,6 +10,6 @@ test("a create is failed or slow, and a watch delay counts from the answer", () 
     { key: "slow", dueMs: 100, waitMs: 4000, eventMs: 4010 },
     { dueMs: 200, waitMs: 9000 },
   ];
-  const cells = cellsOf({ faultMs: 30_000, requests, deposed: ["kube-scheduler"] });
-  assert.deepEqual(cells, ["30 s", "1 of 3", "1", "0", "9 s", "1.5 s", "1"]);
+  const cells = cellsOf({ faultMs: 30_000, requests, deposed: ["kube-scheduler"], blankRows: 2 });
+  assert.deepEqual(cells, ["30 s", "1 of 3", "1", "0", "9 s", "1.5 s", "1", "2"]);
 });

@@ -1,9 +1,6 @@
 /** Turns what Kubernetes has seen of one fault into figures. */
-import { duration, failedOf, longestMs } from "../figures.ts";
+import { duration, failedOf, longestMs, SLOW_MS, watchDelayMs } from "../figures.ts";
 import type { Request } from "../load.ts";
-
-/** A create that takes longer has waited for more than an election. */
-const SLOW_MS = 2000;
 
 /** One fault on one server. */
 export interface KubernetesOutcome {
@@ -12,6 +9,8 @@ export interface KubernetesOutcome {
   readonly requests: readonly Request[];
   /** The components that have lost their leader election. */
   readonly deposed: readonly string[];
+  /** The rows of `kubectl get events -w` that show no event. */
+  readonly blankRows: number;
 }
 
 /** The headings of the cells of `cellsOf`. */
@@ -23,12 +22,8 @@ export const HEADINGS = [
   "longest wait",
   "longest watch delay",
   "lost elections",
+  "blank rows",
 ];
-
-/** The longest time from the answer to a successful create to its watch event. */
-function watchDelayMs(created: readonly Request[]): number {
-  return Math.max(0, ...created.map(({ eventMs, waitMs }) => eventMs! - waitMs));
-}
 
 /** The figures of one outcome, as text. Requests that were over before the fault do not count. */
 export function cellsOf(outcome: KubernetesOutcome): string[] {
@@ -46,5 +41,6 @@ export function cellsOf(outcome: KubernetesOutcome): string[] {
     duration(longestMs(requests, "waitMs")),
     duration(watchDelayMs(created)),
     String(outcome.deposed.length),
+    String(outcome.blankRows),
   ];
 }

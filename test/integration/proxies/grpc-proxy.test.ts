@@ -210,7 +210,12 @@ test("mutual TLS on both sides; a certificate with a common name is refused", (t
     assert.match(refused.stderr, /cert has non empty Common Name \(root\)/);
     const listener = ca.serverFlags(named).filter((flag) => flag !== "--client-cert-auth");
     const flags = [`--endpoints=${secure}`, ...ca.clientFlags(nameless), ...listener];
-    const plain = spawnServer(["grpc-proxy", "start", ...flags, "--listen-addr=http://127.0.0.1:0"]);
+    const plain = spawnServer([
+      "grpc-proxy",
+      "start",
+      ...flags,
+      "--listen-addr=http://127.0.0.1:0",
+    ]);
     t.after(() => plain.kill("SIGKILL"));
     assert.equal((await plain.exited).code, 1);
     assert.match(plain.stderr, /would serve keys without TLS and client certificates/);
