@@ -506,6 +506,13 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         ci: "never",
         release: { size: "full", lane: "alone", minutes: 3 },
       },
+      "--consumers": {
+        proves: "watchers and sessions of unchanged programs get through faults as on etcd",
+        module: "test/compat/consumers/suite.ts",
+        options: "--only REGEX, --keep",
+        ci: "never",
+        release: { size: "full", lane: "alone", minutes: 8 },
+      },
     },
   },
   "old-etcd": {
