@@ -1,7 +1,14 @@
 /** The faults of the outage benchmark. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { type HostedMember, leaderOf } from "./cluster.ts";
-import { cutOff, reconnect, resetPeerConnections, setDeaf, setLinkBroken } from "./network.ts";
+import {
+  cutOff,
+  reconnect,
+  resetPeerConnections,
+  setDeaf,
+  setLinkBroken,
+  setPacketLoss,
+} from "./network.ts";
 
 /** A fault outlasts the 7 s after which a server gives a request up. */
 export const FAULT_MS = 12_000;
@@ -14,6 +21,8 @@ const RUN_MS = 50;
 const PERIOD_MS = 500;
 /** The syncs of a hung disk end within this time of each other. */
 const HANG_STEP_MS = 50;
+/** At this loss, TCP stalls for a second or more at a time, but an election is rare. */
+const LOSS_PERCENT = 30;
 
 /** The members' roles when a fault begins. */
 export interface Roles {
@@ -122,6 +131,16 @@ export const DOUBTFUL_OUTAGES: readonly Fault[] = [
       await sleep(FAULT_MS);
     },
     heal: ({ followers }) => reconnect(followers[0]!.host),
+  },
+];
+
+/** Faults that need further tools, and run only if `--faults` names them. */
+export const OPTIONAL_FAULTS: readonly Fault[] = [
+  {
+    name: "lossy",
+    title: `The leader loses ${LOSS_PERCENT} % of the packets from its peers`,
+    inject: ({ leader }) => setPacketLoss(leader.host, LOSS_PERCENT),
+    heal: ({ leader }) => setPacketLoss(leader.host, 0),
   },
 ];
 

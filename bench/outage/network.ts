@@ -89,6 +89,16 @@ export function setLinkBroken(hosts: readonly [number, number], isBroken: boolea
     run(`bridge link set dev peers${host} isolated ${isBroken ? "on" : "off"}`);
 }
 
+/** Makes `host` drop this share of the packets from its peers, at random. It needs nftables. */
+export function setPacketLoss(host: number, percent: number): void {
+  const nft = `${onHost(host).join(" ")} nft`;
+  run(`${nft} flush ruleset`);
+  if (percent === 0) return;
+  run(`${nft} add table ip loss`);
+  run(`${nft} add chain ip loss input { type filter hook input priority 0 ; }`);
+  run(`${nft} add rule ip loss input iifname peers numgen random mod 100 < ${percent} drop`);
+}
+
 /** The bytes that all members together have sent to each other so far, with packet headers. */
 export function peerBytes(): number {
   type Link = { ifname: string; stats64: { rx: { bytes: number } } };

@@ -1,13 +1,20 @@
 import { parseArgs } from "node:util";
 import { SERVER_NAMES, type ServerName } from "../servers.ts";
-import { DOUBTFUL_OUTAGES, FAULTS, FOLLOWER_FREEZE, LEADER_LOSSES } from "./faults.ts";
+import {
+  DOUBTFUL_OUTAGES,
+  FAULTS,
+  FOLLOWER_FREEZE,
+  LEADER_LOSSES,
+  OPTIONAL_FAULTS,
+} from "./faults.ts";
 import { OUTAGE_SECONDS, ROUTES } from "./repeats.ts";
 
 /** With this many busy loops on its core, a thread gets about a tenth of the core. */
 const BUSY_LOOPS = 8;
 
 export const OUTAGE_USAGE = `npm run bench -- outage [options]: one member of three fails; needs Go
-  --faults A,B       only these (all): ${FAULTS.map(({ name }) => name).join(", ")}
+  --faults A,B       only these (all): ${FAULTS.map(({ name }) => name).join(", ")};
+                     also, with nftables: ${OPTIONAL_FAULTS.map(({ name }) => name).join(", ")}
   --failovers N      instead, kills, freezes or cuts off the leader of one cluster N times;
                      fails on any error, lost session or wrong write at the other members
   --repeats N        instead, causes N long faults (also: quorum, deaf, follower-freeze) under a
@@ -81,7 +88,7 @@ export function parseOutageOptions(argv: readonly string[]) {
     faults:
       values.faults === undefined
         ? faults
-        : choose("--faults", values.faults, faults, ({ name }) => name),
+        : choose("--faults", values.faults, [...faults, ...OPTIONAL_FAULTS], ({ name }) => name),
     servers: chooseServers(servers),
     failovers: positive("--failovers", values.failovers),
     repeats: positive("--repeats", values.repeats),
