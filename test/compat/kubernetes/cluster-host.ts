@@ -10,7 +10,7 @@ import { pipeline } from "node:stream";
 import { type EmbeddedMember, startMember } from "../../../src/embed/embedded-member.ts";
 import type { FlagValue } from "../../../src/embed/options.ts";
 import { freePorts } from "../../integration/server-process.ts";
-import { waitFor } from "../../until.ts";
+import { until, waitFor } from "../../until.ts";
 import { assertShape, type ClusterShape } from "../cluster/cluster-shape.ts";
 import type { ServerProgram } from "../ctl/servers.ts";
 
@@ -95,7 +95,9 @@ async function startProxy(
   const flags = [`--endpoints=${endpoints}`, `--listen-addr=127.0.0.1:${port}`];
   const child = spawn(command, [...prefix, "grpc-proxy", "start", ...flags], { stdio: "ignore" });
   stack.defer(() => void child.kill("SIGKILL"));
-  await waitFor("the proxy", async () => (await fetch(`http://127.0.0.1:${port}/health`)).ok);
+  const isHealthy = async () => (await fetch(`http://127.0.0.1:${port}/health`)).ok;
+  // The connection is refused until the proxy listens.
+  await until(isHealthy, { what: "the proxy", retryOn: (error) => error instanceof TypeError });
   return port!;
 }
 
