@@ -35,7 +35,7 @@ function blockFor(cluster: FakeCluster, workMs: number): SeenCall[] {
     server.behaviour = (call) => {
       const isWatch = call.path.endsWith("Watch");
       if (isWatch && requestOf(call).case === "progressRequest") return;
-      if (!call.path.endsWith("MemberList")) {
+      if (isWatch || call.path.includes("Hash")) {
         begun.push(call);
         busyUntilMs = cluster.monotonicMs() + workMs;
       }
