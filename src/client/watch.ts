@@ -10,6 +10,7 @@ import { headerOf } from "./ops.ts";
 import type { ClientPlatform, TimerHandle } from "./platform.ts";
 import { backoffMs } from "./transport/channel.ts";
 import { METHODS, nameOf } from "./transport/method.ts";
+import { MoveCheck } from "./transport/move-check.ts";
 import { pause } from "./transport/pause.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { StartingWatches } from "./transport/starting-watches.ts";
@@ -160,9 +161,9 @@ export class Watches {
     const { prevKv = false, progressNotify = false, without = [] } = options;
     const { signal } = end;
     const filters = without.map((kind) => oneOf(FILTERS, kind, "without"));
-    const isAnnounced = options.createdNotify !== true;
     const first = integer(options.startRevision ?? 0, "startRevision");
-    const progress = new WatchProgress(this.#platform, first, isAnnounced);
+    const moveCheck = new MoveCheck(this.#rpc, this.#platform, range.key);
+    const progress = new WatchProgress(this.#platform, moveCheck, first, !options.createdNotify);
     const { progressIntervalMs } = options;
     if (progressIntervalMs !== undefined)
       progress.requestEvery(positive(progressIntervalMs, "progressIntervalMs"));
@@ -282,11 +283,13 @@ class WatchProgress {
   /** How often members have begun to read history for this watch since its last batch. */
   #catchUps = 0;
   readonly #platform: ClientPlatform;
+  readonly #moveCheck: MoveCheck;
   /** Repeats the progress request. */
   #timer: TimerHandle = 0;
   #intervalTimer: TimerHandle = 0;
 
-  constructor(platform: ClientPlatform, next: number, isAnnounced: boolean) {
+  constructor(platform: ClientPlatform, moveCheck: MoveCheck, next: number, isAnnounced: boolean) {
+    this.#moveCheck = moveCheck;
     this.#platform = platform;
     this.next = next;
     this.isAnnounced = isAnnounced;
@@ -322,6 +325,8 @@ class WatchProgress {
     if (this.next === 0) this.next = revision + 1;
     this.#call = call;
     this.#createdAt = revision;
+    // A compaction ends a watch that still reads history at every member, so that one may move.
+    call.agreesToMove = () => this.next <= revision || this.#moveCheck.canResumeAt(this.next);
     // The time doubles, so that a watch whose history slows every member down still advances.
     if (this.next <= revision) call.expectDelay(COSTLY_CALL_MS * 2 ** this.#catchUps++);
     this.onStarted();

@@ -129,6 +129,7 @@ export class HistoryGuard {
         handler.onMessage(message);
       },
       wantsMore: () => handler.wantsMore(),
+      agreesToMove: () => handler.agreesToMove?.() ?? true,
       onEnd: (status) => handler.onEnd(status),
     };
   }

@@ -16,6 +16,8 @@ interface Reader {
  * `Unavailable` only before the first message. Leaving the loop cancels the call.
  */
 export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array> {
+  /** See `CallHandler`. The caller replaces it if a move could do harm. */
+  agreesToMove = (): boolean => true;
   #channel: Channel;
   #method: Method;
   #request: Uint8Array;

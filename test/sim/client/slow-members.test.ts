@@ -95,6 +95,26 @@ for (const [kind, fault] of Object.entries(FAULTS)) {
   }
 }
 
+test("an idle watch stays at a frozen member if its revision is compacted", async () => {
+  const world = new ThreeMembers();
+  await world.until(Promise.all(NAMES.map((name) => world.start(name))));
+  using client = new Client({ endpoints: NAMES, platform: virtualPlatform(world, "client") });
+  await world.pass(100);
+  // Each member gets one of these watches.
+  const watches = NAMES.map(() => collect(client.watch("k")));
+  for (const _ of NAMES) await world.until(client.kv.put("other", ""));
+  const { header } = await world.until(client.kv.put("other", ""));
+  await world.until(client.kv.compact(header.revision));
+  await world.pass(100);
+  const repair = FAULTS["frozen"]!(world, "m0");
+  await world.pass(10_000);
+  repair();
+  await world.pass(3000);
+  await world.until(client.kv.put("k", ""));
+  await world.pass(1000);
+  for (const { seen } of watches) assert.equal(seen.length, 1);
+});
+
 test("a watch on a distant member sees the write that follows it", async () => {
   const world = new ThreeMembers();
   await world.until(Promise.all(NAMES.map((name) => world.start(name))));

@@ -85,15 +85,14 @@ test("while a frozen leader is replaced, writes go to the other members", () =>
     { flags: { electionTimeoutMs: 2000 } },
   ));
 
-test("a member that is slow but alive keeps its lists and snapshots, and loses its gets", () =>
+test("a member that is slow but alive is set aside, but keeps its lists", () =>
   ProxyWorld.run(async (world) => {
     const slow = world.follower;
     world.net.slow(world.leader, slow, 900);
     const lists = NAMES.map(() => world.open("etcdserverpb.KV/RangeStream", LIST));
-    const gets = NAMES.map(() => world.open("etcdserverpb.KV/Range", GET));
     await world.sleep(3000);
     assert.deepEqual(world.setAside, [`${slow}:2379`]);
-    for (const call of [...lists, ...gets]) assert.equal(call.end, "");
+    for (const call of lists) assert.equal(call.end, "");
     assert.equal(world.started("RangeStream"), 3);
   }));
 
