@@ -44,7 +44,13 @@ export class RawWatch {
   status: string | null = null;
   #call!: OpenCall;
 
-  static async open(t: TestContext, endpoint: string, token = ""): Promise<RawWatch> {
+  /** With `needsLeader`, its watchers can share a feed with those of the client library. */
+  static async open(
+    t: TestContext,
+    endpoint: string,
+    token = "",
+    needsLeader = false,
+  ): Promise<RawWatch> {
     const wire = await Wire.connect(endpoint);
     t.after(() => wire.close());
     const watch = new RawWatch();
@@ -58,8 +64,7 @@ export class RawWatch {
         wantsMore: () => true,
       },
       token,
-      // As the client library does. Only watchers that agree in this share a feed.
-      true,
+      needsLeader,
     );
     return watch;
   }
