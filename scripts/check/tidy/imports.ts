@@ -74,7 +74,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   "doctor/node": { values: [...BELOW_UNDO, "client", "programs/common"] },
   programs: { values: BELOW_PROGRAMS },
   "programs/console": { values: [...BELOW_PROGRAMS, "doctor"] },
-  offline: { values: [...BELOW_OFFLINE, "raft"] },
+  offline: { values: [...BELOW_OFFLINE, "raft", "kubernetes"] },
   "cli/programs": { values: [...BELOW_PROGRAMS, "programs", "cli/common", "cli/server"] },
   // Flags and tables in Go's manner.
   "cli/common": { values: ["base", "platform/node"], types: ["replica"] },

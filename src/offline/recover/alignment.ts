@@ -2,8 +2,6 @@
 // because clients repeat puts, and whole sequences of them.
 
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
-import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
-import type { Commit } from "../../storage/salvage/commits.ts";
 import type { CheckedReplay } from "./checked-replay.ts";
 import type { Trial } from "./findings.ts";
 import type { LookBack } from "./look-back.ts";
@@ -23,28 +21,33 @@ export function checkAlignment(
   const unconfirmed = `too few puts of the log confirm that it continues ${base.source}`;
   if (hasLostRestoredKeys(trial))
     findings.doubt(
+      "tree",
       "this member came from a restore, but its database began empty, " +
         "so the keys of the restored snapshot are missing",
     );
   if (base.isGiven === true) {
     if (replay.history.anchoredRevision > base.revision) return;
     // A restore with the same flags gives the same member id, and uses each index and term again.
-    if (evidence.log.isRestored)
-      findings.doubt(`this member came from a restore, and ${base.source} may be from before it`);
-    else if (base.tree !== null && !lookBack.hasAnchor) findings.doubt(unconfirmed);
+    if (evidence.wasRestored)
+      findings.doubt(
+        "position",
+        `this member came from a restore, and ${base.source} may be from before it`,
+      );
+    else if (base.tree !== null && !lookBack.hasAnchor) findings.doubt("position", unconfirmed);
     return;
   }
   // A commit states its own index, and a salvaged base is partial anyway.
   if (base.list !== null || base.trust === "salvaged") return;
   if (base.trust === "exact") {
     if (agreements === 0 && evidence.survey.leaves.length > 0)
-      findings.refute("the database has none of the log's changes");
+      findings.refute("position", "the database has none of the log's changes");
     return;
   }
   // A single put may have been refused, and equal a change from before the log.
-  if (base.trust === "linked" && agreements < 2) findings.doubt(unconfirmed);
+  if (base.trust === "linked" && agreements < 2) findings.doubt("position", unconfirmed);
   else if (!replay.fitsCommit && bytesFromFirstAnchor(trial) < settledBytes)
     findings.doubt(
+      "position",
       "the log has only recent puts, which may repeat older ones, so revisions may be too low",
     );
 }
@@ -60,17 +63,13 @@ function bytesFromFirstAnchor({ evidence, base: { run } }: Trial): number {
 
 /** etcd replays the log of a restored member on a new database, if the folder `snap` is gone. */
 function hasLostRestoredKeys({ evidence, base }: Trial): boolean {
-  const { log, puts, survey, commits, newestIndex } = evidence;
-  if (!log.isRestored) return false;
+  const { log, puts, survey } = evidence;
+  if (!log.beginsWithRestore) return false;
   // Updates of the restored keys fail on a new database, so it may have no change at all.
   if (base.list !== null && base.revision === FIRST_REVISION) return true;
   const [oldest] = survey.leaves;
   if (oldest?.first.main !== FIRST_REVISION + 1) return false;
   if (puts.firstEntryOf(survey.changesIn(oldest)[0]!.kv) === 0) return false;
   // A client may have repeated the store's first put. There are then too few entries for the rest.
-  // Only a commit or an anchor shows that, because the log may have lost its end.
-  const showsRestore = (commit: Commit | null): boolean =>
-    commit !== null &&
-    hasMoreRevisionsThanEntries({ index: newestIndex, revision: commit.revision });
-  return !commits.some(showsRestore) && !evidence.hasAnchorAfterRestore;
+  return !evidence.hasRestoredRevisions;
 }

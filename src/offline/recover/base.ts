@@ -1,6 +1,6 @@
 import type { BucketList } from "../../storage/salvage/bucket-lists.ts";
 import type { Tree } from "../../storage/salvage/stitch.ts";
-import type { Survey } from "../../storage/salvage/survey.ts";
+import type { KeyPage, Survey } from "../../storage/salvage/survey.ts";
 import type { Run } from "./run.ts";
 
 /**
@@ -36,6 +36,8 @@ export interface Base {
   readonly isFarAhead?: boolean;
   /** True for a snapshot that the user gave, which may be of another history. */
   readonly isGiven?: boolean;
+  /** For a salvaged base: see `findFork` and `foreignLeaves`. */
+  readonly other?: { readonly fork: number; readonly leaves: ReadonlyMap<KeyPage, number> };
 }
 
 /** True if a list was written between the start of the base's run and its end, in that history. */

@@ -53,7 +53,8 @@ export function emptyBase(evidence: Evidence): Base | null {
   const { log, survey } = evidence;
   const [run] = log.runs;
   // Without a write, the log may have lost the very records that show a restore.
-  if (run?.first !== 1 || !run.isAuthentic || log.isRestored || run.lastWrite === 0) return null;
+  if (run?.first !== 1 || !run.isAuthentic || evidence.wasRestored || run.lastWrite === 0)
+    return null;
   return {
     source: "the empty store",
     trust: "exact",
@@ -102,7 +103,8 @@ export function intactCommit({
   const treeEnd = last.tree?.lastLeaf.last.main ?? 0;
   if (survey.leaves.some((each) => each.last.main > treeEnd)) return null;
   const revisions = last.revision - previous.revision;
-  if (hasMoreRevisionsThanEntries(pointOf(last), pointOf(previous)) && !log.isRestored) return null;
+  if (hasMoreRevisionsThanEntries(pointOf(last), pointOf(previous)) && !log.beginsWithRestore)
+    return null;
   // Only a new change or a compaction moves the last leaf. If neither shows, it is an old copy.
   const leaf = last.tree?.lastLeaf;
   const hasMoved = leaf?.start === 0 && leaf !== previous.tree?.lastLeaf && previous.tree !== null;

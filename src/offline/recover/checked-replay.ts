@@ -60,8 +60,6 @@ export class CheckedReplay {
   readonly history: StoredHistory;
   /** The last entry that was applied. */
   index: number;
-  /** The number of lists whose leases and users were compared. */
-  comparedLists = 0;
   readonly #trial: Trial;
   readonly #options: ReplayOptions;
   readonly #applier: Applier;
@@ -126,7 +124,14 @@ export class CheckedReplay {
       this.#compareLists();
       this.#options.onApplied(entry.index);
     }
-    if (!findings.isRefuted) this.#checkAssumptions();
+    for (const name of this.#unconfirmedKeys) {
+      const key = Buffer.from(name, "latin1");
+      findings.doubt("tree", "the replay has created keys that may have existed", key);
+    }
+    if (findings.isRefuted || this.index < base.end) return;
+    this.#checkAssumptions();
+    const entries = this.index - base.index;
+    findings.prove("replay", `${entries} entries gave ${this.history.agreements} stored changes`);
   }
 
   /** True if the replay had the revision of an intact last commit at that commit's index. */
@@ -139,13 +144,14 @@ export class CheckedReplay {
     const { base, evidence, state, findings } = this.#trial;
     const isAtCommit = this.fitsCommit && this.#assumedIndex <= evidence.commits[0]!.list.index;
     if (this.#assumedAt >= this.history.anchoredRevision && !isAtCommit)
-      findings.doubt("it is not known whether some requests were refused");
+      findings.doubt("replay", "it is not known whether some requests were refused");
     for (const { index, revision } of evidence.puts.anchors()) {
       if (index <= this.index && revision > state.store.currentRevision)
-        findings.doubt("the database has changes that the replay of their entries did not make");
+        findings.doubt(
+          "replay",
+          "the database has changes that the replay of their entries did not make",
+        );
     }
-    for (const name of this.#unconfirmedKeys)
-      findings.doubt("the versions of some keys may be too low", Buffer.from(name, "latin1"));
     const seen = base.run.authRevisions.findLast(({ index }) => index <= this.index);
     const isSameRevision = (list: BucketList): boolean =>
       list.index > this.index && authRevisionOf(list) === state.authStore.revision;
@@ -153,7 +159,7 @@ export class CheckedReplay {
       (seen?.revision ?? 0) > state.authStore.revision ||
       !evidence.lists.filter(isSameRevision).every((list) => this.#hasUsersOf(list))
     )
-      findings.doubt("the users and roles differ from those that later requests found");
+      findings.doubt("users", "the users and roles differ from those that later requests found");
   }
 
   /** Returns false if the entry cannot be applied. */
@@ -233,6 +239,11 @@ export class CheckedReplay {
           this.#unconfirmedKeys.add(byteText(put.key));
       }
     }
+    // A creation that failed in the true store succeeds here if the key is in a hole.
+    for (const { put, guard } of findings.lostRevisions.length > 0 ? puts : []) {
+      if (guard !== null && keyAt(store, put.key) === null)
+        this.#unconfirmedKeys.add(byteText(put.key));
+    }
     const { unchecked } = this.#options;
     if (unchecked.size === 0) return;
     const read = puts.filter(({ put }) => put.ignoreValue).map(({ put }) => put.key);
@@ -242,7 +253,7 @@ export class CheckedReplay {
     }
     for (const key of read) {
       if (unchecked.get(byteText(key)) === (keyAt(store, key)?.modRevision ?? 0))
-        findings.doubt("a request has read a value that may be damaged", key);
+        findings.doubt("replay", "a request has read a value that may be damaged", key);
     }
   }
 
@@ -258,7 +269,7 @@ export class CheckedReplay {
       // The applier throws a plain error for an entry that it does not support.
       const isUnsupported = error instanceof Error && error.constructor === Error;
       if (!isUnsupported && !(error instanceof ProtoError)) throw error;
-      findings.doubt(`entry ${entry.index} of the log cannot be applied by this version`);
+      findings.doubt("replay", `entry ${entry.index} of the log cannot be applied by this version`);
       return false;
     }
     if (state.membership.features.includes(FEDERATION)) throw federationRefusal();
@@ -280,13 +291,15 @@ export class CheckedReplay {
         leases !== undefined &&
         (leases.length !== lessor.size || !leases.every((lease) => this.#hasLease(lease)))
       )
-        findings.refute("the leases differ from those that the database had");
+        findings.refute("leases", "the leases differ from those that the database had");
       if (list.compactRevision > store.currentRevision)
-        findings.refute("the database was compacted at a revision that the replay has not reached");
+        findings.refute(
+          "replay",
+          "the database was compacted at a revision that the replay has not reached",
+        );
       if (this.index < this.#options.usersIndex || !isDated(list, "auth")) continue;
       if (authRevisionOf(list) !== authStore.revision || !this.#hasUsersOf(list))
-        findings.refute("the users differ from those that the database had");
-      this.comparedLists += 1;
+        findings.refute("users", "the users differ from those that the database had");
     }
   }
 

@@ -1,5 +1,6 @@
 // Copies the changes of a base into the new database, and compares each with its other copies.
 
+import { inspectValue } from "../../kubernetes/inspect.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import type { Revision, SalvagedChange } from "../../storage/salvage/leaves.ts";
 import { copiesOf, type Copy } from "../../storage/salvage/merge.ts";
@@ -54,7 +55,7 @@ export function* changesOfBase(
         ? sub === last.sub + 1
         : sub === 0 && main === Math.max(last.main, compactRevision) + 1;
     if (main > compactRevision && !follows)
-      return findings.refute(`changes are missing before revision ${main}`);
+      return findings.refute("tree", `changes are missing before revision ${main}`);
     last = copy.change;
     const chosen =
       base.trust === "exact" ? copy : chooseCopy(evidence, base, { copy, copies }, findings);
@@ -62,7 +63,7 @@ export function* changesOfBase(
     yield (chosen ?? copy).change;
   }
   if (Math.max(last.main, compactRevision) < revision)
-    findings.refute(`changes are missing after revision ${last.main}`);
+    findings.refute("tree", `changes are missing after revision ${last.main}`);
 }
 
 /** The copy of a change whose value can be believed; null if there is none. */
@@ -80,11 +81,11 @@ function chooseCopy(
   if (rivals.some((other) => !hasSameShape(other.change, change) || isLater(other))) {
     findings.hasTwoHistories = true;
     if (isLater(copy) || rivals.some((other) => !other.change.isTombstone && !isLater(other)))
-      findings.refute("a revision has two different contents", change.kv.key);
+      findings.refute("history", "a revision has two different contents", change.kv.key);
     return copy;
   }
   if (copy.leaf.isRefuted && !copies.some(isClean)) {
-    findings.refute("a page does not match its checksum", change.kv.key);
+    findings.refute("values", "a page does not match its checksum", change.kv.key);
     return copy;
   }
   if (change.isTombstone || base.survey.pages.isConfirmed(copy.leaf)) return copy;
@@ -108,6 +109,10 @@ function mayBeUnlogged(evidence: Evidence, base: Base, { main }: SalvagedChange)
   return isOnlyLogDamaged(evidence, base) && main > evidence.lastRevisionOfFirstRun;
 }
 
+function isDamaged({ change: { kv } }: Copy): boolean {
+  return inspectValue(kv.key, kv.value).state === "damaged";
+}
+
 /** Among copies that differ or look damaged: the logged one, or else the only clean one. */
 function bestCopy(
   { puts }: Evidence,
@@ -116,7 +121,8 @@ function bestCopy(
 ): Copy | null {
   const alike = copies.filter((other) => hasSameShape(other.change, change));
   const logged = alike.filter((other) => puts.firstEntryOf(other.change.kv) > 0);
-  const best = logged.length > 0 ? logged : alike.filter(isClean);
+  const best =
+    logged.length > 0 ? logged : alike.filter((other) => isClean(other) && !isDamaged(other));
   if (best.length === 0 || best.some((other) => !isSame(other.change.value, best[0]!.change.value)))
     return null;
   return best[0]!;

@@ -8,17 +8,20 @@ import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import { isKeySpaceRequest } from "../../proto/log-request.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
+import { KEY_BUCKET } from "../../storage/bolt/pages/revision-key.ts";
 import {
   type BucketList,
   findLists,
   isDated,
+  listAt,
   readBuckets,
   unlessMalformed,
 } from "../../storage/salvage/bucket-lists.ts";
 import { type Commit, commitOf } from "../../storage/salvage/commits.ts";
 import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
 import { Stitcher } from "../../storage/salvage/stitch.ts";
-import { Survey } from "../../storage/salvage/survey.ts";
+import { type KeyPage, Survey } from "../../storage/salvage/survey.ts";
+import { leavesOf } from "../../storage/salvage/walk.ts";
 import { readAuthRevision } from "../../storage/schema/auth.ts";
 import { type MemberRecord, readMembers } from "../../storage/schema/members.ts";
 import { readSettings } from "../../storage/schema/settings.ts";
@@ -60,8 +63,10 @@ export class Evidence {
   readonly stitcher: Stitcher;
   /** One for each valid meta page, newest first; null for a commit that is not whole. */
   readonly commits: readonly (Commit | null)[];
-  /** True if an anchor has more revisions than entries, which only a restore explains. */
-  readonly hasAnchorAfterRestore: boolean = false;
+  /** True if an anchor or a commit has more revisions than entries, as only after a restore. */
+  readonly hasRestoredRevisions: boolean;
+  /** True if the member came from a restore, so that it had keys before its first entry. */
+  readonly wasRestored: boolean;
   /** By ascending index, without those that have gone back in time. */
   readonly lists: readonly BucketList[];
   /** True if a later list lacks what an earlier one had, as after a start on a damaged file. */
@@ -97,9 +102,10 @@ export class Evidence {
     this.survey = survey;
     this.stitcher = new Stitcher(survey);
     this.commits = survey.pages.metas.map((meta) => commitOf(survey, this.stitcher, meta));
-    for (const anchor of this.puts.anchors())
-      this.hasAnchorAfterRestore ||= hasMoreRevisionsThanEntries(anchor);
-    const found = this.#listsOfThisCluster();
+    const all = findLists(survey).filter(({ index }) => index > 0);
+    this.hasRestoredRevisions = this.#findRestoredRevisions(all);
+    this.wasRestored = log.beginsWithRestore || this.hasRestoredRevisions;
+    const found = this.#listsOfThisCluster(all);
     this.lists = withoutRegressions(found);
     this.hasRegressed = this.lists.length < found.length;
     const newest = this.lists.at(-1);
@@ -150,10 +156,40 @@ export class Evidence {
   firstAnchorAfter(term: number): number | null {
     let first = Infinity;
     for (const { index } of this.puts.anchors()) {
-      const isLater = this.log.runs.some((run) => run.reaches(index) && run.termAt(index) > term);
-      if (isLater) first = Math.min(first, index);
+      if (this.log.termAt(index) > term) first = Math.min(first, index);
     }
     return first === Infinity ? null : first;
+  }
+
+  /** The intact leaves that the list of the last commit leads to. */
+  leavesOfLastTree(): KeyPage[] {
+    const { survey } = this;
+    const root = listAt(survey.pages, survey.pages.metas[0]?.rootPage ?? 0)?.roots.get(KEY_BUCKET);
+    const leaves: KeyPage[] = [];
+    for (const leaf of leavesOf(survey.pages, root)) {
+      const found = leaf === null ? undefined : survey.keyPage(leaf.id);
+      if (found !== undefined) leaves.push(found);
+    }
+    return leaves;
+  }
+
+  /** True if `run` is the end of the log, and has no write after the entry `index`. */
+  endsWithoutWrites(run: Run, index: number): boolean {
+    return run.last >= this.newestIndex && run.lastWrite <= index;
+  }
+
+  /** After a lost write, a commit's tree can be newer than its list, so the last index counts. */
+  #findRestoredRevisions(lists: readonly BucketList[]): boolean {
+    const { log, puts, commits } = this;
+    const index = Math.max(
+      log.commitIndex,
+      log.runs.at(-1)?.last ?? 0,
+      ...lists.filter((list) => this.#isCommitted(list)).map((list) => list.index),
+    );
+    const points = commits.flatMap((commit) =>
+      commit ? { index, revision: commit.revision } : [],
+    );
+    return [...puts.anchors(), ...points].some((point) => hasMoreRevisionsThanEntries(point));
   }
 
   #isCommitted({ id }: BucketList): boolean {
@@ -161,10 +197,9 @@ export class Evidence {
   }
 
   /** The free pages of a restored file have lists with the indexes of the former cluster. */
-  #listsOfThisCluster(): BucketList[] {
-    const found = findLists(this.survey).filter(({ index }) => index > 0);
+  #listsOfThisCluster(found: BucketList[]): BucketList[] {
     const strangers = listsOfOtherMembers(found, this.log.memberId);
-    if (!this.log.isRestored) {
+    if (!this.log.beginsWithRestore) {
       const lists = found.filter((list) => this.#isCommitted(list) || !strangers.has(list));
       const former = this.#formerLists(lists);
       const isLikeFormer = ({ term, compactRevision }: BucketList): boolean =>
@@ -189,7 +224,7 @@ export class Evidence {
    * that. Once the log's record of it is purged, a restore shows by more revisions than entries.
    */
   #formerLists(lists: readonly BucketList[]): BucketList[] {
-    if (!this.hasAnchorAfterRestore) return [];
+    if (!this.wasRestored) return [];
     const kept = new Set(withoutRegressions(lists));
     // If a commit itself has gone back, a server has run on the damaged file.
     if (lists.some((list) => this.#isCommitted(list) && !kept.has(list))) return [];

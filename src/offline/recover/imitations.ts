@@ -5,19 +5,24 @@ import { META_PAGES, PageFlag, readU32 } from "../../storage/bolt/pages/format.t
 const COMPARED_BYTES = 48;
 /** The offset of the type in a page's header, behind the page number. */
 const TYPE_AT = 8;
-/** Bounds the memory. Beyond it, only the other checks keep imitations out. */
+/** Bounds the memory. */
 const IMITATIONS_MAX = 1_000_000;
 
 /** The bytes in clients' requests that look like the start of a page of the database. */
 export class Imitations {
   readonly #hashes = new Set<number>();
 
+  /** True if the search has stopped at its limit. */
+  get isIncomplete(): boolean {
+    return this.#hashes.size >= IMITATIONS_MAX;
+  }
+
   /** Searches the bytes of a WAL segment. */
   addFrom(bytes: Buffer): void {
     for (const type of [PageFlag.branch, PageFlag.leaf]) {
       const pattern = Buffer.of(type, 0);
       for (let at = bytes.indexOf(pattern, TYPE_AT); at >= 0; at = bytes.indexOf(pattern, at + 1)) {
-        if (this.#hashes.size >= IMITATIONS_MAX) return;
+        if (this.isIncomplete) return;
         const start = at - TYPE_AT;
         const hasNumber = readU32(bytes, start + 4) === 0 && readU32(bytes, start) >= META_PAGES;
         if (hasNumber) this.#hashes.add(hashOf(bytes.subarray(start)));

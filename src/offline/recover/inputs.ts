@@ -40,8 +40,19 @@ function realPath(path: string): string {
   return existsSync(path) ? realpathSync(path) : resolve(path);
 }
 
-/** @throws ToolError if the directories or the output are not suitable. */
-export function checkPaths({ disk }: World, { dataDir, walDir }: MemberDirs, output: string): void {
+/** True if `path` names a database file, and no directory. */
+export function isBareDatabase({ disk }: World, path: string): boolean {
+  try {
+    disk.listSync(path);
+    return false;
+  } catch (error) {
+    if (!(error instanceof DiskError)) throw error;
+    return error.code === "ENOTDIR" || (error.code === "ENOENT" && disk.existsSync(path));
+  }
+}
+
+/** @throws ToolError if `dataDir` is no data directory that can be recovered. */
+export function checkDirectory({ disk }: World, { dataDir, walDir }: MemberDirs): void {
   try {
     // Unlike `existsSync`, this tells a missing directory from one that this user may not read.
     if (disk.listSync(dataDir).includes("member")) disk.listSync(`${dataDir}/member`);
@@ -58,14 +69,21 @@ export function checkPaths({ disk }: World, { dataDir, walDir }: MemberDirs, out
     throw refusal(
       `${dataDir} is not a data directory. Give the directory that has the folder member in it.`,
     );
-  if (disk.existsSync(output))
-    throw refusal(`${output} exists already. Give the name of a new file.`);
+}
+
+/** @throws ToolError if one of `outputs` exists, or would be inside one of `inputs`. */
+export function checkOutputs(
+  { disk }: World,
+  inputs: readonly string[],
+  outputs: readonly string[],
+): void {
+  const output = outputs[0]!;
+  const taken = outputs.find((path) => disk.existsSync(path));
+  if (taken !== undefined) throw refusal(`${taken} exists already. Give the name of a new file.`);
   const parent = dirname(output);
   if (!disk.existsSync(parent))
     throw refusal(`the directory ${parent} does not exist. Create it, or give another output.`);
-  const outer = [dataDir, walDir].find((dir) =>
-    `${realPath(parent)}/`.startsWith(`${realPath(dir)}/`),
-  );
+  const outer = inputs.find((dir) => `${realPath(parent)}/`.startsWith(`${realPath(dir)}/`));
   if (outer !== undefined)
     throw refusal(
       `${output} is inside ${outer}, which must stay as it is. Give a file in another directory.`,
@@ -93,8 +111,9 @@ export async function openDatabase(
 ): Promise<OpenFile | null> {
   const { disk } = world;
   const dir = `${dataDir}/member/snap`;
-  const path = `${dir}/db`;
-  if (!disk.existsSync(dir) || !disk.listSync(dir).includes("db")) return null;
+  const isBare = isBareDatabase(world, dataDir);
+  const path = isBare ? dataDir : `${dir}/db`;
+  if (!isBare && (!disk.existsSync(dir) || !disk.listSync(dir).includes("db"))) return null;
   checkInput(world, path);
   try {
     const file = await lockFile(world, { path, timeoutMs: LOCK_TIMEOUT_MS });
@@ -168,7 +187,7 @@ export function receivedBases(place: Workplace, dataDir: string, files: Disposab
 }
 
 /**
- * The snapshot of `--base`. @throws ToolError if it is damaged, or if the log cannot continue it.
+ * The snapshot of `--base`. @throws ToolError if it is damaged, or can be of no use.
  */
 export async function givenBase(
   place: Workplace,
@@ -177,7 +196,7 @@ export async function givenBase(
 ): Promise<Base> {
   const {
     world,
-    evidence: { log },
+    evidence: { log, survey, lists },
   } = place;
   matchesKeys(world, path);
   const { file } = files.use(await openSource(world, { path }));
@@ -187,9 +206,11 @@ export async function givenBase(
     throw refusal(
       `${path} is damaged, or is not a snapshot: ${base.replace(/\.$/u, "")}. ${remedy}`,
     );
-  if (log.memberId !== null && !membersIn(base.list!).some(({ id }) => id === log.memberId))
+  const own = log.memberId === null ? lists.flatMap(membersIn).map(({ id }) => id) : [log.memberId];
+  if (own.length > 0 && !membersIn(base.list!).some(({ id }) => own.includes(id)))
     throw refusal(`${path} is from another cluster, or from before this member joined. ${remedy}`);
-  if (base.run.length === 0)
+  // Beside a database, it can still have intact copies of damaged values.
+  if (base.run.length === 0 && survey.leaves.length === 0)
     throw refusal(
       `${path} ends with entry ${base.index} of term ` +
         `${base.list!.term}, which the WAL does not have. ` +

@@ -66,9 +66,14 @@ export function findLeases(
   hints: LeaseHints,
   findings: Findings,
 ): Leases {
-  if (base.trust !== "exact") return new LeaseSearch(evidence, base, hints, findings).find();
+  if (base.trust !== "exact") {
+    const leases = new LeaseSearch(evidence, base, hints, findings).find();
+    findings.prove("leases", "a version of their bucket fits the log");
+    return leases;
+  }
   const leaves = base.list === null ? [] : leasesOf(base.list);
-  if (leaves === null) findings.doubt("the leases are malformed");
+  if (leaves === null) findings.doubt("leases", "the leases are malformed");
+  else findings.prove("leases", `they are those of ${base.source}`);
   return { records: leaves?.flat() ?? [], isAssumed: () => false };
 }
 
@@ -201,7 +206,7 @@ class LeaseSearch {
   }
 
   #unproven(): Leases {
-    this.#findings.doubt("the leases may be from another moment than the keys");
+    this.#findings.doubt("leases", "the leases may be from another moment than the keys");
     return this.#atBase([...this.#seen.values()], null);
   }
 
@@ -327,7 +332,10 @@ class LeaseSearch {
       if (last !== undefined && !this.#isCertain(last)) {
         if (past.length < events.length) assumedUpTo.set(id, events[past.length]!.index);
         else if (newest === null || (newest.has(id) !== exists && this.#base.trust !== "intact"))
-          this.#findings.doubt("it is not known whether a request for a lease was refused");
+          this.#findings.doubt(
+            "leases",
+            "it is not known whether a request for a lease was refused",
+          );
         exists =
           past.length < events.length
             ? events[past.length]!.ttl === null

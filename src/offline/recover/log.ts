@@ -55,14 +55,16 @@ export class DamagedLog {
   commitIndex = 0;
   /** The index of the last Raft snapshot, which the database must have reached. */
   snapshotIndex = 0;
-  /** True if the member came from a restore, so that it had data before its first entry. */
-  isRestored = false;
+  /** True if it has the records that a restore writes. `Evidence.wasRestored` knows older ones. */
+  beginsWithRestore = false;
   /** True if the last file ends inside its first bad record. A lost write does not do that. */
   isCutOff = false;
   /** True if a file has one bad record, without the zeros that a lost write leaves. */
   hasChangedRecord = false;
   /** True if the log begins at a snapshot from the leader, which replaced the database. */
   isReceived = false;
+  /** True if `--from-entry` has left out entries. */
+  readonly ignoresEntries: boolean;
   readonly #disk: World["disk"];
   readonly #segments: readonly Segment[];
   /** True if records may have been lost since the last entry. */
@@ -80,6 +82,7 @@ export class DamagedLog {
     firstIndex: number,
     onProgress: OnProgress,
   ) {
+    this.ignoresEntries = firstIndex > 0;
     this.#disk = disk;
     this.#segments = segments;
     for (const place of segments.keys()) {
@@ -88,6 +91,13 @@ export class DamagedLog {
     }
     this.runs = this.runs.map((run) => run.from(firstIndex)).filter(({ length }) => length > 0);
     this.#isScanned = true;
+  }
+
+  /** The term of an entry; 0 if no run has it. */
+  termAt(index: number): number {
+    return (
+      this.runs.findLast(({ first, last }) => first <= index && index <= last)?.termAt(index) ?? 0
+    );
   }
 
   #readSegment(place: number): void {
@@ -150,12 +160,12 @@ export class DamagedLog {
       } else if (type === RecordType.state) {
         const { term, vote, commit } = decodeState(data);
         this.commitIndex = Math.max(this.commitIndex, commit);
-        this.isRestored ||= isFramed && term === BOOTSTRAP_TERM && vote !== 0n;
+        this.beginsWithRestore ||= isFramed && term === BOOTSTRAP_TERM && vote !== 0n;
       } else if (type === RecordType.snapshot && isFramed) {
         const { index, term } = decodeSnapshot(data);
         this.commitIndex = Math.max(this.commitIndex, index);
         this.snapshotIndex = index;
-        this.isRestored ||= term === BOOTSTRAP_TERM && index > 0;
+        this.beginsWithRestore ||= term === BOOTSTRAP_TERM && index > 0;
         // A snapshot from the leader replaces the log, which may have ended with lost proposals.
         const isReceived =
           index > (this.runs.at(-1)?.last ?? 0) ||

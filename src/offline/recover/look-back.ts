@@ -89,7 +89,15 @@ export class LookBack {
   run(onProgress: (done: number, total: number) => void): void {
     const { run, index: start } = this.#base;
     for (let index = start; index >= run.first; index--) {
-      if (this.#explained.size >= KEYS_MAX || this.#ranges.size >= RANGES_MAX) break;
+      if (this.#explained.size >= KEYS_MAX || this.#ranges.size >= RANGES_MAX) {
+        // Checksums or a digest already prove the keys of an exact base of this directory.
+        if (this.#base.trust === "exact" && this.#base.isGiven !== true) break;
+        this.#findings.doubt(
+          "earlierEntries",
+          `the entries up to ${index} were too many to compare`,
+        );
+        break;
+      }
       onProgress(start - index, start - run.first + 1);
       const logged = requestOf(run.entry(index));
       if (logged === null) continue;
@@ -97,7 +105,15 @@ export class LookBack {
       this.#check(logged, writesOf(logged.request));
     }
     for (const key of this.#missing)
-      this.#findings.refute("keys that the log wrote are missing", Buffer.from(key, "latin1"));
+      this.#findings.refute(
+        "earlierEntries",
+        "keys that the log wrote are missing",
+        Buffer.from(key, "latin1"),
+      );
+    this.#findings.prove(
+      "earlierEntries",
+      `${this.confirmedKeys} keys are as their entries put them`,
+    );
   }
 
   /** True if an entry can have deleted this key, which the base lacks. */
@@ -121,7 +137,7 @@ export class LookBack {
           this.#base.trust === "linked" && modRevision <= this.#base.compactRevision;
         if (runs === false || !(needsProof || (runs === true && this.#wasAccepted(logged, writes))))
           continue;
-        this.#findings.refute("keys that the log deleted are still there", key);
+        this.#findings.refute("earlierEntries", "keys that the log deleted are still there", key);
       }
       if (range.rangeEnd.length > 0)
         this.#ranges.set(name, {
@@ -139,7 +155,8 @@ export class LookBack {
       // A client that names a key's revision has seen the key.
       const wasSeen = this.#base.trust === "linked" && (expectedRevision(guard, put.key) ?? 0) > 0;
       if (kv === null && (wasWritten || wasSeen)) this.#missing.add(byteText(put.key));
-      else if (wasWritten) this.#findings.refute("keys lack a change that the log made", put.key);
+      else if (wasWritten)
+        this.#findings.refute("earlierEntries", "keys lack a change that the log made", put.key);
     }
   }
 

@@ -41,7 +41,7 @@ export function checkVersions({ base, state: { store }, findings }: Trial): void
       (cursor.sub === 0 ||
         (before === null && kv.version > 1 && kv.createRevision < kv.modRevision))
     )
-      findings.refute("a change does not follow the previous version of its key", kv.key);
+      findings.refute("tree", "a change does not follow the previous version of its key", kv.key);
   }
 }
 
@@ -62,8 +62,11 @@ export function checkLostChanges(trial: Trial, lookBack: LookBack): void {
       const live = stateAt(state.store, kv.key, base.revision);
       if (live !== null && live.modRevision >= main) continue;
       if (!change.isTombstone && isOfLaterStart(trial, change)) findings.hasTwoHistories = true;
-      else if (live !== null) findings.refute("keys lack a change that another page has", kv.key);
-      else if (!mustBeExplained || sought.size >= SOUGHT_KEYS_MAX) continue;
+      else if (live !== null)
+        findings.refute("tree", "keys lack a change that another page has", kv.key);
+      else if (!mustBeExplained) continue;
+      else if (sought.size >= SOUGHT_KEYS_MAX)
+        findings.doubt("tree", "other pages have too many keys to look for their deletions");
       else if (change.isTombstone) deleted.set(byteText(kv.key), main);
       // Any other change may have been deleted and compacted before the log began.
       else if (
@@ -82,7 +85,7 @@ export function checkLostChanges(trial: Trial, lookBack: LookBack): void {
     sought.delete(byteText(kv.key));
   for (const [key, main] of sought) {
     if ((deleted.get(key) ?? 0) < main)
-      findings.refute("keys that another page has are missing", Buffer.from(key, "latin1"));
+      findings.refute("tree", "keys that another page has are missing", Buffer.from(key, "latin1"));
   }
 }
 
@@ -106,7 +109,7 @@ export function checkSurvivors(trial: Trial): void {
       if (byRevision(cursor, before) >= 0) return;
       const live = stateAt(store, kv.key, store.currentRevision);
       if (live?.modRevision === cursor.main && live.sub === cursor.sub)
-        findings.refute("keys that a compaction removed are still there", kv.key);
+        findings.refute("tree", "keys that a compaction removed are still there", kv.key);
     }
   };
   for (const leaf of otherLeaves(trial)) {
@@ -130,7 +133,7 @@ export function checkLaterChanges({
       if (main <= revision || kv.version === 0 || kv.createRevision > revision) continue;
       const live = stateAt(store, kv.key, revision);
       if (live?.createRevision !== kv.createRevision || live.version >= kv.version)
-        findings.refute("keys that later changes update are missing", kv.key);
+        findings.refute("tree", "keys that later changes update are missing", kv.key);
     }
   }
 }

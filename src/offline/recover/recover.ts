@@ -2,30 +2,46 @@
 
 import { dirname } from "node:path";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import { encodeKeyValueToBytes, type KeyValue } from "../../proto/gen/mvccpb.ts";
+import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
+import { PLAIN_BUCKETS } from "../../storage/backend/backend.ts";
 import { newestMeta } from "../../storage/bolt/pages/newest-meta.ts";
 import { EncryptedDisk } from "../../storage/encryption/encrypted-disk.ts";
 import { scanSnapshot } from "../../storage/restore/snapshot-file.ts";
 import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
+import { DatabaseWriter } from "../../storage/salvage/database-writer.ts";
+import { PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
 import { toolErrorOf } from "../failure.ts";
 import { newProgress, type World } from "../world.ts";
-import type { Workplace } from "./attempt.ts";
-import { describeDamage, describeMembers } from "./describe.ts";
+import { markCompacted, PAGE_BYTES, type Workplace } from "./attempt.ts";
 import { Evidence } from "./evidence.ts";
 import {
-  checkPaths,
+  checkDirectory,
+  checkOutputs,
   givenBase,
+  isBareDatabase,
   openDatabase,
   openSegments,
   receivedBases,
   refuseOtherLog,
 } from "./inputs.ts";
 import { DamagedLog } from "./log.ts";
-import type { RecoveryReport } from "./report.ts";
+import { verdictOf } from "./properties.ts";
+import type { Choice, RecoveryReport } from "./report.ts";
+import { offer } from "./result/choice.ts";
+import {
+  describeDamage,
+  describeFiles,
+  describeMembers,
+  otherHistoryOf,
+} from "./result/describe.ts";
+import type { Finished } from "./result/finish.ts";
 import { SETTLED_BYTES } from "./run.ts";
-import { BaseSearch, type Result } from "./search.ts";
+import { BaseSearch } from "./search.ts";
 
 /** What to recover, and where to. */
 export interface Recovery {
+  /** A data directory, or a database file. */
   readonly dataDir: string;
   /** Default: `member/wal` in the data directory. */
   readonly walDir?: string;
@@ -33,8 +49,10 @@ export interface Recovery {
   readonly base?: string;
   /** The snapshot to create. Temporary files lie beside it. */
   readonly output: string;
-  /** Also writes a result that is not consistent. */
+  /** Also writes a result that is not consistent, and takes the later one of two results. */
   readonly allowsPartial?: boolean;
+  /** Takes the older one of two results. */
+  readonly allowsRollback?: boolean;
   /** Ignores the log before this index, to recover a second history. The result is partial. */
   readonly fromEntry?: number;
   /** The intact log that must follow an anchor. Default: `SETTLED_BYTES`. Tests have less. */
@@ -47,15 +65,18 @@ export interface Recovery {
  */
 export async function recover(world: World, recovery: Recovery): Promise<RecoveryReport> {
   const { disk } = world;
-  const { dataDir, output, allowsPartial = false } = recovery;
+  const { dataDir, output, allowsPartial = false, allowsRollback = false } = recovery;
   const { fromEntry = 0, settledBytes = SETTLED_BYTES } = recovery;
   const walDir = recovery.walDir || `${dataDir}/member/wal`;
   using files = new DisposableStack();
   const progress = files.adopt(newProgress(world), (bar) => bar.end());
   try {
-    checkPaths(world, { dataDir, walDir }, output);
+    const isBare = isBareDatabase(world, dataDir);
+    if (!isBare) checkDirectory(world, { dataDir, walDir });
+    const damagedValues = `${output}.damaged-values`;
+    checkOutputs(world, [dataDir, walDir], [output, damagedValues]);
     const database = await openDatabase(world, dataDir, files);
-    const segments = openSegments(world, walDir, files);
+    const segments = isBare && !recovery.walDir ? [] : openSegments(world, walDir, files);
     if (recovery.walDir && segments.length === 0)
       throw new ToolError(
         Exit.error,
@@ -75,14 +96,16 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
     const place = { world, evidence, progress, settledBytes };
     const search = new BaseSearch(place, scratch);
     if (recovery.base) search.tryGiven(await givenBase(place, recovery.base, files));
-    search.tryDirectory(receivedBases(place, dataDir, files));
-    const result = (allowsPartial ? search.further : null) ?? search.consistent ?? search.partial();
-    if (fromEntry > 0)
-      result.findings.doubt(
-        `the log before entry ${fromEntry} was ignored, so its writes may be missing`,
-      );
-    const report = reportOf(place, search, result);
-    if (report.verdict === "partial" && report.keys === 0) {
+    search.tryDirectory(isBare ? [] : receivedBases(place, dataDir, files));
+    const { older, later, choice } = offer(place, search);
+    const takesLater = later !== null && allowsPartial && !allowsRollback;
+    const isOpen = choice?.isOpen === true && !takesLater && !allowsRollback;
+    const result = takesLater ? later : older;
+    const report = {
+      ...reportOf(place, search, result, choice && { ...choice, isOpen }),
+      hasDirectory: !isBare,
+    };
+    if (report.verdict === "partial" && report.keys === 0 && !isOpen) {
       const cause = [...report.damage, "the WAL does not have the whole history"].join("; ");
       throw new ToolError(
         Exit.error,
@@ -90,9 +113,12 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
           "give it with --base. If the WAL is elsewhere, give --wal-dir.",
       );
     }
-    if (report.verdict === "partial" && !allowsPartial) return report;
+    if (isOpen || (report.verdict === "partial" && !allowsPartial)) return report;
+    const hasDamagedValues = result.removed.length > 0;
+    if (hasDamagedValues)
+      publish(place, writeValues(world, scratch, result.removed), damagedValues);
     publish(place, result.path, output);
-    return { ...report, output };
+    return { ...report, output, damagedValues: hasDamagedValues ? damagedValues : null };
   } catch (error) {
     throw toolErrorOf(error);
   }
@@ -123,6 +149,30 @@ function emptyFile({ disk }: World, dir: string, files: DisposableStack): OpenFi
   return { disk, file, path };
 }
 
+/** Writes a database with only these values, so that they are as private as the result. */
+function writeValues({ disk }: World, dir: string, values: readonly KeyValue[]): string {
+  const path = `${dir}/damaged-values`;
+  const file = disk.openSync(path, { write: true, create: true, exclusive: true });
+  try {
+    const writer = new DatabaseWriter(disk, file, PAGE_BYTES);
+    const sorted = values.toSorted((a, b) => a.modRevision - b.modRevision);
+    for (const [sub, kv] of sorted.entries()) {
+      const key = encodeRevision(kv.modRevision, sub, false);
+      writer.addChange({
+        key,
+        value: encodeKeyValueToBytes({ ...kv, lease: 0n }),
+        isBucket: false,
+      });
+    }
+    const buckets = new PlainBuckets();
+    markCompacted(buckets, sorted.at(-1)!.modRevision);
+    writer.finish(PLAIN_BUCKETS.map((name) => [name, buckets.pairs(name)]));
+  } finally {
+    disk.closeSync(file);
+  }
+  return path;
+}
+
 /** Adds the digest of a snapshot to a database, and gives it its name once it is durable. */
 function publish(
   { world: { disk, newDigest }, progress }: Workplace,
@@ -149,27 +199,44 @@ function publish(
   disk.syncDirSync(dirname(output));
 }
 
+function timeText(timeMs: number | null): string | null {
+  return timeMs === null ? null : new Date(timeMs).toISOString();
+}
+
 function reportOf(
   { world, evidence }: Workplace,
   search: BaseSearch,
-  result: Result,
-): RecoveryReport {
-  const { base, contents, findings } = result;
+  result: Finished,
+  choice: Choice | null,
+): Omit<RecoveryReport, "hasDirectory"> {
+  const { base, contents, findings, storedRevision, newestRevision } = result;
   const { index } = contents;
+  const { properties } = findings;
   const { member, otherMembers } = describeMembers(evidence, base.list);
   const committed = Math.max(
     evidence.log.commitIndex,
     evidence.lists.at(-1)?.index ?? 0,
     base.index,
   );
-  const isOfLaterStart = evidence.log.runs.some(
-    (run) => run.termAt(run.lastWrite) > contents.term && (run === base.run || run.first <= index),
-  );
+  const other = otherHistoryOf(evidence, search, result);
+  const timeMs = result.time.ofLeaseMs ?? result.time.ofAnyMs;
   // The entries of a start that took no writes are no loss.
-  const isAtEnd = base.run.last >= evidence.newestIndex && base.run.lastWrite <= index;
+  const isAtEnd = evidence.endsWithoutWrites(base.run, index);
   return {
-    verdict: findings.doubts.size === 0 ? "consistent" : "partial",
+    verdict: verdictOf(properties),
+    properties,
+    doubts: [
+      ...new Set([...findings.doubts, ...(base.trust === "salvaged" ? search.firstDoubts : [])]),
+    ],
+    choice,
     output: null,
+    damagedValues: null,
+    time: timeText(timeMs),
+    lastWriteTime: timeText(timeMs && Math.max(timeMs, result.laterTime.ofAnyMs ?? 0)),
+    affected: result.affected,
+    isAffectedComplete: result.isAffectedComplete && other === null,
+    dangling: result.dangling,
+    hasLostUsers: result.hasLostUsers,
     isEncrypted: world.disk instanceof EncryptedDisk,
     hasWal: evidence.log.runs.length > 0,
     ...contents,
@@ -177,29 +244,20 @@ function reportOf(
       index > base.index
         ? `${base.source}, and the entries ${base.index + 1} to ${index} of the WAL`
         : base.source,
+    files: describeFiles(evidence, result.removed.length + result.intactCopies.size > 0),
     damage: [
       ...describeDamage(evidence),
       ...findings.damage,
-      ...(isOfLaterStart ? [`the WAL and the database disagree after term ${contents.term}`] : []),
+      ...(other === null ? [] : [`the WAL and the database disagree after term ${other.term}`]),
     ],
-    checked: findings.checked,
-    hasUncheckedPages: base.trust === "intact" && base.run.length === 0,
-    uncheckedKeys: findings.uncheckedKeys,
-    doubts: [
-      ...new Set([...findings.doubts, ...(base.trust === "salvaged" ? search.firstDoubts : [])]),
-    ],
+    unusedRevisions: Math.max(0, newestRevision - storedRevision),
     unusedEntries: isAtEnd ? 0 : Math.max(0, evidence.newestIndex - index),
     uncommittedEntries: Math.max(0, index - committed),
-    newestRevision: Math.max(evidence.newestRevision, contents.revision),
-    partialRevision:
-      result === search.consistent ? (search.further?.contents.revision ?? null) : null,
-    otherHistory: isOfLaterStart
-      ? `a server started on the damaged files after term ${contents.term}, ` +
-        "and took writes that are not in the result"
-      : null,
-    otherHistoryEntry: isOfLaterStart ? evidence.firstAnchorAfter(contents.term) : null,
+    newestRevision: Math.max(newestRevision, contents.revision),
+    otherHistory:
+      other && "a server started on the damaged files, and took writes that are not in the result",
+    otherHistoryEntry: other?.entry ?? null,
     lostRevisions: findings.lostRevisions,
-    keysInDoubt: [...findings.keysInDoubt].sort(),
     member,
     otherMembers,
   };

@@ -1,10 +1,12 @@
 // Tries the bases, and keeps the consistent result that leads furthest.
 
+import { assert } from "../../base/assert.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { isDated } from "../../storage/salvage/bucket-lists.ts";
 import { type Commit, pointOf } from "../../storage/salvage/commits.ts";
 import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
-import { type Attempt, attempt, isUnchecked, type Workplace } from "./attempt.ts";
+import type { Survey } from "../../storage/salvage/survey.ts";
+import { type Attempt, attempt, type Workplace } from "./attempt.ts";
 import type { Base } from "./base.ts";
 import {
   alignedBase,
@@ -15,9 +17,11 @@ import {
   linkedBases,
   mayLag,
 } from "./bases.ts";
+import { verdictOf } from "./properties.ts";
 import type { Contents } from "./report.ts";
 import type { Run } from "./run.ts";
 import { salvagedBase } from "./salvaged-base.ts";
+import { findFork } from "./second-history.ts";
 import { AUTH_BUCKETS } from "./users.ts";
 
 /** A run with this share of the longest one's entries is not just a remnant of the lost seconds. */
@@ -31,12 +35,15 @@ export class BaseSearch {
   consistent: Result | null = null;
   /** The furthest result that lacks a proof, but that nothing contradicts. */
   unproven: Result | null = null;
-  /** The last entry before a start on damaged files, if one was found. */
-  forkIndex = Infinity;
+  /** The pages of `--base`, which may have intact copies of damaged values. */
+  readonly givenPages: Survey[] = [];
   /** The reasons for which the first base failed. */
   firstDoubts: readonly string[] = [];
   readonly #place: Workplace;
   readonly #dir: string;
+  /** The last entry before a start on damaged files, if a replay has run into one. */
+  #replayEnd = Infinity;
+  #fork: number | null = null;
   #attempts = 0;
 
   constructor(place: Workplace, dir: string) {
@@ -44,24 +51,20 @@ export class BaseSearch {
     this.#dir = dir;
   }
 
-  /** The result that is further than `consistent`, and only lacks the log as a check; or null. */
-  get further(): Result | null {
-    const { unproven, consistent } = this;
-    if (
-      unproven === null ||
-      consistent === null ||
-      unproven.contents.revision <= consistent.contents.revision
-    )
-      return null;
-    return [...unproven.findings.doubts].every(isUnchecked) ? unproven : null;
+  /** See `findFork`. It reads all leaves if the log has writes of several terms. */
+  get fork(): number {
+    this.#fork ??= findFork(this.#place.evidence);
+    return this.#fork;
   }
 
   /** Tries the snapshot that the user gave. @throws ToolError unless it is of this history. */
   tryGiven(base: Base): void {
+    this.givenPages.push(base.survey);
+    if (base.run.length === 0) return;
     const { findings } = this.#attempt({ ...base, isGiven: true });
     if (!findings.isRefuted) return;
     const [reason] = findings.doubts;
-    const restored = this.#place.evidence.log.isRestored
+    const restored = this.#place.evidence.wasRestored
       ? "This member came from a restore, and only a later snapshot can fit. "
       : "";
     throw new ToolError(
@@ -113,12 +116,33 @@ export class BaseSearch {
     });
   }
 
-  /** The best result that is not consistent. */
-  partial(): Result {
-    if (this.unproven !== null) return this.unproven;
-    const base = salvagedBase(this.#place.evidence);
-    const found = this.#attempt(base);
-    return { ...found, contents: found.contents! };
+  /** The result with the best proof, which need not lead furthest. */
+  best(): Result {
+    if (this.consistent !== null) return this.consistent;
+    // Without a proof, a tree of the second history may have been stitched to pages of the first.
+    if (this.unproven !== null && this.unproven.contents.index > this.fork) this.unproven = null;
+    return this.unproven ?? this.salvaged();
+  }
+
+  /** A result with all intact changes of one history. */
+  salvaged(): Result {
+    const found = this.#run(salvagedBase(this.#place.evidence, this.fork));
+    if (found.forkIndex !== null) {
+      this.#place.world.disk.unlinkSync(found.path);
+      this.#fork = found.forkIndex;
+      return this.salvaged();
+    }
+    assert(found.contents !== null, "recover: a salvaged base is never given up");
+    return { ...found, contents: found.contents };
+  }
+
+  /** Makes a result a second time, in a new file, with intact copies of damaged changes. */
+  again({ base }: Result, intactCopies: Attempt["intactCopies"]): Result {
+    const found = this.#run(base, intactCopies);
+    const { contents } = found;
+    // The copies may contradict the base, and then only its intact changes are of use.
+    if (contents !== null) return { ...found, contents };
+    return this.again(this.salvaged(), intactCopies);
   }
 
   /** An entry in a hole may have changed a bucket whose page is outdated. */
@@ -148,7 +172,7 @@ export class BaseSearch {
     if (this.consistent?.base.run === run) return;
     for (const base of linkedBases(this.#place.evidence, run)) {
       const found = this.#try(base);
-      if (found === null || found.findings.doubts.size === 0) return;
+      if (found === null || this.#isSound(found)) return;
     }
   }
 
@@ -160,7 +184,7 @@ export class BaseSearch {
     if (found === null || commit === null) return true;
     if (found.contents === null) return found.base.trust === "exact";
     return (
-      found.findings.damage.size === 0 &&
+      !found.findings.hasChangedValues &&
       commit.revision >= found.contents.revision &&
       !hasMoreRevisionsThanEntries(pointOf(commit), found.contents)
     );
@@ -168,7 +192,7 @@ export class BaseSearch {
 
   /** Returns null if the base cannot lead further than the result so far. */
   #try(base: Base): Attempt | null {
-    const end = Math.min(base.end, this.forkIndex);
+    const end = Math.min(base.end, this.#replayEnd);
     if (base.index > end || end <= (this.consistent?.contents.index ?? -1)) return null;
     // Starts that took no writes add entries, but nothing to the state.
     const best = this.consistent;
@@ -181,18 +205,32 @@ export class BaseSearch {
     return this.#attempt({ ...base, end });
   }
 
+  /** True if a result is consistent, or is partial only because the user has ignored entries. */
+  #isSound({ findings }: Attempt): boolean {
+    const { ignoresEntries } = this.#place.evidence.log;
+    const properties = findings.properties.filter(
+      ({ name }) => !ignoresEntries || name !== "history",
+    );
+    return verdictOf(properties) === "consistent" && !findings.isRefuted;
+  }
+
+  #run(base: Base, intactCopies: Attempt["intactCopies"] = new Map()): Attempt {
+    const path = `${this.#dir}/${this.#attempts++}.db`;
+    return attempt(this.#place, { base, path, intactCopies });
+  }
+
   #attempt(base: Base): Attempt {
     const { disk } = this.#place.world;
-    const found = attempt(this.#place, base, `${this.#dir}/${this.#attempts++}.db`);
+    const found = this.#run(base);
     const { contents, findings, forkIndex } = found;
-    if (this.firstDoubts.length === 0) this.firstDoubts = [...findings.doubts];
-    const kind = findings.doubts.size === 0 ? "consistent" : "unproven";
+    if (this.firstDoubts.length === 0) this.firstDoubts = findings.doubts;
+    const kind = this.#isSound(found) ? "consistent" : "unproven";
     const isBetter = contents !== null && contents.index > (this[kind]?.contents.index ?? -1);
     const dropped = isBetter ? this[kind] : found;
     if (dropped !== null) disk.unlinkSync(dropped.path);
     if (isBetter) this[kind] = { ...found, contents };
     if (forkIndex === null) return found;
-    this.forkIndex = forkIndex;
+    this.#replayEnd = forkIndex;
     return this.#attempt({ ...base, end: forkIndex });
   }
 }

@@ -74,6 +74,7 @@ export class StoredHistory {
       if (copy === equal || (exists && isSame(value, stored)) || !isClean(copy)) continue;
       if (exists && this.#isDamagedCopy(kv, decodeKeyValue(stored, 0, stored.length))) {
         findings.damage.add("stored values differ from the log, whose values were taken");
+        findings.hasChangedValues = true;
         continue;
       }
       const origin = isTombstone ? null : puts.firstEntryOf(kv);
@@ -82,7 +83,7 @@ export class StoredHistory {
       const isOfLostEntry = origin === 0 && term > this.agreedTerm;
       if (isOfLaterStart || isOfLostEntry || equal !== undefined) findings.hasTwoHistories = true;
       if (isOfLaterStart || (equal !== undefined && !isOfLostEntry)) continue;
-      findings.refute("the replay of the log differs from stored changes", kv.key);
+      findings.refute("replay", "the replay of the log differs from stored changes", kv.key);
       return;
     }
     if (equal === undefined) return;

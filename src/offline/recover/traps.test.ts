@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { encodeSnapshot, encodeState } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
 import { SETTLED_BYTES } from "./run.ts";
-import { type Files, recovered } from "./testing/directory.ts";
+import { type Files, namedKeys, recovered } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
 import { RandomHistory } from "./testing/random-cuts.ts";
 import { fill, Recording, segmentOf, stateText, type WalRecord } from "./testing/recording.ts";
@@ -28,8 +28,8 @@ import {
 const PARTIAL = { allowsPartial: true };
 
 async function assertWhole(member: Recording, files: Files, index = member.index) {
-  const report = await recovered(member, files);
-  assert.deepEqual(report.doubts, []);
+  const report = await recovered(member, files, { allowsRollback: true });
+  assert.equal(report.verdict, "consistent", report.doubts.join());
   assert.equal(report.index, index);
   return report;
 }
@@ -89,7 +89,7 @@ test("a leaf from before a compaction brings back no deleted key", async () => {
   const now = new Layout(fill(member, 12, "new").commit());
   const db = now.replaced(now.leafAt(2), old, old.leafAt(2));
   const byLog = await assertPartial(member, { db, wal: member.wal(31) });
-  assert.ok(byLog.keysInDoubt.includes("key2"));
+  assert.ok(namedKeys(byLog).includes("key2"));
   const withTrueLeaf = Buffer.concat([db, now.page(now.leafAt(2), db.length / PAGE_BYTES)]);
   await assertPartial(member, { db: withTrueLeaf, wal: member.wal(33) });
 });
@@ -110,8 +110,8 @@ test("a long leaf has an old overflow page", async () => {
   const db = now.bytes.fill("o", start, start + PAGE_BYTES);
   await assertWhole(member, { db, wal: member.wal() });
   const short = { db, wal: member.wal(2, 20) };
-  assert.equal((await assertWhole(member, short, 20)).partialRevision, member.revision);
-  assert.deepEqual((await assertPartial(member, short)).keysInDoubt, ["long"]);
+  assert.equal((await assertWhole(member, short, 20)).choice?.later.revision, member.revision);
+  assert.deepEqual(namedKeys(await assertPartial(member, short)), ["long"]);
 });
 
 test("a transaction spans two leaves, and the second is lost", async () => {
@@ -193,7 +193,7 @@ test("a replay on a base with a hole is not believed", async () => {
   const holed = new Layout(now.replaced(now.leafAt(2), other, other.leafAt(2)));
   const report = await assertPartial(member, { db: holed.without(updated), wal: member.wal(34) });
   assert.ok(report.lostRevisions.some(({ from, to }) => from <= updated && updated <= to));
-  assert.ok(report.keysInDoubt.includes("key2"));
+  assert.ok(namedKeys(report).includes("key2"));
 });
 
 test("a server has run on a file that had lost its newest keys", async () => {
@@ -245,14 +245,14 @@ test("the first segment is not the whole history after a restore or a Raft snaps
   const { entries } = fill(member, 10, "more");
   await assertWhole(member, { wal: member.wal(1) });
   const restored = segmentOf([entries[0]!, snapshotRecord(1, 1), ...entries.slice(1)]);
-  await assert.rejects(recovered(member, { wal: restored }), /no key can be recovered/);
+  await assertPartial(member, { wal: restored });
   const begunEmpty = await assertPartial(member, {
     db: member.commit(),
     wal: segmentOf([snapshotRecord(1, 1), ...entries]),
   });
   assert.match(begunEmpty.doubts.join(), /its database began empty/);
   const wal = segmentOf([...entries.slice(0, 3), snapshotRecord(10, 2), ...entries.slice(10)]);
-  await assert.rejects(recovered(member, { wal }), /no key can be recovered/);
+  await assertPartial(member, { wal });
   await assertWhole(member, { wal, received });
 });
 
@@ -325,7 +325,7 @@ test("a value with the bytes of pages plants neither keys nor users", async () =
   );
   const unlogged = await assertPartial(member, { db: headless });
   assert.equal(unlogged.users, 0);
-  assert.ok(unlogged.keysInDoubt.includes("planted"), "nothing tells that leaf from a lost one");
+  assert.ok(namedKeys(unlogged).includes("planted"), "nothing tells that leaf from a lost one");
   const { doubts } = await assertPartial(member, { db: zeroed(headless, 0, 1) });
   assert.match(doubts.join(), /of the keys, and a value can imitate/);
   assert.match(doubts.join(), /of the users, and a value can imitate/);
@@ -432,7 +432,7 @@ test("the report names the entry from which each kind of second history is recov
       const files = { db, wal: second.wal() };
       const fromEntry = (await recovered(member, files)).otherHistoryEntry!;
       const report = await recovered(member, files, { ...PARTIAL, fromEntry });
-      assert.match(report.doubts.join(), /^the log before entry \d+ was ignored/);
+      assert.match(report.doubts.join(), /^the log before --from-entry was ignored/);
       assert.equal(report.state, stateText(second.state));
       await assert.rejects(recovered(member, files, { fromEntry: 99 }), /Check --from-entry/);
     }

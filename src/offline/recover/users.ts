@@ -83,8 +83,10 @@ export function failsChecksum({ pages, roots, id }: BucketList, names: readonly 
 
 /** The oldest users that are proven, or else the newest that can be read, with a doubt. */
 export function findUsers(evidence: Evidence, base: Base, findings: Findings): Users {
-  if (base.trust === "exact" && base.list === null)
+  if (base.trust === "exact" && base.list === null) {
+    findings.prove("users", "the log has all changes of users");
     return { buckets: new PlainBuckets(), index: 0 };
+  }
   let unproven: PlainBuckets | null = null;
   let unprovenIndex = 0;
   for (const list of listsFor(evidence, base, findings)) {
@@ -96,16 +98,18 @@ export function findUsers(evidence: Evidence, base: Base, findings: Findings): U
     );
     unproven = buckets;
     unprovenIndex = upTo;
-    if (base.trust === "exact" || isProven(evidence, base, list, buckets))
-      return { buckets, index: lastChange?.index ?? 0 };
+    if (base.trust !== "exact" && !isProven(evidence, base, list, buckets)) continue;
+    findings.prove("users", `they are those of the commit at entry ${list.index}`);
+    return { buckets, index: lastChange?.index ?? 0 };
   }
+  findings.hasLostUsers = unproven === null;
   findings.doubt(
+    "users",
     unproven === null
       ? "the users and roles are lost, so authentication may be off"
       : "the users and roles may be from another moment than the keys",
   );
   // Users from a later time would refuse the requests of the log, so the replay must not ask them.
-
   return { buckets: unproven ?? new PlainBuckets(), index: unprovenIndex };
 }
 
@@ -119,7 +123,10 @@ function listsFor(
   if (base.trust !== "salvaged") return lists;
   const last = committedLists.findLast((list) => usersOf(list) !== null);
   if (last !== undefined) return [last];
-  findings.doubt("no commit leads to the pages of the users, and a value can imitate such a page");
+  findings.doubt(
+    "users",
+    "no commit leads to the pages of the users, and a value can imitate such a page",
+  );
   return lists;
 }
 
@@ -148,9 +155,8 @@ function isProven(
  * another list must confirm its users.
  */
 function mayBeOfFormerCluster(evidence: Evidence, base: Base, list: BucketList): boolean {
-  const { log, lists, hasAnchorAfterRestore } = evidence;
-  const isRestored = log.isRestored || hasAnchorAfterRestore;
-  if (!isRestored || base.trust === "intact" || fitsAnchors(evidence, list)) return false;
+  const { lists, wasRestored } = evidence;
+  if (!wasRestored || base.trust === "intact" || fitsAnchors(evidence, list)) return false;
   const confirms = (other: BucketList): boolean => {
     // The replay compares its own users with those of each list that it passes.
     const isCompared = other.index > Math.max(list.index, base.index) && isWithin(other, base);

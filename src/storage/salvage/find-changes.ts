@@ -7,7 +7,7 @@
 // is used only where the tree has lost something, or if no compaction can have removed it.
 
 import { META_PAGES } from "../bolt/pages/format.ts";
-import { byRevision, pairsOf, type Revision, type SalvagedChange } from "./leaves.ts";
+import { byRevision, pairsOf, type Revision } from "./leaves.ts";
 import { copiesOf, type Copy } from "./merge.ts";
 import type { KeyPage, Survey } from "./survey.ts";
 import { leavesOf, type Root } from "./walk.ts";
@@ -20,7 +20,9 @@ export interface Search {
   /** No compaction has removed a change of a later revision. Infinity if that is not known. */
   readonly compactRevision: number;
   /** Returns true for a copy of a change that must be left out. */
-  readonly rejects: (change: SalvagedChange) => boolean;
+  readonly rejects: (copy: Copy) => boolean;
+  /** Returns true for a leaf whose place in the tree counts as lost, so that orphans fill it. */
+  readonly distrusts?: (leaf: KeyPage) => boolean;
 }
 
 /** The intact leaves that the tree reaches, and the places between them where it has lost some. */
@@ -30,8 +32,9 @@ class Reached {
   /** Has n if something is lost between the leaves n − 1 and n. */
   readonly #holes = new Set<number>();
 
-  noteLoss(): void {
-    this.#holes.add(this.places.length);
+  /** By default, the loss is behind the last leaf so far. */
+  noteLoss(place = this.places.length): void {
+    this.#holes.add(place);
   }
 
   locate(revision: Revision): "leaf" | "hole" | "between" {
@@ -52,11 +55,14 @@ function isIntact(leaf: KeyPage): boolean {
   return !leaf.looksDamaged && !leaf.isRefuted;
 }
 
-function walkTree({ survey, root }: Search): Reached {
+function walkTree({ survey, root, distrusts }: Search): Reached {
   const reached = new Reached();
   for (const leaf of leavesOf(survey.pages, root)) {
     const found = leaf === null ? undefined : survey.keyPage(leaf.id);
-    if (found !== undefined && isIntact(found)) reached.places.push(found);
+    const isDistrusted = found !== undefined && distrusts?.(found) === true;
+    // Such a tree may have grown from any leaf of the true one.
+    if (isDistrusted) reached.noteLoss(0);
+    if (found !== undefined && isIntact(found) && !isDistrusted) reached.places.push(found);
     else if (leaf === null || pairsOf(leaf).length > 0) reached.noteLoss();
   }
   if (survey.pages.metas.length < META_PAGES) reached.noteLoss();
@@ -83,7 +89,7 @@ export function* findChanges(search: Search): Generator<FoundChange> {
   let previous: KeyPage | undefined;
   for (const copies of copiesOf(survey, leaves)) {
     const copy = copies.find(
-      ({ change, leaf }) => (inTree.has(leaf) || isMissed(change)) && !rejects(change),
+      (each) => (inTree.has(each.leaf) || isMissed(each.change)) && !rejects(each),
     );
     if (copy === undefined) continue;
     const { change, leaf } = copy;

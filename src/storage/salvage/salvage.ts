@@ -14,7 +14,8 @@ import { DatabaseWriter } from "./database-writer.ts";
 import { findChanges } from "./find-changes.ts";
 import { lostTreeProblem } from "./lost-tree.ts";
 import { Survey } from "./survey.ts";
-import { type Pair, pairsOf, type SalvagedChange } from "./leaves.ts";
+import { type Pair, pairsOf } from "./leaves.ts";
+import type { Copy } from "./merge.ts";
 import { bucketsOf, leavesOf, type Root } from "./walk.ts";
 
 /** The keys in the bucket `meta` that hold the revision of the last compaction. */
@@ -91,7 +92,7 @@ export function salvage({ source, target, isDamagedValue, onProgress }: Salvage)
   let lastRevision = 1;
   let shownPage = 0;
   const root = lostTreeProblem(survey) === null ? roots.get(KEY_BUCKET) : undefined;
-  const rejects = ({ kv }: SalvagedChange): boolean => isDamagedValue(kv.value);
+  const rejects = ({ change }: Copy): boolean => isDamagedValue(change.kv.value);
   for (const { change } of findChanges({ survey, root, compactRevision, rejects })) {
     if (writer.endPage > shownPage) {
       shownPage = writer.endPage;

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { realWorld } from "../../../src/cli/utl/program.ts";
-import { recover } from "../../../src/offline/recover/recover.ts";
-import { isUnchecked } from "../../../src/offline/recover/attempt.ts";
+import { recover, type Recovery } from "../../../src/offline/recover/recover.ts";
+import { isMerelyUnchecked } from "../../../src/offline/recover/properties.ts";
 import { recovered } from "../../../src/offline/recover/testing/directory.ts";
 import { RandomHistory } from "../../../src/offline/recover/testing/random-cuts.ts";
 import { changedFiles, readFiles } from "./files.ts";
@@ -51,9 +51,9 @@ export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): P
   const base = damage.base === undefined ? "" : path.join(dataDir, "..", "base.db");
   if (damage.base !== undefined) writeFileSync(base, damage.base);
   const floorTerm = record.frames.find(({ index }) => index >= damage.floorIndex)!.term;
-  const run = async (allowsPartial: boolean) => {
-    rmSync(output, { force: true });
-    const report = await recover(WORLD, { dataDir, output, base, allowsPartial });
+  const run = async (options: Partial<Recovery>) => {
+    for (const file of [output, `${output}.damaged-values`]) rmSync(file, { force: true });
+    const report = await recover(WORLD, { dataDir, output, base, ...options });
     assert.deepEqual(changedFiles(before, dataDir), [], "the directory is only read");
     const store =
       report.output === null ? null : withoutCreatedKey(readStore(readFileSync(output)));
@@ -67,14 +67,15 @@ export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): P
       assert.equal(difference, null, `${difference}: ${JSON.stringify(report)}`);
     return { report, isRight: difference === null && index >= damage.floorIndex };
   };
-  const { report, isRight } = await run(false);
+  const { report, isRight } = await run({ allowsRollback: true });
+  const isLaterRight = async (): Promise<boolean> => (await run({ allowsPartial: true })).isRight;
   if (!triesPartial && !isRight) return report.verdict === "partial" ? "partial" : "old";
   if (report.verdict === "partial") {
-    const isComplete = report.doubts.every(isUnchecked);
-    return isComplete && (await run(true)).isRight ? "unchecked" : "partial";
+    const isComplete = isMerelyUnchecked(report.properties);
+    return isComplete && (await isLaterRight()) ? "unchecked" : "partial";
   }
   if (isRight) return "right";
-  return report.partialRevision !== null && (await run(true)).isRight ? "unchecked" : "old";
+  return report.choice !== null && (await isLaterRight()) ? "unchecked" : "old";
 }
 
 /** Returns the verdict of each cut. @throws Error if a wrong result is called consistent. */
@@ -84,7 +85,7 @@ export async function cutRandomHistory(seed: number): Promise<string[]> {
   for (let cut = 0; cut <= CUTS_OF_HISTORY; cut++) {
     try {
       const files = cut === 0 ? history.sound() : history.cut();
-      verdicts.push((await recovered(history.recording, files)).verdict);
+      verdicts.push((await recovered(history.recording, files, { allowsRollback: true })).verdict);
     } catch (cause) {
       if (!String(cause).includes("no key can be recovered"))
         throw new Error(`cut ${cut} of --seed ${seed} --histories 1`, { cause });

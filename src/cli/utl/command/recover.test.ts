@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { Prng } from "../../../base/prng.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
 import { PATHS, worldWith } from "../../../offline/recover/testing/directory.ts";
+import { Cluster, object, withHoleInLog } from "../../../offline/recover/testing/cluster.ts";
 import { Layout } from "../../../offline/recover/testing/pages.ts";
 import { fill, Recording } from "../../../offline/recover/testing/recording.ts";
 import { put } from "../../../offline/recover/testing/requests.ts";
@@ -60,7 +61,7 @@ test("the printed flags recover the state of a server that ran on a short WAL", 
   const second = fill(new Recording({ after }), 13, "second");
   const files = { db: second.commit(), wal: second.wal() };
   const { text } = await run(worldWith(files), RECOVER);
-  const [flags] = /--from-entry [^)]+/.exec(text)!;
+  const [flags] = /--from-entry \d+ --allow-partial/.exec(text)!;
   assert.match((await run(worldWith(files), `${RECOVER} ${flags}`)).text, /keys: 30,.*Written/s);
 });
 
@@ -80,7 +81,9 @@ test("a partial store is written only on request, with a warning for Kubernetes"
   const world = worldWith({ db: new Layout(member.commit()).without(12), wal: member.wal(30) });
   const refused = await run(world, RECOVER);
   assert.equal(refused.code, 1);
-  assert.match(refused.text, /Lost revisions: \d+ to \d+.*add --allow-partial/s);
+  assert.match(refused.text, /Incomplete: .*add --allow-partial/s);
+  assert.doesNotMatch(refused.text, /entry|term|tree/, "those words are for --verbose");
+  assert.match((await run(world, `${RECOVER} --verbose`)).text, /Lost revisions: \d+ to \d+/);
   assert.equal(world.disk.existsSync("/out"), false);
   const written = await run(world, `${RECOVER} --allow-partial`);
   assert.equal(written.code, 1);
@@ -163,4 +166,40 @@ test("check accepts the pages of a commit that a kill has interrupted", async ()
   const db = member.commit();
   before.copy(db, 0, 0, 2 * 4096);
   assert.equal((await run(worldWith({ db }), `check ${PATHS.db}`)).code, 0);
+});
+
+test("of two results, none is written until a flag chooses", async () => {
+  const { member, files } = withHoleInLog(60);
+  const open = await run(worldWith(files), RECOVER);
+  assert.equal(open.code, 1);
+  assert.match(open.text, /^Verdict: +undecided.*leaves out at least \d+ later revisions/s);
+  assert.match(open.text, /--allow-partial \(recommended\).*--allow-rollback: .* loses the last/s);
+  assert.match(open.text, /back from deletion: secrets in shop: revoked\n/);
+  assert.doesNotMatch(open.text, /Written|snapshot restore/);
+  const older = await run(worldWith(files), `${RECOVER} --allow-rollback`);
+  assert.equal(older.code, 0);
+  assert.match(older.text, /^Verdict: +consistent[^\n]*\n +it leaves out.*60 s later.*Written/s);
+  const later = await run(worldWith(files), `${RECOVER} --allow-partial`);
+  assert.match(later.text, new RegExp(`Recovered: +revision ${member.revision};.*Written`, "s"));
+});
+
+test("the lost Deployment is named before the keys in doubt, with what it owned", async () => {
+  const member = new Cluster().pad(15);
+  const lost = member.write("deployments/shop/web", object("apps/v1 Deployment", "web"));
+  member.pad(20).write("pods/shop/web-1", object("v1 Pod", "web-1", { owner: "web" }));
+  const db = new Layout(member.pad(40).commit()).without(lost);
+  const { text } = await run(worldWith({ db, wal: member.wal(50) }), `${RECOVER} --allow-partial`);
+  assert.match(text, /Missing: +Deployment web in shop; .* delete: pods\/shop\/web-1\n/);
+  assert.match(text, /Incomplete: .*without kube-controller-manager.*start it as before/s);
+});
+
+test("a bare database that was cut short says so, and what it has lost", async () => {
+  const member = new Cluster().pad(60);
+  member.write("namespaces/late", object("v1 Namespace", "late"));
+  const { bytes, leaves } = new Layout(member.commit());
+  const end = leaves.reduce((max, { id }) => Math.max(max, id), 0) - 4;
+  const world = worldWith({ base: bytes.subarray(0, end * 4096) });
+  const { text } = await run(world, `recover --data-dir ${PATHS.base} --allow-partial /out`);
+  assert.match(text, /authentication is off.*Incomplete.*was cut short: it has \d+ % of/s);
+  assert.match(text, /--data-dir DATA_DIR.new.*replace the words in capitals/s);
 });

@@ -1,5 +1,6 @@
 import { setFlagsFromString } from "node:v8";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { isBareDatabase } from "../../../offline/recover/inputs.ts";
 import { recover } from "../../../offline/recover/recover.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
@@ -12,7 +13,7 @@ const FLAGS: readonly FlagSpec[] = [
     name: "data-dir",
     type: "string",
     fallback: "",
-    usage: "damaged data directory, which is only read",
+    usage: "damaged data directory or db file, which is only read",
   },
   {
     name: "wal-dir",
@@ -30,7 +31,13 @@ const FLAGS: readonly FlagSpec[] = [
     name: "allow-partial",
     type: "bool",
     fallback: "false",
-    usage: "also write a result that is not proven consistent",
+    usage: "also write a result that is not proven consistent; of two results, the later one",
+  },
+  {
+    name: "allow-rollback",
+    type: "bool",
+    fallback: "false",
+    usage: "of two results, write the older one, which has the better proof",
   },
   {
     name: "from-entry",
@@ -38,6 +45,12 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "0",
     usage:
       "ignore the WAL before this entry, which the report names if a server ran after the damage",
+  },
+  {
+    name: "verbose",
+    type: "bool",
+    fallback: "false",
+    usage: "also print the damage in detail, and what was checked",
   },
 ];
 
@@ -48,24 +61,51 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const walDir = textFlag(flags, "wal-dir");
   const base = textFlag(flags, "base");
   const allowsPartial = flags.flag("allow-partial");
+  const allowsRollback = flags.flag("allow-rollback");
   const fromEntry = Number(flags.number("from-entry"));
   const output = args[0]!;
   // V8 can abort in a fast call that hashes or compares a short key (ADR 0096). The option comes
   // this late because V8 rejects precompiled code after it.
   setFlagsFromString("--no-turbo-fast-api-calls");
-  const report = await recover(world, { dataDir, walDir, base, output, allowsPartial, fromEntry });
+  const report = await recover(world, {
+    dataDir,
+    walDir,
+    base,
+    output,
+    allowsPartial,
+    allowsRollback,
+    fromEntry,
+  });
   const keyFlags = KEY_FLAGS.flatMap(({ name }) =>
     textFlag(flags, name) === "" ? [] : [`--${name}`, textFlag(flags, name)],
   );
   const suffix = world.hashSeed.toString(16).padStart(8, "0");
-  const hasMember = world.disk.existsSync(`${dataDir}/member`);
+  const isBare = isBareDatabase(world, dataDir);
+  const hasMember = isBare || world.disk.existsSync(`${dataDir}/member`);
   // A clone has no `skeinutl` on the PATH.
   const isFromNpm = world.env["npm_lifecycle_event"] === "skeinutl";
   const tool = isFromNpm ? ["npm", "run", "-s", "skeinutl", "--"] : ["skeinutl"];
-  const commands = restoreCommands(report, { tool, dataDir, walDir, keyFlags, suffix, hasMember });
+  const commands = restoreCommands(report, {
+    tool,
+    dataDir: isBare ? null : dataDir,
+    walDir,
+    keyFlags,
+    suffix,
+    hasMember,
+  });
   world.out(
-    isJson ? `${JSON.stringify({ ...report, commands })}\n` : recoveryText(report, commands),
+    isJson
+      ? `${JSON.stringify({ ...report, commands })}\n`
+      : recoveryText(report, commands, flags.flag("verbose")),
   );
+  if (report.choice?.isOpen === true) {
+    const { older, later } = report.choice;
+    throw new ToolError(
+      Exit.error,
+      "there are two results, so no file was written. Run this again " +
+        `with ${later.flags.join(" ")} for the later one, or with ${older.flags.join(" ")}.`,
+    );
+  }
   if (report.verdict === "consistent") return Exit.ok;
   const next =
     report.output === null

@@ -5,9 +5,12 @@ import { maskControls } from "../../../base/terminal/escape.ts";
 import { quoted } from "../../../base/terminal/shell.ts";
 import type { RecoveryReport } from "../../../offline/recover/report.ts";
 import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
+import { affectedLines, danglingLines } from "./recovered-keys.ts";
 
 /** Longer lists are complete only in JSON. */
-const SHOWN_MAX = 10;
+const SHOWN_MAX = 20;
+/** The limit for lists that ask nothing of the operator. */
+const BRIEF_LINES = 3;
 const LABEL_COLUMNS = 16;
 const WAL_DIR_WARNING =
   "If the member has a --wal-dir, these commands do not fit: run recover again with that flag.";
@@ -16,7 +19,8 @@ const WAL_DIR_WARNING =
 export interface RestorePlace {
   /** The words that start this tool in the user's shell. */
   readonly tool: readonly string[];
-  readonly dataDir: string;
+  /** Null if only a database file was given. */
+  readonly dataDir: string | null;
   /** Empty for the default. */
   readonly walDir: string;
   /** False if the data directory has lost its folder `member`. */
@@ -34,7 +38,7 @@ export interface RestorePlace {
 export function restoreCommands(report: RecoveryReport, place: RestorePlace): string[] {
   const { output, member } = report;
   if (output === null) return [];
-  const dataDir = resolve(place.dataDir);
+  const dataDir = place.dataDir === null ? "DATA_DIR" : resolve(place.dataDir);
   const fresh = `${dataDir}.new-${place.suffix}`;
   const kept = `${dataDir}.damaged-${place.suffix}`;
   const name = member?.name || "NAME";
@@ -47,7 +51,7 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     "--initial-cluster-token": `recovered-${place.suffix}`,
     "--bump-revision": String(ADVISED_BUMP + report.newestRevision - report.revision),
   };
-  const walDir = resolve(place.walDir || `${dataDir}/member/wal`);
+  const walDir = place.walDir === "" ? `${dataDir}/member/wal` : resolve(place.walDir);
   const commands = [
     [
       ...place.tool,
@@ -72,49 +76,132 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
   return [...lines, moveSegments(walDir, kept), moveSegments(usual, walDir)];
 }
 
-function section(label: string, lines: readonly string[]): string[] {
-  const shown = lines.slice(0, SHOWN_MAX);
-  if (lines.length > SHOWN_MAX)
-    shown.push(`and ${lines.length - SHOWN_MAX} more, which -w json lists`);
+function section(label: string, lines: readonly string[], max = SHOWN_MAX): string[] {
+  const shown = lines.slice(0, max);
+  if (lines.length > max) shown.push(`and ${lines.length - max} more lines, which -w json lists`);
   return shown.map((line, at) => `${(at === 0 ? `${label}:` : "").padEnd(LABEL_COLUMNS)}${line}`);
 }
 
-function uncheckedLines({ hasUncheckedPages, uncheckedKeys }: RecoveryReport): string[] {
-  const lines: string[] = [];
-  if (hasUncheckedPages)
-    lines.push("whether the last changes of keys, leases and users are there: the WAL lacks them");
-  if (uncheckedKeys.length > 0)
-    lines.push(
-      `the insides of ${uncheckedKeys.length} long values that are not in the WAL; ` +
-        "-w json lists them",
-    );
+function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
+}
+
+function verdictLines(report: RecoveryReport): string[] {
+  const { verdict, choice, unusedRevisions, unusedEntries, otherHistory } = report;
+  const lines = [
+    verdict === "consistent"
+      ? "consistent: all evidence agrees that the store once was in this state"
+      : "partial: the store may never have been in this state",
+  ];
+  if (choice?.isOpen === true)
+    lines[0] = "undecided: choose one of two results; this report describes the older one";
+  if (unusedRevisions > 0)
+    lines.push(`it leaves out at least ${counted(unusedRevisions, "later revision")}`);
+  else if (unusedEntries > 0 && otherHistory === null)
+    lines.push(`it may leave out the writes of ${counted(unusedEntries, "later request")}`);
+  if (otherHistory !== null) lines.push(otherHistory);
+  if (report.hasLostUsers)
+    lines.push("authentication is off: if the store had users, they are lost");
   return lines;
 }
 
-function missingLines(report: RecoveryReport): string[] {
-  const { unusedEntries, newestRevision, revision, partialRevision, otherHistory } = report;
-  const lines: string[] = [];
-  if (unusedEntries > 0)
-    lines.push(`later log entries that could not be used: at least ${unusedEntries}`);
-  if (newestRevision > revision)
-    lines.push(
-      `the revisions ${revision + 1} to ${newestRevision}, of which the database has traces`,
-    );
-  if (partialRevision !== null)
-    lines.push(
-      `(--allow-partial reaches revision ${partialRevision}, ` +
-        "which the WAL is too short to check)",
-    );
-  if (otherHistory !== null) lines.push(otherHistory);
-  if (report.otherHistoryEntry !== null)
-    lines.push(
-      "(if clients went on using that server, get its state instead with " +
-        `--from-entry ${report.otherHistoryEntry} --allow-partial)`,
-    );
-  return [...lines, "the last writes before the damage, which can vanish without a trace"];
+function timeLines({ time, lastWriteTime }: RecoveryReport): string[] {
+  if (time === null || lastWriteTime === null) return [];
+  const seconds = Math.round((Date.parse(lastWriteTime) - Date.parse(time)) / 1000);
+  const text = time.replace("T", " ").replace(/\.\d+Z$/u, " UTC");
+  return [seconds > 0 ? `${text}; the last write in the files was ${seconds} s later` : text];
 }
 
-function peerAdvice({ otherMembers, uncommittedEntries, member }: RecoveryReport): string[] {
+function choiceLines(report: RecoveryReport): string[] {
+  const { choice, otherHistoryEntry } = report;
+  if (choice === null) {
+    if (otherHistoryEntry === null) return [];
+    const flags = `--from-entry ${otherHistoryEntry} --allow-partial`;
+    return [`if clients went on using that server, get its state instead with ${flags}`];
+  }
+  const { older, later, recommended } = choice;
+  const advice = (side: string): string => (side === recommended ? " (recommended)" : "");
+  const risk =
+    later.affectedKeys === null
+      ? "it may lack earlier writes"
+      : `it is not proven, and has ${counted(later.affectedKeys, "key")} to check`;
+  const loss =
+    later.revision > older.revision
+      ? `the last ${counted(later.revision - older.revision, "revision")}`
+      : "the later writes";
+  return [
+    `${later.flags.join(" ")}${advice("later")}: revision ${later.revision}; ${risk}`,
+    `${older.flags.join(" ")}${advice("older")}: revision ${older.revision}; it loses ${loss}`,
+  ];
+}
+
+/** The certain losses come first, and what needs nothing from the operator comes last. */
+function keySections(report: RecoveryReport): string[] {
+  const { affected, isAffectedComplete, dangling } = report;
+  const groups = Object.groupBy(affected, ({ effect, isCertain }) => {
+    if (effect === "unchecked") return effect;
+    if (!isCertain) return "uncertain";
+    return effect === "fromWal" || effect === "repaired" ? "mended" : "certain";
+  });
+  const { certain = [], uncertain = [], mended = [], unchecked = [] } = groups;
+  const noun = report.isKubernetes ? "objects" : "keys";
+  const isClean = certain.length + uncertain.length + dangling.length === 0 && isAffectedComplete;
+  const notChecked = affectedLines(unchecked).slice(0, BRIEF_LINES);
+  if (unchecked.length > 0)
+    notChecked.push(
+      `${counted(unchecked.length, "long value")} in all, which nothing confirms or contradicts`,
+    );
+  notChecked.push(
+    ...report.properties.flatMap(({ name, status, evidence }) =>
+      name === "pages" && status === "unknown" ? evidence : [],
+    ),
+  );
+  return [
+    ...section(
+      "Affected",
+      isClean ? [`no ${noun}, as far as the files show`] : affectedLines(certain),
+    ),
+    ...section("Missing", danglingLines(report)),
+    ...section("In doubt", affectedLines(uncertain)),
+    ...section(
+      "Incomplete",
+      isAffectedComplete ? [] : [`other ${noun} may be missing, outdated or back from deletion`],
+    ),
+    ...section("Mended", affectedLines(mended), BRIEF_LINES),
+    ...section("Not checked", notChecked),
+  ];
+}
+
+/** Entries, terms and trees. */
+function detailSections(report: RecoveryReport): string[] {
+  const { index, term, unusedEntries, lostRevisions, properties } = report;
+  return [
+    ...section("Source", [report.source]),
+    ...section("Log position", [
+      `entry ${index} of term ${term}; unused entries: ${unusedEntries}`,
+    ]),
+    ...section("Damage", report.damage),
+    ...section("Doubts", report.doubts),
+    ...section(
+      "Lost revisions",
+      lostRevisions.map(({ from, to }) => (from === to ? `${from}` : `${from} to ${to}`)),
+    ),
+    ...properties.flatMap(({ claim, status, evidence }) =>
+      section(status, [claim, ...evidence.map((line) => `  ${line}`)]),
+    ),
+  ];
+}
+
+function writtenLines({ output, damagedValues, isEncrypted }: RecoveryReport): string[] {
+  if (output === null) return [];
+  const lines = [isEncrypted ? `${output}, encrypted with the given key` : output];
+  if (damagedValues !== null)
+    lines.push(`${damagedValues}, a snapshot of only the damaged values, which may be secret`);
+  return lines;
+}
+
+function peerAdvice(report: RecoveryReport): string[] {
+  const { otherMembers, uncommittedEntries, member, term, index } = report;
   if (otherMembers.length === 0 && member !== null) return [];
   const names = otherMembers.map(({ name, peerUrls }) => name || peerUrls.join()).join(", ");
   const lines = [
@@ -127,6 +214,7 @@ function peerAdvice({ otherMembers, uncommittedEntries, member }: RecoveryReport
     "data directory and the settings which that prints, such as --initial-cluster-state=existing.",
     "Otherwise stop them for good, run this command on the directory of each, and restore only",
     "the consistent result with the highest term, and then the highest entry.",
+    `This result has term ${term} and entry ${index}.`,
   ];
   if (uncommittedEntries > 0)
     lines.push(
@@ -145,52 +233,45 @@ function restoreAdvice(report: RecoveryReport, commands: readonly string[]): str
     ...commands.map((command, at) => `  ${command}${at + 1 < commands.length ? " &&" : ""}`),
     "",
   ];
-  if (!report.member?.name)
+  if (!report.member?.name || !report.hasDirectory)
     lines.push("First replace the words in capitals with the values of this member's flags.");
-  lines.push("Give the new files to the user that runs the server, and start it as before.");
-  if (report.otherMembers.length > 0)
-    lines.push("Then add each other member with etcdctl member add, on an empty data directory.");
-  if (report.verdict === "partial" && report.isKubernetes) {
+  // This comes before the advice to start, because the controllers act at once.
+  if (report.isKubernetes && (report.verdict === "partial" || report.dangling.length > 0)) {
     lines.push(
       "Start Kubernetes without kube-controller-manager, and check its objects first.",
       "Controllers delete what has lost its owner, and may delete volumes.",
     );
   }
+  lines.push("Give the new files to the user that runs the server, and start it as before.");
+  if (report.otherMembers.length > 0)
+    lines.push("Then add each other member with etcdctl member add, on an empty data directory.");
   return lines;
 }
 
 /** The report for a person. */
-export function recoveryText(report: RecoveryReport, commands: readonly string[]): string {
-  const { index, term, revision, keys, leases, users, damage, output } = report;
-  const verdict =
-    report.verdict === "consistent"
-      ? `consistent: all evidence agrees on the state after log entry ${index} (term ${term})`
-      : "partial: the store may never have been in this state";
+export function recoveryText(
+  report: RecoveryReport,
+  commands: readonly string[],
+  isVerbose: boolean,
+): string {
+  const { revision, keys, leases, users, files } = report;
+  const isWritten = report.output !== null && report.choice !== null;
+  const isLater = isWritten && report.revision === report.choice.later.revision;
   const lines = [
-    ...section("Verdict", [verdict]),
+    ...section("Verdict", verdictLines(report)),
+    ...section("Choice", isLater ? [] : choiceLines(report)),
+    ...section("State as of", timeLines(report)),
+    ...keySections(report),
+    ...section("May be missing", ["the last writes before the damage, which can leave no trace"]),
     ...section(
-      "Damage",
-      damage.length > 0 || report.verdict === "partial" ? damage : ["none was found"],
+      "Files",
+      files.length === 0 && report.verdict === "consistent" ? ["no damage was found"] : files,
     ),
     ...section("Recovered", [
       `revision ${revision}; keys: ${keys}, leases: ${leases}, users: ${users}`,
-      `from ${report.source}`,
     ]),
-    ...section("Checked", report.verdict === "consistent" ? report.checked : []),
-    ...section("Not checked", uncheckedLines(report)),
-    ...section("Doubts", report.doubts),
-    ...section(
-      "Lost revisions",
-      report.lostRevisions.map(({ from, to }) => (from === to ? `${from}` : `${from} to ${to}`)),
-    ),
-    ...section("Keys in doubt", report.keysInDoubt),
-    ...section("May be missing", missingLines(report)),
-    ...section(
-      "Written",
-      output === null
-        ? []
-        : [report.isEncrypted ? `${output}, encrypted with the given key` : output],
-    ),
+    ...(isVerbose ? detailSections(report) : []),
+    ...section("Written", writtenLines(report)),
     ...peerAdvice(report),
     ...restoreAdvice(report, commands),
   ];

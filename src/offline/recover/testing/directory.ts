@@ -29,23 +29,28 @@ export function worldWith(files: Files, world = machineWith(new Uint8Array(1)).w
   return world;
 }
 
+/** The keys that the report names, apart from long values that are merely unchecked. */
+export function namedKeys({ affected }: RecoveryReport): string[] {
+  return affected.filter(({ effect }) => effect !== "unchecked").map(({ key }) => key);
+}
+
 /** Recovers the files. Asserts that a consistent result is the true state of `recording`. */
 export async function recovered(
   recording: Pick<Recording, "stateAt">,
   files: Files,
   options: Partial<Recovery> = {},
-): Promise<RecoveryReport & { readonly state: string }> {
+): Promise<RecoveryReport & { readonly state: string; readonly world: World }> {
   const world = worldWith(files);
   const base = files.base === undefined ? "" : PATHS.base;
   // The logs of most tests have only a few KiB, although they begin before the lost writes.
   const usual = { dataDir: "/data", output: "/out", base, settledBytes: 0 };
   const report = await recover(world, { ...usual, ...options });
   assert.equal(world.disk.existsSync("/out"), report.output !== null);
-  if (report.output === null) return { ...report, state: "" };
+  if (report.output === null) return { ...report, state: "", world };
   const state = stateText(
     new OfflineState({ disk: new BlockingDisk(world.disk), path: "/out" }, 1),
   );
   if (report.verdict === "consistent")
     assert.deepEqual(state.split("\n"), recording.stateAt(report.index).split("\n"));
-  return { ...report, state };
+  return { ...report, state, world };
 }

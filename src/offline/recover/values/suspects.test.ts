@@ -4,7 +4,7 @@ import { Prng } from "../../../base/prng.ts";
 import { writeMeta } from "../../../storage/bolt/pages/meta.ts";
 import { encodeSnapshot } from "../../../storage/wal/codec.ts";
 import { RecordType } from "../../../storage/wal/format.ts";
-import { type Files, recovered } from "../testing/directory.ts";
+import { type Files, namedKeys, recovered } from "../testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "../testing/pages.ts";
 import { RandomHistory } from "../testing/random-cuts.ts";
 import { fill, Recording, segmentOf } from "../testing/recording.ts";
@@ -42,8 +42,8 @@ function withOldBlock(db: Buffer, value: Buffer, stale: Buffer): Buffer {
 async function keysInDoubt(member: Recording, files: Files): Promise<readonly string[]> {
   const report = await recovered(member, files, { allowsPartial: true });
   assert.equal(report.index, member.index);
-  assert.equal(report.verdict, report.keysInDoubt.length > 0 ? "partial" : "consistent");
-  return report.keysInDoubt;
+  assert.equal(report.verdict, namedKeys(report).length > 0 ? "partial" : "consistent");
+  return namedKeys(report);
 }
 
 function withOldValue(): Recording {
@@ -58,7 +58,11 @@ test("an old long value has lost a block when a compaction wrote it again", asyn
   const db = agedCommit(fill(member, 10, "more"));
   const wal = member.wal(10);
   assert.deepEqual(await keysInDoubt(member, { db, wal }), []);
-  assert.deepEqual((await recovered(member, { db, wal })).uncheckedKeys, ["old"]);
+  const { affected } = await recovered(member, { db, wal });
+  assert.deepEqual(
+    affected.map(({ key, effect }) => `${key} ${effect}`),
+    ["old unchecked"],
+  );
   const torn = zeroed(db, new Layout(db).leafAt(Infinity));
   for (const damaged of [torn, withOldBlock(db, OLD, RECENT.subarray(77))])
     assert.deepEqual(await keysInDoubt(member, { db: damaged, wal }), ["old"]);

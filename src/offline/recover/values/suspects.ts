@@ -69,7 +69,7 @@ function mayBeNewFile(evidence: Evidence, base: Base, isCompacted: boolean): boo
   const run = base.run.length > 0 ? base.run : log.runs[0];
   const isRecent = (index: number): boolean =>
     intactBytesFrom(evidence, index) < SETTLED_FILE_BYTES;
-  if ((log.isRestored || log.isReceived) && isRecent(0)) return true;
+  if ((log.beginsWithRestore || log.isReceived) && isRecent(0)) return true;
   // A defragmentation leaves no older list behind.
   if (!isRecent(lists[0]?.index ?? Infinity)) return false;
   const isPacked = hasOrderedLeaves(base, evidence.firstLoggedRevision(base));

@@ -21,15 +21,15 @@ export interface Recovered {
 
 /** Writes the result to `output`. Returns null if `recover` finds no data in the directory. */
 export async function recoverTo(dataDir: string, output: string): Promise<Recovered | null> {
-  rmSync(output, { force: true });
+  for (const file of [output, `${output}.damaged-values`]) rmSync(file, { force: true });
   try {
     const report = await recover(WORLD, { dataDir, output, allowsPartial: true });
     return {
       verdict: report.verdict,
       store: readStore(readFileSync(output)),
-      named: new Set([...report.keysInDoubt, ...report.uncheckedKeys]),
-      isListIncomplete: false,
-      leavesOutRevisions: report.newestRevision > report.revision,
+      named: new Set(report.affected.map(({ key }) => key)),
+      isListIncomplete: !report.isAffectedComplete,
+      leavesOutRevisions: report.unusedRevisions + report.unusedEntries > 0,
     };
   } catch (error) {
     if (error instanceof ToolError && error.message.includes("no key can be recovered"))

@@ -1,14 +1,15 @@
 // The parts of the report that tell about the old directory.
 
-import { ProtoError } from "../../proto/wire.ts";
-import { decodeV1 } from "../../raft/conf-change-codec.ts";
-import { ConfChangeType } from "../../raft/conf-change.ts";
-import { decodeMemberContext } from "../../state/membership/membership.ts";
-import type { BucketList } from "../../storage/salvage/bucket-lists.ts";
-import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
-import { intactCommit } from "./bases.ts";
-import { type Evidence, membersIn } from "./evidence.ts";
-import type { OldMember, RecoveryReport } from "./report.ts";
+import { ProtoError } from "../../../proto/wire.ts";
+import { decodeV1 } from "../../../raft/conf-change-codec.ts";
+import { ConfChangeType } from "../../../raft/conf-change.ts";
+import { decodeMemberContext } from "../../../state/membership/membership.ts";
+import type { BucketList } from "../../../storage/salvage/bucket-lists.ts";
+import { lostTreeProblem } from "../../../storage/salvage/lost-tree.ts";
+import { intactCommit } from "../bases.ts";
+import { type Evidence, membersIn } from "../evidence.ts";
+import type { OldMember, RecoveryReport } from "../report.ts";
+import type { BaseSearch, Result } from "../search.ts";
 
 /** The members of the newest list that has any, with the log's later changes. */
 export function describeMembers(
@@ -53,6 +54,55 @@ export function describeDamage(evidence: Evidence): string[] {
   if (log.runs.length > 1) lines.push(`the WAL has a hole after entry ${first!.last}`);
   const problem = databaseProblem(evidence);
   return problem === null ? lines : [problem, ...lines];
+}
+
+/** The state of the files, without the words of their formats. */
+export function describeFiles(evidence: Evidence, hasDamagedValues: boolean): string[] {
+  const { log, survey } = evidence;
+  const lines: string[] = [];
+  const { endPage, pageBytes, metas } = survey.pages;
+  const neededPages = metas[0]?.endPage ?? 0;
+  if (endPage === 0) lines.push("the database is missing or empty");
+  else if (endPage < neededPages) {
+    const percent = Math.floor((100 * endPage) / neededPages);
+    lines.push(
+      `the database was cut short: it has ${percent} % of ${neededPages * pageBytes} bytes`,
+    );
+  } else if (hasDamagedValues || databaseProblem(evidence) !== null)
+    lines.push("the database is damaged");
+  const isShort = evidence.newestIndex > (log.runs.at(-1)?.last ?? 0);
+  if (log.runs.length === 0) lines.push("no WAL was found");
+  else if (log.isCutOff) lines.push("the WAL was cut short");
+  else if (log.runs.length > 1) lines.push("the WAL has a hole");
+  else if (isShort) lines.push("the WAL has lost its end");
+  else if (log.damage.length > 0) lines.push("the WAL is damaged");
+  return lines;
+}
+
+/** The writes of a server that ran on the damaged files. */
+export interface OtherHistory {
+  /** The last term of the result's history. */
+  readonly term: number;
+  /** The value of `--from-entry` that recovers that server's state. */
+  readonly entry: number;
+}
+
+/** Null unless a server has taken writes after a restart, and the result ends before that. */
+export function otherHistoryOf(
+  evidence: Evidence,
+  search: BaseSearch,
+  { base, contents }: Result,
+): OtherHistory | null {
+  const { index } = contents;
+  const fork = base.other?.fork ?? (search.consistent === null ? search.fork : Infinity);
+  const term = fork < Infinity ? evidence.log.termAt(fork + 1) - 1 : contents.term;
+  const run = evidence.log.runs.find(
+    (each) =>
+      each.termAt(each.lastWrite) > term &&
+      (fork < Infinity || each === base.run || each.first <= index),
+  );
+  if (run === undefined) return null;
+  return { term, entry: evidence.firstAnchorAfter(term) ?? run.endOfTerm(term) + 1 };
 }
 
 function databaseProblem(evidence: Evidence): string | null {

@@ -1,0 +1,131 @@
+// No result silently goes back in time, and none has the writes of two histories.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { sized } from "../../../base/testing/tier.ts";
+import { Cluster, object, START_MS, withHoleInLog } from "../testing/cluster.ts";
+import { recovered } from "../testing/directory.ts";
+import { Layout, PAGE_BYTES, zeroed } from "../testing/pages.ts";
+import { fill, Recording, stateText } from "../testing/recording.ts";
+import { compact, put } from "../testing/requests.ts";
+
+const PARTIAL = { allowsPartial: true };
+
+test("a block of zeros in the WAL rolls an intact database back only on request", async () => {
+  const { member, files } = withHoleInLog(60);
+  const open = await recovered(member, files);
+  assert.equal(open.output, null);
+  assert.equal(open.choice?.isOpen, true);
+  assert.equal(open.choice.recommended, "later");
+  assert.equal(open.unusedRevisions, member.revision - open.revision);
+  assert.equal(open.time, new Date(START_MS).toISOString());
+  assert.equal(open.lastWriteTime, new Date(START_MS + 60_000).toISOString());
+  assert.equal(open.affected[0]!.key, "/registry/secrets/shop/revoked", "a Secret comes first");
+  assert.equal(open.affected[0]!.effect, "revived");
+  assert.equal(open.affected.length, member.revision - open.revision);
+  assert.equal((await recovered(member, files, PARTIAL)).state, stateText(member.state));
+  const older = await recovered(member, files, { allowsRollback: true });
+  assert.equal(older.verdict, "consistent");
+  assert.notEqual(older.output, null);
+});
+
+test("no choice is needed if the Leases prove a gap of under 20 s", async () => {
+  const { member, files } = withHoleInLog(19);
+  const report = await recovered(member, files);
+  assert.notEqual(report.output, null);
+  assert.ok(report.unusedRevisions > 30, "the verdict still counts them");
+});
+
+test("no choice is needed for the few revisions of a torn last commit", async () => {
+  const member = fill(new Recording(), 30);
+  member.commit();
+  member.send(put("a", "1"), put("b", "1"));
+  const now = new Layout(member.commit());
+  const files = { db: zeroed(now.bytes, now.rootOf()), wal: member.wal(2, 30) };
+  const report = await recovered(member, files);
+  assert.notEqual(report.output, null);
+  assert.equal(report.unusedRevisions, 2);
+});
+
+test("wherever the WAL has zeros, and whatever else is lost, no rollback is silent", async () => {
+  const member = fill(new Recording(), 20);
+  const old = member.commit();
+  for (let round = 0; round < 2; round++) {
+    member.send(put(`long${round}`, `${round}`.repeat(3 * PAGE_BYTES)));
+    fill(member, 30, `round${round}-`);
+  }
+  const now = new Layout(member.commit());
+  const wal = member.wal();
+  const databases = { intact: now.bytes, torn: zeroed(now.bytes, now.rootOf()), old };
+  for (const [name, db] of Object.entries(databases)) {
+    for (
+      let block = 1;
+      block < wal.length / PAGE_BYTES - 4;
+      block += sized({ quick: 7, full: 1 })
+    ) {
+      // Only a later segment or a stored change would vouch for the records behind a lost block.
+      const flipped = Buffer.from(wal);
+      flipped[flipped.indexOf("....", block * PAGE_BYTES)]! ^= 1;
+      const files = { db, wal: db === old ? flipped : zeroed(wal, block) };
+      const report = await recovered(member, files);
+      const isSilent = report.output !== null && report.revision < member.revision;
+      assert.equal(isSilent, false, `block ${block}, ${name} database`);
+      const later = await recovered(member, files, PARTIAL);
+      assert.match(later.state, /^round1-29 /mu, `block ${block}, ${name} database`);
+    }
+  }
+});
+
+test("a server that began almost empty has its own history, however far that leads", async () => {
+  for (const count of [1, 10, 60]) {
+    const member = new Cluster().pad(60);
+    const lost = member.revision - 20;
+    member.send(compact(member.revision));
+    const now = new Layout(member.pad(20).commit());
+    const almostEmpty = now.replaced(now.rootOf(), now, now.leafAt(30));
+    const second = new Cluster({ after: { db: almostEmpty, entries: member.entries } });
+    for (let at = 0; at < count; at++)
+      second.write(
+        `secrets/shop/second${at}`,
+        object("v1 Secret", `${at}`, { data: ".".repeat(300) }),
+      );
+    // The pages of the first history that the second server has not overwritten, but one.
+    const pages = now.leaves.filter(({ id }) => id !== now.leafAt(lost));
+    const last = new Layout(second.commit());
+    const stale = last.survey.leaves.filter((leaf) => !last.leaves.includes(leaf));
+    const end = last.bytes.length / PAGE_BYTES;
+    const copies = pages.map(({ id }, at) => now.page(id, end + at));
+    const files = {
+      db: Buffer.concat([zeroed(last.bytes, ...stale.map(({ id }) => id)), ...copies]),
+      wal: second.wal(55),
+    };
+    const first = await recovered(member, files, { ...PARTIAL, allowsRollback: true });
+    assert.doesNotMatch(first.state, /second/u, `${count} writes`);
+    assert.match(first.state, /pad5 /u, `${count} writes`);
+    assert.match(first.state, new RegExp(`pad${member.index - 1} `, "u"), `${count} writes`);
+    assert.notEqual(first.otherHistory, null, `${count} writes`);
+    const tornFiles = {
+      ...files,
+      db: Buffer.concat([zeroed(last.bytes, last.leafAt(Infinity)), ...copies]),
+    };
+    if (count > 10) {
+      const torn = await recovered(member, tornFiles, { ...PARTIAL, allowsRollback: true });
+      assert.doesNotMatch(torn.state, /second/u, "the second history has lost a leaf too");
+    }
+    const other = await recovered(member, files, {
+      ...PARTIAL,
+      fromEntry: first.otherHistoryEntry!,
+    });
+    const keysOf = (state: string) => state.match(/^\/registry\S+/gmu);
+    assert.deepEqual(keysOf(other.state), keysOf(stateText(second.state)), `${count} writes`);
+  }
+});
+
+test("the writes after a restart on a whole database are not left out unasked", async () => {
+  const member = fill(new Recording(), 20);
+  const after = { db: member.commit(), entries: member.entries.slice(0, -3) };
+  const second = fill(new Recording({ after }), 13, "second");
+  const report = await recovered(member, { db: second.commit(), wal: second.wal() });
+  assert.equal(report.output, null);
+  assert.equal(report.choice?.later.flags[0], "--from-entry");
+});

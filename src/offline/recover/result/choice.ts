@@ -1,0 +1,110 @@
+// Decides whether the best proven result may be written unasked, although another leads further.
+
+import type { Workplace } from "../attempt.ts";
+import { isMerelyUnchecked } from "../properties.ts";
+import type { Choice } from "../report.ts";
+import { SETTLED_BYTES } from "../run.ts";
+import type { BaseSearch } from "../search.ts";
+import { describeDamage, otherHistoryOf } from "./describe.ts";
+import { finish, type Finished } from "./finish.ts";
+
+/** A disk's cache keeps a write for less than this, so any power cut may lose that much. */
+const SHORT_GAP_MS = 20_000;
+/** One commit of a small cluster has fewer revisions than this. */
+const TORN_REVISIONS_MAX = 20;
+/** A power cut does not leave this much intact log behind a hole. */
+const LONG_RUN_BYTES = 4 * SETTLED_BYTES;
+
+/** The two results between which the user may choose. */
+export interface Offer {
+  readonly older: Finished;
+  /** Null if there is no later result, or if it needs another run with `--from-entry`. */
+  readonly later: Finished | null;
+  /** `isOpen` is true if the older result is no default. */
+  readonly choice: Choice | null;
+}
+
+/** Finishes the best proven result, and a later one if that is worth offering. */
+export function offer(place: Workplace, search: BaseSearch): Offer {
+  const older = finish(place, search, search.best());
+  const { evidence } = place;
+  const olderSide = {
+    revision: older.contents.revision,
+    flags: ["--allow-rollback", ...(older.findings.isConsistent ? [] : ["--allow-partial"])],
+  };
+  const other = otherHistoryOf(evidence, search, older);
+  if (other !== null) {
+    // A server that began with fewer revisions has served a loss. Any other may have served well.
+    const revision = evidence.commits[0]?.revision ?? 0;
+    if (revision < older.storedRevision) return { older, later: null, choice: null };
+    const flags = ["--from-entry", String(other.entry), "--allow-partial"];
+    const doubts = ["the server may have started on damaged files"];
+    const recommended = describeDamage(evidence).length === 0 ? "later" : "older";
+    const later = { revision, flags, doubts, affectedKeys: null };
+    return { older, later: null, choice: { isOpen: true, recommended, older: olderSide, later } };
+  }
+  const later = laterResult(place, search, older);
+  const gain = later === null ? 0 : gainOf(later, older);
+  if (later === null || gain <= 0) return { older, later: null, choice: null };
+  const isTornCommit = evidence.commits[0] === null && gain <= TORN_REVISIONS_MAX;
+  const isShort = isTornCommit || (gapMs(older) ?? Infinity) < SHORT_GAP_MS;
+  const { lostRevisions, doubts } = later.findings;
+  const lost = lostRevisions.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+  const losesMore = lost > gain;
+  const isWorthIt = isShort
+    ? isMerelyUnchecked(later.findings.properties)
+    : older.findings.isConsistent || !losesMore;
+  if (!isWorthIt) return { older, later: null, choice: null };
+  const harmless = ["unchecked", "repaired", "fromWal"];
+  const affectedKeys = later.affected.filter(({ effect }) => !harmless.includes(effect)).length;
+  const choice: Choice = {
+    isOpen: !isShort,
+    recommended: isShort || losesMore ? "older" : "later",
+    older: olderSide,
+    later: { revision: later.contents.revision, flags: ["--allow-partial"], doubts, affectedKeys },
+  };
+  return { older, later, choice };
+}
+
+/** How much later than a result the last write in the files is; null unless Leases show it. */
+export function gapMs({ time, laterTime }: Finished): number | null {
+  if (time.ofLeaseMs === null || laterTime.ofLeaseMs === null) return null;
+  return Math.max(0, laterTime.ofAnyMs! - time.ofLeaseMs);
+}
+
+/** The number of writes that only the later result has. */
+function gainOf(later: Finished, older: Finished): number {
+  const filled = ({ affected }: Finished): number =>
+    affected.filter(({ effect }) => effect === "fromWal").length;
+  return later.storedRevision + filled(later) - older.storedRevision - filled(older);
+}
+
+/** The furthest result, if it merely lacks a check, or if more than a power cut lies between. */
+function laterResult(place: Workplace, search: BaseSearch, older: Finished): Finished | null {
+  const { commits, log, newestRevision } = place.evidence;
+  const { storedRevision, contents, base } = older;
+  if (base.trust === "salvaged") return null;
+  const { unproven } = search;
+  const isFurther = unproven !== null && unproven.contents.revision > storedRevision;
+  const reached = Math.max(storedRevision, unproven?.contents.revision ?? 0);
+  const hasLongRun = log.runs.some(
+    (run) =>
+      run.first > contents.index &&
+      run.lastWrite > 0 &&
+      (log.runs.length === 2 || run.bytesIn(run.first, run.last) >= LONG_RUN_BYTES),
+  );
+  const isFarBehind =
+    hasLongRun ||
+    (gapMs(older) ?? 0) >= SHORT_GAP_MS ||
+    commits.some((commit) => commit !== null && commit.revision > storedRevision);
+  const suffices = isFarBehind
+    ? newestRevision - reached <= TORN_REVISIONS_MAX
+    : isMerelyUnchecked(unproven?.findings.properties ?? []);
+  if (isFurther && suffices) return finish(place, search, unproven);
+  if (!isFarBehind) return null;
+  if (newestRevision > storedRevision) return finish(place, search, search.salvaged());
+  // Only the log has later writes.
+  const again = search.again(older, older.intactCopies);
+  again.findings.doubt("tree", "the writes in a hole of the log are missing");
+  return finish(place, search, again);
+}

@@ -1,0 +1,196 @@
+// Makes the database of an attempt fit for the program on top, and finds out what it lacks.
+
+import { newSpan } from "../../../base/span.ts";
+import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
+import { OfflineState } from "../../../state/apply/offline-state.ts";
+import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
+import { addLease, contentsOf, settle, type Workplace } from "../attempt.ts";
+import type { Trial } from "../findings.ts";
+import { keyAt } from "../look-back.ts";
+import type { AffectedKey, DanglingReference } from "../report.ts";
+import { isSame } from "../requests.ts";
+import type { BaseSearch, Result } from "../search.ts";
+import { AffectedKeys } from "./affected.ts";
+import { LastWrites } from "./last-writes.ts";
+import { LaterTraces } from "./later-traces.ts";
+import { type LatestTime, LiveObjects } from "./objects.ts";
+import { findReplacements, type Replacement } from "./replacements.ts";
+
+/** A result as it would be written. */
+export interface Finished extends Result {
+  /** The old store's revision that it reaches. Each replaced value adds one to its own. */
+  readonly storedRevision: number;
+  /** The highest revision of which the files have a trace. */
+  readonly newestRevision: number;
+  readonly affected: readonly AffectedKey[];
+  readonly isAffectedComplete: boolean;
+  readonly dangling: readonly DanglingReference[];
+  /** The times in its objects, and those in the writes that it lacks. */
+  readonly time: LatestTime;
+  readonly laterTime: LatestTime;
+  /** The values that did not decode, and that it no longer has. */
+  readonly removed: readonly KeyValue[];
+  readonly hasLostUsers: boolean;
+}
+
+/** Changes the file of `result`, or makes a new one. @throws DiskError */
+export function finish(place: Workplace, search: BaseSearch, result: Result): Finished {
+  const { world, evidence, progress } = place;
+  const disk = new BlockingDisk(world.disk);
+  const state = new OfflineState({ disk, path: result.path }, world.hashSeed);
+  const trial = { evidence, base: result.base, state, findings: result.findings };
+  let copies: [string, Replacement][];
+  try {
+    progress.show("decoding the objects", 0, 1);
+    const objects = new LiveObjects(state.store);
+    const replacements = findReplacements(evidence, objects, search.givenPages);
+    copies = [...replacements].filter(([, { intact, isConfirmed }]) => intact && !isConfirmed);
+    if (copies.length === 0 || result.intactCopies.size > 0)
+      return mend(trial, result, { search, disk, objects, replacements });
+  } finally {
+    disk.settle();
+    if (state.backend.isIdle) state.backend.close();
+  }
+  const intactCopies = new Map(copies.map(([name, { intact }]) => [name, intact!]));
+  const again = search.again(result, intactCopies);
+  world.disk.unlinkSync(result.path);
+  return finish(place, search, again);
+}
+
+interface Mending {
+  readonly search: BaseSearch;
+  readonly disk: BlockingDisk;
+  readonly objects: LiveObjects;
+  readonly replacements: ReadonlyMap<string, Replacement>;
+}
+
+function mend(trial: Trial, result: Result, mending: Mending): Finished {
+  const { evidence, state, findings } = trial;
+  const { store } = state;
+  const { index, term, revision } = result.contents;
+  const affected = new AffectedKeys();
+  const removed = replaceDamaged(trial, mending.replacements, affected);
+  const mayHaveHoles = !findings.isProven("tree");
+  const end = mayHaveHoles ? mending.search.fork : Infinity;
+  const hasLaterEntries = evidence.log.runs.some(({ lastWrite }) => lastWrite > index);
+  const lastWrites = mayHaveHoles || hasLaterEntries ? new LastWrites(evidence, end) : null;
+  const isFilled = mayHaveHoles && fillFromLog(trial, lastWrites!, end, affected);
+  const isChanged = store.currentRevision > revision;
+  if (isChanged) {
+    // No damaged value may remain in the history.
+    store.compact(store.currentRevision);
+    settle(state, mending.disk);
+    state.committer.commit();
+  }
+  const objects = isChanged ? new LiveObjects(store) : mending.objects;
+  if (removed.length === 0)
+    findings.doubt("objects", `${objects.decodedCount} objects decode, which proves no value`);
+  const later = new LaterTraces(trial, objects, affected);
+  later.comparePages(revision);
+  if (lastWrites !== null) later.compareLog(lastWrites, mayHaveHoles ? 0 : index);
+  for (const name of objects.suspects()) {
+    const kv = keyAt(store, Buffer.from(name, "latin1"))!;
+    if (evidence.puts.firstEntryOf(kv) === 0) affected.add(name, "doubtful", false, kv.modRevision);
+  }
+  listDoubts(trial, result, affected);
+  const logged = lastWrites?.newestRevision ?? 0;
+  const hadAuth = findings.hasLostUsers || evidence.log.runs.some((run) => run.authRevisions[0]);
+  return {
+    ...result,
+    contents: contentsOf(state, index, term),
+    storedRevision: isFilled ? Math.max(revision, logged) : revision,
+    newestRevision: Math.max(evidence.newestRevision, logged),
+    affected: affected.list(),
+    isAffectedComplete: !affected.isCut && knowsAllChanges(trial, result, later.revisions),
+    dangling: objects.dangling(),
+    time: objects.time,
+    laterTime: later.time,
+    removed,
+    hasLostUsers: hadAuth && !findings.isProven("users") && !state.authStore.isEnabled,
+  };
+}
+
+/** Puts or deletes a key, at a new revision. */
+function write(
+  { state }: Trial,
+  key: Uint8Array,
+  put: Pick<KeyValue, "value" | "lease"> | null,
+): void {
+  const { store, lessor } = state;
+  if (put !== null && put.lease !== 0n && !lessor.has(put.lease)) addLease(state, put.lease);
+  store.begin();
+  if (put === null) store.delete(newSpan(key));
+  else store.put(newSpan(key), newSpan(put.value), put.lease);
+  store.end();
+}
+
+/** Takes an older version of each damaged value, or leaves its key out. Returns those values. */
+function replaceDamaged(
+  trial: Trial,
+  replacements: ReadonlyMap<string, Replacement>,
+  affected: AffectedKeys,
+): KeyValue[] {
+  const removed: KeyValue[] = [];
+  for (const [name, { damaged, isConfirmed, older }] of replacements) {
+    if (isConfirmed) {
+      affected.add(name, "undecodable", true, damaged.modRevision);
+      continue;
+    }
+    trial.findings.refute("objects", "some objects of Kubernetes do not decode");
+    write(trial, damaged.key, older && { value: older.value, lease: damaged.lease });
+    affected.add(name, older === null ? "leftOut" : "olderVersion", true, damaged.modRevision);
+    removed.push(damaged);
+  }
+  return removed;
+}
+
+/**
+ * Takes the last write of each key that lacks it, if the log is unbroken from there to its end.
+ * Returns false if the log has lost its end, so that any write may have been undone.
+ */
+function fillFromLog(
+  trial: Trial,
+  writes: LastWrites,
+  end: number,
+  affected: AffectedKeys,
+): boolean {
+  const { evidence, state } = trial;
+  const run = evidence.log.runs.findLast(({ first }) => first <= end);
+  if (run === undefined || run.last < Math.min(end, evidence.newestIndex)) return false;
+  if (!writes.canReach(run, trial.base.revision)) return false;
+  for (const [name, last] of writes.byKey) {
+    // If the last put may have failed, the one before it is the best that is known.
+    const taken = writes.isProven(last) || last.isDeletion ? last : last.before;
+    if (taken?.run !== run || !writes.isProven(taken)) continue;
+    const key = Buffer.from(name, "latin1");
+    const put = taken.isDeletion ? null : writes.putOf(key, taken);
+    if (put !== null && (writes.mayBeUndone(key, taken) || writes.mayBeUndone(key, last))) continue;
+    const live = keyAt(state.store, key);
+    if (live === null ? put === null : !writes.isAfter(taken, live)) continue;
+    if (live !== null && put !== null && isSame(live.value, put.value)) continue;
+    write(trial, key, put);
+    affected.add(name, "fromWal", taken === last);
+  }
+  return true;
+}
+
+function listDoubts({ state, findings }: Trial, result: Result, affected: AffectedKeys): void {
+  const revisionOf = (name: string): number =>
+    keyAt(state.store, Buffer.from(name, "latin1"))?.modRevision ?? 0;
+  for (const name of findings.keysInDoubt) affected.add(name, "doubtful", false, revisionOf(name));
+  for (const [name, { modRevision }] of result.intactCopies)
+    affected.add(name, "repaired", true, modRevision);
+  for (const [name, revision] of findings.loneValues.revisions) {
+    if (revisionOf(name) === revision) affected.add(name, "unchecked", false, revision);
+  }
+}
+
+/** True if the result is exact but for listed keys, and pages have all changes after it. */
+function knowsAllChanges({ evidence, findings }: Trial, result: Result, seen: number): boolean {
+  const { index, revision } = result.contents;
+  const needed = ["tree", "position", "earlierEntries", "replay", "end", "history"] as const;
+  if (!needed.every((name) => findings.isProven(name))) return false;
+  if (seen < evidence.newestRevision - revision) return false;
+  const known = Math.max(index, evidence.commits[0]?.list.index ?? 0);
+  return known >= evidence.newestIndex || evidence.endsWithoutWrites(result.base.run, index);
+}

@@ -1,0 +1,142 @@
+// Reads the live objects of Kubernetes in a result. They can refute it, and cannot prove it: a
+// flipped bit inside a string still decodes.
+
+import { printable } from "../../../base/terminal/escape.ts";
+import { type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
+import { parseKubernetesKey, REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
+import { isOpaque } from "../../../kubernetes/recognize.ts";
+import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
+import type { KvStore } from "../../../state/mvcc/store/store.ts";
+import { byteText } from "../../../storage/salvage/plain-buckets.ts";
+import { storedRange } from "../../snapshot-reader.ts";
+import { type DanglingReference, LISTED_MAX } from "../report.ts";
+
+const ALL_KEYS = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
+const DEFINITIONS = `${REGISTRY_PREFIX}apiextensions.k8s.io/customresourcedefinitions`;
+const DEFINITION_KEYS = {
+  key: Buffer.from(`${DEFINITIONS}/`),
+  rangeEnd: Buffer.from(`${DEFINITIONS}0`),
+};
+/** The API server's own resources whose keys begin with a group, as those of custom ones do. */
+const BUILT_IN_GROUPS = /^api(extensions|registration)\.k8s\.io\//u;
+/** Enough bytes to tell an encrypted value. */
+const HEAD_BYTES = 8;
+
+/** The latest time in some objects. Leases are renewed every few seconds, so they tell it best. */
+export class LatestTime {
+  /** Null if no object has a time. */
+  ofAnyMs: number | null = null;
+  /** That of the Lease with the highest revision, so that one node's wrong clock does not stick. */
+  ofLeaseMs: number | null = null;
+  #leaseRevision = -1;
+
+  /** Objects of the same `revision` count in the order of the calls. */
+  note({ kind, latestTimeMs }: InspectedObject, revision: number): void {
+    if (latestTimeMs === null) return;
+    this.ofAnyMs = Math.max(this.ofAnyMs ?? latestTimeMs, latestTimeMs);
+    if (kind !== "Lease" || revision < this.#leaseRevision) return;
+    this.#leaseRevision = revision;
+    this.ofLeaseMs = latestTimeMs;
+  }
+}
+
+/** What the live values of a store show. */
+export class LiveObjects {
+  /** Copies of the values that do not decode, by `byteText` of their keys. */
+  readonly damaged = new Map<string, KeyValue>();
+  readonly time = new LatestTime();
+  decodedCount = 0;
+  /** The custom resources that have a definition, such as `example.com/widgets`. */
+  readonly #defined = new Set<string>();
+  /** What exists, and the references to each thing, both by an id that begins with its sort. */
+  readonly #existing = new Set<string>();
+  readonly #references = new Map<string, DanglingReference & { dependents: string[] }>();
+  /** The names of the objects that are not decoded. Any of them may be an owner. */
+  readonly #unreadNames = new Set<string>();
+  readonly #decodedResources = new Set<string>();
+  /** The resource of each key whose value is neither decoded, damaged nor encrypted. */
+  readonly #unknown = new Map<string, string>();
+  readonly #misnamed: string[] = [];
+
+  constructor(store: KvStore) {
+    for (const { key } of storedRange(store, DEFINITION_KEYS, store.currentRevision)) {
+      const [plural, ...group] = byteText(key.subarray(DEFINITION_KEYS.key.length)).split(".");
+      this.#defined.add(`${group.join(".")}/${plural}`);
+    }
+    for (const kv of storedRange(store, ALL_KEYS, store.currentRevision)) this.#read(kv);
+  }
+
+  /** The object in a value; null if it is damaged or unknown. */
+  decode({ key, value }: Pick<KeyValue, "key" | "value">): InspectedObject | null {
+    const inspection = inspectValue(key, value, this.#defined);
+    return inspection.state === "decoded" ? inspection.object : null;
+  }
+
+  /**
+   * The `byteText` of the keys whose value may be damaged, although that is not proven: it has
+   * another name than its key, or is unknown while other objects of its resource decode.
+   */
+  suspects(): string[] {
+    const isOdd = ([, resource]: [string, string]): boolean => this.#decodedResources.has(resource);
+    return [...this.#misnamed, ...[...this.#unknown].filter(isOdd).map(([name]) => name)];
+  }
+
+  /** The namespaces, definitions and owners that objects name, and that the store lacks. */
+  dangling(): DanglingReference[] {
+    const mayExist = ({ missing, namespace, name }: DanglingReference): boolean =>
+      missing === "owner" &&
+      [namespace, ""].some((each) => this.#unreadNames.has(`${each}/${name}`));
+    return [...this.#references]
+      .filter(([id, reference]) => !this.#existing.has(id) && !mayExist(reference))
+      .map(([, reference]) => reference)
+      .sort((a, b) => b.dependents.length - a.dependents.length)
+      .slice(0, LISTED_MAX);
+  }
+
+  #read(kv: KeyValue): void {
+    const inspection = inspectValue(kv.key, kv.value, this.#defined);
+    const object = inspection.state === "decoded" ? inspection.object : null;
+    if (inspection.state === "damaged") this.damaged.set(byteText(kv.key), copyOf(kv));
+    if (object !== null) {
+      this.decodedCount += 1;
+      this.time.note(object, kv.modRevision);
+      this.#existing.add(`owner ${object.uid}`);
+    }
+    const key = printable(kv.key);
+    const parsed = parseKubernetesKey(key);
+    if (parsed === null) return;
+    const { resource, namespace, name } = parsed;
+    if (resource === "namespaces") this.#existing.add(`namespace ${name}`);
+    if (object === null) this.#unreadNames.add(`${namespace}/${name}`);
+    else this.#decodedResources.add(resource);
+    const isMisnamed = object !== null && object.name !== "" && printable(object.name) !== name;
+    if (isMisnamed) this.#misnamed.push(byteText(kv.key));
+    // Another program's key may look like that of an object.
+    if (object === null && !isOpaque(byteText(kv.value.subarray(0, HEAD_BYTES)))) {
+      if (inspection.state === "unknown") this.#unknown.set(byteText(kv.key), resource);
+      return;
+    }
+    const refer = (id: string, target: Omit<DanglingReference, "dependents">): void => {
+      const name = `${target.missing} ${id}`;
+      if (this.#existing.has(name)) return;
+      if (!this.#references.has(name)) this.#references.set(name, { ...target, dependents: [] });
+      this.#references.get(name)!.dependents.push(key);
+    };
+    if (namespace !== "")
+      refer(namespace, { missing: "namespace", kind: "Namespace", namespace: "", name: namespace });
+    if (resource.includes(".") && !BUILT_IN_GROUPS.test(resource) && !this.#defined.has(resource)) {
+      const kind = "CustomResourceDefinition";
+      const definition = resource.split("/").reverse().join(".");
+      refer(resource, { missing: "definition", kind, namespace: "", name: definition });
+    }
+    for (const owner of object?.owners ?? []) {
+      const kind = printable(owner.kind);
+      refer(owner.uid, { missing: "owner", kind, namespace, name: printable(owner.name) });
+    }
+  }
+}
+
+/** A copy that stays valid after the next read. */
+export function copyOf(kv: KeyValue): KeyValue {
+  return { ...kv, key: new Uint8Array(kv.key), value: new Uint8Array(kv.value) };
+}

@@ -1,0 +1,83 @@
+// A server that starts on a damaged database gives old revisions to new writes. This file finds
+// that start without a base, so that a partial result does not merge the two histories.
+
+import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
+import { copiesOf } from "../../storage/salvage/merge.ts";
+import type { KeyPage } from "../../storage/salvage/survey.ts";
+import { hasSameShape, isClean } from "./copy-base.ts";
+import type { Evidence } from "./evidence.ts";
+import type { Anchor } from "./put-index.ts";
+import { isSame } from "./requests.ts";
+
+/** So many of a term's first anchors are compared. A few of them may repeat older puts. */
+const FIRST_ANCHORS = 9;
+
+/** The last entry before a start on a damaged database; Infinity if the files show none. */
+export function findFork(evidence: Evidence): number {
+  const { runs } = evidence.log;
+  const firstTerm = runs[0]?.termAt(runs[0].first) ?? 0;
+  if (!runs.some((run) => run.termAt(run.lastWrite) > firstTerm)) return Infinity;
+  const terms = [...termsThatGoBack(evidence), ...termsWithRivals(evidence)];
+  const term = Math.min(...terms.filter((each) => each > firstTerm));
+  return runs.find((run) => run.termAt(run.last) >= term)?.endOfTerm(term - 1) ?? Infinity;
+}
+
+/** The terms that begin with revisions which an earlier term had passed. */
+function* termsThatGoBack({ puts, log, lists, commits }: Evidence): Generator<number> {
+  const anchors = [...puts.anchors()].sort((a, b) => a.index - b.index);
+  const [last] = commits;
+  const isPassed = ({ index, revision }: Anchor): boolean =>
+    log.termAt(index) < last!.list.term && revision > last!.revision;
+  if (last && anchors.some(isPassed)) yield log.termAt(anchors.findLast(isPassed)!.index) + 1;
+  let reached = 0;
+  for (const [term, own] of Map.groupBy(anchors, ({ index }) => log.termAt(index))) {
+    for (const list of lists) {
+      if (list.term > 0 && list.term < term) reached = Math.max(reached, list.compactRevision);
+    }
+    const first = own.slice(0, FIRST_ANCHORS);
+    const passed = reached;
+    if (first.filter(({ revision }) => revision <= passed).length > first.length / 2) yield term;
+    for (const { revision } of own) reached = Math.max(reached, revision);
+  }
+}
+
+/** The terms that have made a revision of which a page has another, earlier put. */
+function termsWithRivals({ survey, puts, log, wasRestored }: Evidence): Set<number> {
+  const terms = new Set<number>();
+  const termOf = ({ kv }: SalvagedChange): number => log.termAt(puts.firstEntryOf(kv));
+  const leaves = survey.leaves.filter((leaf) => isClean({ leaf }));
+  for (const copies of copiesOf(survey, leaves)) {
+    const [one, ...others] = copies.map(({ change }) => change).filter((each) => !each.isTombstone);
+    for (const other of others) {
+      // A flipped bit changes the shape or the value, but not both.
+      const isLogged = (): boolean => termOf(one!) > 0 && termOf(other) > 0;
+      if (isSame(one!.value, other.value) || termOf(one!) === termOf(other)) continue;
+      const isRival = !hasSameShape(one!, other) && !isSame(one!.kv.value, other.kv.value);
+      // The free pages of a restored file may have the former cluster's puts.
+      if (isLogged() || (isRival && !wasRestored)) terms.add(Math.max(termOf(one!), termOf(other)));
+    }
+  }
+  return terms;
+}
+
+/**
+ * The leaves with changes of the history that a result leaves out, and the first such revision in
+ * each. That history is the one after `fork`, or the one before `--from-entry`.
+ */
+export function foreignLeaves(evidence: Evidence, fork: number): Map<KeyPage, number> {
+  const { survey, puts, log } = evidence;
+  const foreign = new Map<KeyPage, number>();
+  if (fork === Infinity && !log.ignoresEntries) return foreign;
+  const own = new Set(evidence.leavesOfLastTree());
+  for (const leaf of survey.leaves) {
+    const changes = survey.changesIn(leaf);
+    const origins = changes.map(({ kv }) => puts.firstEntryOf(kv));
+    let at = origins.findIndex((origin) => origin > fork);
+    // A deletion does not tell its entry, so it is counted with the put that follows it.
+    while (changes[at - 1]?.isTombstone === true) at--;
+    if (at >= 0) foreign.set(leaf, changes[at]!.main);
+    else if (log.ignoresEntries && !own.has(leaf) && origins.every((origin) => origin === 0))
+      foreign.set(leaf, 0);
+  }
+  return foreign;
+}
