@@ -739,6 +739,13 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     // Beside two other suites, it would exceed their time limit.
     release: { size: "full", lane: "alone", minutes: 55 },
     variants: {
+      "--mutants": {
+        proves: "the tests notice if one property of a verdict is no longer checked",
+        module: "test/compat/recover/mutation.ts",
+        options: "--only PATTERN",
+        ci: "never",
+        release: { size: "full", lane: "shared", minutes: 5 },
+      },
       "--kubernetes": {
         proves: "a real API server runs on the results; the full size needs micromamba",
         module: "test/compat/recover/kubernetes/suite.ts",

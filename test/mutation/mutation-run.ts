@@ -49,7 +49,7 @@ export function runMutants(
 }
 
 /** A file that fails without a failed test, because it cannot be loaded, has found nothing. */
-function runTestFile(root: string, file: string): Promise<Failure<Trial> | null> {
+export function runTestFile(root: string, file: string): Promise<Failure<Trial> | null> {
   return new Promise((resolve) => {
     const args = ["--test-reporter=tap", file];
     execFile(process.execPath, args, { cwd: root }, (error, stdout, stderr) => {

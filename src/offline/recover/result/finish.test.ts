@@ -158,11 +158,21 @@ test("unknown values and orphans change no verdict, and none is left out", async
 
 test("a value that is unknown among decoded ones, or has another name, is in doubt", async () => {
   const member = new Cluster();
-  member.write("configmaps/shop/version", object("v5 ConfigMap", "version"));
+  member.write("configmaps/shop/version", object("v2 ConfigMap", "version"));
   member.write("configmaps/shop/name", object("v1 ConfigMap", "nbme"));
   const report = await recovered(member, { db: member.pad(30).commit(), wal: member.wal(20) });
   assert.equal(report.verdict, "consistent");
   assert.deepEqual(effects(report).sort(), ["name doubtful", "version doubtful"]);
+});
+
+test("a version that is one bit from its siblings' is damage, unless several have it", async () => {
+  for (const names of [["one"], ["one", "two"]]) {
+    const member = new Cluster();
+    for (const name of names) member.write(`configmaps/shop/${name}`, object("v5 ConfigMap", name));
+    const files = { db: member.pad(30).commit(), wal: member.wal(20) };
+    const report = await recovered(member, files, PARTIAL);
+    assert.equal(effects(report).includes("one leftOut"), names.length === 1);
+  }
 });
 
 test("without its database, the WAL gives the writes that certainly happened", async () => {

@@ -9,6 +9,7 @@ import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../../snapshot-reader.ts";
+import { keyAt } from "../look-back.ts";
 import { type DanglingReference, LISTED_MAX } from "../report.ts";
 
 const ALL_KEYS = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
@@ -21,6 +22,9 @@ const DEFINITION_KEYS = {
 const BUILT_IN_GROUPS = /^api(extensions|registration)\.k8s\.io\//u;
 /** Enough bytes to tell an encrypted value. */
 const HEAD_BYTES = 8;
+/** In a protobuf value, the magic is followed by the tag and the length of its type. */
+const TYPE_TAG = 0x0a;
+const TYPE_LENGTH_AT = 5;
 
 /** The latest time in some objects. Leases are renewed every few seconds, so they tell it best. */
 export class LatestTime {
@@ -40,6 +44,23 @@ export class LatestTime {
   }
 }
 
+/** The bytes of a protobuf value up to the end of its version and kind; empty for other values. */
+function typeOf({ value }: KeyValue): string {
+  const isProtobuf = value[TYPE_LENGTH_AT - 1] === TYPE_TAG;
+  return isProtobuf ? byteText(value.subarray(0, TYPE_LENGTH_AT + 1 + value[TYPE_LENGTH_AT]!)) : "";
+}
+
+/** True if two types differ in one bit, unless that makes the next version, as from v2 to v3. */
+function isFlipped(type: string, known: string): boolean {
+  if (type.length !== known.length) return false;
+  const places = Array.from({ length: type.length }, (_, at) => at).filter((at) => type[at] !== known[at]);
+  if (places.length !== 1) return false;
+  const is = type.charCodeAt(places[0]!);
+  const was = known.charCodeAt(places[0]!);
+  const bits = is ^ was;
+  return (bits & (bits - 1)) === 0 && is !== was + 1;
+}
+
 /** What the live values of a store show. */
 export class LiveObjects {
   /** Copies of the values that do not decode, by `byteText` of their keys. */
@@ -53,9 +74,10 @@ export class LiveObjects {
   readonly #references = new Map<string, DanglingReference & { dependents: string[] }>();
   /** The names of the objects that are not decoded. Any of them may be an owner. */
   readonly #unreadNames = new Set<string>();
-  readonly #decodedResources = new Set<string>();
-  /** The resource of each key whose value is neither decoded, damaged nor encrypted. */
-  readonly #unknown = new Map<string, string>();
+  /** The result of `typeOf` for the decoded objects of each resource. */
+  readonly #types = new Map<string, Set<string>>();
+  /** The values that are neither decoded, damaged nor encrypted. */
+  readonly #unknown: { name: string; resource: string; type: string }[] = [];
   readonly #misnamed: string[] = [];
 
   constructor(store: KvStore) {
@@ -64,6 +86,8 @@ export class LiveObjects {
       this.#defined.add(`${group.join(".")}/${plural}`);
     }
     for (const kv of storedRange(store, ALL_KEYS, store.currentRevision)) this.#read(kv);
+    for (const name of this.#withFlippedType())
+      this.damaged.set(name, copyOf(keyAt(store, Buffer.from(name, "latin1"))!));
   }
 
   /** The object in a value; null if it is damaged or unknown. */
@@ -77,8 +101,8 @@ export class LiveObjects {
    * another name than its key, or is unknown while other objects of its resource decode.
    */
   suspects(): string[] {
-    const isOdd = ([, resource]: [string, string]): boolean => this.#decodedResources.has(resource);
-    return [...this.#misnamed, ...[...this.#unknown].filter(isOdd).map(([name]) => name)];
+    const odd = this.#unknown.filter(({ resource }) => this.#types.has(resource));
+    return [...this.#misnamed, ...odd.map(({ name }) => name)];
   }
 
   /** The namespaces, definitions and owners that objects name, and that the store lacks. */
@@ -91,6 +115,15 @@ export class LiveObjects {
       .map(([, reference]) => reference)
       .sort((a, b) => b.dependents.length - a.dependents.length)
       .slice(0, LISTED_MAX);
+  }
+
+  /** The unknown values whose type no other has, and is one bit from that of a decoded sibling. */
+  #withFlippedType(): string[] {
+    const groups = Map.groupBy(this.#unknown, ({ resource, type }) => `${resource} ${type}`);
+    return [...groups.values()]
+      .flatMap((group) => (group.length === 1 ? group : []))
+      .filter(({ resource, type }) => [...(this.#types.get(resource) ?? [])].some((known) => isFlipped(type, known)))
+      .map(({ name }) => name);
   }
 
   #read(kv: KeyValue): void {
@@ -108,12 +141,12 @@ export class LiveObjects {
     const { resource, namespace, name } = parsed;
     if (resource === "namespaces") this.#existing.add(`namespace ${name}`);
     if (object === null) this.#unreadNames.add(`${namespace}/${name}`);
-    else this.#decodedResources.add(resource);
+    else this.#types.set(resource, (this.#types.get(resource) ?? new Set<string>()).add(typeOf(kv)));
     const isMisnamed = object !== null && object.name !== "" && printable(object.name) !== name;
     if (isMisnamed) this.#misnamed.push(byteText(kv.key));
     // Another program's key may look like that of an object.
     if (object === null && !isOpaque(byteText(kv.value.subarray(0, HEAD_BYTES)))) {
-      if (inspection.state === "unknown") this.#unknown.set(byteText(kv.key), resource);
+      if (inspection.state === "unknown") this.#unknown.push({ name: byteText(kv.key), resource, type: typeOf(kv) });
       return;
     }
     const refer = (id: string, target: Omit<DanglingReference, "dependents">): void => {

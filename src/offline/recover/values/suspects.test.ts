@@ -58,11 +58,12 @@ test("an old long value has lost a block when a compaction wrote it again", asyn
   const db = agedCommit(fill(member, 10, "more"));
   const wal = member.wal(10);
   assert.deepEqual(await keysInDoubt(member, { db, wal }), []);
-  const { affected } = await recovered(member, { db, wal });
+  const { affected, properties } = await recovered(member, { db, wal });
   assert.deepEqual(
     affected.map(({ key, effect }) => `${key} ${effect}`),
     ["old unchecked"],
   );
+  assert.equal(properties.find(({ name }) => name === "oldValues")?.status, "unknown");
   const torn = zeroed(db, new Layout(db).leafAt(Infinity));
   for (const damaged of [torn, withOldBlock(db, OLD, RECENT.subarray(77))])
     assert.deepEqual(await keysInDoubt(member, { db: damaged, wal }), ["old"]);

@@ -1,0 +1,17 @@
+/** Ignores the doubts about each property of a recovery, which a test beside the code must notice. */
+import path from "node:path";
+import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { testMutants } from "../../mutation/kills.ts";
+import { readMutants } from "../../mutation/mutant.ts";
+import { runTestFile } from "../../mutation/mutation-run.ts";
+
+export function run({ args }: LongOptions): Promise<LongResult> {
+  return testMutants<string | number>(
+    {
+      mutants: readMutants(path.join(import.meta.dirname, "mutants")),
+      trialsOf: ({ testFile }) => [testFile!],
+      search: (root, [file]) => runTestFile(root, String(file)),
+    },
+    args,
+  );
+}
