@@ -63,8 +63,6 @@ export interface ServerRecord {
     readonly snapshot: Buffer;
     /** The flags that name the member. */
     readonly flags: readonly string[];
-    /** True if the free pages may have changes that a former cluster made after its snapshot. */
-    readonly mayHaveLaterChanges: boolean;
   };
 }
 

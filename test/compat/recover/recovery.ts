@@ -17,9 +17,10 @@ const WORLD = { ...realWorld(), isTerminal: false };
 
 /**
  * "right" is consistent, and reaches the beginning of the lost seconds. "old" is consistent, and
- * does not. "unchecked" reaches it truly, but only with `--allow-partial`.
+ * does not. "unchecked" reaches it truly, but only with `--allow-partial`. "undecided" writes
+ * nothing until the user has chosen, and its older result does not reach it.
  */
-export type Recovered = "right" | "old" | "unchecked" | "partial";
+export type Recovered = "right" | "old" | "unchecked" | "undecided" | "partial";
 
 /** The last index at which `store` was the true state; −1 if it never was. */
 function indexOfState(history: History, store: Store): number {
@@ -69,13 +70,15 @@ export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): P
   };
   const { report, isRight } = await run({ allowsRollback: true });
   const isLaterRight = async (): Promise<boolean> => (await run({ allowsPartial: true })).isRight;
+  const oldOrUndecided = async (): Promise<Recovered> =>
+    (await run({})).report.output === null ? "undecided" : "old";
   if (!triesPartial && !isRight) return report.verdict === "partial" ? "partial" : "old";
   if (report.verdict === "partial") {
     const isComplete = isMerelyUnchecked(report.properties);
     return isComplete && (await isLaterRight()) ? "unchecked" : "partial";
   }
   if (isRight) return "right";
-  return report.choice !== null && (await isLaterRight()) ? "unchecked" : "old";
+  return report.choice !== null && (await isLaterRight()) ? "unchecked" : await oldOrUndecided();
 }
 
 /** Returns the verdict of each cut. @throws Error if a wrong result is called consistent. */

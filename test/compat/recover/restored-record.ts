@@ -148,12 +148,7 @@ export async function makeRestoredRecord(plan: RestorePlan, dir: string): Promis
     });
   }
   const history = checkedHistory(dataDir, origin);
-  // Skein sends the free pages of a snapshot as zeros.
-  const mayHaveLaterChanges = plan.sources.some(
-    ({ writer, downloadSteps, compacts }) =>
-      writer !== "skein" && (downloadSteps > 0 || compacts === "both"),
-  );
-  const restore = { snapshot: snapshot!, flags: MEMBER_FLAGS, mayHaveLaterChanges };
+  const restore = { snapshot: snapshot!, flags: MEMBER_FLAGS };
   return { writer: plan.writers.at(-1)!, frames, history, restore };
 }
 

@@ -109,8 +109,7 @@ async function judgeSound(
   assert.equal(check.exitCode, 0, check.stdout);
   const outcome = await tryRecovery(trial);
   tally.add(`${group}, recover`, outcome);
-  // A former cluster's later change looks like the write of a lost entry. See ADR 0092.
-  if (!trial.record.restore!.mayHaveLaterChanges) assert.notEqual(outcome, "old");
+  assert.notEqual(outcome, "old");
   if (!hasStarts) return;
   const start = await tryStart(programOf("skein"), trial);
   assert.equal(start.outcome, "right", start.log);
