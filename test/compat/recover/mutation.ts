@@ -1,12 +1,12 @@
-/** Ignores the doubts about each property of a recovery, which a test beside the code must notice. */
+/** Ignores the doubts about each property of a recovery, which a test must notice. */
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { testMutants } from "../../mutation/kills.ts";
-import { readMutants } from "../../mutation/mutant.ts";
+import { type Mutant, readMutants } from "../../mutation/mutant.ts";
 import { runTestFile } from "../../mutation/mutation-run.ts";
 
 export function run({ args }: LongOptions): Promise<LongResult> {
-  return testMutants<string | number>(
+  return testMutants<string | number, Mutant>(
     {
       mutants: readMutants(path.join(import.meta.dirname, "mutants")),
       trialsOf: ({ testFile }) => [testFile!],

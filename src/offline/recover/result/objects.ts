@@ -53,7 +53,9 @@ function typeOf({ value }: KeyValue): string {
 /** True if two types differ in one bit, unless that makes the next version, as from v2 to v3. */
 function isFlipped(type: string, known: string): boolean {
   if (type.length !== known.length) return false;
-  const places = Array.from({ length: type.length }, (_, at) => at).filter((at) => type[at] !== known[at]);
+  const places = Array.from({ length: type.length }, (_, at) => at).filter(
+    (at) => type[at] !== known[at],
+  );
   if (places.length !== 1) return false;
   const is = type.charCodeAt(places[0]!);
   const was = known.charCodeAt(places[0]!);
@@ -122,7 +124,9 @@ export class LiveObjects {
     const groups = Map.groupBy(this.#unknown, ({ resource, type }) => `${resource} ${type}`);
     return [...groups.values()]
       .flatMap((group) => (group.length === 1 ? group : []))
-      .filter(({ resource, type }) => [...(this.#types.get(resource) ?? [])].some((known) => isFlipped(type, known)))
+      .filter(({ resource, type }) =>
+        [...(this.#types.get(resource) ?? [])].some((known) => isFlipped(type, known)),
+      )
       .map(({ name }) => name);
   }
 
@@ -141,12 +145,14 @@ export class LiveObjects {
     const { resource, namespace, name } = parsed;
     if (resource === "namespaces") this.#existing.add(`namespace ${name}`);
     if (object === null) this.#unreadNames.add(`${namespace}/${name}`);
-    else this.#types.set(resource, (this.#types.get(resource) ?? new Set<string>()).add(typeOf(kv)));
+    else
+      this.#types.set(resource, (this.#types.get(resource) ?? new Set<string>()).add(typeOf(kv)));
     const isMisnamed = object !== null && object.name !== "" && printable(object.name) !== name;
     if (isMisnamed) this.#misnamed.push(byteText(kv.key));
     // Another program's key may look like that of an object.
     if (object === null && !isOpaque(byteText(kv.value.subarray(0, HEAD_BYTES)))) {
-      if (inspection.state === "unknown") this.#unknown.push({ name: byteText(kv.key), resource, type: typeOf(kv) });
+      if (inspection.state === "unknown")
+        this.#unknown.push({ name: byteText(kv.key), resource, type: typeOf(kv) });
       return;
     }
     const refer = (id: string, target: Omit<DanglingReference, "dependents">): void => {
