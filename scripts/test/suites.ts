@@ -1007,11 +1007,11 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     release: { size: "full", lane: "alone", minutes: 17 },
   },
   kubeadm: {
-    proves: "the kubeadm guide: init, join, upgrade, a migration and the way back",
+    proves: "the guides on kubeadm: init, join, upgrade, a migration, the way back and a rescue",
     group: "Installation and guides",
     module: "test/hosts/kubeadm/suite.ts",
     options: "--only REGEX",
-    needs: ["oracles", "micromamba", "root", "cgroup v1"],
+    needs: ["oracles", "Go", "micromamba", "root", "cgroup v1"],
     ci: "never",
     release: { size: "full", lane: "alone", minutes: 28 },
   },

@@ -45,6 +45,7 @@ const RECIPES: Readonly<Record<string, Recipe>> = {
 
 /** Pages and sections that look like recipes, with the reason why they do not run here. */
 const OTHERS: Readonly<Record<string, string>> = {
+  "docs/guides/etcd-does-not-start.md": "it moves only manifests; see test/hosts",
   "docs/guides/kubeadm.md": "its commands need a kubelet; see test/hosts",
   "docs/guides/kubernetes.md": "its commands need a kubelet; see test/hosts",
   [`${RUNBOOK}#set-up-your-shell`]: "it only defines functions",

@@ -1,4 +1,7 @@
-/** Follows docs/guides/kubeadm.md with the real kubeadm and kubelets, under load. */
+/**
+ * Follows docs/guides/kubeadm.md with the real kubeadm and kubelets, under load. rescue.ts follows
+ * the guide for an etcd that does not start.
+ */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
@@ -10,6 +13,7 @@ import type { Lan } from "../machines/lan.ts";
 import { runHostSuite, type Share } from "../machines/run-on-lan.ts";
 import { ControlPlane, type Steps } from "./control-plane.ts";
 import { FROM_OLD_ETCD, OLD_ETCD_TAG, ONLY_THE_IMAGE } from "./one-node.ts";
+import { rescueFiles, RESCUES, runRescues } from "./rescue.ts";
 import { THREE_NODES } from "./three-nodes.ts";
 
 /** How much of each member's log a failed scenario prints. */
@@ -36,7 +40,11 @@ const NOT_RUN = {
 
 async function files(): Promise<Share> {
   const oldEtcd = await etcdImage("3.5", [`registry.k8s.io/etcd:${OLD_ETCD_TAG}`]);
-  return { ...(await kubernetesFiles()), "old-etcd.tar": oldEtcd };
+  return {
+    ...(await kubernetesFiles()),
+    "old-etcd.tar": oldEtcd,
+    ...(await rescueFiles()),
+  };
 }
 
 /** `--only REGEX` selects scenarios. The steps before a selected one run too, but do not count. */
@@ -74,6 +82,10 @@ export async function onLan(lan: Lan): Promise<void> {
     await plane?.stop();
     plane = await ControlPlane.start(lan, guide, life.nodeCount, life.prefix);
     await runSteps(lan, plane, life);
+  }
+  if (Object.values(RESCUES).some((name) => lan.selects(name))) {
+    await plane?.stop();
+    await runRescues(lan);
   }
   if (!lan.runsAll) return;
   await lan.scenario("every block of the guide has run", async () => guide.assertAllRun(NOT_RUN));

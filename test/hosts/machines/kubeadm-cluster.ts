@@ -13,7 +13,8 @@ import { skeinImage } from "./skein-image.ts";
 export const KUBERNETES_VERSION = "1.34.3";
 /** The tags that this version of kubeadm asks for. */
 export const KUBEADM_ETCD_IMAGE = "registry.k8s.io/etcd:3.6.5-0";
-const PAUSE_IMAGE = "registry.k8s.io/pause:3.10.1";
+/** Its container only sleeps, so it also serves for any pod that must run. */
+export const PAUSE_IMAGE = "registry.k8s.io/pause:3.10.1";
 const COREDNS_IMAGE = "registry.k8s.io/coredns/coredns:v1.12.1";
 const SERVERS = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
 const CONDA_PACKAGES = [

@@ -30,10 +30,13 @@ cat > /usr/local/sbin/keep-kubelet-running <<'END'
 #!/bin/bash
 while sleep 1; do
   [ -e /var/lib/kubelet/config.yaml ] || continue
+  [ ! -e /run/kubelet.stopped ] || continue
   . /var/lib/kubelet/kubeadm-flags.env || continue
   kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf \
     --kubeconfig=/etc/kubernetes/kubelet.conf --config=/var/lib/kubelet/config.yaml \
-    $KUBELET_KUBEADM_ARGS
+    $KUBELET_KUBEADM_ARGS &
+  echo $! > /run/kubelet.pid
+  wait
 done
 END
 chmod +x /usr/local/sbin/keep-kubelet-running
