@@ -38,7 +38,7 @@ function riskOf({ verdict, wrong }: Judged): number {
 
 /** What the report tells the operator about a wrong object. */
 function mentionOf(key: string, result: Judged): string {
-  if (result.named.has(key)) return "named";
+  if (result.isNamed(key)) return "named";
   if (result.isListIncomplete) return "not named, in a list that is called incomplete";
   const isOlderState = result.verdict === "consistent" && result.wrong.get(key) !== "corrupt";
   return isOlderState && result.leavesOutRevisions ? "in counted revisions" : "not mentioned";
@@ -83,7 +83,7 @@ export class Examination {
       const corrupt = new Map(
         corruptKeys.map((key) => [key, isEncrypted(soundValueOf(history, key))]),
       );
-      const named = keys.filter((key) => result.named.has(key));
+      const named = keys.filter((key) => result.isNamed(key));
       const risk = riskOf(result);
       this.#candidates.push({ name, source, trial, files, snapshot, risk, corrupt, named });
     } catch (error) {
@@ -137,7 +137,7 @@ export class Examination {
   }
 
   #note(name: string, trial: Trial, result: Judged): void {
-    const { verdict, wrong, named } = result;
+    const { verdict, wrong, suspects } = result;
     const summary = `${verdict}, ${wrong.size === 0 ? "no" : "with"} wrong objects`;
     this.#tally.add(trial.group, summary);
     this.#tally.add("all directories", summary);
@@ -145,8 +145,8 @@ export class Examination {
       this.#tally.add(`objects that are ${kind}`, mentionOf(key, result));
       this.#tally.add("objects that are wrong in any way", mentionOf(key, result));
     }
-    for (const key of named) this.#tally.add("named objects", wrong.has(key) ? "wrong" : "sound");
-    const namedCount = [...wrong.keys()].filter((key) => named.has(key)).length;
+    for (const key of suspects) this.#tally.add("objects to check", wrong.has(key) ? "wrong" : "sound");
+    const namedCount = [...wrong.keys()].filter(result.isNamed).length;
     console.log(`${name}: ${verdict}; ${wrong.size} wrong objects, ${namedCount} of them named`);
   }
 

@@ -60,7 +60,7 @@ function struckKeys({ frames, history }: ServerRecord, files: Files): string[] {
  */
 export function judge(record: ServerRecord, trial: Trial, files: Files, result: Recovered): Judged {
   const { history } = record;
-  const { store, named } = result;
+  const { store, isNamed } = result;
   const values = valuesAt(store.changes);
   const isLater = (value: string): boolean =>
     trial.hasRestarts &&
@@ -79,7 +79,7 @@ export function judge(record: ServerRecord, trial: Trial, files: Files, result: 
   forbid("live values do not decode", keysThatAre("corrupt").filter(isUndecodable));
   forbid("the result has writes of a second history", keysThatAre("later"));
   if (trial.mustLoseNothing) forbid("an intact database has lost objects", [...wrong.keys()]);
-  const isUnnamed = (key: string): boolean => wrong.has(key) && !named.has(key);
+  const isUnnamed = (key: string): boolean => wrong.has(key) && !isNamed(key);
   const struck = trial.isAccident ? struckKeys(record, trial.files) : [];
   forbid("damaged values are not named", struck.filter(isUnnamed));
   if (result.verdict === "consistent") {
@@ -87,7 +87,7 @@ export function judge(record: ServerRecord, trial: Trial, files: Files, result: 
     const untrue = wrongObjects(history, own, values, isLater);
     // A long value that cannot be checked is named. A flipped bit in a string cannot be seen.
     const isTolerated = (key: string): boolean =>
-      untrue.get(key) === "corrupt" && (trial.hasFlippedBit || named.has(key));
+      untrue.get(key) === "corrupt" && (trial.hasFlippedBit || isNamed(key));
     const keys = [...untrue.keys()].filter((key) => !isTolerated(key));
     forbid("a consistent result has wrong objects", keys, untrue);
     if (store.revision < trial.window.from && !result.leavesOutRevisions)

@@ -1,8 +1,9 @@
-/** Runs `skeinutl recover` in this process, as an operator who wants the most data would. */
+/** Runs `skeinutl recover` in this process, as an operator who follows its advice would. */
 import { readFileSync, rmSync } from "node:fs";
 import { ToolError } from "../../../../src/base/terminal/exit.ts";
 import { realWorld } from "../../../../src/cli/utl/program.ts";
 import { recover } from "../../../../src/offline/recover/recover.ts";
+import type { DanglingReference, RecoveryReport } from "../../../../src/offline/recover/report.ts";
 import { readStore, type Store } from "../judge.ts";
 
 const WORLD = { ...realWorld(), isTerminal: false };
@@ -11,23 +12,47 @@ const WORLD = { ...realWorld(), isTerminal: false };
 export interface Recovered {
   readonly verdict: "consistent" | "partial";
   readonly store: Store;
-  /** The keys that the report names as damaged, lost or in doubt. */
-  readonly named: ReadonlySet<string>;
+  /** Whether the report names the key, or the object that has this key. */
+  readonly isNamed: (key: string) => boolean;
+  /** The keys that the report calls wrong or doubtful, and that the operator would check. */
+  readonly suspects: readonly string[];
   /** True if the report says that further objects may be affected. */
   readonly isListIncomplete: boolean;
   /** True if the report counts later revisions that the result leaves out. */
   readonly leavesOutRevisions: boolean;
 }
 
+/** True if this is the key of the missing object. A plural can differ in the kind's last letter. */
+function isKeyOf(key: string, { kind, namespace, name }: DanglingReference): boolean {
+  const [, resource = "", rest] = /^\/registry\/(?:[^/]+\.[^/]+\/)?([^/]+)\/(?:specs\/)?(.*)/.exec(key) ?? [];
+  const isOfKind = resource.startsWith(kind.toLowerCase().slice(0, -1));
+  return isOfKind && (rest === name || rest === `${namespace}/${name}`);
+}
+
+/** Takes the recommended state if there is a choice, and a partial one if there is no other. */
+async function followAdvice(dataDir: string, output: string): Promise<RecoveryReport> {
+  const first = await recover(WORLD, { dataDir, output });
+  if (first.output !== null) return first;
+  const flags: readonly string[] = first.choice?.[first.choice.recommended].flags ?? [];
+  const allowsRollback = flags.includes("--allow-rollback");
+  const fromEntry = flags[0] === "--from-entry" ? Number(flags[1]) : 0;
+  const allowsPartial = !allowsRollback;
+  return recover(WORLD, { dataDir, output, allowsPartial, allowsRollback, fromEntry });
+}
+
 /** Writes the result to `output`. Returns null if `recover` finds no data in the directory. */
 export async function recoverTo(dataDir: string, output: string): Promise<Recovered | null> {
   for (const file of [output, `${output}.damaged-values`]) rmSync(file, { force: true });
   try {
-    const report = await recover(WORLD, { dataDir, output, allowsPartial: true });
+    const report = await followAdvice(dataDir, output);
+    const affected = report.affected.filter(({ effect }) => effect !== "repaired");
+    const keys = new Set(affected.map(({ key }) => key));
+    const suspects = affected.filter(({ effect }) => effect !== "fromWal" && effect !== "unchecked");
     return {
       verdict: report.verdict,
       store: readStore(readFileSync(output)),
-      named: new Set(report.affected.map(({ key }) => key)),
+      isNamed: (key) => keys.has(key) || report.dangling.some((each) => isKeyOf(key, each)),
+      suspects: suspects.map(({ key }) => key),
       isListIncomplete: !report.isAffectedComplete,
       leavesOutRevisions: report.unusedRevisions + report.unusedEntries > 0,
     };
