@@ -116,7 +116,7 @@ function singleDamage(name: string): Accident {
 /** After this accident etcd starts, and serves a few keys. */
 export const lostRoot = singleDamage("the root of the keys is an old leaf");
 
-/** These leave the database intact, so a recovery must lose nothing. */
+/** These leave the database intact, so a recovery may lose at most the last seconds. */
 export const LOG_ACCIDENTS: Readonly<Record<string, Accident>> = {
   "zeros in the WAL": accident(zeros, inLog),
   "zeros in a long write of the WAL": accident(zeros, inLongEntry),

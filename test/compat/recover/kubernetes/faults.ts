@@ -6,17 +6,18 @@ import { readBuckets } from "../formats.ts";
 import { liveAt } from "../history.ts";
 import type { ServerRecord } from "../record.ts";
 import {
-  isSurelyUndecodable,
-  soundValueOf,
+  isSurelyUndecodable, secondsAt,   soundValueOf,
   valuesAt,
   type Wrong,
   wrongObjects,
 } from "./objects.ts";
 import type { Recovered } from "./recovery.ts";
-import type { Trial } from "./trials.ts";
+import { SOUND, type Trial } from "./trials.ts";
 
 /** A fault lists this many of its keys. */
 const SHOWN_MAX = 3;
+/** A power cut loses this much anyway, so a consistent result may count it and leave it out. */
+const ROLLBACK_SECONDS_MAX = 20;
 
 /** A result beside the truth. */
 export interface Judged extends Recovered {
@@ -78,7 +79,11 @@ export function judge(record: ServerRecord, trial: Trial, files: Files, result: 
     isSurelyUndecodable(values.get(key)!, soundValueOf(history, key));
   forbid("live values do not decode", keysThatAre("corrupt").filter(isUndecodable));
   forbid("the result has writes of a second history", keysThatAre("later"));
-  if (trial.mustLoseNothing) forbid("an intact database has lost objects", [...wrong.keys()]);
+  const lostSeconds = secondsAt(history, trial.window.to) - secondsAt(history, store.revision);
+  const isShortRollback =
+    result.verdict === "consistent" && result.leavesOutRevisions && lostSeconds <= ROLLBACK_SECONDS_MAX;
+  if (trial.hasIntactDatabase && (trial.group === SOUND || !isShortRollback))
+    forbid("an intact database has lost objects", [...wrong.keys()]);
   const isUnnamed = (key: string): boolean => wrong.has(key) && !isNamed(key);
   const struck = trial.isAccident ? struckKeys(record, trial.files) : [];
   forbid("damaged values are not named", struck.filter(isUnnamed));

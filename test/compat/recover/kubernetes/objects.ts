@@ -9,6 +9,10 @@ const COMPRESSED_MAGIC = "\0k8s";
 const TYPE_FIELD = 1;
 const BODY_FIELD = 2;
 const METADATA_FIELD = 1;
+/** Field numbers in a Lease, and in its spec. */
+const SPEC_FIELD = 2;
+const RENEW_TIME_FIELD = 4;
+const NODE_LEASES = "/registry/leases/kube-node-lease/";
 /** The bytes of the two wire types that have a fixed size. */
 const FIXED_BYTES: Readonly<Record<number, number>> = { 1: 8, 5: 4 };
 
@@ -62,6 +66,18 @@ export function wrongObjects(
 export function soundValueOf({ changes }: Pick<History, "changes">, key: string): string {
   const kv = changes.findLast((change) => change.key === key && change.kv !== null)?.kv;
   return kv ? latin1Text(kv.value) : "";
+}
+
+/** The time of a revision in seconds, by the last Lease that a node had renewed; NaN before any. */
+export function secondsAt({ changes }: Pick<History, "changes">, revision: number): number {
+  const renewals = changes.filter(({ key }) => key.startsWith(NODE_LEASES));
+  const { kv } = renewals.findLast((change) => change.revision <= revision) ?? {};
+  if (!kv) return NaN;
+  const body = envelopeOf(latin1Text(kv.value)).get(BODY_FIELD)!;
+  const time = fieldsOf(fieldsOf(body).get(SPEC_FIELD)!).get(RENEW_TIME_FIELD) ?? "";
+  // The seconds are the first field. Until the year 3058, their varint has five bytes.
+  const digits = [...Buffer.from(time, "latin1").subarray(1, 6)];
+  return time === "" ? NaN : digits.reduceRight((sum, digit) => sum * 128 + (digit % 128), 0);
 }
 
 /** True if only the holder of the key can tell whether the value is damaged. */

@@ -20,7 +20,7 @@ export interface Trial {
   /** True if etcd is to run on the files before the recovery. */
   readonly hasRestarts: boolean;
   /** True if the database is intact and has all entries. */
-  readonly mustLoseNothing: boolean;
+  readonly hasIntactDatabase: boolean;
   /** True if a value may have changed in a way that nothing in the directory shows. */
   readonly hasFlippedBit: boolean;
 }
@@ -35,7 +35,7 @@ function ofLastFrame({ frames, history }: ServerRecord, files: Files): Omit<Tria
     window,
     isAccident: true,
     hasRestarts: false,
-    mustLoseNothing: false,
+    hasIntactDatabase: false,
     hasFlippedBit: false,
   };
 }
@@ -64,7 +64,7 @@ const ACCIDENTS: Record<string, Kind> = {
 for (const [name, accident] of Object.entries({ ...DATABASE_ACCIDENTS, ...LOG_ACCIDENTS })) {
   ACCIDENTS[name] = (record, prng) => ({
     ...ofLastFrame(record, accident(record, prng)),
-    mustLoseNothing: name in LOG_ACCIDENTS,
+    hasIntactDatabase: name in LOG_ACCIDENTS,
     hasFlippedBit: name.includes("flipped bit"),
   });
 }
@@ -80,7 +80,7 @@ export function* trialsOf(
 ): Generator<[string, Trial]> {
   yield [
     SOUND,
-    { ...ofLastFrame(record, record.frames.at(-1)!.files), group: SOUND, mustLoseNothing: true },
+    { ...ofLastFrame(record, record.frames.at(-1)!.files), group: SOUND, hasIntactDatabase: true },
   ];
   for (let number = 0; number < count; number++) {
     const isCut = number % 2 === 0;
