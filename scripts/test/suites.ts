@@ -752,7 +752,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         options:
           "--records DIR, --directories N, --starts N, --record REGEX, --only REGEX, " +
           "--keep DIR, --new-sample",
-        ci: "never",
+        ci: "always",
         release: { size: "full", lane: "alone", minutes: 30 },
       },
     },

@@ -145,7 +145,8 @@ export class Examination {
       this.#tally.add(`objects that are ${kind}`, mentionOf(key, result));
       this.#tally.add("objects that are wrong in any way", mentionOf(key, result));
     }
-    for (const key of suspects) this.#tally.add("objects to check", wrong.has(key) ? "wrong" : "sound");
+    for (const key of suspects)
+      this.#tally.add("objects to check", wrong.has(key) ? "wrong" : "sound");
     const namedCount = [...wrong.keys()].filter(result.isNamed).length;
     console.log(`${name}: ${verdict}; ${wrong.size} wrong objects, ${namedCount} of them named`);
   }

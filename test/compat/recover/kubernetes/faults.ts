@@ -6,7 +6,9 @@ import { readBuckets } from "../formats.ts";
 import { liveAt } from "../history.ts";
 import type { ServerRecord } from "../record.ts";
 import {
-  isSurelyUndecodable, secondsAt,   soundValueOf,
+  isSurelyUndecodable,
+  secondsAt,
+  soundValueOf,
   valuesAt,
   type Wrong,
   wrongObjects,
@@ -81,7 +83,9 @@ export function judge(record: ServerRecord, trial: Trial, files: Files, result: 
   forbid("the result has writes of a second history", keysThatAre("later"));
   const lostSeconds = secondsAt(history, trial.window.to) - secondsAt(history, store.revision);
   const isShortRollback =
-    result.verdict === "consistent" && result.leavesOutRevisions && lostSeconds <= ROLLBACK_SECONDS_MAX;
+    result.verdict === "consistent" &&
+    result.leavesOutRevisions &&
+    lostSeconds <= ROLLBACK_SECONDS_MAX;
   if (trial.hasIntactDatabase && (trial.group === SOUND || !isShortRollback))
     forbid("an intact database has lost objects", [...wrong.keys()]);
   const isUnnamed = (key: string): boolean => wrong.has(key) && !isNamed(key);

@@ -24,7 +24,8 @@ export interface Recovered {
 
 /** True if this is the key of the missing object. A plural can differ in the kind's last letter. */
 function isKeyOf(key: string, { kind, namespace, name }: DanglingReference): boolean {
-  const [, resource = "", rest] = /^\/registry\/(?:[^/]+\.[^/]+\/)?([^/]+)\/(?:specs\/)?(.*)/.exec(key) ?? [];
+  const [, resource = "", rest] =
+    /^\/registry\/(?:[^/]+\.[^/]+\/)?([^/]+)\/(?:specs\/)?(.*)/.exec(key) ?? [];
   const isOfKind = resource.startsWith(kind.toLowerCase().slice(0, -1));
   return isOfKind && (rest === name || rest === `${namespace}/${name}`);
 }
@@ -47,7 +48,9 @@ export async function recoverTo(dataDir: string, output: string): Promise<Recove
     const report = await followAdvice(dataDir, output);
     const affected = report.affected.filter(({ effect }) => effect !== "repaired");
     const keys = new Set(affected.map(({ key }) => key));
-    const suspects = affected.filter(({ effect }) => effect !== "fromWal" && effect !== "unchecked");
+    const suspects = affected.filter(
+      ({ effect }) => effect !== "fromWal" && effect !== "unchecked",
+    );
     return {
       verdict: report.verdict,
       store: readStore(readFileSync(output)),

@@ -9,7 +9,7 @@ import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { Examination } from "./examination.ts";
 import { Sources } from "./sources.ts";
-import { SOUND, trialsOf } from "./trials.ts";
+import { trialsOf } from "./trials.ts";
 
 /** The damaged directories of each record. With 32, each kind of accident occurs once. */
 const DIRECTORIES = { ci: 32, full: 64 } as const;
@@ -36,14 +36,16 @@ export async function run(options: LongOptions): Promise<LongResult> {
   await using sources = new Sources(options, records);
   if (values["new-sample"]) await sources.writeSample();
   const examination = new Examination(sources, scratch, values.keep);
-  const count = Number(values.directories ?? DIRECTORIES[options.size]);
+  const isCi = options.size === "ci";
   for await (const source of sources.matching(new RegExp(values.record))) {
+    // What a running etcd writes depends on timing. So CI damages only the committed record, and
+    // does not start etcd on the damage.
+    const usual = isCi && source.name !== "sample" ? 0 : DIRECTORIES[options.size];
+    const count = Number(values.directories ?? usual);
     for (const [title, trial] of trialsOf(source.record, options.seed, count)) {
       const name = `${source.name} ${title}`;
-      if (!new RegExp(values.only).test(name)) continue;
-      // What a running etcd writes depends on timing, and CI must not.
-      const isTimed = trial.hasRestarts || (source.name !== "sample" && trial.group !== SOUND);
-      if (options.size === "full" || !isTimed) await examination.recover(name, source, trial);
+      if (!new RegExp(values.only).test(name) || (isCi && trial.hasRestarts)) continue;
+      await examination.recover(name, source, trial);
     }
   }
   await examination.startKubernetes(Number(values.starts ?? STARTS));
