@@ -8,6 +8,7 @@ import { Tally } from "../../../seeds/tally.ts";
 import type { Outcome as CallOutcome } from "../../../sim-member.ts";
 import { ClusterWorld, type Machine, putBytes } from "../../world.ts";
 import { text } from "../keys.ts";
+import { boundTraffic } from "../traffic-checker.ts";
 import { CONSUMER_FAULTS, type ConsumerFault } from "./faults.ts";
 import { GoClient, type GoOptions, GoWatcher, NO_LEADER } from "./go-client.ts";
 
@@ -60,8 +61,15 @@ class ConsumerSimulation {
     const config = {
       memoryLimitBytes: 256 * 1024 * 1024,
       watchProgressNotifyIntervalMs: this.#isPeriodic ? 500 : 600_000,
+      snapshotCatchupEntries: fault.mayNeedSnapshot === true && prng.chance(0.5) ? 5 : 5000,
     };
     this.world = new ClusterWorld(prng.uint32(), 3, { config });
+    this.world.tuning = {
+      beforeRun: ({ group }, _surroundings, run) => {
+        boundTraffic(group, this.world.clock, this.problems);
+        run();
+      },
+    };
     this.world.start();
     this.world.newLeader();
     const at = prng.below(3);
@@ -150,20 +158,20 @@ class ConsumerSimulation {
     if (choice < 0.35) world.put(this.#sick, key, "v");
     else if (choice < 0.4) world.call(this.#sick, "DeleteRange", field(1, key));
     else if (choice < 0.47) {
-      this.#compactRevision = kept;
-      world.call(this.#sick, "Compact", field(1, kept));
+      this.#compactRevision = prng.chance(0.5) ? kept : this.#revision;
+      world.call(this.#sick, "Compact", field(1, this.#compactRevision));
     } else if (choice < 0.6) client.requestProgress();
     else {
       // A compaction removes earlier events, and those of its own revision only in part.
       const from = [0, 0, kept + 1, this.#revision + 1][prng.below(4)]!;
-      client.watch(new GoWatcher(key, from, prng.chance(0.5)));
+      client.watch(new GoWatcher(prng.chance(0.2) ? "unchanged" : key, from, prng.chance(0.5)));
     }
     world.clock.runFor(50);
   }
 
   /** Plans the calls during the fault. */
   #scheduleCalls(cache: GoWatcher): void {
-    const { lacks } = this.#fault;
+    const { lacks, mayNeedSnapshot = false } = this.#fault;
     const during = (atMs: number, work: () => void): void => {
       if (atMs + DETOUR_MS < this.#lengthMs) this.world.clock.startTimer(atMs, work);
     };
@@ -171,7 +179,10 @@ class ConsumerSimulation {
       this.#healthy.member!.call("Put", putBytes(key, "during"), () => {});
     };
     for (const key of KEYS) during(this.#prng.below(REDIRECTING_MS), () => put(key));
-    during(lacks === "disk" ? REDIRECTING_MS : NOTICED_MS, () => this.#callSickMember());
+    // The installation of a Raft snapshot ends the calls in flight, as the reference says.
+    if (!mayNeedSnapshot) {
+      during(lacks === "disk" ? REDIRECTING_MS : NOTICED_MS, () => this.#callSickMember());
+    }
     if (lacks !== "disk") during(CALL_NO_LEADER_MS, () => this.#callForLeader());
     if (lacks !== "disk") during(STREAM_NO_LEADER_MS.max, () => this.#expectNoLeader());
     if (lacks === "quorum") return;
