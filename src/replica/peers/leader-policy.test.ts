@@ -29,6 +29,7 @@ function newLeader(delayMs: number, others: readonly Other[]) {
   const members = ids.map((id) => ({ id, isLearner: otherOf(id).is === "learner" }));
   const transfers: bigint[] = [];
   const diskLag = { waitTicks: delayMs / 100, successors: [] as bigint[] };
+  const availability = { silentTicks: 1 };
   const check = {
     isHeldBack: false,
     holdBack: (): void => void (check.isHeldBack = true),
@@ -53,7 +54,7 @@ function newLeader(delayMs: number, others: readonly Other[]) {
       commitIndex: 9,
       lastIndex: 9,
       diskLag,
-      availability: { silentTicks: 1 },
+      availability,
       matchOf: (id) => (otherOf(id).is === "behind" ? 8 : 9),
       transferLeadership: (to) => void transfers.push(to),
     }),
@@ -69,7 +70,7 @@ function newLeader(delayMs: number, others: readonly Other[]) {
       policy.tick();
     }
   };
-  return { policy, transfers, diskLag, runFor };
+  return { policy, transfers, diskLag, availability, runFor };
 }
 
 const CASES: [string, number, Other[], bigint | undefined][] = [
@@ -103,6 +104,13 @@ for (const [name, delayMs, others, transferee] of CASES) {
     assert.equal(transfers[0], transferee);
   });
 }
+
+test("a leader whose answers arrive late does not take missing acknowledgements for lag", () => {
+  const { transfers, availability, runFor } = newLeader(0, [{}, { is: "behind" }]);
+  availability.silentTicks = 5;
+  runFor(20_000);
+  assert.equal(transfers[0], 2n);
+});
 
 test("after a failed transfer, a slow leader tries the next voter and then backs off", () => {
   const { transfers, runFor } = newLeader(400, [{}, {}]);

@@ -350,6 +350,8 @@ export class LeaderPolicy {
   #replicationProblem(id: bigint): string | null {
     const { transport, group } = this.#options;
     if (transport.activeSinceMs(id) === null) return "it is not connected";
+    // The voter's acknowledgements may be what is late. Its own check still finds it behind.
+    if (this.#slowness?.cause === "late-answers") return null;
     return (group().matchOf(id) ?? 0) < this.#earlierCommitIndex ? "its log is behind" : null;
   }
 
