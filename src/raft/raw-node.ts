@@ -10,6 +10,7 @@ import { step } from "./core/step.ts";
 import { tick } from "./core/ticks.ts";
 import { sendAppend } from "./leader/replication.ts";
 import { type Status, statusOf } from "./status.ts";
+import { sendTimeoutNow } from "./leader/transfer.ts";
 import { isLocalMessage, isResponseMessage, Message, MessageType } from "./message.ts";
 import { Outbox } from "./output/outbox.ts";
 import type { Ready } from "./output/ready.ts";
@@ -211,6 +212,15 @@ export class RawNode {
   /** Asks the leader to hand leadership to `to`. */
   transferLeader(to: bigint): void {
     this.#report(MessageType.transferLeader, to, false);
+  }
+
+  /**
+   * Tells the target of the running transfer to campaign, without waiting until it has acknowledged
+   * the whole log. If it lacks entries, it may lose that election. etcd lacks this method.
+   */
+  hurryTransfer(): void {
+    const { state, transferee } = this.core;
+    if (state === StateType.leader && transferee !== NONE) sendTimeoutNow(this.core, transferee);
   }
 
   #report(type: MessageType, id: bigint, reject: boolean): void {

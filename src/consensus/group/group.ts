@@ -279,6 +279,13 @@ export class Group {
     this.#schedule();
   }
 
+  /** See `RawNode.hurryTransfer`. */
+  hurryTransfer(): void {
+    if (this.#stopped) return;
+    this.#node.hurryTransfer();
+    this.#schedule();
+  }
+
   /**
    * Whether to install `snapshot`, sent by the leader of `term`: it must be beyond our commit index
    * and list this member. If our log already has the snapshot's last entry, the log is kept

@@ -57,6 +57,7 @@ function newLeader(delayMs: number, others: readonly Other[]) {
       availability,
       matchOf: (id) => (otherOf(id).is === "behind" ? 8 : 9),
       transferLeadership: (to) => void transfers.push(to),
+      hurryTransfer: () => {},
     }),
     check: () => check,
     pollPeers: (poll) => {

@@ -51,6 +51,11 @@ const MUCH_SLOWER = 4;
 const CHECK_TIMEOUTS = { healthy: 2, slow: 5 };
 /** Raft gives a transfer up after one election timeout, and the election needs some time too. */
 const TRANSFER_TIMEOUTS = 2;
+/**
+ * A leader whose answers arrive late waits only so many ticks for the transferee to acknowledge its
+ * log. That is time enough for the entries to arrive, and the acknowledgement may never come.
+ */
+const ACKNOWLEDGEMENT_TICKS = 3;
 
 /** The log line for each reason of a transfer. The reason is also the label of the metric. */
 const ANNOUNCEMENTS = {
@@ -89,7 +94,14 @@ export interface LeaderPolicyOptions {
   readonly transport: Pick<Transport, "leaderPriorityOf" | "activeSinceMs" | "isSendingSnapshot">;
   readonly group: () => Pick<
     Group,
-    "leader" | "term" | "isLeader" | "commitIndex" | "lastIndex" | "matchOf" | "transferLeadership"
+    | "leader"
+    | "term"
+    | "isLeader"
+    | "commitIndex"
+    | "lastIndex"
+    | "matchOf"
+    | "transferLeadership"
+    | "hurryTransfer"
   > & {
     readonly diskLag: Pick<DiskLag, "waitTicks" | "successors">;
     readonly availability: Pick<Availability, "silentTicks">;
@@ -125,6 +137,8 @@ export class LeaderPolicy {
   #earlierCommitIndex = 0;
   /** The transfer that has been requested and has not succeeded yet. */
   #transfer: { readonly to: bigint; readonly reason: Reason; readonly endMs: number } | null = null;
+  /** Ticks since that transfer began. */
+  #transferTicks = 0;
   /** The term and the time limit of this member's last transfer, if that was on request. */
   #request: { readonly term: number; readonly endMs: number } | null = null;
   /** The last term whose election was caused by a transfer. */
@@ -202,6 +216,13 @@ export class LeaderPolicy {
     const isStuck = diskLag.successors.length > 0;
     // `successors` is empty during a transfer, so `isStuck` means that Raft has aborted ours.
     if (this.#transfer !== null && (isStuck || nowMs >= this.#transfer.endMs)) this.#failTransfer();
+    this.#transferTicks += 1;
+    if (
+      this.#transfer?.reason === "late-answers" &&
+      this.#transferTicks === ACKNOWLEDGEMENT_TICKS
+    ) {
+      this.#options.group().hurryTransfer();
+    }
     if (isStuck) this.#leaveStuckDisk(diskLag.successors);
     else if (this.#transfer === null && nowMs >= this.#nextRoundMs) this.#beginRound(nowMs);
     this.#reach?.tick();
@@ -441,6 +462,7 @@ export class LeaderPolicy {
     this.#announce(to, reason, fields);
     this.#passed = new IdMap();
     this.#request = null;
+    this.#transferTicks = 0;
     this.#transfer = {
       to,
       reason,

@@ -121,6 +121,27 @@ test("a leader that loses many packets gives way, and its successor stays", () =
   assert.deepEqual(reasons, ["late-answers"]);
 });
 
+test("that leader gives way although its successor's last acknowledgement never comes", () => {
+  const { world, first, reasons } = started();
+  const others = world.machines.filter((other) => other !== first);
+  const { group } = first.member!.replica;
+  const transfer = group.transferLeadership.bind(group);
+  let hasBegun = false;
+  group.transferLeadership = (to) => {
+    hasBegun = true;
+    for (const { name } of others) world.network.block(name, first.name);
+    assert.ok(group.proposeAsLeader(new Uint8Array(0)));
+    transfer(to);
+  };
+  for (let atMs = 0; !hasBegun && atMs < 10_000; atMs += STEP_MS) {
+    losePackets(world, first, atMs);
+    world.clock.runFor(STEP_MS);
+  }
+  world.clock.runFor(600);
+  assert.deepEqual(reasons, ["late-answers"]);
+  assert.ok(others.some(({ member }) => member!.replica.group.isLeader));
+});
+
 test("single long pauses move nothing", () => {
   const { world, first, reasons } = started();
   underLoad(world, 20_000, (atMs) => stutter(800, 5000)(world, first, atMs));
