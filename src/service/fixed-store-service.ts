@@ -32,6 +32,7 @@ const ALL_KEYS: ReadAccess = {
   check: () => null,
   checkGet: () => null,
   waive: () => {},
+  verdict: () => null,
   loginOf: () => null,
   mayWatchAgain: () => true,
 };

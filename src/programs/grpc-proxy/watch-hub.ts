@@ -37,6 +37,8 @@ const CATCH_UP_CHECK_MS = { first: 100, max: 5000 } as const;
 const REFRESH_MS = 1000;
 /** Bounds the cost of one refresh to some milliseconds. Further feeds take turns. */
 const REFRESHED_FEEDS_MAX = 1000;
+/** A move tries about this many tokens. Each that is refused costs one round trip. */
+const SUCCESSOR_TOKENS_MAX = 32;
 const PROGRESS_REQUEST = pb.encodeWatchRequestToBytes({
   requestUnion: { case: "progressRequest", value: pb.createWatchProgressRequest() },
 });
@@ -310,12 +312,10 @@ class Feed implements UpstreamHandler {
     if (this.#move !== null) return this.#move.from.#dropSuccessor();
     if (this.#successor !== null || this.#hub.clock.monotonicMs() < this.#refusals.untilMs) return;
     const subscriptions = [...this.subscriptions];
-    const newest = subscriptions.findLast(({ subscriber }) => subscriber.isLasting);
-    if (newest === undefined) return this.onEnd(STALLED);
-    // A member has accepted this user for this watch. But that token may have expired since.
-    const { caller } = newest;
-    const tokens = new Set([caller.token, this.#hub.newestTokenOf(caller) ?? caller.token]);
-    const callers = [...tokens].map((token) => ({ ...caller, token }));
+    const callers = this.#callersFor(
+      subscriptions.filter(({ subscriber }) => subscriber.isLasting),
+    );
+    if (callers.length === 0) return this.onEnd(STALLED);
     const revision = subscriptions.reduce((least, { next }) => Math.min(least, next), Infinity);
     const start = { revision, overlaps: revision > this.#startRevision };
     this.#startSuccessor({ from: this, start, callers });
@@ -327,6 +327,21 @@ class Feed implements UpstreamHandler {
     const isOthersLimit = this.#wasShared && status.code === Code.resourceExhausted;
     const error = isOthersLimit ? { ...status, code: Code.unavailable } : status;
     this.#end((subscriber) => subscriber.onLost(error));
+  }
+
+  /**
+   * The callers as which a successor may act, the latest first. A member has accepted each of them
+   * for this watch. But a token may have expired since, and a user may have lost its permission.
+   */
+  #callersFor(subscriptions: readonly FeedSubscription[]): Metadata[] {
+    const byToken = new Map<string | undefined, Metadata>();
+    for (const { caller } of subscriptions.toReversed()) {
+      if (byToken.size >= SUCCESSOR_TOKENS_MAX) break;
+      for (const token of [this.#hub.newestTokenOf(caller) ?? caller.token, caller.token]) {
+        if (!byToken.has(token)) byToken.set(token, { ...caller, token });
+      }
+    }
+    return [...byToken.values()];
   }
 
   #startSuccessor(move: Move): void {

@@ -57,7 +57,7 @@ export interface AccessControlOptions extends AuthenticatorOptions {
 /** What handlers that read keys need. */
 export type ReadAccess = Pick<
   AccessControl,
-  "isEnabled" | "check" | "checkGet" | "waive" | "loginOf" | "mayWatchAgain"
+  "isEnabled" | "check" | "checkGet" | "waive" | "verdict" | "loginOf" | "mayWatchAgain"
 >;
 
 /** A user, with the password that it had at some time. */

@@ -8,6 +8,7 @@ export const OPEN_ACCESS = {
   check: () => null,
   checkGet: () => null,
   waive: () => {},
+  verdict: () => null,
   loginOf: () => null,
   mayWatchAgain: () => true,
   proposerOf: () => ANONYMOUS,

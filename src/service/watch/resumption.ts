@@ -33,7 +33,7 @@ export interface ResumptionOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly store: KvStore;
   readonly hub: Pick<WatcherHub, "positionOf">;
-  readonly access: Pick<ReadAccess, "mayWatchAgain">;
+  readonly access: Pick<ReadAccess, "mayWatchAgain" | "verdict">;
 }
 
 /** The start revision with which `client` would create a watcher again after `last`. */
@@ -70,12 +70,11 @@ export class Resumption {
   prepare(stream: WatchStream, client: RepeatingClient, deadlineMs: number): boolean {
     // A full stream may be in the middle of a response, and its reader would gain nothing.
     if (!stream.hasCapacity) return false;
-    const { access } = this.#options;
     const reports = new Map<StreamWatcher, number>();
     for (const watcher of stream.watchers) {
       // This watcher has ended, whether it moves or stays.
       if (watcher.state === "compacted") continue;
-      if (!access.mayWatchAgain(stream.login, rangeOf(watcher.spec))) return false;
+      if (!this.#isPermitted(stream, watcher, client)) return false;
       const last = stream.lastResponseOf(watcher);
       const reported = this.#usefulReport(watcher, last, client);
       if (reported !== null) reports.set(watcher, reported);
@@ -83,6 +82,15 @@ export class Resumption {
     }
     for (const [watcher, revision] of reports) stream.sendProgress(revision, watcher);
     return true;
+  }
+
+  /** True if the client could create the watcher again, by what this member knows of its user. */
+  #isPermitted(stream: WatchStream, { spec }: StreamWatcher, client: RepeatingClient): boolean {
+    const { access } = this.#options;
+    const value = rangeOf(spec);
+    if (!access.mayWatchAgain(stream.login, value)) return false;
+    // A Go client may have been given a token and no password, so that token must still be valid.
+    return client === "skein" || access.verdict(stream.callId, { case: "read", value }) === null;
   }
 
   /**

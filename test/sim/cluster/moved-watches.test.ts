@@ -17,11 +17,14 @@ const CLIENTS = {
   "new Go": GO_METADATA,
   Skein: new Map([[REDIRECTS_KEY, "1"]]),
 };
+const TOKEN_LIFE_MS = 20_000;
 type Metadata = ReadonlyMap<string, string>;
 
 /** One watch stream at a follower. Keys are put at revisions 2, 3 and so on. */
 class Rig {
-  readonly world = new ClusterWorld(3, 3);
+  readonly world = new ClusterWorld(3, 3, {
+    config: { authToken: { kind: "simple", ttlMs: TOKEN_LIFE_MS } },
+  });
   readonly follower: Machine;
   readonly #said: string[] = [];
   #callId = 0;
@@ -199,6 +202,20 @@ for (const [method, request, expected] of USER_CASES) {
     rig.call("Auth/AuthEnable", new Uint8Array(0));
     rig.open(logIn(rig, "ann")).watch();
     rig.call(`Auth/${method}`, request, logIn(rig, "root"));
+    assert.equal(rig.cut(), expected);
+  });
+}
+
+for (const [client, expected] of [
+  ["new Go", "stays"],
+  ["Skein", "moves"],
+] as const) {
+  test(`with an expired token, the stream of the ${client} client ${expected}`, () => {
+    const rig = new Rig();
+    addRootUser(rig, "root");
+    rig.call("Auth/AuthEnable", new Uint8Array(0));
+    rig.open(new Map([...logIn(rig, "root"), ...CLIENTS[client]])).watch();
+    rig.world.clock.runFor(TOKEN_LIFE_MS + 2000);
     assert.equal(rig.cut(), expected);
   });
 }

@@ -94,6 +94,23 @@ for (const user of ["app", "root"]) {
     ));
 }
 
+test("a merged watch moves with any of its users whose token is valid", () =>
+  ProxyWorld.run(async (world) => {
+    await world.enableAuth(["root", "app"]);
+    const root = await world.logIn("root");
+    const watch = await world.watch(["k"], root);
+    await world.watch(["k"], await world.logIn("app"));
+    await world.sleep(1500);
+    const sick = world.watched;
+    using client = world.direct(sick);
+    await client.auth.userDelete("app");
+    world.freeze(sick);
+    await world.sleep(MOVE_MS);
+    await client.kv.put("k", "");
+    await world.sleep(100);
+    assert.deepEqual(watch.kinds, ["created", "events"]);
+  }));
+
 for (const fault of ["freeze", "reset"]) {
   test(`after a ${fault}, a progress request is answered although nothing was written since`, () =>
     ProxyWorld.run(async (world) => {
