@@ -121,8 +121,9 @@ function bestCopy(
 ): Copy | null {
   const alike = copies.filter((other) => hasSameShape(other.change, change));
   const logged = alike.filter((other) => puts.firstEntryOf(other.change.kv) > 0);
-  const best =
-    logged.length > 0 ? logged : alike.filter((other) => isClean(other) && !isDamaged(other));
+  const clean = alike.filter(isClean);
+  const decoding = clean.filter((other) => !isDamaged(other));
+  const best = [logged, decoding].find(({ length }) => length > 0) ?? clean;
   if (best.length === 0 || best.some((other) => !isSame(other.change.value, best[0]!.change.value)))
     return null;
   return best[0]!;

@@ -36,7 +36,7 @@ function urgencyOf({ effect, isCertain, resource }: AffectedKey): number {
 
 /** The affected keys of one result. */
 export class AffectedKeys {
-  /** True if a key was not listed, because the list was full. */
+  /** True if a key was not listed, because there were too many. */
   isCut = false;
   readonly #byName = new Map<string, AffectedKey>();
 

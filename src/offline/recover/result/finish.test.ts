@@ -175,6 +175,14 @@ test("a version that is one bit from its siblings' is damage, unless several hav
   }
 });
 
+test("a store in which most values do not decode is another program's, and keeps them", async () => {
+  const member = new Cluster();
+  for (let at = 0; at < 30; at++) member.write(`pods/shop/p${at}`, `k8s\0${at}`.padEnd(400, "~"));
+  member.commit();
+  const report = await recovered(member, { db: member.pad(2).commit(), wal: member.wal(28) });
+  assert.equal(report.verdict, "consistent");
+});
+
 test("without its database, the WAL gives the writes that certainly happened", async () => {
   const member = new Cluster().pad(3);
   const first = member.index + 1;

@@ -10,11 +10,15 @@ import { keyAt } from "../look-back.ts";
 import type { AffectedKey, DanglingReference } from "../report.ts";
 import { isSame } from "../requests.ts";
 import type { BaseSearch, Result } from "../search.ts";
+import { BLOCK_BYTES } from "../values/long-values.ts";
 import { AffectedKeys } from "./affected.ts";
 import { LastWrites } from "./last-writes.ts";
 import { LaterTraces } from "./later-traces.ts";
 import { type LatestTime, LiveObjects } from "./objects.ts";
 import { findReplacements, type Replacement } from "./replacements.ts";
+
+/** An operator can look at this many keys, so they are always listed. */
+const DOUBTED_KEYS_MIN = 100;
 
 /** A result as it would be written. */
 export interface Finished extends Result {
@@ -177,7 +181,15 @@ function fillFromLog(
 function listDoubts({ state, findings }: Trial, result: Result, affected: AffectedKeys): void {
   const revisionOf = (name: string): number =>
     keyAt(state.store, Buffer.from(name, "latin1"))?.modRevision ?? 0;
-  for (const name of findings.keysInDoubt) affected.add(name, "doubtful", false, revisionOf(name));
+  // A doubt about most keys of a large store tells nothing about one of them.
+  const isGeneral =
+    findings.keysInDoubt.size > Math.max(DOUBTED_KEYS_MIN, result.contents.keys / 2);
+  affected.isCut ||= isGeneral;
+  for (const name of findings.keysInDoubt) {
+    const kv = keyAt(state.store, Buffer.from(name, "latin1"));
+    if (isGeneral && kv !== null && kv.value.length < BLOCK_BYTES) continue;
+    affected.add(name, "doubtful", false, kv?.modRevision);
+  }
   for (const [name, { modRevision }] of result.intactCopies)
     affected.add(name, "repaired", true, modRevision);
   for (const [name, revision] of findings.loneValues.revisions) {

@@ -22,6 +22,8 @@ const DEFINITION_KEYS = {
 const BUILT_IN_GROUPS = /^api(extensions|registration)\.k8s\.io\//u;
 /** Enough bytes to tell an encrypted value. */
 const HEAD_BYTES = 8;
+/** So many values may be damaged even in a store that has hardly any others. */
+const FEW_DAMAGED = 10;
 /** In a protobuf value, the magic is followed by the tag and the length of its type. */
 const TYPE_TAG = 0x0a;
 const TYPE_LENGTH_AT = 5;
@@ -90,6 +92,8 @@ export class LiveObjects {
     for (const kv of storedRange(store, ALL_KEYS, store.currentRevision)) this.#read(kv);
     for (const name of this.#withFlippedType())
       this.damaged.set(name, copyOf(keyAt(store, Buffer.from(name, "latin1"))!));
+    // No disk damages most values and spares their leaves. Another program has written these.
+    if (this.damaged.size > Math.max(this.decodedCount, FEW_DAMAGED)) this.damaged.clear();
   }
 
   /** The object in a value; null if it is damaged or unknown. */
