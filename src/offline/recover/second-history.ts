@@ -54,7 +54,10 @@ function termsWithRivals({ survey, puts, log, wasRestored }: Evidence): Set<numb
       if (isSame(one!.value, other.value) || termOf(one!) === termOf(other)) continue;
       const isRival = !hasSameShape(one!, other) && !isSame(one!.kv.value, other.kv.value);
       // The free pages of a restored file may have the former cluster's puts.
-      if (isLogged() || (isRival && !wasRestored)) terms.add(Math.max(termOf(one!), termOf(other)));
+      if (!isLogged() && !(isRival && !wasRestored)) continue;
+      const later = termOf(one!) > termOf(other) ? one! : other;
+      // A later term may have repeated a put, so only a put that occurs once tells its term.
+      if (puts.isUnique(later.kv)) terms.add(termOf(later));
     }
   }
   return terms;

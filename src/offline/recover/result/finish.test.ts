@@ -175,7 +175,7 @@ test("a version that is one bit from its siblings' is damage, unless several hav
   }
 });
 
-test("a store in which most values do not decode is another program's, and keeps them", async () => {
+test("a store in which most values do not decode is foreign, and keeps them", async () => {
   const member = new Cluster();
   for (let at = 0; at < 30; at++) member.write(`pods/shop/p${at}`, `k8s\0${at}`.padEnd(400, "~"));
   member.commit();
@@ -247,15 +247,49 @@ test("the WAL fills the hole of a leaf", async () => {
   assert.ok(effects(report).includes("pad29 fromWal"));
 });
 
+test("a failed update does not lend its key's revision to other failed writes", async () => {
+  const member = new Cluster().pad(3).renew(0);
+  const first = member.index + 1;
+  const write = (name: string, expected?: number): number =>
+    member.write(`configmaps/shop/${name}`, object("v1 ConfigMap", `${member.index}`), expected);
+  const revoked = write("revoked");
+  const old = write("again");
+  member.renew(1).write("configmaps/shop/revoked", null);
+  member.write("configmaps/shop/again", null);
+  member.renew(2);
+  write("again");
+  member.renew(3);
+  write("again", old);
+  write("revoked", revoked);
+  write("again");
+  write("again");
+  const report = await recovered(member, { wal: member.renew(4).renew(5).wal(first) }, PARTIAL);
+  assert.doesNotMatch(report.state, /revoked/u);
+});
+
+for (const ownPuts of [0, 5]) {
+  test(`the WAL of another history fills no hole, with ${ownPuts} common puts`, async () => {
+    const member = new Cluster().pad(3);
+    const other = new Cluster();
+    for (let at = 0; at < 40; at++) other.send(put(`/other${at}`, "1"));
+    for (let at = 0; at < ownPuts; at++) {
+      for (const each of [member, other]) each.send(put(`/both${at}`, "1"));
+    }
+    const files = { db: member.commit(), wal: other.wal(3) };
+    const { state } = await recovered(member, files, PARTIAL);
+    assert.ok(!(state.includes("/other") && state.includes("pad")), state);
+  });
+}
+
 test("among random requests with stale revisions, no write that failed is taken", async () => {
   let taken = 0;
-  for (let seed = 1; seed <= 12; seed++) {
+  for (let seed = 1; seed <= 20; seed++) {
     const prng = new Prng(seed);
     const member = new Cluster();
     const seen = new Map<string, number[]>();
     const everStored = new Set<string>();
     for (let step = 0; step < 150; step++) {
-      const name = `configmaps/shop/c${prng.below(25)}`;
+      const name = `configmaps/shop/c${prng.below(seed % 2 === 0 ? 25 : 5)}`;
       const known = seen.get(name) ?? [0];
       const value = prng.chance(0.15) ? null : object("v1 ConfigMap", `${step}`);
       const before = member.revision;

@@ -162,6 +162,12 @@ function fillFromLog(
   const run = evidence.log.runs.findLast(({ first }) => first <= end);
   if (run === undefined || run.last < Math.min(end, evidence.newestIndex)) return false;
   if (!writes.canReach(run, trial.base.revision)) return false;
+  // Only an anchor shows that the log and the stored changes belong together.
+  const isUnrelated = evidence.survey.leaves.length > 0 && evidence.puts.anchors().next().done;
+  if (writes.hasOtherHistory || isUnrelated === true) {
+    trial.findings.doubt("history", "the log may be of another history, so it has filled no hole");
+    return false;
+  }
   for (const [name, last] of writes.byKey) {
     // If the last put may have failed, the one before it is the best that is known.
     const taken = writes.isProven(last) || last.isDeletion ? last : last.before;

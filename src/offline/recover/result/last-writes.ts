@@ -45,6 +45,8 @@ export class LastWrites {
   readonly byKey = new Map<string, LastWrite>();
   /** The highest revision that the log shows to have existed. */
   newestRevision = 0;
+  /** True if the log has writes for which the stored revisions leave no room. */
+  hasOtherHistory = false;
   readonly #evidence: Evidence;
   /** The last entry that has asked to revoke each lease. */
   readonly #revoked = new Map<bigint, number>();
@@ -54,6 +56,8 @@ export class LastWrites {
   readonly #revisions = new Map<number, number>();
   /** The last entry with a known revision in each run. */
   readonly #lastPoints = new Map<Run, LogPoint>();
+  /** The entries of the current run whose put nothing can have refused. */
+  #certainPuts: number[] = [];
   #seenRevision = 0;
 
   /** Reads the entries up to `end`. */
@@ -63,8 +67,11 @@ export class LastWrites {
     for (const run of evidence.log.runs) {
       const last = Math.min(run.last, end);
       const points = anchors.filter(({ index }) => index >= run.first && index <= last);
+      const stored = points.toSorted((a, b) => a.index - b.index);
+      this.#certainPuts = [];
       const writers = this.#readRun(run, last, points);
       if (run.isAuthentic) this.#countRevisions(run, writers, points);
+      this.hasOtherHistory ||= this.#outruns(stored);
     }
   }
 
@@ -165,6 +172,8 @@ export class LastWrites {
         before: null,
         hasRival: false,
       };
+      const isCertain = write.isAccepted && write.isOnlyOutcome && guard === null && put !== null;
+      if (isCertain && this.#certainPuts.at(-1) !== index) this.#certainPuts.push(index);
       this.#note(key, write, points);
     };
     for (const { put, guard } of puts) note(put.key, guard, put);
@@ -183,9 +192,13 @@ export class LastWrites {
     const last = this.byKey.get(name);
     if (last === undefined && this.byKey.size >= KEYS_MAX) return;
     const { expected } = write;
+    // If a deletion fails, the key has a later revision. So this put fails in either case.
+    const deleted = last?.isDeletion === true ? (last.expected ?? 0) : 0;
+    if (!write.isDeletion && expected !== null && expected > 0 && expected <= deleted) return;
     const isLive = last?.run === write.run && !last.isDeletion && !this.mayBeUndone(key, last);
     if (isLive && expected !== null) {
-      if (expected <= (last.expected ?? 0) && !write.isDeletion) {
+      // The client expects a revision from before the last put, so at most one of them succeeds.
+      if (expected <= last.seenRevision && !write.isDeletion) {
         last.hasRival = true;
         return;
       }
@@ -196,6 +209,23 @@ export class LastWrites {
     }
     this.byKey.delete(name);
     this.byKey.set(name, write);
+  }
+
+  /** True if earlier entries have already made the revision of one of these sorted anchors. */
+  #outruns(anchors: readonly LogPoint[]): boolean {
+    const known = [...this.#revisions].sort(([a], [b]) => a - b);
+    let knownAt = 0;
+    let certainAt = 0;
+    let reached = 0;
+    for (const { index, revision } of anchors) {
+      for (; (this.#certainPuts[certainAt] ?? Infinity) < index; certainAt++) reached += 1;
+      for (; (known[knownAt]?.[0] ?? Infinity) < index; knownAt++)
+        reached = Math.max(reached, known[knownAt]![1]);
+      if (revision < reached) return true;
+      // An anchor that is a certain put is counted again before the next one.
+      reached = revision - 1;
+    }
+    return false;
   }
 
   /** If two entries are as many revisions apart as writers lie between them, none has failed. */
