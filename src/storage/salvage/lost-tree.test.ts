@@ -106,9 +106,20 @@ test("a key that was put and deleted at the compaction's revision may leave no c
   assert.equal(verdictOn(Buffer.concat([file, old])), "sound");
 });
 
-test("a root that is an old leaf is a loss, by an updated key or by several commits", () => {
+test("several interrupted commits in a row are no proof of a loss", () => {
+  const member = fill(new Recording(), 28);
+  let file = member.commit();
+  for (let kills = 1; kills <= 4; kills++) {
+    member.send(put(`later${kills}`, "1"));
+    const later = new Layout(member.commit());
+    file = Buffer.concat([file, later.page(later.leafAt(Infinity), file.length / PAGE_BYTES)]);
+    assert.notEqual(verdictOn(file), "lost", `after ${kills} kills`);
+  }
+});
+
+test("a root that is an old leaf is a loss if it lacks an updated key", () => {
   const onlyNewKeys = fill(new Recording(), 30);
-  assert.equal(verdictOn(asSnapshot(withLeafAsRoot(onlyNewKeys.commit()))), "lost");
+  assert.equal(verdictOn(asSnapshot(withLeafAsRoot(onlyNewKeys.commit()))), "in doubt");
   const cluster = fill(new Recording({ memberIds: [7n, 8n, 9n] }), 30);
   cluster.send(put("key0", "again"));
   const layout = new Layout(cluster.commit());
@@ -121,7 +132,6 @@ test("a root that is an old leaf is a loss, by an updated key or by several comm
 test("a Raft snapshot explains several later commits, but not a commit that has gone back", () => {
   const cluster = (): Recording => fill(new Recording({ memberIds: [7n, 8n, 9n] }), 28);
   assert.equal(verdictOn(downloaded(cluster())), "in doubt");
-  assert.equal(verdictOn(downloaded(fill(new Recording(), 28))), "lost", "it has no peers");
   assert.equal(verdictOn(withLeafAsRoot(cluster().commit())), "lost");
 });
 
@@ -144,7 +154,9 @@ test("a restore explains later commits, also after an earlier restore with a bum
 
 test("a restore does not explain a root that is an old leaf", () => {
   const source = fill(new Recording(), 28);
-  assert.equal(verdictOn(withLeafAsRoot(restored(asSnapshot(source.commit())))), "lost");
+  source.send(put("key0", "again"));
+  const layout = new Layout(restored(asSnapshot(source.commit())));
+  assert.equal(verdictOn(layout.replaced(layout.rootOf(), layout, layout.leaves[1]!.id)), "lost");
   source.send(compact(source.revision));
   assert.equal(verdictOn(withLeafAsRoot(restored(asSnapshot(source.commit())))), "lost");
 });

@@ -7,6 +7,7 @@
 //
 //   their writer                              what they are
 //   a commit that a crash has interrupted     the future of this store, each change once
+//   several such commits, as in a crash loop  the future of this store, from several commits
 //   the leader, while it sent a snapshot      the future of this store, from several commits
 //   the source of a restored snapshot         the future of another history, from several commits
 //
@@ -15,8 +16,7 @@
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import type { Meta } from "../bolt/pages/meta.ts";
 import { KEY_BUCKET } from "../bolt/pages/revision-key.ts";
-import { readMembers } from "../schema/members.ts";
-import { type BucketList, listAt, readBuckets, unlessMalformed } from "./bucket-lists.ts";
+import { type BucketList, listAt } from "./bucket-lists.ts";
 import { commitOf } from "./commits.ts";
 import type { DamagedPages } from "./damaged-pages.ts";
 import { findingLaterPages, type LaterLeaf, type LaterPages } from "./later-pages.ts";
@@ -34,7 +34,7 @@ const DOWNLOAD_ENTRIES_MAX = 100_000;
 
 /** A sign that the tree of the last commit is not the real one. */
 export interface LostTree {
-  /** False if a restore or a Raft snapshot can have left the same pages in a sound file. */
+  /** False if crashes, a restore or a Raft snapshot can have left the same pages in a sound file. */
   readonly isProven: boolean;
   readonly text: string;
 }
@@ -83,13 +83,12 @@ export function* findingLostTree(pages: DamagedPages, hints: TreeHints): Sliced<
   const hasGoneBack = previous !== null && previous.end > revision && !later.hasList;
   // A compaction keeps a put at its own revision, and free pages have one there.
   const endsBeforeCompaction = lacksKey && end < list.compactRevision;
-  const mayBeFromSnapshot = mayBeJustRestored(last) || (!lacksKey && hasPeers(list));
-  const isProven = hasGoneBack || endsBeforeCompaction || !mayBeFromSnapshot;
+  const isProven = hasGoneBack || endsBeforeCompaction || (lacksKey && !mayBeJustRestored(last));
   const newest = later.leaves.reduce((max, { lastMain }) => Math.max(max, lastMain), 0);
   const evidence = `it ends at revision ${end}, but free pages go on to revision ${newest}`;
   const text = isProven
     ? `the bucket \`key\` has lost its tree: ${evidence}`
-    : `the bucket \`key\` may lack changes: ${evidence}. A snapshot of etcd can leave such pages`;
+    : `the bucket \`key\` may lack changes: ${evidence}. Crashes or a snapshot can leave such pages`;
   return { isProven, text };
 }
 
@@ -118,12 +117,6 @@ function mayBeJustRestored({ list, revision, isOneLeaf }: TreeEnd): boolean {
   if (isOneLeaf && list.compactRevision === 0) return false;
   const { index } = list;
   return index < DOWNLOAD_ENTRIES_MAX && hasMoreRevisionsThanEntries({ index, revision });
-}
-
-/** Only a member with peers gets Raft snapshots. In doubt, it has some. */
-function hasPeers(list: BucketList): boolean {
-  const buckets = readBuckets(list, ["members"]);
-  return (buckets && unlessMalformed(() => readMembers(buckets)))?.length !== 1;
 }
 
 /** True if a later put is of a key that must have existed at the commit, but is not in it. */
@@ -169,7 +162,8 @@ function keysAliveAt(revision: number, changes: readonly SalvagedChange[]): Uint
 
 /**
  * One unfinished commit writes each change once, so leaves that overlap are from several commits.
- * If those commits were later than the last one, they have left a later list of buckets.
+ * If those commits were later than the last one, they have left a later list of buckets, unless
+ * a crash has interrupted each of them. So this is a reason for doubt, and no proof.
  */
 function lacksSeveralCommits({ revision }: TreeEnd, { leaves, hasList }: LaterPages): boolean {
   if (hasList) return false;
