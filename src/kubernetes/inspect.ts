@@ -57,6 +57,17 @@ const IRREGULAR_FOLDERS: Readonly<Record<string, string>> = {
   Service: "services/specs",
 };
 
+/** The built-in kinds whose objects have no namespace. A mistake here only yields "unknown". */
+const CLUSTER_SCOPED_KINDS = new RegExp(
+  [
+    "^(Cluster|Mutating|Validating)|Class$",
+    "^(APIService|CertificateSigningRequest|CSIDriver|CSINode|CustomResourceDefinition)$",
+    "^(DeviceTaintRule|FlowSchema|IPAddress|Namespace|Node|PersistentVolume|ResourceSlice)$",
+    "^ResourcePoolStatusRequest$",
+    "^(PriorityLevelConfiguration|ServiceCIDR|StorageVersion(Migration)?|VolumeAttachment)$",
+  ].join("|"),
+);
+
 /** A resource that every API server has. Some have moved from one API group to another. */
 interface BuiltIn {
   readonly kind: string;
@@ -81,6 +92,14 @@ function builtInsByFolder(): ReadonlyMap<string, BuiltIn> {
 }
 
 const BUILT_INS = builtInsByFolder();
+
+/** The built-in resource of a key below `prefix`, if an API server can have made that key. */
+function builtInAt(key: string, prefix?: string): BuiltIn | undefined {
+  const parsed = parseKubernetesKey(key, prefix);
+  const builtIn = BUILT_INS.get(parsed?.resource ?? "");
+  if (parsed === null || builtIn === undefined) return undefined;
+  return CLUSTER_SCOPED_KINDS.test(builtIn.kind) === (parsed.namespace === "") ? builtIn : undefined;
+}
 
 /** False if no release of Kubernetes, not even a later one, stores this type as that resource. */
 function canStore({ kind, groups }: BuiltIn, type: { apiVersion: string; kind: string }): boolean {
@@ -202,8 +221,8 @@ function inspectJson(text: string, builtIn: BuiltIn | undefined, isObject: boole
 /** The built-in resource that `key` names, if some part of it is the API server's prefix. */
 function builtInBelowAnyPrefix(key: string): BuiltIn | undefined {
   for (let slash = key.indexOf("/"); slash >= 0; slash = key.indexOf("/", slash + 1)) {
-    const resource = parseKubernetesKey(key, key.slice(0, slash + 1))?.resource ?? "";
-    if (BUILT_INS.has(resource)) return BUILT_INS.get(resource);
+    const builtIn = builtInAt(key, key.slice(0, slash + 1));
+    if (builtIn !== undefined) return builtIn;
   }
   return undefined;
 }
@@ -221,11 +240,19 @@ function inspectProtobufElsewhere(key: string, value: Uint8Array): Inspection {
 
 /** True for text that is not meant to be a JSON object, such as YAML or another program's note. */
 function isOtherText(text: string): boolean {
+  // YAML begins with the name of a field, and may quote any text, also JSON.
+  if (/^\w+:[ \n]/u.test(text) && !text.includes("\0")) return true;
   return !/[^\P{Cc}\t\n\r]|\ufffd|"apiVersion":|^\s*\{/u.test(text);
 }
 
 function headOf(value: Uint8Array): string {
   return String.fromCharCode(...value.subarray(0, HEAD_BYTES));
+}
+
+/** True if a value begins like an object in protobuf, or like a compressed or encrypted one. */
+export function hasKubernetesMagic(value: Uint8Array): boolean {
+  const head = headOf(value);
+  return head.startsWith(MAGIC) || head.startsWith(FRAME_MAGIC) || head.startsWith("k8s:enc:");
 }
 
 function inspectUncompressed(
@@ -234,7 +261,7 @@ function inspectUncompressed(
   definedResources?: ReadonlySet<string>,
 ): Inspection {
   const resource = parseKubernetesKey(path)?.resource ?? "";
-  const builtIn = BUILT_INS.get(resource);
+  const builtIn = builtInAt(path);
   const head = headOf(value);
   if (INTERNAL_FOLDERS.includes(resource) || isOpaque(head)) return UNKNOWN;
   if (head.startsWith(MAGIC)) {
@@ -257,7 +284,8 @@ function inspectUncompressed(
 }
 
 /**
- * Decodes the value of `key` as an API server would. It never throws.
+ * Decodes the value of `key` as an API server would. It never throws. It takes the store for that
+ * of an API server: in any other store, "damaged" says nothing.
  *
  * @param definedResources The custom resources that have a definition, such as
  *   `example.com/widgets`. Without it, one that has lost its `apiVersion` is "unknown".

@@ -12,7 +12,7 @@ import type { RecoveryReport } from "../report.ts";
 import { Cluster, object, withFlippedBit } from "../testing/cluster.ts";
 import { recovered, worldWith } from "../testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "../testing/pages.ts";
-import { stateText } from "../testing/recording.ts";
+import { fill, Recording, stateText } from "../testing/recording.ts";
 import { alarm, compact, del, enableAuth, grant, put, revoke } from "../testing/requests.ts";
 
 const PARTIAL = { allowsPartial: true };
@@ -154,6 +154,19 @@ test("unknown values and orphans change no verdict, and none is left out", async
     report.dangling.map(({ missing, name }) => `${missing} ${name}`),
     ["namespace gone"],
   );
+});
+
+test("a value is damaged only in a store that an API server has written to", async () => {
+  const foreign = ["\0\x01", "{{ template }}", '{"a":1}\n{"a":2}', json("acme.io/v1 Role")];
+  for (const member of [new Recording(), new Cluster()]) {
+    for (const [at, value] of foreign.entries())
+      member.send(put(`/registry/roles/shop/${at}`, value));
+    member.send(put("/registry/pods/shop/manifest", '{"apiVersion":"v1","kind":"Pod"}'));
+    const files = { db: fill(member, 30).commit(), wal: member.wal(20) };
+    const report = await recovered(member, files, PARTIAL);
+    assert.equal(report.verdict, member instanceof Cluster ? "partial" : "consistent");
+    assert.equal(report.affected.length, member instanceof Cluster ? foreign.length : 0);
+  }
 });
 
 test("a value that is unknown among decoded ones, or has another name, is in doubt", async () => {

@@ -2,7 +2,7 @@
 // flipped bit inside a string still decodes.
 
 import { printable } from "../../../base/terminal/escape.ts";
-import { type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
+import { hasKubernetesMagic, type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
 import { isOpaque } from "../../../kubernetes/recognize.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
@@ -83,6 +83,8 @@ export class LiveObjects {
   /** The values that are neither decoded, damaged nor encrypted. */
   readonly #unknown: { name: string; resource: string; type: string }[] = [];
   readonly #misnamed: string[] = [];
+  /** True if some value shows that an API server has written to the store. */
+  #hasApiServer = false;
 
   constructor(store: KvStore) {
     for (const { key } of storedRange(store, DEFINITION_KEYS, store.currentRevision)) {
@@ -90,6 +92,8 @@ export class LiveObjects {
       this.#defined.add(`${group.join(".")}/${plural}`);
     }
     for (const kv of storedRange(store, ALL_KEYS, store.currentRevision)) this.#read(kv);
+    // Another program may name its folders as Kubernetes does.
+    if (!this.#hasApiServer) this.damaged.clear();
     for (const name of this.#withFlippedType())
       this.damaged.set(name, copyOf(keyAt(store, Buffer.from(name, "latin1"))!));
     // No disk damages most values and spares their leaves. Another program has written these.
@@ -138,6 +142,7 @@ export class LiveObjects {
     const inspection = inspectValue(kv.key, kv.value, this.#defined);
     const object = inspection.state === "decoded" ? inspection.object : null;
     if (inspection.state === "damaged") this.damaged.set(byteText(kv.key), copyOf(kv));
+    this.#hasApiServer ||= hasKubernetesMagic(kv.value);
     if (object !== null) {
       this.decodedCount += 1;
       this.time.note(object, kv.modRevision);
@@ -147,6 +152,7 @@ export class LiveObjects {
     const parsed = parseKubernetesKey(key);
     if (parsed === null) return;
     const { resource, namespace, name } = parsed;
+    this.#hasApiServer ||= object !== null && object.uid !== "";
     if (resource === "namespaces") this.#existing.add(`namespace ${name}`);
     if (object === null) this.#unreadNames.add(`${namespace}/${name}`);
     else
