@@ -98,7 +98,9 @@ function builtInAt(key: string, prefix?: string): BuiltIn | undefined {
   const parsed = parseKubernetesKey(key, prefix);
   const builtIn = BUILT_INS.get(parsed?.resource ?? "");
   if (parsed === null || builtIn === undefined) return undefined;
-  return CLUSTER_SCOPED_KINDS.test(builtIn.kind) === (parsed.namespace === "") ? builtIn : undefined;
+  return CLUSTER_SCOPED_KINDS.test(builtIn.kind) === (parsed.namespace === "")
+    ? builtIn
+    : undefined;
 }
 
 /** False if no release of Kubernetes, not even a later one, stores this type as that resource. */
@@ -247,12 +249,6 @@ function isOtherText(text: string): boolean {
 
 function headOf(value: Uint8Array): string {
   return String.fromCharCode(...value.subarray(0, HEAD_BYTES));
-}
-
-/** True if a value begins like an object in protobuf, or like a compressed or encrypted one. */
-export function hasKubernetesMagic(value: Uint8Array): boolean {
-  const head = headOf(value);
-  return head.startsWith(MAGIC) || head.startsWith(FRAME_MAGIC) || head.startsWith("k8s:enc:");
 }
 
 function inspectUncompressed(

@@ -34,7 +34,7 @@ const DOWNLOAD_ENTRIES_MAX = 100_000;
 
 /** A sign that the tree of the last commit is not the real one. */
 export interface LostTree {
-  /** False if crashes, a restore or a Raft snapshot can have left the same pages in a sound file. */
+  /** False if crashes, a restore or a Raft snapshot can leave the same pages in a sound file. */
   readonly isProven: boolean;
   readonly text: string;
 }
@@ -88,7 +88,7 @@ export function* findingLostTree(pages: DamagedPages, hints: TreeHints): Sliced<
   const evidence = `it ends at revision ${end}, but free pages go on to revision ${newest}`;
   const text = isProven
     ? `the bucket \`key\` has lost its tree: ${evidence}`
-    : `the bucket \`key\` may lack changes: ${evidence}. Crashes or a snapshot can leave such pages`;
+    : `the bucket \`key\` may lack changes: ${evidence}. Crashes and snapshots leave such pages`;
   return { isProven, text };
 }
 

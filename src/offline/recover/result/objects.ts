@@ -2,9 +2,11 @@
 // flipped bit inside a string still decodes.
 
 import { printable } from "../../../base/terminal/escape.ts";
-import { hasKubernetesMagic, type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
+import { type InspectedObject,
+  inspectValue,
+} from "../../../kubernetes/inspect.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
-import { isOpaque } from "../../../kubernetes/recognize.ts";
+import { hasKubernetesMagic, isOpaque } from "../../../kubernetes/recognize.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { byteText } from "../../../storage/salvage/plain-buckets.ts";
@@ -142,7 +144,7 @@ export class LiveObjects {
     const inspection = inspectValue(kv.key, kv.value, this.#defined);
     const object = inspection.state === "decoded" ? inspection.object : null;
     if (inspection.state === "damaged") this.damaged.set(byteText(kv.key), copyOf(kv));
-    this.#hasApiServer ||= hasKubernetesMagic(kv.value);
+    this.#hasApiServer ||= hasKubernetesMagic(byteText(kv.value.subarray(0, HEAD_BYTES)));
     if (object !== null) {
       this.decodedCount += 1;
       this.time.note(object, kv.modRevision);
