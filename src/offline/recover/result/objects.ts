@@ -2,9 +2,7 @@
 // flipped bit inside a string still decodes.
 
 import { printable } from "../../../base/terminal/escape.ts";
-import { type InspectedObject,
-  inspectValue,
-} from "../../../kubernetes/inspect.ts";
+import { type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
 import { hasKubernetesMagic, isOpaque } from "../../../kubernetes/recognize.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
