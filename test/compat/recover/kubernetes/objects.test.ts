@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { json, pod, secret } from "../../../../src/kubernetes/testing/objects.ts";
+import { field, json, pod, secret, stored } from "../../../../src/kubernetes/testing/objects.ts";
 import type { Change } from "../history.ts";
 import { isSurelyUndecodable, type Wrong, wrongObjects } from "./objects.ts";
 
@@ -50,6 +50,7 @@ const UNDECODABLE: Readonly<Record<string, readonly [value: string, sound: strin
   "another version": [SECRET.replace("v1", "v5"), SECRET],
   "a short object": [SECRET.slice(0, -1), SECRET],
   "zeros in the metadata": [SECRET.replace("\n\x02db", "\0\0\0\0"), SECRET],
+  "no metadata": [stored("Secret", field(3, field(1, "db"))), SECRET],
   "zeros in JSON": [json("a\0".repeat(2)).replaceAll("\\u0000", "\0"), json("a")],
   "a changed byte of a compressed value": ["\0k8s\x01abcd", "\0k8s\x01abce"],
 };

@@ -9,6 +9,8 @@ const COMPRESSED_MAGIC = "\0k8s";
 const TYPE_FIELD = 1;
 const BODY_FIELD = 2;
 const METADATA_FIELD = 1;
+/** The field number of the name in the metadata. */
+const NAME_FIELD = 1;
 /** Field numbers in a Lease, and in its spec. */
 const SPEC_FIELD = 2;
 const RENEW_TIME_FIELD = 4;
@@ -97,7 +99,9 @@ export function isSurelyUndecodable(value: string, sound: string): boolean {
   try {
     if (!value.startsWith(PROTOBUF_MAGIC)) return typeof JSON.parse(value) !== "object";
     const body = envelopeOf(value).get(BODY_FIELD) ?? "";
-    fieldsOf(fieldsOf(body).get(METADATA_FIELD) ?? "");
+    const metadata = fieldsOf(fieldsOf(body).get(METADATA_FIELD) ?? "");
+    // The API server cannot fill its cache with an object that has lost its name.
+    if (!metadata.has(NAME_FIELD)) return true;
     // The API server knows which type it expects, and uses that if the envelope has none.
     const expected = typeOf(sound);
     return [...typeOf(value)].some(([number, name]) => name !== (expected.get(number) ?? name));
