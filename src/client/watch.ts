@@ -325,8 +325,7 @@ class WatchProgress {
     if (this.next === 0) this.next = revision + 1;
     this.#call = call;
     this.#createdAt = revision;
-    // A compaction ends a watch that still reads history at every member, so that one may move.
-    call.agreesToMove = () => this.next <= revision || this.#moveCheck.canResumeAt(this.next);
+    call.agreesToMove = () => this.#moveCheck.canResumeAt(this.next);
     // The time doubles, so that a watch whose history slows every member down still advances.
     if (this.next <= revision) call.expectDelay(COSTLY_CALL_MS * 2 ** this.#catchUps++);
     this.onStarted();

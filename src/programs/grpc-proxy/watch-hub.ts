@@ -13,6 +13,7 @@
 // Invariant: a subscription joins a shared feed only after a member accepted its own token.
 // Invariant: a subscription gets each event from its start revision on exactly once, in order.
 // Invariant: no subscription moves back to a feed that a slow client has held back.
+// Invariant: a successor begins no later than any subscription that it may take over.
 // Invariant: a slow member ends no lasting subscription, and its subscriber notices no move.
 
 import { joinBytes } from "../../base/span.ts";
@@ -245,6 +246,9 @@ class Feed implements UpstreamHandler {
   /** Takes `subscription` from its feed, if it has one. */
   add(subscription: FeedSubscription): void {
     subscription.from = subscription.next;
+    // A successor has begun where the earlier subscriptions stood, which may be too late for this.
+    const successorStart = this.#successor === null ? 0 : this.#successor.#move!.start.revision;
+    if (subscription.from < successorStart) this.#dropSuccessor();
     subscription.feed?.subscriptions.delete(subscription);
     subscription.feed = this;
     this.subscriptions.add(subscription);
@@ -259,6 +263,8 @@ class Feed implements UpstreamHandler {
       const isLeaving = this.call.isStalled && this.#refusals.count === 0;
       this.#progress = isLeaving ? "held" : "requested";
       if (!isLeaving) this.call.send(PROGRESS_REQUEST);
+      // The watchdog does not move a feed that gets events, but a held request needs that move.
+      else if (this.next > this.#createdAt!) this.onStalled();
     };
     this.#hub.clock.defer(this.#hub.upstream.guarded(send, (error) => this.onEnd(error)));
   }

@@ -100,8 +100,9 @@ test("an idle watch stays at a frozen member if its revision is compacted", asyn
   await world.until(Promise.all(NAMES.map((name) => world.start(name))));
   using client = new Client({ endpoints: NAMES, platform: virtualPlatform(world, "client") });
   await world.pass(100);
-  // Each member gets one of these watches.
+  // Each member gets one watch of each kind.
   const watches = NAMES.map(() => collect(client.watch("k")));
+  watches.push(...NAMES.map(() => collect(client.watch("k", { startRevision: 1 }))));
   for (const _ of NAMES) await world.until(client.kv.put("other", ""));
   const { header } = await world.until(client.kv.put("other", ""));
   await world.until(client.kv.compact(header.revision));

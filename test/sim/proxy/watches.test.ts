@@ -129,6 +129,20 @@ for (const fault of ["freeze", "reset"]) {
     }));
 }
 
+test("a busy watch that has stayed through a long silence gets progress again", () =>
+  ProxyWorld.run(async (world) => {
+    const watch = await world.watch(["k"]);
+    using client = world.direct(world.watched);
+    world.net.partition([PROXY], NAMES);
+    for (let ms = 0; ms < 16_000; ms += 50) {
+      if (ms === 8000) world.net.heal();
+      if (ms === 15_000) world.requestProgress(watch);
+      await client.kv.put("k", "");
+      await world.sleep(50);
+    }
+    assert.ok(watch.kinds.includes("progress"));
+  }));
+
 test("frequent progress requests do not keep a watch at a member that is cut off", () =>
   ProxyWorld.run(async (world) => {
     const watch = await world.watch(["k"]);
