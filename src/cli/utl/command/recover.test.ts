@@ -200,6 +200,6 @@ test("a bare database that was cut short says so, and what it has lost", async (
   const end = leaves.reduce((max, { id }) => Math.max(max, id), 0) - 4;
   const world = worldWith({ base: bytes.subarray(0, end * 4096) });
   const { text } = await run(world, `recover --data-dir ${PATHS.base} --allow-partial /out`);
-  assert.match(text, /authentication is off.*Incomplete.*was cut short: it has \d+ % of/s);
+  assert.match(text, /authentication is off.*was cut short: it has \d+ % of.*Incomplete/s);
   assert.match(text, /--data-dir DATA_DIR.new.*replace the words in capitals/s);
 });

@@ -105,6 +105,12 @@ function verdictLines(report: RecoveryReport): string[] {
   return lines;
 }
 
+function fileLines({ files, verdict }: RecoveryReport): readonly string[] {
+  if (files.length > 0) return files;
+  if (verdict === "consistent") return ["no damage was found"];
+  return ["no damage was found, but they do not prove this state; --verbose says why"];
+}
+
 function timeLines({ time, lastWriteTime }: RecoveryReport): string[] {
   if (time === null || lastWriteTime === null) return [];
   const seconds = Math.round((Date.parse(lastWriteTime) - Date.parse(time)) / 1000);
@@ -126,7 +132,7 @@ function choiceLines(report: RecoveryReport): string[] {
       ? "it may lack earlier writes"
       : `it is not proven, and has ${counted(later.affectedKeys, "key")} to check`;
   const loss =
-    later.revision > older.revision
+    later.revision > older.revision && otherHistoryEntry === null
       ? `the last ${counted(later.revision - older.revision, "revision")}`
       : "the later writes";
   return [
@@ -254,19 +260,16 @@ export function recoveryText(
   commands: readonly string[],
   isVerbose: boolean,
 ): string {
-  const { revision, keys, leases, users, files } = report;
+  const { revision, keys, leases, users } = report;
   const isWritten = report.output !== null && report.choice !== null;
   const isLater = isWritten && report.revision === report.choice.later.revision;
   const lines = [
     ...section("Verdict", verdictLines(report)),
     ...section("Choice", isLater ? [] : choiceLines(report)),
     ...section("State as of", timeLines(report)),
+    ...section("Files", fileLines(report)),
     ...keySections(report),
     ...section("May be missing", ["the last writes before the damage, which can leave no trace"]),
-    ...section(
-      "Files",
-      files.length === 0 && report.verdict === "consistent" ? ["no damage was found"] : files,
-    ),
     ...section("Recovered", [
       `revision ${revision}; keys: ${keys}, leases: ${leases}, users: ${users}`,
     ]),

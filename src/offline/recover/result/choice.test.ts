@@ -36,6 +36,13 @@ test("no choice is needed if the Leases prove a gap of under 20 s", async () => 
   assert.ok(report.unusedRevisions > 30, "the verdict still counts them");
 });
 
+test("a whole database can be had after a short gap, although the WAL has two faults", async () => {
+  const { member, files } = withHoleInLog(5);
+  const wal = files.wal!.subarray(0, -PAGE_BYTES);
+  const report = await recovered(member, { db: files.db, wal }, PARTIAL);
+  assert.equal(report.state, stateText(member.state));
+});
+
 test("no choice is needed for the few revisions of a torn last commit", async () => {
   const member = fill(new Recording(), 30);
   member.commit();

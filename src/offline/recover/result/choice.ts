@@ -51,8 +51,10 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
   const { lostRevisions, doubts } = later.findings;
   const lost = lostRevisions.reduce((sum, { from, to }) => sum + to - from + 1, 0);
   const losesMore = lost > gain;
+  // The user can always have a last commit that is whole, as etcdutl would restore it.
+  const isWhole = (evidence.commits[0]?.revision ?? 0) > older.storedRevision && lost === 0;
   const isWorthIt = isShort
-    ? isMerelyUnchecked(later.findings.properties)
+    ? isWhole || isMerelyUnchecked(later.findings.properties)
     : older.findings.isConsistent || !losesMore;
   if (!isWorthIt) return { older, later: null, choice: null };
   const harmless = ["unchecked", "repaired", "fromWal"];
@@ -98,7 +100,7 @@ function laterResult(place: Workplace, search: BaseSearch, older: Finished): Fin
     (gapMs(older) ?? 0) >= SHORT_GAP_MS ||
     commits.some((commit) => commit !== null && commit.revision > storedRevision);
   const suffices = isFarBehind
-    ? newestRevision - reached <= TORN_REVISIONS_MAX
+    ? reached >= (commits[0]?.revision ?? 0) && newestRevision - reached <= TORN_REVISIONS_MAX
     : isMerelyUnchecked(unproven?.findings.properties ?? []);
   if (isFurther && suffices) return finish(place, search, unproven);
   if (!isFarBehind) return null;
