@@ -56,3 +56,16 @@ test("a Secret is hidden wherever it is, and a reference to one is not", () => {
   }
   assert.match(shownYaml(secret("a"), false)!, /password: \(hidden\)\nkind: Secret\n.*name: db/s);
 });
+
+test("a Secret stays hidden if one bit of its type is flipped", () => {
+  const inJson = JSON.stringify({ kind: "Secret", apiVersion: "v1", data: { a: "hunter" } });
+  for (const whole of [secret("hunter"), inJson]) {
+    for (let bit = 0; bit < (whole.indexOf("Secret") + "Secret".length) * 8; bit++) {
+      const flipped = Buffer.from(whole, "latin1");
+      flipped[bit >> 3]! ^= 1 << (bit & 7);
+      const value = flipped.toString("latin1");
+      assert.equal(holdsSecret(value), true, value);
+      assert.doesNotMatch(shownYaml(value, false) ?? value, /hunter|aHVudGVy/, value);
+    }
+  }
+});

@@ -10,6 +10,10 @@ const MAGIC = "k8s\0";
 const CBOR_MAGIC = "\xd9\xd9\xf7";
 /** The type of a Secret in protobuf. It shows a Secret whose first bytes are damaged. */
 const PROTOBUF_SECRET_TYPE = "\n\x02v1\x12\x06Secret";
+/** In protobuf, the type follows the magic, a tag and a length. */
+const PROTOBUF_TYPE_AT = 6;
+/** How an API server begins a Secret in JSON. */
+const JSON_SECRET_START = '{"kind":"Secret",';
 /** The kind of a Secret in CBOR. The letters are the headers of text strings and byte strings. */
 const CBOR_SECRET_KIND = /[Dd]kind[Ff]Secret/;
 /** The beginning of a frame, with one damaged byte in its magic. */
@@ -147,6 +151,22 @@ export function hasSecretManifest(text: string): boolean {
   return /kind[\\"'\s]*:[\\"'\s]*Secret\b/.test(text) && /(?<!meta)[dD]ata[\\"'\s]*:/.test(text);
 }
 
+/** True if `value` has `wanted` at the offset `start`, except for at most one byte. */
+function nearlyHas(value: Bytes, wanted: Bytes, start: number): boolean {
+  let differences = 0;
+  for (let at = 0; at < wanted.length; at++) if (value[start + at] !== wanted[at]) differences++;
+  return differences <= 1;
+}
+
+/** True if the value begins with the type of a Secret, of which one byte may be damaged. */
+export function beginsLikeSecret(stored: Bytes): boolean {
+  const value = uncompressed(stored) ?? "";
+  return (
+    nearlyHas(value, PROTOBUF_SECRET_TYPE, PROTOBUF_TYPE_AT) ||
+    nearlyHas(value, JSON_SECRET_START, 0)
+  );
+}
+
 /**
  * True if the value must be shown only on request: it is a Secret, or contains the manifest of one.
  * The key plays no part, so this holds under every prefix. A compressed value that cannot be read
@@ -156,6 +176,7 @@ export function holdsSecret(stored: Bytes): boolean {
   const value = uncompressed(stored);
   // No API server puts a frame into a frame.
   if (value === null || value.startsWith(FRAME_MAGIC) || DAMAGED_FRAME.test(value)) return true;
+  if (beginsLikeSecret(value)) return true;
   if (!value.includes("Secret")) return false;
   if (value.includes(PROTOBUF_SECRET_TYPE) || CBOR_SECRET_KIND.test(value)) return true;
   return hasSecretManifest(value) || kubernetesObject(value)?.kind === "Secret";

@@ -3,6 +3,7 @@
 import { stringify } from "yaml";
 import { decodeObject, type Tree } from "./decode.ts";
 import {
+  beginsLikeSecret,
   hasSecretManifest,
   holdsSecret,
   type KubernetesObject,
@@ -51,7 +52,9 @@ function hideSecrets(tree: Tree, isWhole: boolean): void {
  */
 export function shownYaml(value: Bytes, showsSecrets: boolean): string | null {
   const object = kubernetesObject(value);
-  const yaml = object && kubernetesYaml(object, showsSecrets);
+  // With a damaged kind, the fields of a Secret would be shown as those of another object.
+  const isDisguised = !showsSecrets && object?.kind !== "Secret" && beginsLikeSecret(value);
+  const yaml = object === null || isDisguised ? null : kubernetesYaml(object, showsSecrets);
   return yaml ?? (!showsSecrets && holdsSecret(value) ? `value: ${HIDDEN}\n` : null);
 }
 
