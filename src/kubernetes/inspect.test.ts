@@ -94,6 +94,15 @@ const CASES: Record<string, Record<string, [key: string, value: string]>> = {
     "a flipped bit in the group": ["/registry/jobs/shop/j", typed("batci/v1", "Job", "")],
     "zeros in a Node": ["/registry/minions/n1", "\0".repeat(20)],
     "zeros in a definition": [DEFINITION, '{"kind":"CustomResou\0\0\0"}'],
+    "a custom resource without a kind": [WIDGET, widget("").replace("kind", "khnd")],
+    "a definition with a wrong time": [
+      DEFINITION,
+      JSON.stringify({
+        apiVersion: "apiextensions.k8s.io/v1",
+        kind: "CustomResourceDefinition",
+        metadata: { creationTimestamp: "2027/01-03T09:00:00Z" },
+      }),
+    ],
     "zeros in a custom resource": [WIDGET, widget("\0")],
   },
   unknown: {

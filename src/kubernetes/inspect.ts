@@ -39,6 +39,8 @@ const HEAD_BYTES = 8;
 /** The envelope begins with the API version and the kind, which are shorter than this. */
 const TYPE_META_BYTES_MAX = 128;
 const VERSION = /^v\d+((alpha|beta)\d+)?$/;
+/** A time as an API server writes it. */
+const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
 /** The API server's own records. They look like objects, and have no resource. */
 const INTERNAL_FOLDERS = ["masterleases", "peerserverleases", "ranges"];
 /** The kinds that are stored as JSON, and have no schema in k8s.io/api. */
@@ -210,12 +212,28 @@ function jsonObject(tree: unknown): InspectedObject {
   };
 }
 
+/** True if Go cannot parse a time in the metadata or in the conditions of a built-in object. */
+function hasMalformedTime(tree: unknown): boolean {
+  const metadata = member(tree, "metadata");
+  const conditions = listIn(member(tree, "status"), "conditions");
+  return [
+    textIn(metadata, "creationTimestamp"),
+    textIn(metadata, "deletionTimestamp"),
+    ...listIn(metadata, "managedFields").map((each) => textIn(each, "time")),
+    ...conditions.map((each) => textIn(each, "lastTransitionTime")),
+  ].some((time) => time !== "" && (!TIME.test(time) || Number.isNaN(Date.parse(time))));
+}
+
 /** Go's parser has the grammar of `JSON.parse`, and accepts invalid UTF-8 inside a string. */
 function inspectJson(text: string, builtIn: BuiltIn | undefined, isObject: boolean): Inspection {
-  const object = unlessMalformed(() => jsonObject(JSON.parse(text)));
-  if (object === null) return isObject ? DAMAGED : UNKNOWN;
-  if (object.apiVersion === "" || object.kind === "") return UNKNOWN;
-  if (builtIn !== undefined && !canStore(builtIn, object)) return DAMAGED;
+  const tree = unlessMalformed((): unknown => JSON.parse(text));
+  if (tree === null) return isObject ? DAMAGED : UNKNOWN;
+  const object = jsonObject(tree);
+  if (object.apiVersion === "" || object.kind === "") {
+    return isObject && object.uid !== "" ? DAMAGED : UNKNOWN;
+  }
+  // An API server drops malformed metadata of a custom resource, and serves the rest.
+  if (builtIn && (!canStore(builtIn, object) || hasMalformedTime(tree))) return DAMAGED;
   // A manifest that a user has stored has no UID.
   return object.uid === "" && !isObject ? UNKNOWN : { state: "decoded", object };
 }

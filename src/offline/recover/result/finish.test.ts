@@ -196,6 +196,23 @@ test("a store in which most values do not decode is foreign, and keeps them", as
   assert.equal(report.verdict, "consistent");
 });
 
+test("a custom resource with a flipped type is damaged, unless that type is defined", async () => {
+  for (const [type, defined] of [
+    ["v5 Widget", "v1"],
+    ["v1 Widgev", "v1"],
+    ["v5 Widget", "v5"],
+  ] as const) {
+    const member = new Cluster();
+    const definition = json("apiextensions.k8s.io/v1 CustomResourceDefinition", "NAMES");
+    member.write(DEFINITION, definition.replace('"NAMES"', `["Widget","v1","${defined}"]`));
+    member.write("example.com/widgets/shop/sound", json("example.com/v1 Widget"));
+    member.write("example.com/widgets/shop/odd", json(`example.com/${type}`));
+    const files = { db: member.pad(30).commit(), wal: member.wal(20) };
+    const report = await recovered(member, files, PARTIAL);
+    assert.deepEqual(effects(report), defined === "v5" ? [] : ["odd leftOut"], type);
+  }
+});
+
 test("without its database, the WAL gives the writes that certainly happened", async () => {
   const member = new Cluster().pad(3);
   const first = member.index + 1;

@@ -11,6 +11,7 @@ import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../../snapshot-reader.ts";
 import { keyAt } from "../look-back.ts";
 import { type DanglingReference, LISTED_MAX } from "../report.ts";
+import { isSame } from "../requests.ts";
 
 const ALL_KEYS = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 const DEFINITIONS = `${REGISTRY_PREFIX}apiextensions.k8s.io/customresourcedefinitions`;
@@ -65,6 +66,11 @@ function isFlipped(type: string, known: string): boolean {
   return (bits & (bits - 1)) === 0 && is !== was + 1;
 }
 
+/** The name of the definition of a custom resource, such as `widgets.example.com`. */
+function definitionOf(resource: string): string {
+  return resource.split("/").reverse().join(".");
+}
+
 /** What the live values of a store show. */
 export class LiveObjects {
   /** Copies of the values that do not decode, by `byteText` of their keys. */
@@ -83,6 +89,8 @@ export class LiveObjects {
   /** The values that are neither decoded, damaged nor encrypted. */
   readonly #unknown: { name: string; resource: string; type: string }[] = [];
   readonly #misnamed: string[] = [];
+  /** By custom resource and type, the `byteText` of its only key; null if several have the type. */
+  readonly #customTypes = new Map<string, Map<string, string | null>>();
   /** True if some value shows that an API server has written to the store. */
   #hasApiServer = false;
 
@@ -94,7 +102,7 @@ export class LiveObjects {
     for (const kv of storedRange(store, ALL_KEYS, store.currentRevision)) this.#read(kv);
     // Another program may name its folders as Kubernetes does.
     if (!this.#hasApiServer) this.damaged.clear();
-    for (const name of this.#withFlippedType())
+    for (const name of [...this.#withFlippedType(), ...this.#withUndefinedType(store)])
       this.damaged.set(name, copyOf(keyAt(store, Buffer.from(name, "latin1"))!));
     // No disk damages most values and spares their leaves. Another program has written these.
     if (this.damaged.size > Math.max(this.decodedCount, FEW_DAMAGED)) this.damaged.clear();
@@ -102,6 +110,8 @@ export class LiveObjects {
 
   /** The object in a value; null if it is damaged or unknown. */
   decode({ key, value }: Pick<KeyValue, "key" | "value">): InspectedObject | null {
+    const damaged = this.damaged.get(byteText(key));
+    if (damaged !== undefined && isSame(damaged.value, value)) return null;
     const inspection = inspectValue(key, value, this.#defined);
     return inspection.state === "decoded" ? inspection.object : null;
   }
@@ -138,6 +148,27 @@ export class LiveObjects {
       .map(({ name }) => name);
   }
 
+  /** The custom objects whose type is unique, undefined, and one bit from a sibling's. */
+  *#withUndefinedType(store: KvStore): Generator<string> {
+    for (const [resource, types] of this.#customTypes) {
+      const key = Buffer.from(`${DEFINITIONS}/${definitionOf(resource)}`, "latin1");
+      const definition = byteText(keyAt(store, key)?.value ?? new Uint8Array());
+      // A definition lists its kind and its versions. Its name has the group.
+      const isDefined = (type: string): boolean => {
+        const [group, ...names] = type.split("/");
+        return (
+          resource.startsWith(`${group}/`) &&
+          names.every((each) => definition.includes(`"${each}"`))
+        );
+      };
+      const defined = [...types.keys()].filter(isDefined);
+      for (const [type, name] of types) {
+        if (name !== null && !isDefined(type) && defined.some((each) => isFlipped(type, each)))
+          yield name;
+      }
+    }
+  }
+
   #read(kv: KeyValue): void {
     const inspection = inspectValue(kv.key, kv.value, this.#defined);
     const object = inspection.state === "decoded" ? inspection.object : null;
@@ -157,6 +188,11 @@ export class LiveObjects {
     if (object === null) this.#unreadNames.add(`${namespace}/${name}`);
     else
       this.#types.set(resource, (this.#types.get(resource) ?? new Set<string>()).add(typeOf(kv)));
+    if (object !== null && this.#defined.has(resource)) {
+      const types = this.#customTypes.get(resource) ?? new Map<string, string | null>();
+      const type = `${object.apiVersion}/${object.kind}`;
+      this.#customTypes.set(resource, types.set(type, types.has(type) ? null : byteText(kv.key)));
+    }
     const isMisnamed = object !== null && object.name !== "" && printable(object.name) !== name;
     if (isMisnamed) this.#misnamed.push(byteText(kv.key));
     // Another program's key may look like that of an object.
@@ -175,7 +211,7 @@ export class LiveObjects {
       refer(namespace, { missing: "namespace", kind: "Namespace", namespace: "", name: namespace });
     if (resource.includes(".") && !BUILT_IN_GROUPS.test(resource) && !this.#defined.has(resource)) {
       const kind = "CustomResourceDefinition";
-      const definition = resource.split("/").reverse().join(".");
+      const definition = definitionOf(resource);
       refer(resource, { missing: "definition", kind, namespace: "", name: definition });
     }
     for (const owner of object?.owners ?? []) {
