@@ -161,7 +161,7 @@ test("a restore does not explain a root that is an old leaf", () => {
   assert.equal(verdictOn(withLeafAsRoot(restored(asSnapshot(source.commit())))), "lost");
 });
 
-test("a page inside a client's value is no evidence", () => {
+test("a page inside a value is no evidence, and a revision out of reach is no proof", () => {
   const other = fill(new Recording(), 30);
   other.send(put("key0", "again"));
   const forged = new Layout(other.commit());
@@ -171,7 +171,7 @@ test("a page inside a client's value is no evidence", () => {
   const file = member.commit();
   const end = file.length / PAGE_BYTES;
   const leaf = forged.leafAt(Infinity);
-  assert.equal(verdictOn(Buffer.concat([file, forged.page(leaf, end)])), "lost");
+  assert.equal(verdictOn(Buffer.concat([file, forged.page(leaf, end)])), "in doubt");
   const planted = Math.ceil(file.indexOf(value) / PAGE_BYTES);
   file.set(forged.page(leaf, planted), planted * PAGE_BYTES);
   const { pages } = new Layout(file).survey;
