@@ -43,6 +43,13 @@ test("a whole database can be had after a short gap, although the WAL has two fa
   assert.equal(report.state, stateText(member.state));
 });
 
+test("a clock that has gone back proves no short gap", async () => {
+  const { member, files } = withHoleInLog(-7200);
+  const report = await recovered(member, files);
+  assert.equal(report.output, null);
+  assert.equal(report.choice?.isOpen, true);
+});
+
 test("no choice is needed for the few revisions of a torn last commit", async () => {
   const member = fill(new Recording(), 30);
   member.commit();

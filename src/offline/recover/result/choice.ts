@@ -69,9 +69,16 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
 }
 
 /** How much later than a result the last write in the files is; null unless Leases show it. */
-export function gapMs({ time, laterTime }: Finished): number | null {
+export function gapMs(result: Finished): number | null {
+  const { time, laterTime } = result;
   if (time.ofLeaseMs === null || laterTime.ofLeaseMs === null) return null;
-  return Math.max(0, laterTime.ofAnyMs! - time.ofLeaseMs);
+  const gap = Math.max(0, laterTime.ofAnyMs! - time.ofLeaseMs);
+  return gap < SHORT_GAP_MS && hasClockGoneBack(result) ? null : gap;
+}
+
+/** True if a Lease that a result lacks has a time well before the result's own. */
+function hasClockGoneBack({ time, laterTime }: Finished): boolean {
+  return time.ofLeaseMs !== null && laterTime.earliestLeaseMs <= time.ofLeaseMs - SHORT_GAP_MS;
 }
 
 /** The number of writes that only the later result has. */
@@ -97,6 +104,7 @@ function laterResult(place: Workplace, search: BaseSearch, older: Finished): Fin
   );
   const isFarBehind =
     hasLongRun ||
+    hasClockGoneBack(older) ||
     (gapMs(older) ?? 0) >= SHORT_GAP_MS ||
     commits.some((commit) => commit !== null && commit.revision > storedRevision);
   const suffices = isFarBehind

@@ -35,13 +35,17 @@ export class LatestTime {
   ofAnyMs: number | null = null;
   /** That of the Lease with the highest revision, so that one node's wrong clock does not stick. */
   ofLeaseMs: number | null = null;
+  /** The lowest time of any Lease. It shows a clock that has gone back. */
+  earliestLeaseMs = Infinity;
   #leaseRevision = -1;
 
   /** Objects of the same `revision` count in the order of the calls. */
   note({ kind, latestTimeMs }: InspectedObject, revision: number): void {
     if (latestTimeMs === null) return;
     this.ofAnyMs = Math.max(this.ofAnyMs ?? latestTimeMs, latestTimeMs);
-    if (kind !== "Lease" || revision < this.#leaseRevision) return;
+    if (kind !== "Lease") return;
+    this.earliestLeaseMs = Math.min(this.earliestLeaseMs, latestTimeMs);
+    if (revision < this.#leaseRevision) return;
     this.#leaseRevision = revision;
     this.ofLeaseMs = latestTimeMs;
   }
