@@ -84,9 +84,10 @@ export function* findingLostTree(pages: DamagedPages, hints: TreeHints): Sliced<
   // A compaction keeps a put at its own revision, and free pages have one there.
   const endsBeforeCompaction = lacksKey && end < list.compactRevision;
   // An entry makes at most one revision. A leaf beyond that may be the rest of a client's value.
-  const isReachable = later.leaves.some(({ lastMain }) => lastMain <= revision + list.index);
+  const isReachable = later.leaves.some(({ main }) => main <= revision + list.index);
   const isProven =
-    hasGoneBack || (isReachable && (endsBeforeCompaction || (lacksKey && !mayBeJustRestored(last))));
+    hasGoneBack ||
+    (isReachable && (endsBeforeCompaction || (lacksKey && !mayBeJustRestored(last))));
   const newest = later.leaves.reduce((max, { lastMain }) => Math.max(max, lastMain), 0);
   const evidence = `it ends at revision ${end}, but free pages go on to revision ${newest}`;
   const text = isProven
