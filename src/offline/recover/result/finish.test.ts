@@ -188,6 +188,14 @@ test("a version that is one bit from its siblings' is damage, unless several hav
   }
 });
 
+test("an object that has lost its name is damaged, although it decodes", async () => {
+  const member = new Cluster();
+  member.write("secrets/shop/nameless", object("v1 Secret", ""));
+  member.pad(30).commit();
+  const files = { db: member.pad(2).commit(), wal: member.wal(28) };
+  assert.deepEqual(effects(await recovered(member, files, PARTIAL)), ["nameless leftOut"]);
+});
+
 test("a store in which most values do not decode is foreign, and keeps them", async () => {
   const member = new Cluster();
   for (let at = 0; at < 30; at++) member.write(`pods/shop/p${at}`, `k8s\0${at}`.padEnd(400, "~"));

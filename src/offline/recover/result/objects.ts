@@ -197,6 +197,8 @@ export class LiveObjects {
       const type = `${object.apiVersion}/${object.kind}`;
       this.#customTypes.set(resource, types.set(type, types.has(type) ? null : byteText(kv.key)));
     }
+    // Only an API server writes protobuf. It names each object, and fails on one without a name.
+    if (object?.name === "" && typeOf(kv) !== "") this.damaged.set(byteText(kv.key), copyOf(kv));
     const isMisnamed = object !== null && object.name !== "" && printable(object.name) !== name;
     if (isMisnamed) this.#misnamed.push(byteText(kv.key));
     // Another program's key may look like that of an object.
