@@ -55,6 +55,12 @@ export interface RaftConfig {
    * wait for a growing number of ticks. etcd's library lacks this option. Default false.
    */
   readonly pacesRepetitions?: boolean;
+  /**
+   * A leader confirms all read requests that have arrived since the last Ready with one round of
+   * heartbeats, and sends that round only to voters. etcd's library lacks this option: it sends a
+   * round to all members for each request. Default false.
+   */
+  readonly sharesReadRounds?: boolean;
   readonly checkQuorum?: boolean;
   readonly preVote?: boolean;
   /**

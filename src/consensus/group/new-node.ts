@@ -54,6 +54,7 @@ export function newNode(options: GroupOptions, storage: RecentLog): RawNode {
     inflightMessagesMax: window.messages,
     inflightBytesMax: window.bytes,
     pacesRepetitions: true,
+    sharesReadRounds: true,
     checkQuorum: true,
     preVote: options.preVote,
     logger: options.logger,

@@ -14,6 +14,7 @@ export interface Settings {
   readonly uncommittedBytesMax: number;
   readonly inflightLimits: InflightLimits;
   readonly pacesRepetitions: boolean;
+  readonly sharesReadRounds: boolean;
   readonly checkQuorum: boolean;
   readonly preVote: boolean;
   readonly answersOldLeaders: boolean;
@@ -58,6 +59,7 @@ export function checkedSettings(config: RaftConfig): Settings {
     uncommittedBytesMax: config.uncommittedBytesMax || UNLIMITED,
     inflightLimits: { inflightMax: config.inflightMessagesMax, inflightBytesMax },
     pacesRepetitions: config.pacesRepetitions ?? false,
+    sharesReadRounds: config.sharesReadRounds ?? false,
     checkQuorum,
     preVote: config.preVote ?? false,
     answersOldLeaders: config.answersOldLeaders ?? false,

@@ -43,7 +43,15 @@ function confirm(raft: Raft, request: Message): void {
   }
   raft.reads.add(request, raft.log.committed);
   raft.reads.acknowledge(raft.id, raft.reads.context());
-  broadcastHeartbeat(raft);
+  if (!raft.settings.sharesReadRounds) broadcastHeartbeat(raft);
+}
+
+/**
+ * Call before each Ready. Begins one round for the requests that have none yet, which exist only
+ * with `RaftConfig.sharesReadRounds`. A learner's answer would not count, so learners are left out.
+ */
+export function beginReadRound(raft: Raft): void {
+  if (raft.reads.needsRound) broadcastHeartbeat(raft, raft.tracker.voters);
 }
 
 /** Handles the response to a heartbeat: answers all reads that a quorum has confirmed by now. */

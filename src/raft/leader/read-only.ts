@@ -15,11 +15,15 @@ const POSITION_BYTES = 8;
 /**
  * Reads that wait until a quorum has confirmed the leader. They are numbered in the order of
  * arrival; a heartbeat carries the number of the last one, and its response confirms all up to it.
+ *
+ * Invariant: a request is confirmed only by heartbeats that were made after its arrival.
  */
 export class ReadOnly {
   #queue: ReadRequest[] = [];
   /** How many requests have left the queue. */
   #confirmed = 0;
+  /** The position of the last request for which a round of heartbeats has begun. */
+  #begun = 0;
   /** For each member, the last position that it has confirmed. */
   readonly #acks = new Map<bigint, number>();
   /** The context of the last heartbeat; it is used again as long as the position stays the same. */
@@ -30,10 +34,22 @@ export class ReadOnly {
     this.#queue = [];
     this.#confirmed = 0;
     this.#acks.clear();
+    this.#begun = 0;
   }
 
   add(message: Message, index: number): void {
     this.#queue.push({ message, index });
+  }
+
+  /** True if a request has arrived since the last round of heartbeats began. */
+  get needsRound(): boolean {
+    return this.#confirmed + this.#queue.length > this.#begun;
+  }
+
+  /** Begins a round for all requests in the queue, and returns the context of its heartbeats. */
+  beginRound(): Uint8Array {
+    this.#begun = this.#confirmed + this.#queue.length;
+    return this.context();
   }
 
   /**

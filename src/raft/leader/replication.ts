@@ -101,12 +101,12 @@ export function broadcastAppend(raft: Raft, sendIfEmpty: boolean): void {
 }
 
 /**
- * Sends heartbeats. The commit index is capped at each peer's `match`, because its log may differ
- * from ours after that.
+ * Sends heartbeats to `peers`. The commit index is capped at each peer's `match`, because its log
+ * may differ from ours after that.
  */
-export function broadcastHeartbeat(raft: Raft): void {
-  const context = raft.reads.context();
-  for (const peer of raft.tracker.peers) {
+export function broadcastHeartbeat(raft: Raft, peers = raft.tracker.peers): void {
+  const context = raft.reads.beginRound();
+  for (const peer of peers) {
     if (peer.id === raft.id) continue;
     const message = new Message(MessageType.heartbeat, peer.id);
     message.commit = Math.min(peer.match, raft.log.committed);

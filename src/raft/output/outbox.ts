@@ -1,5 +1,6 @@
 import { assert } from "../../base/assert.ts";
 import type { Raft } from "../core/raft.ts";
+import { beginReadRound } from "../leader/read-index.ts";
 import type { Message } from "../message.ts";
 import { type HardState, NONE, type SoftState, type StateType } from "../types.ts";
 import { Gathered } from "./gathered.ts";
@@ -51,7 +52,7 @@ export class Outbox {
 
   /** True when a Ready would have anything in it. */
   hasReady(): boolean {
-    const { messages, messagesAfterAppend, readStates, log } = this.#raft;
+    const { messages, messagesAfterAppend, readStates, reads, log } = this.#raft;
     return (
       messages.length > 0 ||
       messagesAfterAppend.length > 0 ||
@@ -60,6 +61,7 @@ export class Outbox {
       this.#hardStateChanged() ||
       this.#softStateChanged() ||
       readStates.length > 0 ||
+      reads.needsRound ||
       log.unstable.nextSnapshot() !== null
     );
   }
@@ -75,6 +77,7 @@ export class Outbox {
       this.#acknowledgements.length === 0,
       "two accepted Ready structs without call to Advance",
     );
+    beginReadRound(this.#raft);
     const entries = unstable.nextEntries();
     const mustSync = entries.length > 0 || this.#termOrVoteChanged();
     const ready: Writable<Ready> = {

@@ -5,6 +5,9 @@ import { jointVote, majorityVote, VoteResult } from "../quorum/vote-result.ts";
 import { EMPTY_CONFIG, type TrackerConfig } from "./config.ts";
 import type { Progress } from "./progress.ts";
 
+/** Up to this many members, comparing their ids one by one is faster than hashing a bigint. */
+const SCANNED_PEERS_MAX = 7;
+
 /** The progress of all members, this one included, by id. */
 export type ProgressMap = ReadonlyMap<bigint, Progress>;
 
@@ -31,7 +34,8 @@ export class ProgressTracker {
   #config: TrackerConfig = EMPTY_CONFIG;
   #progress: ProgressMap = new Map<bigint, Progress>();
   #peers: readonly Progress[] = [];
-  #voters: readonly bigint[] = [];
+  #voterIds: readonly bigint[] = [];
+  #voters: readonly Progress[] = [];
   /** Progress of the voters in each half, looked up once per configuration. */
   #incoming: readonly Progress[] = [];
   #outgoing: readonly Progress[] = [];
@@ -61,13 +65,18 @@ export class ProgressTracker {
 
   /** The voters of both halves, ascending. */
   get voterIds(): readonly bigint[] {
+    return this.#voterIds;
+  }
+
+  /** The progress of the voters of both halves, ascending by id. */
+  get voters(): readonly Progress[] {
     return this.#voters;
   }
 
   /** The progress of member `id`; undefined when it is not a member. */
   progress(id: bigint): Progress | undefined {
-    // Groups are small, and comparing a few bigints is faster than hashing one.
     const peers = this.#peers;
+    if (peers.length > SCANNED_PEERS_MAX) return this.#progress.get(id);
     for (let at = 0; at < peers.length; at += 1) if (peers[at]!.id === id) return peers[at];
     return undefined;
   }
@@ -82,7 +91,8 @@ export class ProgressTracker {
     this.#config = config;
     this.#progress = progress;
     this.#peers = sortIds(progress.keys()).map(of);
-    this.#voters = config.voters.ids();
+    this.#voterIds = config.voters.ids();
+    this.#voters = this.#voterIds.map(of);
     this.#incoming = config.voters.incoming.ids.map(of);
     this.#outgoing = config.voters.outgoing.ids.map(of);
     this.#acked = new Float64Array(Math.max(this.#incoming.length, this.#outgoing.length));

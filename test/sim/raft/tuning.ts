@@ -39,6 +39,7 @@ export interface Tuning {
   /** True to call also the methods of the core that etcd's library lacks. */
   readonly hasDriverCalls: boolean;
   readonly pacesRepetitions: boolean;
+  readonly sharesReadRounds: boolean;
 }
 
 function pick<T>(prng: Prng, choices: readonly T[]): T {
@@ -77,5 +78,6 @@ export function drawTuning(prng: Prng, seed: number): Tuning {
     hasDriverCalls: seed % 2 === 0,
     // Two thirds of the runs with driver calls. Shards make such calls without this option.
     pacesRepetitions: seed % 2 === 0 && seed % 3 !== 0,
+    sharesReadRounds: seed % 2 === 0 && seed % 3 !== 0,
   };
 }
