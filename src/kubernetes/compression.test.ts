@@ -29,7 +29,7 @@ test("a compressed value is read as the object in it", () => {
   for (const value of [FROM_KUBERNETES, framed(0, SECRET)]) {
     assert.deepEqual(kubernetesObject(value), kubernetesObject(SECRET));
     assert.equal(isStoredObject(value), true);
-    assert.equal(shownYaml(value, true), shownYaml(SECRET, true));
+    assert.equal(shownYaml(value, "k", true), shownYaml(SECRET, "k", true));
     assert.equal(stateOf(value), "decoded");
   }
   assert.equal(kubernetesObject(compressed(json("u")))?.encoding, "json");
@@ -65,7 +65,7 @@ test("each flipped bit of a frame is damage, and shows no Secret", () => {
       const value = flipped.toString("latin1");
       assert.equal(stateOf(value), "damaged", `bit ${bit}`);
       assert.equal(stateOf(value, "/registry/mine/a"), "unknown", `bit ${bit}`);
-      assert.equal(holdsSecret(value), true, `bit ${bit}`);
+      assert.equal(holdsSecret(value, "k"), true, `bit ${bit}`);
     }
   }
 });
@@ -80,8 +80,8 @@ test("a Secret is hidden in any encoding, also in one that cannot be read", () =
     "a lost magic": `\0\0\0\0${SECRET.slice(4)}`,
   };
   for (const [name, value] of Object.entries(hidden)) {
-    assert.doesNotMatch(shownYaml(value, false) ?? "hunter", /hunter|aHVudGVy/, name);
+    assert.doesNotMatch(shownYaml(value, "k", false) ?? "hunter", /hunter|aHVudGVy/, name);
   }
-  assert.equal(holdsSecret(compressed(pod("web", "web:1"))), false);
+  assert.equal(holdsSecret(compressed(pod("web", "web:1")), "k"), false);
   assert.equal(stateOf(hidden["a later algorithm"]), "unknown");
 });

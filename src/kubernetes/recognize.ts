@@ -14,6 +14,8 @@ const PROTOBUF_SECRET_TYPE = "\n\x02v1\x12\x06Secret";
 const PROTOBUF_TYPE_AT = 6;
 /** How an API server begins a Secret in JSON. */
 const JSON_SECRET_START = '{"kind":"Secret",';
+/** The key of a Secret ends with its resource, its namespace and its name, below any prefix. */
+const SECRET_KEY = /\/secrets\/[^/]+\/[^/]+$/;
 /** The kind of a Secret in CBOR. The letters are the headers of text strings and byte strings. */
 const CBOR_SECRET_KIND = /[Dd]kind[Ff]Secret/;
 /** The beginning of a frame, with one damaged byte in its magic. */
@@ -158,9 +160,9 @@ function nearlyHas(value: Bytes, wanted: Bytes, start: number): boolean {
   return differences <= 1;
 }
 
-/** True if the value begins with the type of a Secret, of which one byte may be damaged. */
-export function beginsLikeSecret(stored: Bytes): boolean {
-  const value = uncompressed(stored) ?? "";
+/** True if the key is that of a Secret, or the type is, of which one byte may be damaged. */
+function isSecret(value: Bytes, key: Bytes): boolean {
+  if (SECRET_KEY.test(key) && value !== "" && !isEncrypted(value)) return true;
   return (
     nearlyHas(value, PROTOBUF_SECRET_TYPE, PROTOBUF_TYPE_AT) ||
     nearlyHas(value, JSON_SECRET_START, 0)
@@ -168,15 +170,26 @@ export function beginsLikeSecret(stored: Bytes): boolean {
 }
 
 /**
- * True if the value must be shown only on request: it is a Secret, or contains the manifest of one.
- * The key plays no part, so this holds under every prefix. A compressed value that cannot be read
- * may be a Secret, and counts as one.
+ * Like `kubernetesObject`, but null for a Secret whose kind or name is damaged. The damaged field
+ * may have swallowed the data, and the data would be shown as the fields of another kind.
  */
-export function holdsSecret(stored: Bytes): boolean {
+export function undisguisedObject(stored: Bytes, key: Bytes): KubernetesObject | null {
+  const object = kubernetesObject(stored);
+  if (object === null || !isSecret(uncompressed(stored)!, key)) return object;
+  const isWellFormed = /^[\w./-]*$/.test(object.apiVersion + object.name);
+  return object.kind === "Secret" && isWellFormed ? object : null;
+}
+
+/**
+ * True if the value must be shown only on request: it is a Secret, or contains the manifest of one.
+ * Either the key or the value can show that, because one of them may be damaged. A compressed value
+ * that cannot be read may be a Secret, and counts as one.
+ */
+export function holdsSecret(stored: Bytes, key: Bytes): boolean {
   const value = uncompressed(stored);
   // No API server puts a frame into a frame.
   if (value === null || value.startsWith(FRAME_MAGIC) || DAMAGED_FRAME.test(value)) return true;
-  if (beginsLikeSecret(value)) return true;
+  if (isSecret(value, key)) return true;
   if (!value.includes("Secret")) return false;
   if (value.includes(PROTOBUF_SECRET_TYPE) || CBOR_SECRET_KIND.test(value)) return true;
   return hasSecretManifest(value) || kubernetesObject(value)?.kind === "Secret";

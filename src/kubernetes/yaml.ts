@@ -3,11 +3,11 @@
 import { stringify } from "yaml";
 import { decodeObject, type Tree } from "./decode.ts";
 import {
-  beginsLikeSecret,
   hasSecretManifest,
   holdsSecret,
   type KubernetesObject,
   kubernetesObject,
+  undisguisedObject,
 } from "./recognize.ts";
 import type { Bytes } from "../remote-store/store.ts";
 
@@ -15,6 +15,8 @@ import type { Bytes } from "../remote-store/store.ts";
 const HIDDEN = "(hidden)";
 /** The fields of a Secret that hold no secret. */
 const PUBLIC_FIELDS = ["apiVersion", "kind", "metadata", "type", "immutable"];
+/** The tags and lengths of protobuf have such characters, and the public fields have none. */
+const CONTROL = /\p{Cc}/u;
 
 /** YAML in kubectl's style. Strings such as `yes` and `1e3` are quoted for YAML 1.1 and 1.2. */
 export function yamlText(value: unknown): string {
@@ -32,12 +34,27 @@ function hide(parent: Tree, name: string): void {
   else if (value !== undefined) parent[name] = HIDDEN;
 }
 
+/** Hides the texts that have bytes of protobuf. A damaged length or tag can put the data there. */
+function hideSwallowed(tree: Tree): void {
+  for (const [name, value] of Object.entries(tree)) {
+    if (CONTROL.test(name)) delete tree[name];
+    else if (name.startsWith("field ") || (typeof value === "string" && CONTROL.test(value)))
+      tree[name] = HIDDEN;
+    else if (isTree(value)) hideSwallowed(value);
+  }
+}
+
 /** Hides the data of each Secret in `tree`. A nested one without data is only a reference. */
 function hideSecrets(tree: Tree, isWhole: boolean): void {
   if (tree["kind"] === "Secret" && (isWhole || "data" in tree || "stringData" in tree)) {
     for (const name of Object.keys(tree)) if (!PUBLIC_FIELDS.includes(name)) hide(tree, name);
     // `kubectl apply` and other tools copy the data into an annotation.
-    if (isTree(tree["metadata"])) hide(tree["metadata"], "annotations");
+    const metadata = isTree(tree["metadata"]) ? tree["metadata"] : {};
+    hide(metadata, "annotations");
+    // With a damaged tag, an entry of the data is read as the fields `name` and `generateName`.
+    if (!String(metadata["name"]).startsWith(String(metadata["generateName"])))
+      hide(metadata, "generateName");
+    hideSwallowed(tree);
   }
   for (const [name, value] of Object.entries(tree)) {
     if (isTree(value)) hideSecrets(value, false);
@@ -50,12 +67,10 @@ function hideSecrets(tree: Tree, isWhole: boolean): void {
  *
  * Invariant: unless `showsSecrets` is set, a value that holds a Secret never gives null.
  */
-export function shownYaml(value: Bytes, showsSecrets: boolean): string | null {
-  const object = kubernetesObject(value);
-  // With a damaged kind, the fields of a Secret would be shown as those of another object.
-  const isDisguised = !showsSecrets && object?.kind !== "Secret" && beginsLikeSecret(value);
-  const yaml = object === null || isDisguised ? null : kubernetesYaml(object, showsSecrets);
-  return yaml ?? (!showsSecrets && holdsSecret(value) ? `value: ${HIDDEN}\n` : null);
+export function shownYaml(value: Bytes, key: Bytes, showsSecrets: boolean): string | null {
+  const object = showsSecrets ? kubernetesObject(value) : undisguisedObject(value, key);
+  const yaml = object && kubernetesYaml(object, showsSecrets);
+  return yaml ?? (!showsSecrets && holdsSecret(value, key) ? `value: ${HIDDEN}\n` : null);
 }
 
 /**

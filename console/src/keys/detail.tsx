@@ -5,6 +5,7 @@ import {
   hasKubernetesMagic,
   isEncrypted,
   kubernetesObject,
+  undisguisedObject,
 } from "../../../src/kubernetes/recognize.ts";
 import { mapCalls } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
@@ -58,7 +59,7 @@ function deleteKey({ key, modRevision }: Kv): void {
 }
 
 function KeyFacts({ kv }: { kv: Kv }) {
-  const object = useMemo(() => kubernetesObject(kv.value), [kv.modRevision]);
+  const object = useMemo(() => undisguisedObject(kv.value, kv.key), [kv.modRevision]);
   const lease = kv.lease && hexId(kv.lease);
   return (
     <>
@@ -172,7 +173,7 @@ export function KeyDetail({ name }: { name: Bytes }) {
       <>
         <KeyFacts kv={kv} />
         <KeyTools kv={kv} tab={tab} onEdit={setEdit} />
-        {tab === "" ? <Value value={kv.value} /> : history}
+        {tab === "" ? <Value ofKey={kv.key} value={kv.value} /> : history}
       </>
     );
   };

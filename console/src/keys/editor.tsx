@@ -63,7 +63,7 @@ function ConflictNotice({ current, mine }: Conflict & { mine: Bytes }) {
               revision: String(current.modRevision),
             })}
       </Notice>
-      {current && <Diff before={current.value} after={mine} />}
+      {current && <Diff ofKey={current.key} before={current.value} after={mine} />}
     </>
   );
 }

@@ -66,10 +66,14 @@ function Versions({
   const hasTimes = server.value?.hasTimes === true;
   const timeHead = hasTimes ? [t("Time")] : [];
   const before = versions[pair.from]!.value;
-  const after = versions[pair.to]!.value;
+  const { key, value: after } = versions[pair.to]!;
   return (
     <>
-      {pair.from === pair.to ? <Value value={after} /> : <Diff before={before} after={after} />}
+      {pair.from === pair.to ? (
+        <Value ofKey={key} value={after} />
+      ) : (
+        <Diff ofKey={key} before={before} after={after} />
+      )}
       <Table head={[t("From"), t("To"), t("Version"), t("Revision"), ...timeHead, t("Size"), ""]}>
         {versions.map((kv, at) => (
           <tr>

@@ -129,7 +129,7 @@ function Preview({ plan, listed }: { plan: UndoPlan; listed: readonly Change[] }
               </>
             }
           >
-            <Diff before={current?.value ?? ""} after={past?.value ?? ""} />
+            <Diff ofKey={key} before={current?.value ?? ""} after={past?.value ?? ""} />
             {leaseOf(current) !== leaseOf(past) && (
               <p class="muted">{`${t("Lease")}: ${leaseOf(current)} → ${leaseOf(past)}`}</p>
             )}

@@ -25,15 +25,15 @@ const TOKENS = {
 const TOKEN_CLASSES = ["", "token-name", "token-string", "token-literal"];
 
 /** A Kubernetes object as YAML; null for other values. A hidden Secret never gives null. */
-async function objectYaml(value: Bytes, showsSecrets: boolean): Promise<string | null> {
-  if (kubernetesObject(value) === null && !holdsSecret(value)) return null;
+async function objectYaml(value: Bytes, key: Bytes, showsSecrets: boolean): Promise<string | null> {
+  if (kubernetesObject(value) === null && !holdsSecret(value, key)) return null;
   const { shownYaml } = await import("../../../src/kubernetes/yaml.ts");
-  return shownYaml(value, showsSecrets);
+  return shownYaml(value, key, showsSecrets);
 }
 
 /** Whether `values` have a Secret that the user has not asked for, and the button that asks. */
-function useSecrets(...values: Bytes[]) {
-  const hasSecret = useMemo(() => values.some(holdsSecret), values);
+function useSecrets(key: Bytes, ...values: Bytes[]) {
+  const hasSecret = useMemo(() => values.some((each) => holdsSecret(each, key)), [key, ...values]);
   const [isShown, setShown] = useState(false);
   const toggle = hasSecret && (
     <button type="button" onClick={() => setShown(!isShown)}>
@@ -43,8 +43,13 @@ function useSecrets(...values: Bytes[]) {
   return { isHidden: hasSecret && !isShown, toggle };
 }
 
-async function formatted(value: Bytes, format: Format, isHidden: boolean): Promise<string | null> {
-  const yaml = format === "yaml" ? await objectYaml(value, !isHidden) : null;
+async function formatted(
+  value: Bytes,
+  key: Bytes,
+  format: Format,
+  isHidden: boolean,
+): Promise<string | null> {
+  const yaml = format === "yaml" ? await objectYaml(value, key, !isHidden) : null;
   if (yaml !== null) return yaml;
   if (format === "hex") return hexDump(value);
   const text = toPlainText(value);
@@ -83,12 +88,15 @@ function naturalFormat(value: Bytes): Format {
   return parseJson(value) !== null ? "json" : toPlainText(value) === null ? "hex" : "text";
 }
 
-export function Value({ value }: { value: Bytes }) {
+export function Value({ ofKey, value }: { ofKey: Bytes; value: Bytes }) {
   const natural = useMemo(() => naturalFormat(value), [value]);
   const [chosen, choose] = useState<Format | null>(null);
-  const { isHidden, toggle } = useSecrets(value);
+  const { isHidden, toggle } = useSecrets(ofKey, value);
   const format = isHidden ? "yaml" : (chosen ?? natural);
-  const query = useQuery(() => formatted(value, format, isHidden), [value, format, isHidden]);
+  const query = useQuery(
+    () => formatted(value, ofKey, format, isHidden),
+    [value, ofKey, format, isHidden],
+  );
   const formats = [
     ["text", t("Text")],
     ["json", "JSON"],
@@ -122,8 +130,9 @@ function context(text: string): string {
   return [...lines.slice(0, CONTEXT_LINES), "⋯", ...lines.slice(-CONTEXT_LINES - 1)].join("\n");
 }
 
-async function changes(before: Bytes, after: Bytes, isHidden: boolean) {
-  const textOf = async (value: Bytes) => (await objectYaml(value, !isHidden)) ?? readable(value);
+async function changes(key: Bytes, before: Bytes, after: Bytes, isHidden: boolean) {
+  const textOf = async (value: Bytes) =>
+    (await objectYaml(value, key, !isHidden)) ?? readable(value);
   const left = await textOf(before);
   const right = await textOf(after);
   const isBinary = (left === null || right === null) && !isHidden;
@@ -156,9 +165,12 @@ function DiffLines({ parts }: { parts: Awaited<ReturnType<typeof changes>> }) {
   );
 }
 
-export function Diff({ before, after }: { before: Bytes; after: Bytes }) {
-  const { isHidden, toggle } = useSecrets(before, after);
-  const query = useQuery(() => changes(before, after, isHidden), [before, after, isHidden]);
+export function Diff({ ofKey, before, after }: { ofKey: Bytes; before: Bytes; after: Bytes }) {
+  const { isHidden, toggle } = useSecrets(ofKey, before, after);
+  const query = useQuery(
+    () => changes(ofKey, before, after, isHidden),
+    [ofKey, before, after, isHidden],
+  );
   if (before === after) return <p class="muted">{t("The values are equal.")}</p>;
   return (
     <>

@@ -1,5 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
-import { holdsSecret, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
+import { holdsSecret, undisguisedObject } from "../../../src/kubernetes/recognize.ts";
 import { readableParts, readableRanges } from "../api/auth.ts";
 import { Code, hasCode } from "../api/gateway.ts";
 import { decodeKv } from "../api/kv.ts";
@@ -85,7 +85,7 @@ class Feed {
           kind,
           key,
           revision,
-          preview: previewOf(value),
+          preview: previewOf(key, value),
         };
       });
     this.events = [...fresh, ...this.events].slice(0, EVENTS_MAX);
@@ -93,13 +93,13 @@ class Feed {
 }
 
 /** The start of a value, or the name of a Kubernetes object that opens to its YAML. */
-function previewOf(value: Bytes) {
-  const object = kubernetesObject(value);
-  if (object === null && !holdsSecret(value)) return shortened(value, PREVIEW_BYTES);
+function previewOf(key: Bytes, value: Bytes) {
+  const object = undisguisedObject(value, key);
+  if (object === null && !holdsSecret(value, key)) return shortened(value, PREVIEW_BYTES);
   const name = object === null ? "Secret" : `${object.kind} ${object.name}`;
   return (
     <Disclosure summary={name.slice(0, PREVIEW_BYTES)}>
-      <Value value={value} />
+      <Value ofKey={key} value={value} />
     </Disclosure>
   );
 }

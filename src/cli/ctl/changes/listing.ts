@@ -171,7 +171,7 @@ export class Listing {
     const when = `${time ? `${timeWord(time)} ` : ""}${kv.modRevision}`;
     const start = `${when} ${type.toUpperCase()} ${key}`;
     if (this.#flags.flag("keys-only") || type === "delete") return `${start}${byline(origin)}\n`;
-    const after = { value: byteText(kv.value) };
+    const after = { key: byteText(kv.key), value: byteText(kv.value) };
     const label = values.label(after) ?? this.#cut(values.inline(after), cutLine);
     const heading = `${start} ${label}${byline(origin)}`;
     if (origin?.isController === true && !this.#flags.flag("all")) {
@@ -179,7 +179,7 @@ export class Listing {
       const fields = kv.version === 1 ? "created" : origin.fields.map(shown).join(", ");
       return `${heading}: ${this.#cut(fields || "metadata.managedFields", cutLine)}\n`;
     }
-    const before = prevKv && { value: byteText(prevKv.value) };
+    const before = prevKv && { key: after.key, value: byteText(prevKv.value) };
     return `${heading}\n${this.#cut(values.changes(before, after), cutLines)}`;
   }
 

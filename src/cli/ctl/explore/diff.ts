@@ -39,9 +39,11 @@ function simpleText([a, b]: Pair, flags: FlagSet): string {
     return `${a === undefined ? "+" : "~"} ${show(b.key)}\n`;
   }
   const values = new ValuePrinter(flags);
-  const [before, after] = [a, b].map((kv) => kv && { key: kv.key, value: byteText(kv.value) });
+  const [before, after] = [a, b].map(
+    (kv) => kv && { key: byteText(kv.key), value: byteText(kv.value) },
+  );
   const line = (sign: string, kv: typeof before): string =>
-    kv === undefined ? "" : `${sign} ${show(kv.key)} ${values.inline(kv)}\n`;
+    kv === undefined ? "" : `${sign} ${word(kv.key, values.isHex)} ${values.inline(kv)}\n`;
   return line("-", before) + line("+", after) + values.changes(before, after);
 }
 

@@ -62,7 +62,7 @@ function lineOf({ type, kv, time }: Change, isJson: boolean, values: ValuePrinte
   const when = `${time ? `${timeWord(time)} ` : ""}${kv.modRevision}`;
   if (type === "delete") return `${when} DELETE\n`;
   const lease = kv.lease === 0n ? "" : ` lease=${kv.lease.toString(16)}`;
-  const value = values.inline({ value: byteText(kv.value) });
+  const value = values.inline({ key: byteText(kv.key), value: byteText(kv.value) });
   return `${when} PUT ${value} version=${kv.version}${lease}\n`;
 }
 
@@ -70,10 +70,12 @@ function lineOf({ type, kv, time }: Change, isJson: boolean, values: ValuePrinte
 function printerOf({ flags, io }: Invocation): (change: Change) => void {
   const isJson = wantsJson(flags);
   const values = new ValuePrinter(flags);
-  let before: { value: string } | undefined;
+  let before: { key: string; value: string } | undefined;
   return (change) => {
     io.out(lineOf(change, isJson, values));
-    const after = change.type === "put" ? { value: byteText(change.kv.value) } : undefined;
+    const { key, value } = change.kv;
+    const after =
+      change.type === "put" ? { key: byteText(key), value: byteText(value) } : undefined;
     if (!isJson && after !== undefined) io.out(values.changes(before, after));
     before = after;
   };

@@ -4,7 +4,12 @@ import { structuredPatch } from "diff";
 import { toByteString } from "../../../base/go/go-text.ts";
 import { printableYaml } from "../../../base/terminal/escape.ts";
 import { shownYaml } from "../../../kubernetes/yaml.ts";
-import { holdsSecret, isEncrypted, kubernetesObject } from "../../../kubernetes/recognize.ts";
+import {
+  holdsSecret,
+  isEncrypted,
+  kubernetesObject,
+  undisguisedObject,
+} from "../../../kubernetes/recognize.ts";
 import type { Kv } from "../../../remote-store/store.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { word } from "./scan.ts";
@@ -22,7 +27,7 @@ export const SHOW_SECRETS_FLAG: FlagSpec = {
   usage: "show the data of Kubernetes Secrets",
 };
 
-type Stored = Pick<Kv, "value">;
+type Stored = Pick<Kv, "key" | "value">;
 
 function indented(lines: readonly string[]): string {
   return toByteString(lines.map((line) => `  ${printableYaml(line)}\n`).join(""));
@@ -46,11 +51,11 @@ export class ValuePrinter {
   }
 
   /** What stands for a value whose bytes are not shown, such as `(Pod shop/web)`; else null. */
-  label({ value }: Stored): string | null {
-    const isHidden = !this.#showsSecrets && holdsSecret(value);
+  label({ key, value }: Stored): string | null {
+    const isHidden = !this.#showsSecrets && holdsSecret(value, key);
     if (this.isHex && !isHidden) return null;
     if (isEncrypted(value)) return `(encrypted by Kubernetes, ${value.length} bytes)`;
-    const object = kubernetesObject(value);
+    const object = isHidden ? undisguisedObject(value, key) : kubernetesObject(value);
     if (object === null && !isHidden) return null;
     const parts = object === null ? ["Secret"] : [object.kind, object.name].filter(Boolean);
     const name = parts.map((part) => word(toByteString(part), false)).join(" ");
@@ -83,7 +88,7 @@ export class ValuePrinter {
 
   #yaml(kv: Stored | undefined): string | null {
     if (kv === undefined || this.isHex || kubernetesObject(kv.value) === null) return null;
-    const yaml = shownYaml(kv.value, this.#showsSecrets);
+    const yaml = shownYaml(kv.value, kv.key, this.#showsSecrets);
     return yaml ?? "# This object is damaged. To see its bytes, add --hex.\n";
   }
 }

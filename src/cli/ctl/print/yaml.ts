@@ -18,8 +18,8 @@ function entry(name: string, bytes: Uint8Array): string {
 }
 
 function documentOf({ key, value }: KeyValue, showsSecrets: boolean): string {
-  const yaml = shownYaml(byteText(value), showsSecrets);
-  const isHidden = !showsSecrets && holdsSecret(byteText(value));
+  const yaml = shownYaml(byteText(value), byteText(key), showsSecrets);
+  const isHidden = !showsSecrets && holdsSecret(byteText(value), byteText(key));
   const hint = isHidden ? "# This Secret is hidden. To see it, add --show-secrets.\n" : "";
   if (yaml !== null) return `# ${fromByteString(word(byteText(key), false))}\n${hint}${yaml}`;
   return entry("key", key) + entry("value", value);

@@ -47,10 +47,14 @@ function keysText(count: number): string {
   return count === 1 ? "1 key" : `${count} keys`;
 }
 
-function valueText({ value, lease }: Kv, other: Kv | undefined, printer: ValuePrinter): string {
+function valueText(
+  { key, value, lease }: Kv,
+  other: Kv | undefined,
+  printer: ValuePrinter,
+): string {
   const { isHex } = printer;
   const leaseText = lease === null ? "" : ` lease=${BigInt(lease).toString(16)}`;
-  const label = printer.label({ value });
+  const label = printer.label({ key, value });
   if (label !== null) return label + leaseText;
   if (value.length <= SHOWN_VALUE_BYTES) return word(value, isHex) + leaseText;
   let same = 0;
