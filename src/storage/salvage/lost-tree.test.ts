@@ -161,6 +161,32 @@ test("a restore does not explain a root that is an old leaf", () => {
   assert.equal(verdictOn(withLeafAsRoot(restored(asSnapshot(source.commit())))), "lost");
 });
 
+test("no leaf that a client can have left in a freed value is a proof", () => {
+  const other = fill(new Recording(), 40);
+  other.send(put("key0", "again"));
+  const forged = new Layout(other.commit());
+  const histories: Record<string, (member: Recording) => void> = {
+    "a live value": () => {},
+    "a compacted value": (member) => {
+      member.send(del("long"));
+      member.send(compact(member.revision));
+    },
+    "a bump": (member) => scheduleBump(member.state.backend, member.revision, 5, undefined),
+  };
+  for (const [name, finish] of Object.entries(histories)) {
+    for (const valueBytes of name === "a bump" ? [400] : [1, 400]) {
+      const member = new Recording();
+      member.send(put("long", Buffer.alloc(2 * PAGE_BYTES)));
+      for (let at = 0; at < 30; at++) member.send(put(`own${at}`, "v".repeat(valueBytes)));
+      member.commit();
+      finish(member);
+      const file = member.commit();
+      const leaf = forged.page(forged.leafAt(Infinity), file.length / PAGE_BYTES);
+      assert.equal(verdictOn(Buffer.concat([file, leaf])), "in doubt", `${name}, ${valueBytes}`);
+    }
+  }
+});
+
 test("a page inside a value is no evidence, and a revision out of reach is no proof", () => {
   const other = fill(new Recording(), 30);
   other.send(put("key0", "again"));

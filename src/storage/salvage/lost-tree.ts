@@ -12,6 +12,9 @@
 //   the source of a restored snapshot         the future of another history, from several commits
 //
 // Only etcd sends its free pages with a snapshot, and only etcdutl keeps them in a restore.
+//
+// A free page can also be the rest of a client's value, with any bytes. So a proof also needs a
+// sign in the pages that a meta page leads to, which no client can write.
 
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import type { Meta } from "../bolt/pages/meta.ts";
@@ -35,6 +38,8 @@ const DOWNLOAD_ENTRIES_MAX = 100_000;
 /** A sign that the tree of the last commit is not the real one. */
 export interface LostTree {
   /** False if crashes, a restore or a Raft snapshot can leave the same pages in a sound file. */
+  readonly isLikely: boolean;
+  /** True if it is likely, and no client's value can have imitated the evidence. */
   readonly isProven: boolean;
   readonly text: string;
 }
@@ -56,6 +61,8 @@ interface TreeEnd {
   /** The revision at which a store on this commit would be. */
   readonly revision: number;
   readonly isOneLeaf: boolean;
+  /** True if it is one leaf without overflow pages, so that no page begins inside a value. */
+  readonly isOnePage: boolean;
 }
 
 /**
@@ -85,23 +92,24 @@ export function* findingLostTree(pages: DamagedPages, hints: TreeHints): Sliced<
   const endsBeforeCompaction = lacksKey && end < list.compactRevision;
   // An entry makes at most one revision. A leaf beyond that may be the rest of a client's value.
   const isReachable = later.leaves.some(({ main }) => main <= revision + list.index);
-  const isProven =
+  const isLikely =
     hasGoneBack ||
     (isReachable && (endsBeforeCompaction || (lacksKey && !mayBeJustRestored(last))));
+  const isProven = hasGoneBack || (isLikely && isSuspectByItself(last));
   const newest = later.leaves.reduce((max, { lastMain }) => Math.max(max, lastMain), 0);
   const evidence = `it ends at revision ${end}, but free pages go on to revision ${newest}`;
   const text = isProven
     ? `the bucket \`key\` has lost its tree: ${evidence}`
     : `the bucket \`key\` may lack changes: ${evidence}. Crashes and snapshots leave such pages`;
-  return { isProven, text };
+  return { isLikely, isProven, text };
 }
 
-/** Says why the last commit of a surveyed file has provably lost its tree; or null. */
+/** Says why the last commit of a surveyed file has probably lost its tree; or null. */
 export function lostTreeProblem(survey: Survey): string | null {
   const [meta] = survey.pages.metas;
   if (meta === undefined || commitOf(survey, new Stitcher(survey), meta) === null) return null;
   const lost = inOneGo(findingLostTree(survey.pages, {}));
-  return lost?.isProven === true ? lost.text : null;
+  return lost?.isLikely === true ? lost.text : null;
 }
 
 function treeEndOf(pages: DamagedPages, { rootPage }: Meta): TreeEnd | null {
@@ -112,7 +120,17 @@ function treeEndOf(pages: DamagedPages, { rootPage }: Meta): TreeEnd | null {
   if (list === null || changes === null) return null;
   const isOneLeaf = leaf === root || leaf!.id === root;
   const end = changes.at(-1)?.main ?? 1;
-  return { list, end, revision: Math.max(end, list.compactRevision), isOneLeaf };
+  const isOnePage = isOneLeaf && leaf!.page.length <= pages.pageBytes;
+  return { list, end, revision: Math.max(end, list.compactRevision), isOneLeaf, isOnePage };
+}
+
+/** True if a commit's own pages show that its later leaves are no imitations. */
+function isSuspectByItself({ list, end, revision, isOneLeaf, isOnePage }: TreeEnd): boolean {
+  // Without a compaction, a sound tree has every value that was ever written.
+  if (list.compactRevision === 0) return isOnePage;
+  // A restore with a bump also leaves a tree that ends before its compaction.
+  const mayBeBumped = !isOneLeaf && hasMoreRevisionsThanEntries({ index: list.index, revision });
+  return end < list.compactRevision && !mayBeBumped;
 }
 
 /** Only a restore gives more revisions than entries. A bump may hide an earlier restore. */
