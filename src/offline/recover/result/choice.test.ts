@@ -135,6 +135,21 @@ test("a server that began almost empty has its own history, however far that lea
   }
 });
 
+test("a second history that has lost most keys is not recommended", async () => {
+  const member = new Cluster().pad(60);
+  member.send(compact(member.revision));
+  const now = new Layout(member.pad(5).commit());
+  const almostEmpty = now.replaced(now.rootOf(), now, now.leafAt(30));
+  const second = new Cluster({ after: { db: almostEmpty, entries: member.entries } });
+  for (let seconds = 0; seconds < 20; seconds++) second.renew(seconds).commit();
+  const last = second.commit();
+  const copies = now.leaves.map(({ id }, at) => now.page(id, last.length / PAGE_BYTES + at));
+  const files = { db: Buffer.concat([last, ...copies]), wal: second.wal(55) };
+  const report = await recovered(member, files);
+  assert.deepEqual(report.files, [], "the second server has left no sign of the damage");
+  assert.equal(report.choice?.recommended, "older");
+});
+
 test("the writes after a restart on a whole database are not left out unasked", async () => {
   const member = fill(new Recording(), 20);
   const after = { db: member.commit(), entries: member.entries.slice(0, -3) };
@@ -142,4 +157,5 @@ test("the writes after a restart on a whole database are not left out unasked", 
   const report = await recovered(member, { db: second.commit(), wal: second.wal() });
   assert.equal(report.output, null);
   assert.equal(report.choice?.later.flags[0], "--from-entry");
+  assert.equal(report.choice.recommended, "later");
 });

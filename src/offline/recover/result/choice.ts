@@ -1,6 +1,8 @@
 // Decides whether the best proven result may be written unasked, although another leads further.
 
+import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import type { Workplace } from "../attempt.ts";
+import type { Evidence } from "../evidence.ts";
 import { isMerelyUnchecked } from "../properties.ts";
 import type { Choice } from "../report.ts";
 import { SETTLED_BYTES } from "../run.ts";
@@ -39,7 +41,8 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
     if (revision < older.storedRevision) return { older, later: null, choice: null };
     const flags = ["--from-entry", String(other.entry), "--allow-partial"];
     const doubts = ["the server may have started on damaged files"];
-    const recommended = describeDamage(evidence).length === 0 ? "later" : "older";
+    const hasServedWell = describeDamage(evidence).length === 0 && !lacksMostKeys(evidence, older);
+    const recommended = hasServedWell ? "later" : "older";
     const later = { revision, flags, doubts, affectedKeys: null };
     return { older, later: null, choice: { isOpen: true, recommended, older: olderSide, later } };
   }
@@ -66,6 +69,16 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
     later: { revision: later.contents.revision, flags: ["--allow-partial"], doubts, affectedKeys },
   };
   return { older, later, choice };
+}
+
+/** True if the last commit has less than half as many keys as a result, as after a lost root. */
+function lacksMostKeys(evidence: Evidence, { contents }: Finished): boolean {
+  const keys = new Set<string>();
+  for (const leaf of evidence.leavesOfLastTree()) {
+    for (const { kv } of evidence.survey.changesIn(leaf)) keys.add(byteText(kv.key));
+    if (keys.size >= contents.keys / 2) return false;
+  }
+  return true;
 }
 
 /** How much later than a result the last write in the files is; null unless Leases show it. */
