@@ -6,7 +6,7 @@
 import { FRAME_MAGIC, unframe } from "./compression.ts";
 import { KINDS } from "./gen/schemas.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "./keys.ts";
-import { isOpaque } from "./recognize.ts";
+import { isEncrypted, isOpaque } from "./recognize.ts";
 import { checkMessage, MessageFields, utf8Text } from "./strict-protobuf.ts";
 
 /** An entry of `metadata.ownerReferences`. */
@@ -41,6 +41,8 @@ const TYPE_META_BYTES_MAX = 128;
 const VERSION = /^v\d+((alpha|beta)\d+)?$/;
 /** A time as an API server writes it. */
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/;
+/** No cipher makes this many zeros in a row, and a lost sector has more. */
+const LOST_CIPHERTEXT = Buffer.alloc(32);
 /** The API server's own records. They look like objects, and have no resource. */
 const INTERNAL_FOLDERS = ["masterleases", "peerserverleases", "ranges"];
 /** The kinds that are stored as JSON, and have no schema in k8s.io/api. */
@@ -81,12 +83,16 @@ function groupAndVersion(apiVersion: string): [string, string] {
   return [apiVersion.slice(0, Math.max(slash, 0)), apiVersion.slice(slash + 1)];
 }
 
+function folderOf(kind: string): string {
+  const plural = `${kind.toLowerCase().replace(/s$/, "se").replace(/y$/, "ie")}s`;
+  return IRREGULAR_FOLDERS[kind] ?? plural;
+}
+
 function builtInsByFolder(): ReadonlyMap<string, BuiltIn> {
   const builtIns = new Map<string, BuiltIn>();
   for (const type of [...Object.keys(KINDS), ...EXTENSION_KINDS]) {
     const [apiVersion, kind] = type.split(" ") as [string, string];
-    const plural = `${kind.toLowerCase().replace(/s$/, "se").replace(/y$/, "ie")}s`;
-    const folder = IRREGULAR_FOLDERS[kind] ?? plural;
+    const folder = folderOf(kind);
     if (!builtIns.has(folder)) builtIns.set(folder, { kind, groups: new Set() });
     builtIns.get(folder)!.groups.add(groupAndVersion(apiVersion)[0]);
   }
@@ -103,6 +109,18 @@ function builtInAt(key: string, prefix?: string): BuiltIn | undefined {
   return CLUSTER_SCOPED_KINDS.test(builtIn.kind) === (parsed.namespace === "")
     ? builtIn
     : undefined;
+}
+
+/** The kind that an API server with the default prefix stores at `key`, if that is built in. */
+export function builtInKindAt(key: string): string | undefined {
+  return builtInAt(key)?.kind;
+}
+
+/** The folder of a built-in type below the default prefix, such as `/registry/pods`; or null. */
+export function builtInFolderOf(type: Pick<ObjectOwner, "apiVersion" | "kind">): string | null {
+  const folder = folderOf(type.kind);
+  const builtIn = BUILT_INS.get(folder);
+  return builtIn !== undefined && canStore(builtIn, type) ? REGISTRY_PREFIX + folder : null;
 }
 
 /** False if no release of Kubernetes, not even a later one, stores this type as that resource. */
@@ -277,6 +295,7 @@ function inspectUncompressed(
   const resource = parseKubernetesKey(path)?.resource ?? "";
   const builtIn = builtInAt(path);
   const head = headOf(value);
+  if (isEncrypted(head) && Buffer.from(value).includes(LOST_CIPHERTEXT)) return DAMAGED;
   if (INTERNAL_FOLDERS.includes(resource) || isOpaque(head)) return UNKNOWN;
   if (head.startsWith(MAGIC)) {
     if (!path.startsWith(REGISTRY_PREFIX)) return inspectProtobufElsewhere(path, value);

@@ -43,6 +43,11 @@ export class PutIndex {
     }
   }
 
+  /** True if the log has no put. */
+  get isEmpty(): boolean {
+    return this.#fingerprints.length === 0;
+  }
+
   /** Call it for each stored put. */
   noteStored(kv: KeyValue): void {
     const slot = this.#find(fingerprintOf(kv));

@@ -39,6 +39,11 @@ import type { Finished } from "./result/finish.ts";
 import { SETTLED_BYTES } from "./run.ts";
 import { BaseSearch } from "./search.ts";
 
+const SECOND_HISTORY =
+  "a server started on the damaged files, and took writes that are not in the result";
+const FOREIGN_LOG =
+  "the WAL may be of another history than the database, so none of its writes has filled a hole";
+
 /** What to recover, and where to. */
 export interface Recovery {
   /** A data directory, or a database file. */
@@ -237,6 +242,7 @@ function reportOf(
     isAffectedComplete: result.isAffectedComplete && other === null,
     dangling: result.dangling,
     hasLostUsers: result.hasLostUsers,
+    encryptedValues: result.encryptedValues,
     isEncrypted: world.disk instanceof EncryptedDisk,
     hasWal: evidence.log.runs.length > 0,
     ...contents,
@@ -254,8 +260,7 @@ function reportOf(
     unusedEntries: isAtEnd ? 0 : Math.max(0, evidence.newestIndex - index),
     uncommittedEntries: Math.max(0, index - committed),
     newestRevision: Math.max(newestRevision, contents.revision),
-    otherHistory:
-      other && "a server started on the damaged files, and took writes that are not in the result",
+    otherHistory: other !== null ? SECOND_HISTORY : result.hasForeignLog ? FOREIGN_LOG : null,
     otherHistoryEntry: other?.entry ?? null,
     lostRevisions: findings.lostRevisions,
     member,

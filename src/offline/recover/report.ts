@@ -112,6 +112,8 @@ export interface RecoveryReport extends Contents {
   readonly dangling: readonly DanglingReference[];
   /** True if the users are lost, so that the result has authentication off. */
   readonly hasLostUsers: boolean;
+  /** The number of values that an API server has encrypted, so that most damage does not show. */
+  readonly encryptedValues: number;
   readonly isEncrypted: boolean;
   /** False if only a database file was given. */
   readonly hasDirectory: boolean;
@@ -130,7 +132,7 @@ export interface RecoveryReport extends Contents {
   readonly uncommittedEntries: number;
   /** The highest revision of which the directory has a trace. */
   readonly newestRevision: number;
-  /** Set if a server ran on the damaged files. What it wrote then is not in the result. */
+  /** Set if the files have the writes of another history, which are not in the result. */
   readonly otherHistory: string | null;
   /** The value of `--from-entry` that recovers that server's state instead. */
   readonly otherHistoryEntry: number | null;

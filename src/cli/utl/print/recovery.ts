@@ -157,6 +157,11 @@ function keySections(report: RecoveryReport): string[] {
     notChecked.push(
       `${counted(unchecked.length, "long value")} in all, which nothing confirms or contradicts`,
     );
+  if (report.encryptedValues > 0)
+    notChecked.push(
+      `${counted(report.encryptedValues, "encrypted value")}, in which damage may not show;`,
+      'if the API server logs "unable to transform key", delete that key with etcdctl del',
+    );
   notChecked.push(
     ...report.properties.flatMap(({ name, status, evidence }) =>
       name === "pages" && status === "unknown" ? evidence : [],

@@ -28,9 +28,10 @@ function valuesOf(state: string): string[] {
   return state.match(/^\/registry\S+ \d+/gmu) ?? [];
 }
 
-function json(type: string, data = ""): string {
+function json(type: string, path: string, data = ""): string {
+  const [name, namespace] = path.split("/").reverse();
   const [apiVersion, kind] = type.split(" ");
-  return JSON.stringify({ apiVersion, kind, metadata: { uid: kind }, data });
+  return JSON.stringify({ apiVersion, kind, metadata: { name, namespace, uid: kind }, data });
 }
 
 /** A compacted store with `SECRET`, and the first entry of a log that no longer has its put. */
@@ -114,8 +115,11 @@ test("a put that may be another change than the damaged one is no intact copy", 
 test("zeros in an old definition leave it out, and its objects are named", async () => {
   const member = new Cluster();
   const type = "apiextensions.k8s.io/v1 CustomResourceDefinition";
-  const written = member.write(DEFINITION, json(type, "schema".repeat(2000)));
-  member.write("example.com/widgets/shop/w", json("example.com/v1 Widget"));
+  const written = member.write(
+    DEFINITION,
+    json(type, "widgets.example.com", "schema".repeat(2000)),
+  );
+  member.write("example.com/widgets/shop/w", json("example.com/v1 Widget", "shop/w"));
   const now = new Layout(member.pad(40).commit());
   const db = Buffer.from(now.bytes);
   for (const { id, first, last } of now.survey.leaves) {
@@ -146,7 +150,7 @@ test("unknown values and orphans change no verdict, and none is left out", async
   member.write("gadgets/shop/new", object("future.k8s.io/v9 Gadget", "new"));
   member.write("other.program/state/lost/lock", Buffer.from([0, 1, 2]));
   member.write("pods/shop/owned", object("v1 Pod", "owned", { owner: "web" }));
-  member.write("pods/gone/orphan", object("v1 Pod", "orphan"));
+  member.write("pods/gone/orphan", object("v1 Pod", "orphan", { namespace: "gone" }));
   const report = await recovered(member, { db: member.pad(30).commit(), wal: member.wal(20) });
   assert.equal(report.verdict, "consistent");
   assert.deepEqual(report.affected, []);
@@ -157,7 +161,7 @@ test("unknown values and orphans change no verdict, and none is left out", async
 });
 
 test("a value is damaged only in a store that an API server has written to", async () => {
-  const foreign = ["\0\x01", "{{ template }}", '{"a":1}\n{"a":2}', json("acme.io/v1 Role")];
+  const foreign = ["\0\x01", "{{ template }}", '{"a":1}\n{"a":2}', json("acme.io/v1 Role", "role")];
   for (const member of [new Recording(), new Cluster()]) {
     for (const [at, value] of foreign.entries())
       member.send(put(`/registry/roles/shop/${at}`, value));
@@ -169,13 +173,12 @@ test("a value is damaged only in a store that an API server has written to", asy
   }
 });
 
-test("a value that is unknown among decoded ones, or has another name, is in doubt", async () => {
+test("a value that is unknown among decoded ones is in doubt", async () => {
   const member = new Cluster();
   member.write("configmaps/shop/version", object("v2 ConfigMap", "version"));
-  member.write("configmaps/shop/name", object("v1 ConfigMap", "nbme"));
   const report = await recovered(member, { db: member.pad(30).commit(), wal: member.wal(20) });
   assert.equal(report.verdict, "consistent");
-  assert.deepEqual(effects(report).sort(), ["name doubtful", "version doubtful"]);
+  assert.deepEqual(effects(report), ["version doubtful"]);
 });
 
 test("a version that is one bit from its siblings' is damage, unless several have it", async () => {
@@ -186,14 +189,6 @@ test("a version that is one bit from its siblings' is damage, unless several hav
     const report = await recovered(member, files, PARTIAL);
     assert.equal(effects(report).includes("one leftOut"), names.length === 1);
   }
-});
-
-test("an object that has lost its name is damaged, although it decodes", async () => {
-  const member = new Cluster();
-  member.write("secrets/shop/nameless", object("v1 Secret", ""));
-  member.pad(30).commit();
-  const files = { db: member.pad(2).commit(), wal: member.wal(28) };
-  assert.deepEqual(effects(await recovered(member, files, PARTIAL)), ["nameless leftOut"]);
 });
 
 test("a store in which most values do not decode is foreign, and keeps them", async () => {
@@ -211,10 +206,14 @@ test("a custom resource with a flipped type is damaged, unless that type is defi
     ["v5 Widget", "v5"],
   ] as const) {
     const member = new Cluster();
-    const definition = json("apiextensions.k8s.io/v1 CustomResourceDefinition", "NAMES");
+    const definition = json(
+      "apiextensions.k8s.io/v1 CustomResourceDefinition",
+      "widgets.example.com",
+      "NAMES",
+    );
     member.write(DEFINITION, definition.replace('"NAMES"', `["Widget","v1","${defined}"]`));
-    member.write("example.com/widgets/shop/sound", json("example.com/v1 Widget"));
-    member.write("example.com/widgets/shop/odd", json(`example.com/${type}`));
+    member.write("example.com/widgets/shop/sound", json("example.com/v1 Widget", "shop/sound"));
+    member.write("example.com/widgets/shop/odd", json(`example.com/${type}`, "shop/odd"));
     const files = { db: member.pad(30).commit(), wal: member.wal(20) };
     const report = await recovered(member, files, PARTIAL);
     assert.deepEqual(effects(report), defined === "v5" ? [] : ["odd leftOut"], type);
@@ -252,11 +251,20 @@ test("without its database, the WAL gives the writes that certainly happened", a
   }
   const report = await recovered(member, { wal: member.renew(1).renew(2).wal(first) }, PARTIAL);
   assert.equal(report.verdict, "partial");
-  assert.equal(report.hasLostUsers, true);
+  assert.equal(report.hasLostUsers, false, "no put in the WAL names a user");
   const expected = valuesOf(stateText(member.state)).filter((line) => /created|node/u.test(line));
   assert.deepEqual(valuesOf(report.state), expected);
   assert.ok(effects(report).includes("created fromWal"));
   assert.ok(effects(report).includes("pad1 missing"), "what is not taken is still named");
+});
+
+test("without the database, the users are lost if the WAL shows that there were some", async () => {
+  const member = new Cluster();
+  member.send(...enableAuth());
+  member.user = "root";
+  const first = member.index + 1;
+  member.send(put("/a", "1"), put("/b", "1"));
+  assert.equal((await recovered(member, { wal: member.wal(first) }, PARTIAL)).hasLostUsers, true);
 });
 
 test("a write is not taken before a hole, or if something may have refused it", async () => {
@@ -314,7 +322,8 @@ for (const ownPuts of [0, 5]) {
       for (const each of [member, other]) each.send(put(`/both${at}`, "1"));
     }
     const files = { db: member.commit(), wal: other.wal(3) };
-    const { state } = await recovered(member, files, PARTIAL);
+    const { state, otherHistory } = await recovered(member, files, PARTIAL);
+    assert.notEqual(otherHistory, null);
     assert.ok(!(state.includes("/other") && state.includes("pad")), state);
   });
 }

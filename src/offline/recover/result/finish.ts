@@ -5,10 +5,11 @@ import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import { OfflineState } from "../../../state/apply/offline-state.ts";
 import { BlockingDisk } from "../../../storage/restore/blocking-disk.ts";
 import { addLease, contentsOf, settle, type Workplace } from "../attempt.ts";
+import type { Evidence } from "../evidence.ts";
 import type { Trial } from "../findings.ts";
 import { keyAt } from "../look-back.ts";
 import type { AffectedKey, DanglingReference } from "../report.ts";
-import { isSame } from "../requests.ts";
+import { changesAuth, isSame } from "../requests.ts";
 import type { BaseSearch, Result } from "../search.ts";
 import { BLOCK_BYTES } from "../values/long-values.ts";
 import { AffectedKeys } from "./affected.ts";
@@ -35,6 +36,9 @@ export interface Finished extends Result {
   /** The values that did not decode, and that it no longer has. */
   readonly removed: readonly KeyValue[];
   readonly hasLostUsers: boolean;
+  /** True if the log has filled no hole, because it may be of another history. */
+  readonly hasForeignLog: boolean;
+  readonly encryptedValues: number;
 }
 
 /** Changes the file of `result`, or makes a new one. @throws DiskError */
@@ -73,12 +77,15 @@ function mend(trial: Trial, result: Result, mending: Mending): Finished {
   const { store } = state;
   const { index, term, revision } = result.contents;
   const affected = new AffectedKeys();
-  const removed = replaceDamaged(trial, mending.replacements, affected);
+  const removed = replaceDamaged(trial, mending, affected);
   const mayHaveHoles = !findings.isProven("tree");
   const end = mayHaveHoles ? mending.search.fork : Infinity;
   const hasLaterEntries = evidence.log.runs.some(({ lastWrite }) => lastWrite > index);
   const lastWrites = mayHaveHoles || hasLaterEntries ? new LastWrites(evidence, end) : null;
-  const isFilled = mayHaveHoles && fillFromLog(trial, lastWrites!, end, affected);
+  const hasForeignLog = mayHaveHoles && isForeignLog(evidence, lastWrites!);
+  if (hasForeignLog)
+    findings.doubt("history", "the log may be of another history, so it has filled no hole");
+  const isFilled = mayHaveHoles && !hasForeignLog && fillFromLog(trial, lastWrites!, end, affected);
   const isChanged = store.currentRevision > revision;
   if (isChanged) {
     // No damaged value may remain in the history.
@@ -98,7 +105,6 @@ function mend(trial: Trial, result: Result, mending: Mending): Finished {
   }
   listDoubts(trial, result, affected);
   const logged = lastWrites?.newestRevision ?? 0;
-  const hadAuth = findings.hasLostUsers || evidence.log.runs.some((run) => run.authRevisions[0]);
   return {
     ...result,
     contents: contentsOf(state, index, term),
@@ -110,8 +116,28 @@ function mend(trial: Trial, result: Result, mending: Mending): Finished {
     time: objects.time,
     laterTime: later.time,
     removed,
-    hasLostUsers: hadAuth && !findings.isProven("users") && !state.authStore.isEnabled,
+    hasLostUsers:
+      mayHaveHadAuth(trial) && !findings.isProven("users") && !state.authStore.isEnabled,
+    hasForeignLog,
+    encryptedValues: objects.encryptedCount,
   };
+}
+
+/** With authentication on, each put in the log names its user. */
+function mayHaveHadAuth({ evidence, findings }: Trial): boolean {
+  const { log, puts, newestIndex } = evidence;
+  if (log.runs.some((run) => run.authRevisions[0])) return true;
+  const hasUsers = log.runs.some(({ events }) =>
+    events.some(({ request }) => changesAuth(request)),
+  );
+  const wasOff = !puts.isEmpty && !hasUsers && log.runs.at(-1)!.last >= newestIndex;
+  return findings.hasLostUsers && !wasOff;
+}
+
+/** Only an anchor shows that the log and the stored changes belong together. */
+function isForeignLog({ survey, puts }: Evidence, writes: LastWrites): boolean {
+  const hasBoth = survey.leaves.length > 0 && writes.byKey.size > 0;
+  return writes.hasOtherHistory || (hasBoth && puts.anchors().next().done === true);
 }
 
 /** Puts or deletes a key, at a new revision. */
@@ -131,7 +157,7 @@ function write(
 /** Takes an older version of each damaged value, or leaves its key out. Returns those values. */
 function replaceDamaged(
   trial: Trial,
-  replacements: ReadonlyMap<string, Replacement>,
+  { replacements, objects }: Mending,
   affected: AffectedKeys,
 ): KeyValue[] {
   const removed: KeyValue[] = [];
@@ -143,6 +169,11 @@ function replaceDamaged(
     trial.findings.refute("objects", "some objects of Kubernetes do not decode");
     write(trial, damaged.key, older && { value: older.value, lease: damaged.lease });
     affected.add(name, older === null ? "leftOut" : "olderVersion", true, damaged.modRevision);
+    const home = objects.homes.get(name);
+    if (home !== undefined) {
+      const exists = keyAt(trial.state.store, Buffer.from(home, "latin1")) !== null;
+      affected.add(home, exists ? "outdated" : "missing", false, damaged.modRevision);
+    }
     removed.push(damaged);
   }
   return removed;
@@ -162,12 +193,6 @@ function fillFromLog(
   const run = evidence.log.runs.findLast(({ first }) => first <= end);
   if (run === undefined || run.last < Math.min(end, evidence.newestIndex)) return false;
   if (!writes.canReach(run, trial.base.revision)) return false;
-  // Only an anchor shows that the log and the stored changes belong together.
-  const isUnrelated = evidence.survey.leaves.length > 0 && evidence.puts.anchors().next().done;
-  if (writes.hasOtherHistory || isUnrelated === true) {
-    trial.findings.doubt("history", "the log may be of another history, so it has filled no hole");
-    return false;
-  }
   for (const [name, last] of writes.byKey) {
     // If the last put may have failed, the one before it is the best that is known.
     const taken = writes.isProven(last) || last.isDeletion ? last : last.before;

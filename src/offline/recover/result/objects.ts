@@ -2,9 +2,9 @@
 // flipped bit inside a string still decodes.
 
 import { printable } from "../../../base/terminal/escape.ts";
-import { type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
+import { builtInKindAt, type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
-import { hasKubernetesMagic, isOpaque } from "../../../kubernetes/recognize.ts";
+import { hasKubernetesMagic, isEncrypted, isOpaque } from "../../../kubernetes/recognize.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { byteText } from "../../../storage/salvage/plain-buckets.ts";
@@ -12,6 +12,7 @@ import { storedRange } from "../../snapshot-reader.ts";
 import { keyAt } from "../look-back.ts";
 import { type DanglingReference, LISTED_MAX } from "../report.ts";
 import { isSame } from "../requests.ts";
+import { Folders, onlyDifference } from "./misplaced.ts";
 
 const ALL_KEYS = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
 const DEFINITIONS = `${REGISTRY_PREFIX}apiextensions.k8s.io/customresourcedefinitions`;
@@ -21,8 +22,10 @@ const DEFINITION_KEYS = {
 };
 /** The API server's own resources whose keys begin with a group, as those of custom ones do. */
 const BUILT_IN_GROUPS = /^api(extensions|registration)\.k8s\.io\//u;
-/** Enough bytes to tell an encrypted value. */
-const HEAD_BYTES = 8;
+/** Enough bytes for the header of an encrypted value. */
+const HEAD_BYTES = 96;
+/** An encrypted value begins with its provider, a version, and the name of its key. */
+const ENCRYPTION_HEADER = /^k8s:enc:\w+:v\d:[ -9;-~]+:/u;
 /** So many values may be damaged even in a store that has hardly any others. */
 const FEW_DAMAGED = 10;
 /** In a protobuf value, the magic is followed by the tag and the length of its type. */
@@ -51,6 +54,10 @@ export class LatestTime {
   }
 }
 
+function headOf({ value }: KeyValue): string {
+  return byteText(value.subarray(0, HEAD_BYTES));
+}
+
 /** The bytes of a protobuf value up to the end of its version and kind; empty for other values. */
 function typeOf({ value }: KeyValue): string {
   const isProtobuf = value[TYPE_LENGTH_AT - 1] === TYPE_TAG;
@@ -59,13 +66,10 @@ function typeOf({ value }: KeyValue): string {
 
 /** True if two types differ in one bit, unless that makes the next version, as from v2 to v3. */
 function isFlipped(type: string, known: string): boolean {
-  if (type.length !== known.length) return false;
-  const places = Array.from({ length: type.length }, (_, at) => at).filter(
-    (at) => type[at] !== known[at],
-  );
-  if (places.length !== 1) return false;
-  const is = type.charCodeAt(places[0]!);
-  const was = known.charCodeAt(places[0]!);
+  const at = onlyDifference(type, known);
+  if (at < 0) return false;
+  const is = type.charCodeAt(at);
+  const was = known.charCodeAt(at);
   const bits = is ^ was;
   return (bits & (bits - 1)) === 0 && is !== was + 1;
 }
@@ -80,7 +84,11 @@ export class LiveObjects {
   /** Copies of the values that do not decode, by `byteText` of their keys. */
   readonly damaged = new Map<string, KeyValue>();
   readonly time = new LatestTime();
+  /** By `byteText` of a key whose folder is damaged, the key that its object should have. */
+  readonly homes = new Map<string, string>();
   decodedCount = 0;
+  /** The number of values that the API server has encrypted. */
+  encryptedCount = 0;
   /** The custom resources that have a definition, such as `example.com/widgets`. */
   readonly #defined = new Set<string>();
   /** What exists, and the references to each thing, both by an id that begins with its sort. */
@@ -92,7 +100,9 @@ export class LiveObjects {
   readonly #types = new Map<string, Set<string>>();
   /** The values that are neither decoded, damaged nor encrypted. */
   readonly #unknown: { name: string; resource: string; type: string }[] = [];
-  readonly #misnamed: string[] = [];
+  readonly #folders = new Folders();
+  /** By header of undecoded values, the `byteText` of its only key; null if several have it. */
+  readonly #headers = new Map<string, string | null>();
   /** By custom resource and type, the `byteText` of its only key; null if several have the type. */
   readonly #customTypes = new Map<string, Map<string, string | null>>();
   /** True if some value shows that an API server has written to the store. */
@@ -106,10 +116,16 @@ export class LiveObjects {
     for (const kv of storedRange(store, ALL_KEYS, store.currentRevision)) this.#read(kv);
     // Another program may name its folders as Kubernetes does.
     if (!this.#hasApiServer) this.damaged.clear();
-    for (const name of [...this.#withFlippedType(), ...this.#withUndefinedType(store)])
+    const odd = [...this.#withFlippedType(), ...this.#withUndefinedType(store)];
+    for (const [name, home] of this.#hasApiServer ? this.#folders.misplaced(store) : []) {
+      odd.push(name);
+      if (home !== null) this.homes.set(name, home);
+    }
+    for (const name of odd)
       this.damaged.set(name, copyOf(keyAt(store, Buffer.from(name, "latin1"))!));
     // No disk damages most values and spares their leaves. Another program has written these.
-    if (this.damaged.size > Math.max(this.decodedCount, FEW_DAMAGED)) this.damaged.clear();
+    const soundCount = this.decodedCount + this.encryptedCount;
+    if (this.damaged.size > Math.max(soundCount, FEW_DAMAGED)) this.damaged.clear();
   }
 
   /** The object in a value; null if it is damaged or unknown. */
@@ -120,13 +136,26 @@ export class LiveObjects {
     return inspection.state === "decoded" ? inspection.object : null;
   }
 
+  /** True if a value decodes, or is encrypted and shows no damage. It may replace a damaged one. */
+  looksIntact(kv: KeyValue): boolean {
+    if (!isEncrypted(headOf(kv))) return this.decode(kv) !== null;
+    return inspectValue(kv.key, kv.value).state !== "damaged";
+  }
+
   /**
-   * The `byteText` of the keys whose value may be damaged, although that is not proven: it has
-   * another name than its key, or is unknown while other objects of its resource decode.
+   * The `byteText` of the keys whose value may be damaged, although that is not proven: it is
+   * unknown while other objects of its resource decode, or its header of encryption is unique and
+   * one byte from a common one.
    */
   suspects(): string[] {
     const odd = this.#unknown.filter(({ resource }) => this.#types.has(resource));
-    return [...this.#misnamed, ...odd.map(({ name }) => name)];
+    const names = odd.map(({ name }) => name);
+    const common = [...this.#headers.keys()].filter((each) => this.#headers.get(each) === null);
+    for (const [header, name] of this.#headers) {
+      const isNear = (each: string) => onlyDifference(header.slice(0, each.length), each) >= 0;
+      if (name !== null && common.some(isNear)) names.push(name);
+    }
+    return names;
   }
 
   /** The namespaces, definitions and owners that objects name, and that the store lacks. */
@@ -173,16 +202,39 @@ export class LiveObjects {
     }
   }
 
+  #noteObject(kv: KeyValue, object: InspectedObject): void {
+    this.decodedCount += 1;
+    this.time.note(object, kv.modRevision);
+    this.#existing.add(`owner ${object.uid}`);
+    const key = byteText(kv.key);
+    const { resource = "", namespace, name } = parseKubernetesKey(printable(kv.key)) ?? {};
+    // Only an API server writes its magic. A manifest that a user has stored has no UID.
+    const hasMagic = hasKubernetesMagic(headOf(kv));
+    const isStored = hasMagic || object.uid !== "" || BUILT_IN_GROUPS.test(resource);
+    const isAtHome =
+      this.#defined.has(resource) || (isStored && builtInKindAt(key) === object.kind);
+    if (isStored) this.#folders.note(key, object, isAtHome, hasMagic);
+    // An API server makes the key from these names. It fails on an object that lacks one of them.
+    if (isAtHome && (printable(object.name) !== name || printable(object.namespace) !== namespace))
+      this.damaged.set(key, copyOf(kv));
+  }
+
+  #noteHeader(kv: KeyValue, head: string): void {
+    if (isEncrypted(head)) this.encryptedCount += 1;
+    if (!head.startsWith("k8s") || this.#headers.size >= LISTED_MAX) return;
+    const header = ENCRYPTION_HEADER.exec(head)?.[0];
+    const isCommon = header !== undefined && this.#headers.has(header);
+    this.#headers.set(header ?? head, isCommon ? null : byteText(kv.key));
+  }
+
   #read(kv: KeyValue): void {
     const inspection = inspectValue(kv.key, kv.value, this.#defined);
     const object = inspection.state === "decoded" ? inspection.object : null;
     if (inspection.state === "damaged") this.damaged.set(byteText(kv.key), copyOf(kv));
-    this.#hasApiServer ||= hasKubernetesMagic(byteText(kv.value.subarray(0, HEAD_BYTES)));
-    if (object !== null) {
-      this.decodedCount += 1;
-      this.time.note(object, kv.modRevision);
-      this.#existing.add(`owner ${object.uid}`);
-    }
+    const head = headOf(kv);
+    this.#hasApiServer ||= hasKubernetesMagic(head);
+    if (object !== null) this.#noteObject(kv, object);
+    else if (inspection.state === "unknown") this.#noteHeader(kv, head);
     const key = printable(kv.key);
     const parsed = parseKubernetesKey(key);
     if (parsed === null) return;
@@ -197,12 +249,8 @@ export class LiveObjects {
       const type = `${object.apiVersion}/${object.kind}`;
       this.#customTypes.set(resource, types.set(type, types.has(type) ? null : byteText(kv.key)));
     }
-    // Only an API server writes protobuf. It names each object, and fails on one without a name.
-    if (object?.name === "" && typeOf(kv) !== "") this.damaged.set(byteText(kv.key), copyOf(kv));
-    const isMisnamed = object !== null && object.name !== "" && printable(object.name) !== name;
-    if (isMisnamed) this.#misnamed.push(byteText(kv.key));
     // Another program's key may look like that of an object.
-    if (object === null && !isOpaque(byteText(kv.value.subarray(0, HEAD_BYTES)))) {
+    if (object === null && !isOpaque(head)) {
       if (inspection.state === "unknown")
         this.#unknown.push({ name: byteText(kv.key), resource, type: typeOf(kv) });
       return;

@@ -30,7 +30,7 @@ export function findReplacements(
   for (const [name, damaged] of objects.damaged) {
     const isConfirmed = evidence.puts.firstEntryOf(damaged) > 0;
     const logged = isConfirmed ? null : loggedChange(evidence, damaged);
-    const intact = logged !== null && objects.decode(logged) !== null ? logged : null;
+    const intact = logged !== null && objects.looksIntact(logged) ? logged : null;
     found.set(name, { damaged, isConfirmed, intact, older: null });
   }
   if (found.size === 0) return found;
@@ -41,7 +41,7 @@ export function findReplacements(
         if (each === undefined || each.damaged.createRevision !== kv.createRevision) continue;
         const { damaged, older } = each;
         each.isConfirmed ||= isSame(kv.value, damaged.value) && survey.pages.isConfirmed(leaf);
-        if (!isClean({ leaf }) || objects.decode(kv) === null) continue;
+        if (!isClean({ leaf }) || !objects.looksIntact(kv)) continue;
         if (kv.modRevision === damaged.modRevision && hasSameShape({ kv }, { kv: damaged }))
           each.intact ??= copyOf(kv);
         if (kv.modRevision < damaged.modRevision && kv.modRevision > (older?.modRevision ?? 0))

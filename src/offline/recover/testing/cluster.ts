@@ -15,18 +15,21 @@ interface ObjectOptions {
   /** The name of a Deployment. Each object's name is also its UID. */
   readonly owner?: string;
   readonly data?: string;
+  /** Default: `shop`, except for a Namespace. */
+  readonly namespace?: string;
 }
 
 /** An object in protobuf. `type` is like `apps/v1 Deployment`. */
 export function object(
   type: string,
   name: string,
-  { owner, data = "" }: ObjectOptions = {},
+  { owner, data = "", namespace = type === "v1 Namespace" ? "" : "shop" }: ObjectOptions = {},
 ): Buffer {
   const [apiVersion, kind] = type.split(" ") as [string, string];
   const reference = owner && field(13, field(1, "Deployment") + field(3, owner) + field(4, owner));
   const annotation = field(12, field(1, "data") + field(2, data));
-  const metadata = field(1, name) + field(5, name) + annotation + (reference ?? "");
+  const metadata =
+    field(1, name) + field(3, namespace) + field(5, name) + annotation + (reference ?? "");
   const envelope = field(1, field(1, apiVersion) + field(2, kind)) + field(2, field(1, metadata));
   return Buffer.from(`k8s\0${envelope}`, "latin1");
 }
@@ -49,7 +52,7 @@ export class Cluster extends Recording {
   /** Renews a node's Lease, so many seconds after the start. */
   renew(seconds: number): this {
     const spec = { renewTime: new Date(START_MS + seconds * 1000).toISOString() };
-    const metadata = { name: "node", uid: `${this.index}` };
+    const metadata = { name: "node", namespace: "shop", uid: `${this.index}` };
     const lease = { apiVersion: "coordination.k8s.io/v1", kind: "Lease", metadata, spec };
     this.write("leases/shop/node", JSON.stringify(lease));
     return this;
