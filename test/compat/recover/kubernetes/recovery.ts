@@ -37,7 +37,7 @@ async function followAdvice(dataDir: string, output: string): Promise<RecoveryRe
   const flags: readonly string[] = first.choice?.[first.choice.recommended].flags ?? [];
   const allowsRollback = flags.includes("--allow-rollback");
   const fromEntry = flags[0] === "--from-entry" ? Number(flags[1]) : 0;
-  const allowsPartial = !allowsRollback;
+  const allowsPartial = !allowsRollback || flags.includes("--allow-partial");
   return recover(WORLD, { dataDir, output, allowsPartial, allowsRollback, fromEntry });
 }
 
