@@ -31,6 +31,7 @@ import { sharedAbortController } from "./node-signal.ts";
 import { nodePlatform } from "./node-socket.ts";
 import type { ClientPlatform, TlsOptions } from "./platform.ts";
 import { Pool } from "./transport/pool.ts";
+import { judgeProbe } from "./transport/read-replicas.ts";
 import { Rpc } from "./transport/rpc.ts";
 import { type WatchBatch, Watches, type WatchOptions } from "./watch.ts";
 import type { Bytes } from "./types.ts";
@@ -68,6 +69,12 @@ export interface ClientOptions {
    * It does not use a cluster that was wiped, restored or rolled back: see `ClusterHistoryError`.
    */
   readonly clusters?: readonly (readonly string[] | string)[] | undefined;
+  /**
+   * The endpoints of learners that run with `--learner-reads`, or one address for all of them. They
+   * get the reads of keys and the watches, and `endpoints` gets all other calls. While no replica
+   * serves, `endpoints` gets everything. Reads stay linearizable. Not together with `clusters`.
+   */
+  readonly readReplicas?: readonly string[] | string | undefined;
   /** Certificates. If this is given, endpoints without a scheme use TLS. */
   readonly tls?: TlsOptions;
   /**
@@ -102,7 +109,7 @@ export interface ClientOptions {
   readonly onRetry?: (notice: RetryNotice) => void;
   /**
    * In a sharded cluster, a busy client sends each request to an endpoint whose member has the key.
-   * False turns that off, and so does `clusters`. Default: true.
+   * False turns that off, and so do `clusters` and `readReplicas`. Default: true.
    */
   readonly shardRouting?: boolean;
   /** Sockets and timers; for tests. */
@@ -112,6 +119,7 @@ export interface ClientOptions {
 const CLIENT_OPTIONS: OptionTypes<ClientOptions> = {
   endpoints: "other",
   clusters: "other",
+  readReplicas: "other",
   tls: "other",
   auth: "other",
   token: "string",
@@ -160,13 +168,16 @@ function checkClientOptions(options: ClientOptions): void {
   checkOptions(options.auth, { username: "string", password: "string" });
 }
 
-function endpointTexts(endpoints: readonly string[] | string): readonly string[] {
+function endpointTexts(
+  endpoints: readonly string[] | string,
+  name = "endpoints",
+): readonly string[] {
   if (typeof endpoints === "string")
     return endpoints
       .split(",")
       .map((text) => text.trim())
       .filter(Boolean);
-  if (!Array.isArray(endpoints)) throw wrongType("endpoints", "a string or an array", endpoints);
+  if (!Array.isArray(endpoints)) throw wrongType(name, "a string or an array", endpoints);
   return endpoints.map((text: string) => string(text, "an endpoint"));
 }
 
@@ -176,12 +187,20 @@ function endpointsByCluster({ endpoints, clusters, tls }: ClientOptions): Endpoi
     throw new TypeError("give either endpoints or clusters, not both");
   if (clusters !== undefined && !Array.isArray(clusters))
     throw wrongType("clusters", "an array with the endpoints of each cluster", clusters);
-  const lists = (clusters ?? [endpoints === undefined ? DEFAULT_ENDPOINT : endpoints]).map(
-    endpointTexts,
+  const lists = (clusters ?? [endpoints === undefined ? DEFAULT_ENDPOINT : endpoints]).map((list) =>
+    endpointTexts(list),
   );
   if (lists.length === 0 || lists.some((texts) => texts.length === 0))
     throw new RangeError("no endpoints given");
   return lists.map((texts) => texts.map((text) => parseEndpoint(text, tls !== undefined)));
+}
+
+/** The list may be empty, so that a deployment without replicas can pass an empty setting. */
+function replicaEndpoints({ readReplicas = [], clusters, tls }: ClientOptions): Endpoint[] {
+  const texts = endpointTexts(readReplicas, "readReplicas");
+  if (texts.length > 0 && clusters !== undefined)
+    throw new TypeError("readReplicas needs endpoints, and does not work with clusters");
+  return texts.map((text) => parseEndpoint(text, tls !== undefined));
 }
 
 /**
@@ -223,6 +242,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   constructor(options: ClientOptions = {}) {
     checkClientOptions(options);
     const clusters = endpointsByCluster(options);
+    const replicas = replicaEndpoints(options);
     if (options.tls !== undefined && options.platform === undefined) loadCertificates(options.tls);
     const platform = options.platform ?? nodePlatform();
     this.platform = platform;
@@ -232,6 +252,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     this.#pool = new Pool({
       platform,
       endpoints: clusters[0]!,
+      replicas,
       tls: options.tls ?? {},
       keepalive: options.keepalive ?? null,
       connectTimeoutMs,
@@ -311,9 +332,18 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
     const probeRequest = encodeMemberListRequestToBytes({ linearizable: true });
     const probe = (connection: object, timeoutMs: number) =>
       call({ ...METHODS.memberList, connection }, probeRequest, timeoutMs);
-    pool.watchdog = new Watchdog({ platform, pool, hasKeepalive, hasPings, probe });
+    pool.watchdog = new Watchdog({
+      platform,
+      pool,
+      hasKeepalive,
+      hasPings,
+      probe,
+      refusalOf: (error) => judgeProbe(error, credentials),
+    });
     // A federation has no shards, and only the history guard may choose among its connections.
     if (options.shardRouting === false || options.clusters !== undefined) return;
+    // The router would send writes to a replica, and reads to a voter.
+    if (pool.hasReplicas) return;
     pool.router = new ShardRouter({
       clock: platform,
       pool,

@@ -12,11 +12,12 @@ import {
   encodeTxnRequestToBytes,
 } from "../proto/gen/etcdserverpb.ts";
 import type { CallOptions } from "./transport/channel.ts";
-import { METHODS } from "./transport/method.ts";
+import { type Method, METHODS } from "./transport/method.ts";
 import {
   deleteRequest,
   deleteResult,
   headerOf,
+  isNested,
   isReadOnly,
   putRequest,
   putResult,
@@ -365,7 +366,8 @@ export class Kv {
   /** Runs a transaction given as data. */
   async runTxn(parts: TxnParts, options: CallOptions = {}): Promise<TxnResult> {
     const txn = this.#space.txn(txnRequest(parts));
-    const method = isReadOnly(txn) ? METHODS.readOnlyTxn : METHODS.txn;
+    let method: Method = METHODS.txn;
+    if (isReadOnly(txn)) method = isNested(txn) ? METHODS.nestedReadOnlyTxn : METHODS.readOnlyTxn;
     const reply = await this.#rpc.unary(method, encodeTxnRequestToBytes(txn), options);
     const result = txnResult(decodeTxnResponse(reply, 0, reply.length));
     this.#space.stripAll(result.responses);

@@ -142,6 +142,12 @@ export function isReadOnly({ success, failure }: TxnRequest): boolean {
   return success.every(isRead) && failure.every(isRead);
 }
 
+/** True if a branch of the transaction has another transaction. */
+export function isNested({ success, failure }: TxnRequest): boolean {
+  const isTxn = ({ request }: Op): boolean => request?.case === "requestTxn";
+  return success.some(isTxn) || failure.some(isTxn);
+}
+
 function isRead({ request }: Op): boolean {
   return request?.case === "requestTxn"
     ? isReadOnly(request.value)

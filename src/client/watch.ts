@@ -9,9 +9,10 @@ import { selectKeys } from "./keys.ts";
 import { headerOf } from "./ops.ts";
 import type { ClientPlatform, TimerHandle } from "./platform.ts";
 import { backoffMs } from "./transport/channel.ts";
-import { METHODS, nameOf } from "./transport/method.ts";
+import { type Method, METHODS, nameOf } from "./transport/method.ts";
 import { MoveCheck } from "./transport/move-check.ts";
 import { pause } from "./transport/pause.ts";
+import { preferringVoters } from "./transport/read-replicas.ts";
 import type { Rpc } from "./transport/rpc.ts";
 import type { StartingWatches } from "./transport/starting-watches.ts";
 import type { StreamCall } from "./transport/stream-call.ts";
@@ -190,23 +191,21 @@ export class Watches {
     // A watch that is never iterated does not reach the `finally` below.
     signal.addEventListener("abort", release, { once: true });
     try {
-      for (;;) {
+      if (first === 0 && this.#rpc.hasReplicas)
+        progress.past = await moveCheck.currentRevision(signal);
+      for (let attempt: Method = method; ;) {
         const request = encodeWatchCreation({ ...created, startRevision: progress.next });
+        const call = this.#rpc.stream(attempt, request, { signal });
         try {
-          for await (const batch of batches(
-            this.#rpc.stream(method, request, { signal }),
-            progress,
-            progressNotify,
-            maxBatchBytes,
-          )) {
-            for (const { kv, prevKv: before } of batch.events) {
-              space.strip([kv]);
-              space.stripOne(before);
-            }
+          for await (const batch of batches(call, progress, progressNotify, maxBatchBytes)) {
+            stripKeys(batch, space);
             yield batch;
           }
         } catch (error) {
-          await this.#recover(error, signal);
+          // Only a voter's refusal is final: a replica may lack a new permission or an old token.
+          const asksVoter = call.isAtReplica && attempt === method && isRefusedWatch(error);
+          attempt = asksVoter ? preferringVoters(method) : method;
+          if (!asksVoter || this.#rpc.canRecover(error)) await this.#recover(error, signal);
         }
         await pause(this.#platform, backoffMs(this.#platform), signal);
       }
@@ -267,10 +266,28 @@ function isTransient(error: unknown): boolean {
   return error.grpcCode === GrpcCode.unavailable || error.grpcCode === GrpcCode.internal;
 }
 
+/** Removes the prefix of a namespace from the keys of a batch. */
+function stripKeys({ events }: WatchBatch, space: KeySpace): void {
+  for (const { kv, prevKv } of events) {
+    space.strip([kv]);
+    space.stripOne(prevKv);
+  }
+}
+
+/** True if a member has refused to create the watch. */
+function isRefusedWatch(error: unknown): boolean {
+  return error instanceof WatchCanceledError && !(error instanceof WatchCompactedError);
+}
+
 /** The progress of a watch, kept across reconnects. */
 class WatchProgress {
   /** The revision to resume from; 0 means after the server's current revision. */
   next: number;
+  /**
+   * The cluster's revision when a watch "from now on" began, or 0 without read replicas. A replica
+   * that lags still sends the events up to there, and the watch drops them.
+   */
+  past = 0;
   /** The caller knows that the watch exists, or did not ask for `createdNotify`. */
   isAnnounced: boolean;
   /** Called whenever the start revision is known, and when the watch ends. */
@@ -322,9 +339,10 @@ class WatchProgress {
   /** Records that the server created the watch at `revision`. */
   created(call: StreamCall, revision: number): void {
     // Pin the start revision, so that a reconnect misses no event.
-    if (this.next === 0) this.next = revision + 1;
+    if (this.next === 0) this.next = Math.max(revision, this.past) + 1;
     this.#call = call;
     this.#createdAt = revision;
+    call.isResumable = true;
     call.agreesToMove = () => this.#moveCheck.canResumeAt(this.next);
     // The time doubles, so that a watch whose history slows every member down still advances.
     if (this.next <= revision) call.expectDelay(COSTLY_CALL_MS * 2 ** this.#catchUps++);
@@ -385,8 +403,16 @@ async function* batches(
           `a batch is larger than max (${maxBytes} bytes)`,
         );
       }
-      for (const event of response.events) events.push(watchEvent(event));
+      for (const event of response.events) {
+        if (progress.past === 0 || event.kv!.modRevision > progress.past)
+          events.push(watchEvent(event));
+      }
       if (response.fragment) continue;
+      // The header of a response with events can be ahead of events that are still to come.
+      if (events.length === 0 && response.events.length > 0) {
+        batchBytes = 0;
+        continue;
+      }
       const reached = events.at(-1)?.kv.modRevision ?? header.revision;
       const batch = { header, revision: reached, events };
       const isRequested = response.watchId === ALL_WATCHES;

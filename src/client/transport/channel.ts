@@ -59,6 +59,8 @@ export interface Credentials {
   readonly token: string | undefined;
   /** True if a call that failed with `error` had no effect, and may succeed after `renew`. */
   canRecover(error: unknown): boolean;
+  /** True if a member that rejects the token might accept a new one. Absent if there is none. */
+  isStale?(): boolean;
   /**
    * Fetches a new token and calls `done`, with the error on failure. Returns a function that
    * cancels the callback.
@@ -155,7 +157,7 @@ export class Channel {
     const { path, isOpen = false, maxReceiveBytes } = method;
     // With one endpoint, a redirect still tells a call its cause, but a stream would gain nothing.
     const mayMove = how.moves !== null && method.connection === undefined;
-    if (mayMove && (pool.size > 1 || !isOpen)) extraFields.push([REDIRECTS_KEY, "1"]);
+    if (mayMove && (!isOpen || pool.sizeFor(method) > 1)) extraFields.push([REDIRECTS_KEY, "1"]);
     const { hasBackpressure } = how;
     const call = connection.start(
       { path, extraFields, message, isOpen, hasBackpressure, maxReceiveBytes },
@@ -163,6 +165,7 @@ export class Channel {
     );
     if (call === null) return null;
     call.endpoint = connection.endpoint.text;
+    call.isAtReplica = connection.isReplica;
     call.requestBytes = message?.length ?? 0;
     if (method.policy === "write" && method.isSlow !== true && !isOpen) call.shortWrite = method;
     if (how.moves !== null && method.policy !== "write") {
@@ -180,7 +183,8 @@ export class Channel {
    * Returns a function that cancels both.
    */
   whenReady(method: Method, onReady: Done, giveUp: GiveUp): () => void {
-    return this.#wait((done) => this.options.pool.whenReady(done, method), onReady, giveUp);
+    const start = (done: Done) => this.options.pool.whenReady(done, method);
+    return this.#wait(start, onReady, giveUp, method);
   }
 
   /** Like `whenReady`, but waits for a new token. */
@@ -193,12 +197,18 @@ export class Channel {
     return this.#wait((done) => this.options.startingWatches.whenStarted(done), onDone, giveUp);
   }
 
-  #wait(start: (done: Done) => () => void, onDone: Done, giveUp: GiveUp): () => void {
+  /** Without `method`, the wait needs a voter. */
+  #wait(
+    start: (done: Done) => () => void,
+    onDone: Done,
+    giveUp: GiveUp,
+    method?: Method,
+  ): () => void {
     if (giveUp === null) return start(onDone);
     const { platform, pool } = this.options;
     const check = (): void => {
       // A connection that is only busy will take the call later.
-      if (pool.isConnected) timer = platform.startTimer(pool.connectTimeoutMs, check);
+      if (pool.isConnectedFor(method)) timer = platform.startTimer(pool.connectTimeoutMs, check);
       else {
         const error = new EtcdError(GrpcCode.unavailable, "cannot connect", pool.diagnosis());
         giveUp(this.#withCause(error));
@@ -232,7 +242,7 @@ export class Channel {
     if (live !== null) {
       reason = `no response from ${live.endpoint}`;
       if (method.policy === "write") reason += ", which may have applied the write";
-    } else if (!pool.isConnected) reason = `cannot connect: ${pool.diagnosis()}`;
+    } else if (!pool.isConnectedFor(method)) reason = `cannot connect: ${pool.diagnosis()}`;
     else if (credentials?.ready === false) reason = `no response to the login from ${pool.names}`;
     else if (pool.guard?.hasPassed === false) {
       reason = `no member of ${pool.names} has shown the history that this client has seen`;

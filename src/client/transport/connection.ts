@@ -28,6 +28,8 @@ export interface ConnectionOptions {
   readonly maxReceiveBytes: number;
   /** See `H2Options.trustsPeer`. */
   readonly trustsPeer?: boolean;
+  /** True for an endpoint of the option `readReplicas`. */
+  readonly isReplica?: boolean;
   /** For tests; default 1. */
   readonly firstStreamId?: number;
 }
@@ -71,6 +73,10 @@ const TICK_MS = 250;
 /** One HTTP/2 connection to one endpoint and the calls on it. */
 export class Connection implements H2Handler {
   readonly endpoint: Endpoint;
+  /** True for a connection to a read replica. */
+  readonly isReplica: boolean;
+  /** Why this read replica can serve no read, according to its last probe; else null. */
+  refusal: string | null = null;
   /** Asks `Watchdog` to probe the connection. */
   isSuspect = false;
   /** Set aside: it gets calls only if no other connection can take them. */
@@ -100,6 +106,7 @@ export class Connection implements H2Handler {
 
   constructor(options: ConnectionOptions, events: ConnectionEvents) {
     this.endpoint = options.endpoint;
+    this.isReplica = options.isReplica ?? false;
     this.#platform = options.platform;
     this.#options = options;
     this.#events = events;
@@ -370,6 +377,7 @@ export class Connection implements H2Handler {
       this.#h2.sendReset(call.streamId, ErrorCode.cancel);
       this.#scheduleFlush();
     }
+    if (this.isReplica && status.code !== GrpcCode.ok) this.isSuspect = true;
     if (call.isRedirected) this.#events.onRedirect?.();
     call.handler.onEnd(status);
     this.#events.onFree();

@@ -9,6 +9,12 @@ import { METHODS } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Rpc } from "./rpc.ts";
 
+/**
+ * A token counts as new for this long. A read replica that rejects every token therefore causes
+ * at most two logins in this time.
+ */
+const NEW_TOKEN_MS = 30_000;
+
 /** Credentials with a user-supplied token that is never refreshed. */
 export function fixedToken(token: string): Credentials {
   return { token, ready: true, canRecover: () => false, renew: skipRenewal };
@@ -42,6 +48,8 @@ export class PasswordCredentials implements Credentials {
   #rpc: Rpc | null = null;
   #waiting = new Set<(error: EtcdError | null) => void>();
   #isLoggingIn = false;
+  /** When the last login ended, with or without success. */
+  #lastLoginMs = -Infinity;
 
   /** A login attempt that takes longer than `timeoutMs` is retried on the next member. */
   constructor(platform: ClientPlatform, name: string, password: string, timeoutMs: number) {
@@ -53,6 +61,10 @@ export class PasswordCredentials implements Credentials {
   /** Must be called once, before the first `renew`. */
   bind(rpc: Rpc): void {
     this.#rpc = rpc;
+  }
+
+  isStale(): boolean {
+    return this.#platform.monotonicMs() - this.#lastLoginMs >= NEW_TOKEN_MS;
   }
 
   /**
@@ -85,6 +97,7 @@ export class PasswordCredentials implements Credentials {
 
   #settle(error: EtcdError | null): void {
     this.#isLoggingIn = false;
+    this.#lastLoginMs = this.#platform.monotonicMs();
     this.ready = error === null;
     const waiting = this.#waiting;
     this.#waiting = new Set();

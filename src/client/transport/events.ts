@@ -7,12 +7,13 @@ export interface ConnectionEvent {
    * - `connected`: the endpoint takes calls.
    * - `disconnected`: its connection has ended or cannot be opened. Reported once per outage.
    * - `slow`: it does not answer in time, and gets no calls while another endpoint does.
+   *   A read replica is also set aside if it refuses reads.
    * - `recovered`: a slow endpoint answers in time again, on the same connection.
    */
   readonly type: "connected" | "disconnected" | "slow" | "recovered";
   /** As it was given in the client's options. */
   readonly endpoint: string;
-  /** Why the endpoint is disconnected; empty for the other types. */
+  /** Why the endpoint is disconnected, or why a read replica refuses reads; else empty. */
   readonly reason: string;
 }
 

@@ -42,6 +42,8 @@ export interface CallHandler {
   wantsMore(): boolean;
   /** `Watchdog` is about to end this attempt in favour of another member. Return false to stay. */
   agreesToMove?(): boolean;
+  /** True if the caller resumes the call when it is moved, and its user notices nothing. */
+  readonly isResumable?: boolean;
   /** Called once, after all messages. */
   onEnd(status: CallStatus): void;
 }
@@ -81,6 +83,10 @@ export class LiveCall implements MessageHandler {
   isRedirected = false;
   /** Where the call went, for error messages. */
   endpoint = "";
+  /** True if the call went to a read replica. */
+  isAtReplica = false;
+  /** Ticks of `Watchdog` for which this watch could have been at a read replica, and was not. */
+  awayTicks = 0;
   /** The call's method while `Watchdog` may end this attempt in favour of another; else null. */
   movable: Method | null = null;
   /** How often `Watchdog` has moved the call, over all its attempts. */

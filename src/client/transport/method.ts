@@ -31,6 +31,11 @@ export interface Method {
   readonly isSerializable?: boolean;
   /** The call is needed to check or to repair a cluster, so `HistoryGuard` never blocks it. */
   readonly isUnguarded?: boolean;
+  /**
+   * Restricts a read of keys, which otherwise prefers read replicas. `never`: learners refuse it.
+   * `last`: a replica gets it only if no voter is as responsive.
+   */
+  readonly replicas?: "never" | "last";
   /** For `HistoryGuard`, `Watchdog` and `ShardRouter`: the connection that is being checked. */
   readonly connection?: object;
 }
@@ -73,6 +78,8 @@ export const METHODS = {
   deleteRange: keyWrite("/etcdserverpb.KV/DeleteRange", DELETE_OPTIONS),
   txn: keyWrite("/etcdserverpb.KV/Txn"),
   readOnlyTxn: method("/etcdserverpb.KV/Txn", "read"),
+  /** A nested transaction needs a log entry, even if it only reads. */
+  nestedReadOnlyTxn: { path: "/etcdserverpb.KV/Txn", policy: "read", replicas: "never" },
   compact: slow("/etcdserverpb.KV/Compact", "write", { physical: "boolean" }),
   watch: {
     path: "/etcdserverpb.Watch/Watch",

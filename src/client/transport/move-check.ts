@@ -1,11 +1,18 @@
-import { createRangeRequest, encodeRangeRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
+import {
+  createRangeRequest,
+  decodeRangeResponse,
+  encodeRangeRequestToBytes,
+} from "../../proto/gen/etcdserverpb.ts";
 import { EtcdError } from "../errors.ts";
 import type { ClientPlatform } from "../platform.ts";
+import type { CallOptions } from "./channel.ts";
 import { METHODS } from "./method.ts";
 import type { Rpc } from "./rpc.ts";
 
 /** A result counts for this long, and a check may take as long. It spans some `Watchdog` ticks. */
 const RESULT_LIFE_MS = 1000;
+/** The time for reading the current revision. It covers an election or a slow member. */
+const REVISION_TIMEOUT_MS = 5000;
 
 /**
  * Finds out whether a watch could resume at another member. An idle watch may need a revision that
@@ -33,20 +40,32 @@ export class MoveCheck {
     return false;
   }
 
+  /** The cluster's current revision, from a linearizable read; 0 if that read fails. */
+  async currentRevision(signal: AbortSignal): Promise<number> {
+    try {
+      const reply = await this.#read(0, { timeoutMs: REVISION_TIMEOUT_MS, signal });
+      return decodeRangeResponse(reply, 0, reply.length).header?.revision ?? 0;
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      return 0;
+    }
+  }
+
+  #read(revision: number, options: CallOptions): Promise<Uint8Array> {
+    const range = { ...createRangeRequest(), key: this.#key, revision, countOnly: true };
+    return this.#rpc.unary(METHODS.range, encodeRangeRequestToBytes(range), options);
+  }
+
   /** A read needs the same history and the same permission as a watch, and answers at once. */
   async #check(revision: number): Promise<void> {
-    const range = { ...createRangeRequest(), key: this.#key, revision, countOnly: true };
-    const request = encodeRangeRequestToBytes(range);
     this.#isRunning = true;
-    const canResume = await this.#rpc
-      .unary(METHODS.range, request, { timeoutMs: RESULT_LIFE_MS })
-      .then(
-        () => true,
-        (error: unknown) => {
-          if (!(error instanceof EtcdError)) throw error;
-          return error.code === "FutureRev";
-        },
-      );
+    const canResume = await this.#read(revision, { timeoutMs: RESULT_LIFE_MS }).then(
+      () => true,
+      (error: unknown) => {
+        if (!(error instanceof EtcdError)) throw error;
+        return error.code === "FutureRev";
+      },
+    );
     this.#isRunning = false;
     this.#result = { canResume, untilMs: this.#platform.monotonicMs() + RESULT_LIFE_MS };
   }

@@ -5,6 +5,7 @@ import type { EtcdError } from "../errors.ts";
 import type { ConnectionEvent } from "./events.ts";
 import type { HistoryGuard } from "./history-guard.ts";
 import { isGuarded, type Method } from "./method.ts";
+import { mayUseReplica } from "./read-replicas.ts";
 import type { ClientPlatform, TimerHandle, TlsOptions } from "../platform.ts";
 
 /** Exponential reconnect backoff: initial delay, factor and maximum. */
@@ -15,10 +16,23 @@ const RECONNECT_MAX_MS = 3000;
 const GOOD_AFTER_MS = 2000;
 /** Jitter of the backoff, so that many clients do not reconnect at the same time. */
 const RECONNECT_JITTER = 0.2;
+/** A new client's reads wait this long for a read replica, since a voter may connect sooner. */
+const REPLICA_WAIT_MS = 250;
+/**
+ * A connection to a read replica is replaced once it has this age and has carried this many calls.
+ * Otherwise the replicas that are added behind a load balancer would get nothing from this client.
+ */
+const REPLACE_AFTER = { ms: 60_000, calls: 1000 } as const;
+/** A replaced connection stays open for its watches. So many may do that for each read replica. */
+const REPLACED_MAX = 4;
+/** The reason of such a replacement, which is not reported as an outage. */
+const REPLACED = "the connection was replaced";
 
 export interface PoolOptions {
   readonly platform: ClientPlatform;
   readonly endpoints: readonly Endpoint[];
+  /** The read replicas; see `read-replicas.ts`. A pool that has some must keep its endpoints. */
+  readonly replicas?: readonly Endpoint[];
   readonly tls: TlsOptions;
   readonly keepalive: Keepalive | null;
   readonly connectTimeoutMs: number;
@@ -31,7 +45,12 @@ export interface PoolOptions {
 /** One endpoint, with its connection or its reconnect timer. */
 interface Slot {
   readonly endpoint: Endpoint;
+  readonly isReplica: boolean;
   connection: Connection | null;
+  /** How often the connection was picked. */
+  calls: number;
+  /** The state of a read replica's last connection, if it was set aside. The next inherits it. */
+  aside: Pick<Connection, "refusal"> | null;
   /** Consecutive failures. They determine the backoff; 0 means no delay. */
   failures: number;
   readyAtMs: number | null;
@@ -39,15 +58,33 @@ interface Slot {
   lastError: string;
 }
 
-type Health = "responsive" | "slow" | "frozen";
+/** The states of a connection, in the order in which `pick` prefers them. */
+const HEALTHS = ["responsive", "slow", "frozen"] as const;
+type Health = (typeof HEALTHS)[number];
+type Role = "voter" | "replica";
 
 function healthOf({ isSlow, isFrozen }: Connection): Health {
   if (!isSlow) return "responsive";
   return isFrozen ? "frozen" : "slow";
 }
 
-function newSlot(endpoint: Endpoint): Slot {
-  return { endpoint, connection: null, failures: 0, readyAtMs: null, timer: 0, lastError: "" };
+/** Why the endpoint takes no calls; empty if no reason is known. */
+function problemOf({ lastError, connection }: Slot): string {
+  return lastError || (connection?.refusal ?? "");
+}
+
+function newSlot(endpoint: Endpoint, isReplica = false): Slot {
+  return {
+    endpoint,
+    isReplica,
+    connection: null,
+    calls: 0,
+    aside: null,
+    failures: 0,
+    readyAtMs: null,
+    timer: 0,
+    lastError: "",
+  };
 }
 
 /**
@@ -66,7 +103,11 @@ export class Pool {
   router: { pick(path: string, request: Uint8Array): Connection | null } | null = null;
   #options: PoolOptions;
   #slots: Slot[];
-  #next = 0;
+  readonly #replicaCount: number;
+  /** Where each round robin goes on, as an index of `#slots`. */
+  readonly #next: Record<Role, number> = { voter: 0, replica: 0 };
+  /** Runs for `REPLICA_WAIT_MS` at most, while reads wait for the first read replica. */
+  #replicaTimer: TimerHandle = 0;
   #waiting = new Map<(refusal: EtcdError | null) => void, Method | undefined>();
   /** Connections that finish their calls and take no new ones. */
   #leaving = new Set<Connection>();
@@ -74,9 +115,18 @@ export class Pool {
 
   constructor(options: PoolOptions) {
     this.#options = options;
-    this.#slots = options.endpoints.map(newSlot);
+    const { platform, endpoints, replicas = [] } = options;
+    this.#replicaCount = replicas.length;
+    this.#slots = [
+      ...endpoints.map((endpoint) => newSlot(endpoint)),
+      ...replicas.map((endpoint) => newSlot(endpoint, true)),
+    ];
     // Each client begins at a random endpoint, so that their first calls are spread.
-    this.#next = Math.floor(options.platform.random() * this.#slots.length);
+    this.#next.voter = Math.floor(platform.random() * endpoints.length);
+    if (this.hasReplicas) {
+      this.#next.replica = endpoints.length + Math.floor(platform.random() * replicas.length);
+      this.#replicaTimer = platform.startTimer(REPLICA_WAIT_MS, () => this.#endReplicaWait());
+    }
     for (const slot of this.#slots) this.#connect(slot);
   }
 
@@ -84,13 +134,27 @@ export class Pool {
     return this.#slots.length;
   }
 
+  get hasReplicas(): boolean {
+    return this.#replicaCount > 0;
+  }
+
+  /** The number of endpoints that may get `method`. Without one, the number of voters. */
+  sizeFor(method?: Method): number {
+    return this.#usesReplicas(method) ? this.size : this.size - this.#replicaCount;
+  }
+
   get connectTimeoutMs(): number {
     return this.#options.connectTimeoutMs;
   }
 
-  /** True if some endpoint has completed its handshake, even if it takes no more calls now. */
-  get isConnected(): boolean {
-    return this.#slots.some((slot) => slot.connection !== null && slot.readyAtMs !== null);
+  /**
+   * True if an endpoint that may get `method` has completed its handshake, even if it takes no more
+   * calls now. Without a method, only voters count.
+   */
+  isConnectedFor(method?: Method): boolean {
+    return this.#slots.some(
+      (slot) => slot.connection !== null && slot.readyAtMs !== null && this.#suits(slot, method),
+    );
   }
 
   /** The endpoints, for messages. */
@@ -100,9 +164,9 @@ export class Pool {
 
   /** Explains to a user why no endpoint is connected. */
   diagnosis(): string {
-    const reasons = this.#slots.map(
-      ({ endpoint, lastError }) => `${endpoint.text}: ${lastError || "no handshake yet"}`,
-    );
+    const reasons = this.#slots
+      .filter((slot) => !slot.isReplica || problemOf(slot) !== "")
+      .map((slot) => `${slot.endpoint.text}: ${problemOf(slot) || "no handshake yet"}`);
     return `${reasons.join("; ")}. Check that the server runs, and the endpoints and tls options`;
   }
 
@@ -139,7 +203,24 @@ export class Pool {
     const slot = this.#slots.find((each) => each.connection === connection);
     if (slot === undefined || connection.isSlow === isSlow) return;
     connection.isSlow = isSlow;
-    this.#emit(isSlow ? "slow" : "recovered", slot);
+    this.#emit(isSlow ? "slow" : "recovered", slot, connection.refusal ?? "");
+    if (slot.isReplica) this.wake();
+  }
+
+  /** True if a read replica that is not set aside can carry a call now. */
+  get hasResponsiveReplica(): boolean {
+    return this.#slots.some(
+      ({ isReplica, connection }) => isReplica && connection?.ready === true && !connection.isSlow,
+    );
+  }
+
+  /** Replaces a busy connection to a read replica, if one is due; see `REPLACE_AFTER`. */
+  rebalance(): void {
+    if (this.#leaving.size >= REPLACED_MAX * this.#replicaCount) return;
+    const beforeMs = this.#options.platform.monotonicMs() - REPLACE_AFTER.ms;
+    const isDue = ({ isReplica, connection, calls, readyAtMs }: Slot): boolean =>
+      isReplica && connection !== null && calls >= REPLACE_AFTER.calls && readyAtMs! <= beforeMs;
+    this.#slots.find(isDue)?.connection!.drain(REPLACED);
   }
 
   /** True if a connection that is not set aside can carry `method` now. */
@@ -152,27 +233,49 @@ export class Pool {
    * all members are slow, so a slow connection is still preferred to a frozen one.
    */
   pick(method?: Method): Connection | null {
-    return (
-      this.#pickAmong("responsive", method) ??
-      this.#pickAmong("slow", method) ??
-      this.#pickAmong("frozen", method)
-    );
+    const usesReplicas = this.#usesReplicas(method);
+    if (usesReplicas && method!.replicas !== "last") {
+      const replica = this.#pickAmong("replica", "responsive", method);
+      if (replica !== null) return replica;
+    }
+    for (const health of HEALTHS) {
+      const connection =
+        this.#pickAmong("voter", health, method) ??
+        (usesReplicas ? this.#pickAmong("replica", health, method) : null);
+      if (connection !== null) return connection;
+    }
+    return null;
   }
 
-  #pickAmong(health: Health, method: Method | undefined): Connection | null {
+  #pickAmong(role: Role, health: Health, method: Method | undefined): Connection | null {
     const count = this.#slots.length;
     for (let i = 0; i < count; i++) {
-      const slot = this.#slots[(this.#next + i) % count] as Slot;
+      const slot = this.#slots[(this.#next[role] + i) % count] as Slot;
+      if (slot.isReplica !== (role === "replica")) continue;
       if (!this.#takes(slot, method) || healthOf(slot.connection!) !== health) continue;
-      this.#next = (this.#next + i + 1) % count;
+      this.#next[role] = (this.#next[role] + i + 1) % count;
+      slot.calls++;
       return slot.connection;
     }
     return null;
   }
 
-  #takes({ connection }: Slot, method: Method | undefined): boolean {
+  /** A probe may go to any connection. */
+  #usesReplicas(method: Method | undefined): boolean {
+    if (!this.hasReplicas || method === undefined) return false;
+    return method.connection !== undefined || mayUseReplica(method);
+  }
+
+  #suits({ isReplica, connection }: Slot, method: Method | undefined): boolean {
+    return !isReplica || (this.#usesReplicas(method) && connection?.refusal === null);
+  }
+
+  #takes(slot: Slot, method: Method | undefined): boolean {
+    const { connection } = slot;
     if (connection?.ready !== true) return false;
     if (method?.connection !== undefined) return method.connection === connection;
+    if (!this.#suits(slot, method)) return false;
+    if (this.#replicaTimer !== 0 && this.#usesReplicas(method)) return false;
     return this.guard === null || this.guard.allows(connection, method!);
   }
 
@@ -193,14 +296,15 @@ export class Pool {
   /** Why endpoints are not connected, for messages; empty when all are. */
   connectionErrors(): string {
     return this.#slots
-      .filter((slot) => slot.lastError !== "")
-      .map((slot) => `${slot.endpoint.text}: ${slot.lastError}`)
+      .filter((slot) => problemOf(slot) !== "")
+      .map((slot) => `${slot.endpoint.text}: ${problemOf(slot)}`)
       .join("; ");
   }
 
   close(): void {
     this.#closed = true;
     this.watchdog?.close();
+    if (this.#replicaTimer !== 0) this.#options.platform.cancelTimer(this.#replicaTimer);
     for (const slot of this.#slots) {
       this.#options.platform.cancelTimer(slot.timer);
       const connection = slot.connection;
@@ -215,15 +319,17 @@ export class Pool {
   #connect(slot: Slot): void {
     const { platform } = this.#options;
     const connection: Connection = new Connection(
-      { ...this.#options, endpoint: slot.endpoint },
+      { ...this.#options, endpoint: slot.endpoint, isReplica: slot.isReplica },
       {
         onReady: () => {
           if (slot.readyAtMs === null) {
             this.guard?.add(connection);
             this.#emit("connected", slot);
+            if (slot.aside !== null) this.#keepAside(connection, slot.aside.refusal);
           }
           slot.readyAtMs ??= platform.monotonicMs();
           slot.lastError = "";
+          if (slot.isReplica) this.#endReplicaWait();
           this.wake();
         },
         onFree: () => {
@@ -238,7 +344,22 @@ export class Pool {
       },
     );
     slot.readyAtMs = null;
+    slot.calls = 0;
     slot.connection = connection;
+  }
+
+  /** The new connection may lead to the same member, so it needs a good probe first. */
+  #keepAside(connection: Connection, refusal: string | null): void {
+    connection.isSlow = true;
+    connection.refusal = refusal;
+    this.watchdog?.wake();
+  }
+
+  #endReplicaWait(): void {
+    if (this.#replicaTimer === 0) return;
+    this.#options.platform.cancelTimer(this.#replicaTimer);
+    this.#replicaTimer = 0;
+    this.wake();
   }
 
   #emit(type: ConnectionEvent["type"], { endpoint }: Slot, reason = ""): void {
@@ -249,8 +370,13 @@ export class Pool {
     this.guard?.remove(connection);
     if (this.#closed) return;
     slot.connection = null;
-    if (slot.lastError === "") this.#emit("disconnected", slot, reason);
-    slot.lastError = reason;
+    if (reason !== REPLACED) {
+      if (slot.lastError === "") this.#emit("disconnected", slot, reason);
+      slot.lastError = reason;
+    }
+    if (slot.isReplica && slot.readyAtMs !== null) {
+      slot.aside = connection.isSlow ? { refusal: connection.refusal } : null;
+    }
     if (connection.liveCalls > 0) this.#leaving.add(connection);
     const nowMs = this.#options.platform.monotonicMs();
     // A completed handshake resets the backoff, as in gRPC. Otherwise a long delay shortens the
@@ -263,6 +389,7 @@ export class Pool {
     const delayMs = slot.failures === 0 ? 0 : Math.min(base, RECONNECT_MAX_MS) * jitter;
     slot.failures++;
     slot.timer = this.#options.platform.startTimer(delayMs, () => this.#connect(slot));
+    if (this.#slots.every((each) => !each.isReplica || each.failures > 0)) this.#endReplicaWait();
   }
 
   /** Resumes waiting calls in FIFO order while a connection has capacity. */

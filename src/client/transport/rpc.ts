@@ -19,6 +19,11 @@ export class Rpc {
     return this.#channel.closed;
   }
 
+  /** True if the client has the option `readReplicas`. */
+  get hasReplicas(): boolean {
+    return this.#channel.options.pool.hasReplicas;
+  }
+
   /** One request, one reply. Rejects with an EtcdError that names `key`. */
   unary(
     method: Method,

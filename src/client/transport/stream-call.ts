@@ -4,6 +4,7 @@ import { GrpcCode, withContext } from "../errors.ts";
 import type { EtcdError } from "../errors.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import { type Method, nameOf } from "./method.ts";
+import { preferringVoters, shouldAskVoter } from "./read-replicas.ts";
 import type { TimerHandle } from "../platform.ts";
 
 interface Reader {
@@ -18,6 +19,10 @@ interface Reader {
 export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array> {
   /** See `CallHandler`. The caller replaces it if a move could do harm. */
   agreesToMove = (): boolean => true;
+  /** See `CallHandler`. */
+  isResumable = false;
+  /** True if the last attempt went to a read replica. */
+  isAtReplica = false;
   #channel: Channel;
   #method: Method;
   #request: Uint8Array;
@@ -122,7 +127,10 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     const error = statusError(status.code, status.message);
     const { credentials, retriesMax, pool } = this.#channel.options;
     const renew = credentials?.canRecover(error) === true;
-    const wrongMember = error.code === "NotSupportedForLearner" && pool.size > 1;
+    const leavesReplica = this.isAtReplica && shouldAskVoter(this.#method, error);
+    if (leavesReplica) this.#method = preferringVoters(this.#method);
+    const wrongMember =
+      leavesReplica || (error.code === "NotSupportedForLearner" && pool.sizeFor(this.#method) > 1);
     const again =
       renew || wrongMember || status.unprocessed || status.code === GrpcCode.unavailable;
     if (this.#received || !again || ++this.#attempts >= retriesMax) return this.#end(error);
@@ -161,6 +169,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     const moves = canRetry || this.#method.isOpen === true ? this.#moves : null;
     const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true, moves };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
+    this.isAtReplica = this.#live?.isAtReplica === true;
     if (this.#live !== null) this.#endpoint = this.#live.endpoint;
     else {
       const done = (refusal: EtcdError | null): void =>

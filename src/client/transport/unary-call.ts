@@ -3,6 +3,7 @@ import type { CallOptions, CallSpec, Channel, Credentials } from "./channel.ts";
 import { EtcdError, GrpcCode, isRefusal, withContext } from "../errors.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import { type Method, nameOf } from "./method.ts";
+import { preferringVoters, shouldAskVoter } from "./read-replicas.ts";
 import type { TimerHandle } from "../platform.ts";
 
 /**
@@ -16,6 +17,7 @@ const TIMEOUT_DEFAULT_MS = 30_000;
  * - An attempt that the server certainly did not process is always retried.
  * - After `Unavailable`, only reads and repeatable writes are retried.
  * - A call with a rejected token had no effect, and is retried with a new token.
+ * - A read that a read replica cannot serve is retried at the voters.
  */
 export class UnaryCall implements CallHandler {
   #channel: Channel;
@@ -105,7 +107,11 @@ export class UnaryCall implements CallHandler {
     }
     this.#moves = live?.moves ?? 0;
     this.#failure = `${live?.endpoint}: ${status.message}`;
-    this.#failed(statusError(status.code, status.message), status.unprocessed);
+    this.#failed(
+      statusError(status.code, status.message),
+      status.unprocessed,
+      live?.isAtReplica === true,
+    );
   }
 
   #arm(options: CallOptions): void {
@@ -165,17 +171,20 @@ export class UnaryCall implements CallHandler {
     this.#forget.push(this.#channel.whenLoggedIn(credentials, done, this.#giveUp()));
   }
 
-  #failed(error: EtcdError, unprocessed: boolean): void {
+  #failed(error: EtcdError, unprocessed: boolean, isAtReplica: boolean): void {
     this.#attempt++;
     if (unprocessed || isRefusal(error)) this.#attemptsInDoubt--;
     const { credentials, retriesMax, onRetry, pool } = this.#channel.options;
     const canRetry = this.#attempt < retriesMax;
+    const leavesReplica = isAtReplica && shouldAskVoter(this.#method, error);
+    if (leavesReplica) this.#method = preferringVoters(this.#method);
     if (canRetry && credentials?.canRecover(error) === true) {
       this.#renew(credentials);
       return;
     }
     // Another member may be able to serve it.
-    const wrongMember = error.code === "NotSupportedForLearner" && pool.size > 1;
+    const wrongMember =
+      leavesReplica || (error.code === "NotSupportedForLearner" && pool.sizeFor(this.#method) > 1);
     const repeatable = this.#method.policy !== "write" && error.grpcCode === GrpcCode.unavailable;
     if (!canRetry || !(unprocessed || wrongMember || repeatable)) return this.#fail(error);
     onRetry?.({ method: this.#method.path, attempt: this.#attempt, error });
@@ -185,7 +194,7 @@ export class UnaryCall implements CallHandler {
   /** Backs off once per quorum of attempts; the attempts in between start immediately. */
   #pause(): void {
     const { platform, pool } = this.#channel.options;
-    const quorum = Math.floor(pool.size / 2) + 1;
+    const quorum = Math.floor(pool.sizeFor() / 2) + 1;
     const delayMs = this.#attempt % quorum === 0 ? backoffMs(platform) : 0;
     this.#backoffTimer = platform.startTimer(delayMs, () => this.#try());
   }

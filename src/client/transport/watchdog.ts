@@ -10,6 +10,8 @@
  *    too. It stays for its expected delay, unless the member also ignores keepalives.
  * 5. If a member sends nothing at all for some seconds, its writes fail with an unknown outcome.
  *    They are never repeated, but their callers can go on with another member.
+ * 6. A read replica is also suspect after any error, and is set aside if it refuses the probe. If
+ *    it stays aside, it is dialled again. Watches return from the voters once a replica responds.
  *
  * Time is counted in ticks, so that a pause of the client's own process is not blamed on a member.
  */
@@ -40,6 +42,17 @@ const UPLOAD_BYTES_PER_TICK = 64 * TICK_MS;
 const REDIAL_TICKS = 6000 / TICK_MS;
 /** Silence before the remaining calls fail. It is longer than the default timeout of a call. */
 const CLOSE_TICKS = 40_000 / TICK_MS;
+/** A read replica with calls is probed at this interval, since a watch does not show its lag. */
+const LAG_CHECK_TICKS = 5000 / TICK_MS;
+/** A read replica that stays aside this long is dialled again: its address may lead to others. */
+const REDIAL_REPLICA_TICKS = 10_000 / TICK_MS;
+/**
+ * A watch at a voter tries to return to the read replicas at this interval. It is long, because the
+ * replica may have to read history for the watch.
+ */
+const RETURN_TICKS = 10_000 / TICK_MS;
+/** Each try lasts this long, because a watch first checks whether it can resume. */
+const RETURN_TRY_TICKS = 800 / TICK_MS;
 /** A probe is sent again after this, in case the member has lost it in an election. */
 const PROBE_TIMEOUT_MS = 2000;
 /** Any other error, such as a refused token, still shows that the member answers. */
@@ -54,6 +67,8 @@ export interface WatchdogOptions {
   readonly hasPings: boolean;
   /** Makes one attempt of a cheap linearizable read on this connection. Rejects with EtcdError. */
   readonly probe: (connection: Connection, timeoutMs: number) => Promise<unknown>;
+  /** Why a read replica whose probe has ended with `error` can serve no read, or null. */
+  readonly refusalOf?: (error: EtcdError) => string | null;
 }
 
 /** Checks the connections of a pool, for as long as any of them has a call or is in doubt. */
@@ -94,6 +109,32 @@ export class Watchdog {
       connection.isSuspect = false;
       connection.slowTicks = connection.isSlow ? connection.slowTicks + 1 : 0;
       if (connection.isSlow) this.#moveCalls(connection);
+    }
+    if (pool.hasReplicas) this.#checkReplicas();
+  }
+
+  #checkReplicas(): void {
+    const { pool } = this.#options;
+    pool.rebalance();
+    for (const connection of pool.connections()) {
+      if (!connection.isReplica) {
+        if (pool.hasResponsiveReplica) this.#returnWatches(connection);
+      } else if (connection.slowTicks === REDIAL_REPLICA_TICKS) {
+        connection.drain(connection.refusal ?? "the replica does not answer in time");
+      } else if (connection.liveCalls > 0 && this.#tick % LAG_CHECK_TICKS === 0) {
+        connection.isSuspect = true;
+      }
+    }
+  }
+
+  #returnWatches(voter: Connection): void {
+    for (const call of voter.calls()) {
+      if (call.handler.isResumable !== true) continue;
+      if (++call.awayTicks < RETURN_TICKS) continue;
+      if (call.awayTicks === RETURN_TICKS + RETURN_TRY_TICKS) call.awayTicks = 0;
+      if (call.quietTicks * TICK_MS < call.expectedDelayMs) continue;
+      if (call.handler.agreesToMove?.() === false) continue;
+      voter.interrupt(call, "the watch returns to a read replica");
     }
   }
 
@@ -137,15 +178,18 @@ export class Watchdog {
   }
 
   async #probe(connection: Connection): Promise<void> {
-    const { pool } = this.#options;
+    const { pool, refusalOf } = this.#options;
     const probe = { tick: this.#tick, isRunning: true };
     this.#probes.set(connection, probe);
     connection.sendKeepalive();
-    const hasFailed = await this.#options.probe(connection, PROBE_TIMEOUT_MS).then(
-      () => false,
-      (error: EtcdError) => PROBE_FAILURES.includes(error.grpcCode),
+    const error = await this.#options.probe(connection, PROBE_TIMEOUT_MS).then(
+      () => null,
+      (reason: EtcdError) => reason,
     );
     probe.isRunning = false;
+    if (connection.isReplica) connection.refusal = error && (refusalOf?.(error) ?? null);
+    const hasFailed =
+      error !== null && (connection.refusal !== null || PROBE_FAILURES.includes(error.grpcCode));
     pool.setSlow(connection, hasFailed || this.#tick - probe.tick >= LATE_TICKS);
   }
 

@@ -160,7 +160,7 @@ export class ClusterAccess {
   /** The proxy would wait for a connection. A person wants to know the cause at once. */
   #connectionError(callId: CallId): WireError | null {
     const pool = this.#choiceOf(callId)?.pool ?? this.pool;
-    if (pool.isConnected) return null;
+    if (pool.isConnectedFor()) return null;
     const message = `skeinctl console cannot reach ${pool.connectionErrors() || pool.names}`;
     return { code: Code.unavailable, message };
   }

@@ -85,16 +85,16 @@ export class ThreeMembers {
   }
 
   /** Lets the world go on until the promise settles; what it settles with. */
-  async until<T>(promise: Promise<T>): Promise<T> {
+  async until<T>(promise: Promise<T>, limitMs = LIMIT_MS): Promise<T> {
     let isSettled = false;
     const settle = (): void => void (isSettled = true);
     promise.then(settle, settle);
-    await this.untilTrue(() => isSettled);
+    await this.untilTrue(() => isSettled, limitMs);
     return promise;
   }
 
-  async untilTrue(condition: () => boolean): Promise<void> {
-    const endMs = this.clock.monotonicMs() + LIMIT_MS;
+  async untilTrue(condition: () => boolean, limitMs = LIMIT_MS): Promise<void> {
+    const endMs = this.clock.monotonicMs() + limitMs;
     for (;;) {
       await nextIteration();
       if (condition()) return;
