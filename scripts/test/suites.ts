@@ -506,6 +506,13 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         ci: "never",
         release: { size: "full", lane: "alone", minutes: 3 },
       },
+      "--learner-reads": {
+        proves: "Porcupine accepts the reads at six learners under kills and cuts, also with etcd",
+        module: "test/compat/cluster/learner-reads.ts",
+        options: "--only REGEX",
+        ci: "never",
+        release: { size: "full", lane: "alone", minutes: 6 },
+      },
       "--consumers": {
         proves: "watchers and sessions of unchanged programs get through faults as on etcd",
         module: "test/compat/consumers/suite.ts",

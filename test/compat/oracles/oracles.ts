@@ -20,6 +20,7 @@ export type OracleName =
   | "robustness.test"
   | "antithesis-traffic"
   | "antithesis-finally"
+  | "porcupine"
   | "etcd3.test"
   | "cacher.test"
   | "bbolt"
@@ -94,6 +95,13 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
     cacheName: "antithesis-3.7.4",
     version: "3.7",
     programs: { "antithesis-traffic": "traffic", "antithesis-finally": "finally" },
+    isOptional: true,
+  },
+  {
+    module: "porcupine",
+    cacheName: "porcupine-1.1.0",
+    version: "1.1",
+    programs: { porcupine: "porcupine" },
     isOptional: true,
   },
   {
