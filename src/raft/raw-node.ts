@@ -215,12 +215,12 @@ export class RawNode {
   }
 
   /**
-   * Tells the target of the running transfer to campaign, without waiting until it has acknowledged
-   * the whole log. If it lacks entries, it may lose that election. etcd lacks this method.
+   * If a transfer to member `to` is running, tells that member to campaign, although it has not
+   * acknowledged the whole log. If it lacks entries, it may lose. etcd lacks this method.
    */
-  hurryTransfer(): void {
+  hurryTransfer(to: bigint): void {
     const { state, transferee } = this.core;
-    if (state === StateType.leader && transferee !== NONE) sendTimeoutNow(this.core, transferee);
+    if (state === StateType.leader && transferee === to) sendTimeoutNow(this.core, to);
   }
 
   #report(type: MessageType, id: bigint, reject: boolean): void {

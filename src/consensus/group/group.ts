@@ -280,9 +280,9 @@ export class Group {
   }
 
   /** See `RawNode.hurryTransfer`. */
-  hurryTransfer(): void {
+  hurryTransfer(to: bigint): void {
     if (this.#stopped) return;
-    this.#node.hurryTransfer();
+    this.#node.hurryTransfer(to);
     this.#schedule();
   }
 

@@ -261,3 +261,17 @@ test("3.3: a leader of an earlier term is told so and steps down, with `answersO
     assert.equal(core.state, answersOldLeaders ? StateType.follower : StateType.leader);
   }
 });
+
+test("only the target of the running transfer is hurried, also without its acknowledgement", () => {
+  const lab = new Lab(3);
+  const { node } = lab.elect(1);
+  lab.isLost = ({ type }) => type === MessageType.appResp;
+  node.propose(Uint8Array.of(1));
+  node.transferLeader(2n);
+  node.hurryTransfer(3n);
+  lab.settle();
+  assert.deepEqual(lab.leaders, [lab.testNode(1)]);
+  node.hurryTransfer(2n);
+  lab.settle();
+  assert.deepEqual(lab.leaders, [lab.testNode(2)]);
+});

@@ -221,7 +221,7 @@ export class LeaderPolicy {
       this.#transfer?.reason === "late-answers" &&
       this.#transferTicks === ACKNOWLEDGEMENT_TICKS
     ) {
-      this.#options.group().hurryTransfer();
+      this.#options.group().hurryTransfer(this.#transfer.to);
     }
     if (isStuck) this.#leaveStuckDisk(diskLag.successors);
     else if (this.#transfer === null && nowMs >= this.#nextRoundMs) this.#beginRound(nowMs);
