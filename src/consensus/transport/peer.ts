@@ -16,11 +16,14 @@ import { SnapshotPost, type OutgoingSnapshot } from "./snapshot-post.ts";
 import { StreamDialer, StreamKind } from "./stream-dialer.ts";
 import { StreamLog } from "./stream-log.ts";
 import type { Writes } from "../../platform/sched/transfer-throttle.ts";
+import { backoffMs, RETRY_MS } from "../../platform/sched/retry.ts";
 import type { Scheduler } from "../../platform/sched/scheduler.ts";
 import { humanBytes } from "../../base/units.ts";
 
 /** The interval of stream heartbeats: a third of the receiver's idle timeout. */
 const HEARTBEAT_MS = 5000 / 3;
+/** A learner is tried as often as a voter until so many attempts have failed, as in a restart. */
+const QUICK_ATTEMPTS = 10;
 
 /**
  * What has happened to the streams between this member and a peer:
@@ -61,8 +64,8 @@ export interface PeerOptions {
   readonly id: bigint;
   readonly urls: readonly string[];
   readonly scheduler: Scheduler;
-  /** The send queue limit of each stream. Further messages are dropped; Raft resends them. */
-  readonly queuedBytesMax: number;
+  /** Whether a stream with so many queued bytes takes a message. Raft resends dropped ones. */
+  readonly hasRoom: (peer: Peer, queuedBytes: number) => boolean;
   readonly events: PeerEvents;
   /** Opens a Raft snapshot of the applied state; null while an entry is half applied. */
   readonly openSnapshot: () => OutgoingSnapshot | null;
@@ -102,8 +105,13 @@ export class Peer {
   failure = "no answer";
   /** See `Transport.leaderPriorityOf`. */
   leaderPriority: number | null | undefined;
+  /** True while the local membership lists the peer as a learner. */
+  isLearner = false;
   /** False when the last post failed. */
   #takesPosts = true;
+  /** The posts that have failed in a row, and when a learner gets the next one, in monotonic ms. */
+  #failedPosts = 0;
+  #nextPostMs = 0;
   /** The run id that the peer has sent with its latest message stream. */
   #runId: string | undefined;
 
@@ -132,6 +140,7 @@ export class Peer {
           peerId: id,
           kind,
           urls,
+          pauseMs: (failures) => this.#pauseMs(failures),
           onMessage: (message, supportsFailover) => events.onMessage(message, supportsFailover),
           onRefused: () => {
             if (!this.#dialers.some(({ isUp }) => isUp)) events.onStreams(id, "refused");
@@ -151,15 +160,34 @@ export class Peer {
       urls,
       onRemoved,
       onBytes: (count) => this.series?.sent.bytes.add(count),
-      onResult: (isTaken, reason) => {
-        this.#takesPosts = isTaken;
-        // A peer with an open stream is reachable, even if an earlier POST failed.
-        const hasStream = this.#message !== null || this.#append !== null;
-        if (isTaken || !hasStream) this.#noteActive(isTaken, reason);
-        if (!isTaken) this.#lost();
-      },
+      onResult: (isTaken, reason) => this.#posted(isTaken, reason),
     });
     this.#timer = clock.startTimer(HEARTBEAT_MS, this.#beat);
+  }
+
+  /**
+   * The pause after `failures` attempts to connect. A cluster may have dozens of learners, and
+   * dialling all of them in each tick would keep every member busy while they are down. A learner
+   * that returns dials the voters, which ends the pause.
+   */
+  #pauseMs(failures: number): number {
+    const isQuick = !this.isLearner || failures < QUICK_ATTEMPTS;
+    return isQuick ? RETRY_MS.unavailable : backoffMs("connection", failures - QUICK_ATTEMPTS);
+  }
+
+  #posted(isTaken: boolean, reason: string): void {
+    this.#takesPosts = isTaken;
+    this.#failedPosts = isTaken ? 0 : this.#failedPosts + 1;
+    this.#nextPostMs = this.#options.clock.monotonicMs() + this.#pauseMs(this.#failedPosts);
+    // A peer with an open stream is reachable, even if an earlier POST failed.
+    const hasStream = this.#message !== null || this.#append !== null;
+    if (isTaken || !hasStream) this.#noteActive(isTaken, reason);
+    if (!isTaken) this.#lost();
+  }
+
+  get #mayPost(): boolean {
+    if (!this.isLearner || this.#failedPosts < QUICK_ATTEMPTS) return true;
+    return this.#options.clock.monotonicMs() >= this.#nextPostMs;
   }
 
   /** False when the peer has closed its stream and no post has succeeded since. */
@@ -239,6 +267,7 @@ export class Peer {
     before?.body.end();
     this.log.established("writer", kind);
     for (const dialer of this.#dialers) dialer.hurry();
+    this.#failedPosts = 0;
     this.#noteActive(true, "");
     // Move queued messages to the stream: a lost POST would block them until it times out.
     for (const message of this.#pipeline.takeWaiting()) this.send(message);
@@ -266,12 +295,12 @@ export class Peer {
     const stream = message.type === MessageType.app ? this.#append : this.#message;
     if (stream !== null) {
       const isUnderstood = stream.supportsFailover || !isNumberedBatch(message);
-      if (isUnderstood && stream.body.queuedBytes() <= this.#options.queuedBytesMax) {
+      if (isUnderstood && this.#options.hasRoom(this, stream.body.queuedBytes())) {
         const bytes = stream.encoder.encode(message, stream.body);
         this.series?.sent.bytes.add(bytes);
         return;
       }
-    } else if (this.#pipeline.post(message)) return;
+    } else if (this.#mayPost && this.#pipeline.post(message)) return;
     this.#lost();
   }
 

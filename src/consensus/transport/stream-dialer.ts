@@ -43,6 +43,8 @@ export interface StreamDialerOptions {
   readonly peerId: bigint;
   readonly kind: StreamKind;
   readonly urls: PeerUrls;
+  /** The pause after this many dials in a row have failed, in ms. */
+  readonly pauseMs: (failures: number) => number;
   /**
    * Receives each message. `supportsFailover` is true if the peer has sent FAILOVER_FIELD on this
    * connection.
@@ -77,8 +79,10 @@ export class StreamDialer {
   #dialledMs = 0;
   /** True if the previous connection was a working stream. */
   #isRedial = false;
-  /** True during the pause after a refused connection. */
-  #isRefused = false;
+  /** The dials that have failed since the last stream, or since the peer has shown that it runs. */
+  #failures = 0;
+  /** True during a pause that `hurry` ends. */
+  #mayHurry = false;
   /** True if the peer has sent FAILOVER_FIELD with the current stream. */
   #supportsFailover = false;
   #timer: TimerHandle | null = null;
@@ -96,9 +100,10 @@ export class StreamDialer {
     return this.#isUp;
   }
 
-  /** Ends the pause after a refused connection, because the peer has shown that it is running. */
+  /** Ends a long pause, or one after a refused connection, when the peer shows that it runs. */
   hurry(): void {
-    if (!this.#isRefused || this.#timer === null || this.#isStopped) return;
+    this.#failures = 0;
+    if (!this.#mayHurry || this.#timer === null || this.#isStopped) return;
     this.#options.clock.cancelTimer(this.#timer);
     this.#dial();
   }
@@ -114,7 +119,7 @@ export class StreamDialer {
     const { urls, clock } = this.#options;
     this.#url = urls.current;
     this.#timer = null;
-    this.#isRefused = false;
+    this.#mayHurry = false;
     this.#dialledMs = clock.monotonicMs();
     dialPeer(
       this.#options,
@@ -237,12 +242,13 @@ export class StreamDialer {
     onChange(false, reason);
     if (isRefused && this.#isRedial) onRefused();
     this.#isRedial = wasUp;
-    this.#isRefused = isRefused;
+    this.#failures = wasUp ? 0 : this.#failures + 1;
     if (!wasUp) urls.failed(this.#url);
     if (this.#timer !== null) clock.cancelTimer(this.#timer);
     // A stream that has worked for some time is dialled again at once, to learn if its peer lives.
     const servedMs = wasUp ? clock.monotonicMs() - this.#dialledMs : 0;
-    const pauseMs = Math.max(0, RETRY_MS.unavailable - servedMs);
+    const pauseMs = Math.max(0, this.#options.pauseMs(this.#failures) - servedMs);
+    this.#mayHurry = isRefused || pauseMs > RETRY_MS.unavailable;
     this.#timer = clock.startTimer(pauseMs, () => this.#dial());
   }
 }

@@ -12,11 +12,14 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 
 /** The limit for remotes: senders that are not known as members yet. A cluster has few. */
 const REMOTES_MAX = 16;
+/** The queues of all learners together may hold as much as those of this many voters. */
+const LEARNER_QUEUES = 2;
 
 /** Another member of the cluster. */
 export interface PeerMember {
   readonly id: bigint;
   readonly peerUrls: readonly string[];
+  readonly isLearner?: boolean;
 }
 
 /** The parts of the process that the transport uses. */
@@ -63,11 +66,15 @@ export class Transport {
   readonly #peers = new Map<bigint, Peer>();
   /** The ids of peers that are not in the local membership. */
   readonly #remotes = new Set<bigint>();
+  #learners: readonly Peer[] = [];
+  /** The limit of a stream's send queue. */
+  readonly #queuedBytesMax: number;
   #group: TransportGroup | null = null;
 
   constructor(platform: TransportPlatform) {
     this.#platform = platform;
     this.#memory = platform.memory.account("peerQueues");
+    this.#queuedBytesMax = platform.memory.peerQueueBytesMax;
     this.#metrics = registerPeerMetrics(platform.metrics);
   }
 
@@ -90,12 +97,15 @@ export class Transport {
       peer.stop();
       this.#peers.delete(id);
     }
-    for (const { id, peerUrls } of members) {
+    for (const { id, peerUrls, isLearner = false } of members) {
       if (id === this.identity.memberId || peerUrls.length === 0) continue;
       this.#remotes.delete(id);
       this.#setPeer(id, peerUrls);
-      this.#peers.get(id)!.monitor(this.#metrics(this.identity.memberId, id));
+      const peer = this.#peers.get(id)!;
+      peer.isLearner = isLearner;
+      peer.monitor(this.#metrics(this.identity.memberId, id));
     }
+    this.#learners = [...this.#peers.values()].filter(({ isLearner }) => isLearner);
   }
 
   /** Adds a sender that is not in the local membership yet, so that replies can reach it. */
@@ -109,8 +119,21 @@ export class Transport {
   /** Sends messages. If a queue is full, drops the message and reports the peer as unreachable. */
   send(messages: readonly Message[]): void {
     for (const message of messages) this.#peers.get(message.to)?.send(message);
-    for (const peer of this.#peers.values()) peer.flush();
+    // Voters first, because a commit waits for them, and each write to a socket takes time.
+    for (const peer of this.#peers.values()) if (!peer.isLearner) peer.flush();
+    for (const peer of this.#learners) peer.flush();
   }
+
+  /**
+   * Learners share one limit, so that many frozen ones cannot fill this member's memory. A learner
+   * that stays within its equal part of that limit never loses a message to the others.
+   */
+  readonly #hasRoom = (peer: Peer, queuedBytes: number): boolean => {
+    if (queuedBytes > this.#queuedBytesMax) return false;
+    const sharedBytesMax = LEARNER_QUEUES * this.#queuedBytesMax;
+    if (!peer.isLearner || queuedBytes * this.#learners.length <= sharedBytesMax) return true;
+    return queuedBytesOf(this.#learners) <= sharedBytesMax;
+  };
 
   /** Aborts snapshot transfers after a loss of leadership: the followers would refuse them. */
   stopSnapshots(): void {
@@ -202,9 +225,7 @@ export class Transport {
 
   /** Call once per tick: reports the size of the send queues to the memory budget. */
   tick(): void {
-    let bytes = 0;
-    for (const peer of this.#peers.values()) bytes += peer.queuedBytes + peer.queuedAppendBytes;
-    this.#memory.set(bytes);
+    this.#memory.set(queuedBytesOf(this.#peers.values()));
   }
 
   /** Disconnects from all peers. `start` may be called again. */
@@ -213,6 +234,7 @@ export class Transport {
     this.#remotes.clear();
     for (const peer of this.#peers.values()) peer.stop();
     this.#peers.clear();
+    this.#learners = [];
     this.#memory.set(0);
   }
 
@@ -238,7 +260,6 @@ export class Transport {
         else logger.log("warn", "peer became inactive", fields);
       },
     };
-    const queuedBytesMax = this.#platform.memory.peerQueueBytesMax;
     this.#peers.set(
       id,
       new Peer({
@@ -255,10 +276,16 @@ export class Transport {
         id,
         urls,
         events,
-        queuedBytesMax,
+        hasRoom: this.#hasRoom,
       }),
     );
   }
+}
+
+function queuedBytesOf(peers: Iterable<Peer>): number {
+  let bytes = 0;
+  for (const peer of peers) bytes += peer.queuedBytes + peer.queuedAppendBytes;
+  return bytes;
 }
 
 /**
