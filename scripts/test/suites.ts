@@ -120,6 +120,13 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         ci: "never",
         release: { size: "full --to 61", lane: "simulation", minutes: 2 },
       },
+      "--read-replicas": {
+        proves: "no read at a learner is stale while leaders and roles change",
+        module: "test/sim/cluster/simulation/read-replica-suite.ts",
+        options: "--from N --to M",
+        ci: "always",
+        release: { size: "full", lane: "simulation", minutes: 12 },
+      },
       "--priorities": {
         proves: "the guarantees hold with random leader priorities",
         module: "test/sim/cluster/simulation/priority-suite.ts",

@@ -31,13 +31,15 @@ interface Change {
 /**
  * A deliberate bug that a test suite must find. Its file begins with a description. Then it has,
  * for each place, a line `=== FILE`, the text to replace, a line `=>` and the new text. A line
- * `Killed by: FILE` in the description names the test file that must find the bug.
+ * `Killed by: FILE` in the description names the test file that must find the bug. A line
+ * `Worker: FILE` names the worker of the simulation that must, if it is not the suite's usual one.
  */
 export interface Mutant {
   readonly name: string;
   readonly what: string;
   /** The test file that must fail, if the description names one. */
   readonly testFile?: string | undefined;
+  readonly worker?: string | undefined;
   readonly changes: readonly Change[];
 }
 
@@ -65,6 +67,7 @@ export function readMutants(dir: string): readonly Mutant[] {
       name: path.basename(file, ".txt"),
       what: what!,
       testFile,
+      worker: /^Worker: (.+)$/mu.exec(what!)?.[1],
       changes: places.map(parseChange),
     };
   });

@@ -18,8 +18,8 @@ export interface MutationRun {
   readonly seedsMax: Readonly<Record<LongSize, number>>;
 }
 
-/** A seed of the simulator, or the path of a test file. */
-type Trial = number | string;
+/** A seed of the usual worker, a seed of another worker, or the path of a test file. */
+type Trial = number | { readonly worker: string; readonly seed: number } | string;
 
 /**
  * Applies each mutant to a copy of the sources, and runs its test file or the simulator there.
@@ -38,18 +38,21 @@ export function runMutants(
     {
       mutants: readMutants(mutation.mutantsDir),
       jobs: WORKERS,
-      trialsOf: ({ testFile }): Trial[] => (testFile === undefined ? seeds : [testFile]),
+      trialsOf: ({ testFile, worker }): Trial[] => {
+        if (testFile !== undefined) return [testFile];
+        return worker === undefined ? seeds : seeds.map((each) => ({ worker, seed: each }));
+      },
       search: (root, trials) =>
         typeof trials[0] === "string"
           ? runTestFile(root, trials[0])
-          : searchSeeds(root, mutation, trials.map(Number)),
+          : searchSeeds(root, mutation, trials),
     },
     args,
   );
 }
 
 /** A file that fails without a failed test, because it cannot be loaded, has found nothing. */
-export function runTestFile(root: string, file: string): Promise<Failure<Trial> | null> {
+export function runTestFile(root: string, file: string): Promise<Failure<string> | null> {
   return new Promise((resolve) => {
     const args = ["--test-reporter=tap", file];
     execFile(process.execPath, args, { cwd: root }, (error, stdout, stderr) => {
@@ -61,12 +64,14 @@ export function runTestFile(root: string, file: string): Promise<Failure<Trial> 
   });
 }
 
-/** Runs seeds one after another in a worker process, until one fails. */
+/** Runs seeds one after another in a worker process, until one fails. All have the same worker. */
 function searchSeeds(
   root: string,
-  { worker: module, troubleMsMax }: MutationRun,
-  seeds: readonly number[],
+  { worker: usual, troubleMsMax }: MutationRun,
+  trials: readonly Trial[],
 ): Promise<Failure<Trial> | null> {
+  const module = typeof trials[0] === "object" ? trials[0].worker : usual;
+  const seeds = trials.map((trial) => (typeof trial === "object" ? trial.seed : Number(trial)));
   const execArgv = [...process.execArgv, ...WORKER_FLAGS];
   const worker = fork(path.join(root, module), {
     stdio: ["ignore", "ignore", "inherit", "ipc"],
@@ -79,15 +84,15 @@ function searchSeeds(
       const job: Job = { plan: { seed: seeds[at]!, without: [], troubleMsMax }, isTwice: false };
       worker.send(job);
     };
-    worker.on("message", ({ plan, outcome: { wrong, message } }: Done) => {
+    worker.on("message", ({ outcome: { wrong, message } }: Done) => {
       if (wrong === null && at + 1 < seeds.length) return feed();
       worker.disconnect();
-      resolve(wrong === null ? null : { trial: plan.seed, text: `${wrong}: ${message}` });
+      resolve(wrong === null ? null : { trial: trials[at]!, text: `${wrong}: ${message}` });
     });
     worker.on("error", reject);
     worker.on("exit", (code, signal) => {
       const text = `the worker ended with ${signal ?? code}`;
-      resolve({ trial: seeds[at]!, text, isUnrelated: true });
+      resolve({ trial: trials[at]!, text, isUnrelated: true });
     });
     feed();
   });

@@ -6,11 +6,11 @@ import { type Mutant, readMutants } from "../../mutation/mutant.ts";
 import { runTestFile } from "../../mutation/mutation-run.ts";
 
 export function run({ args }: LongOptions): Promise<LongResult> {
-  return testMutants<string | number, Mutant>(
+  return testMutants<string, Mutant>(
     {
       mutants: readMutants(path.join(import.meta.dirname, "mutants")),
       trialsOf: ({ testFile }) => [testFile!],
-      search: (root, [file]) => runTestFile(root, String(file)),
+      search: (root, [file]) => runTestFile(root, file!),
     },
     args,
   );

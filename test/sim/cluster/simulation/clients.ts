@@ -39,6 +39,9 @@ const LARGE_CHANCE = 0.005;
 const PAUSE_MS = 90;
 /** A steady client's deadline outlasts every fault. */
 const STEADY_DEADLINE_MS = 60_000;
+/** The longest gap between steady gets. Each member gets several while a leader is replaced. */
+const STEADY_GET_GAP_MS = 30;
+const STEADY_GET_DEADLINE_MS = 2000;
 /**
  * Number of writes and of readers in a rush, in which many clients use one key at the same time.
  */
@@ -114,6 +117,14 @@ export class Clients {
     if (this.#isOver) return;
     this.#ask(this.#draw(this.#prng), () => {}, STEADY_DEADLINE_MS);
     this.#clock.startTimer((PAUSE_MS / 2) * this.#prng.float(), () => this.startSteady());
+  }
+
+  /** Starts a client that gets single keys at a high rate, also while earlier gets wait. */
+  startSteadyGets(): void {
+    if (this.#isOver) return;
+    const key = this.#key();
+    this.#ask(this.#read("get", 0, [key, `${key}\0`]), () => {}, STEADY_GET_DEADLINE_MS);
+    this.#clock.startTimer(STEADY_GET_GAP_MS * this.#prng.float(), () => this.startSteadyGets());
   }
 
   /** Stops making requests. Answers that are in flight still count. */

@@ -42,6 +42,11 @@ export class Host implements Victim<SimMember> {
     return this.machine.isStalled;
   }
 
+  /** True if its member runs, and knows that it is a learner. */
+  get isLearner(): boolean {
+    return this.running?.replica.service.cluster.isLearner === true;
+  }
+
   /** True when the disk has failed in this process. */
   get hasDiskFailed(): boolean {
     return this.machine.disk.faults.hits > this.#hitsBefore;

@@ -121,6 +121,49 @@ function changePlaces(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
   return (prng) => ({ ...draw(prng), forMs: prng.between(3000, 7000) });
 }
 
+/**
+ * The leader is replaced while the answers of the other voters are still on their way to it. Some
+ * learners hear only from it. So for a moment it gets read requests and confirmations, although
+ * its successor commits writes. The successor often hands the leadership back.
+ */
+export function unnoticedSuccessor(faultTarget: FaultTarget): Draw<Fault<SimMember>> {
+  const { clock, hub } = faultTarget;
+  const draw = fault<SimMember>("unnoticed successor", (_arena, prng) => {
+    const leader = faultTarget.leader();
+    const others = faultTarget.machines.filter((host) => host !== leader && host.running !== null);
+    const voters = others.filter((host) => !host.isLearner);
+    if (leader === null || voters.length === 0) return null;
+    const successor = voters[prng.below(voters.length)]!;
+    const misled = others.filter((host) => host.isLearner && prng.chance(0.7));
+    const delayMs = prng.between(50, 300);
+    const heals = misled.map((host) => cutOff(faultTarget, host, voters));
+    for (const { name } of voters) hub.slow(name, leader.name, delayMs);
+    const hasten = (): void => {
+      for (const { name } of voters) hub.slow(name, leader.name, 0);
+    };
+    const timers = [clock.startTimer(delayMs, () => handOver(leader, successor))];
+    if (prng.chance(0.6)) {
+      const handBack = (): void => {
+        hasten();
+        handOver(successor, leader);
+      };
+      timers.push(clock.startTimer(5 * delayMs, handBack));
+    }
+    return () => {
+      for (const timer of timers) clock.cancelTimer(timer);
+      for (const heal of heals) heal();
+      hasten();
+    };
+  });
+  return (prng) => ({ ...draw(prng), forMs: prng.between(1000, 2500) });
+}
+
+function handOver({ running }: Host, to: Host): void {
+  const id = to.running?.replica.start.memberId;
+  if (id === undefined) return;
+  running?.process.complete(() => running.replica.group.transferLeadership(id));
+}
+
 /** Crashes machines with a loss of power and starts them again at once. */
 function losePower(hosts: readonly Host[]): void {
   const running = hosts.filter((host) => host.running !== null);
@@ -128,9 +171,13 @@ function losePower(hosts: readonly Host[]): void {
   for (const host of running) host.start();
 }
 
-/** Cuts a machine off from all others. Returns a function that restores its connections. */
-function cutOff(faultTarget: FaultTarget, { name }: Host): () => void {
-  const others = faultTarget.machines.map((host) => host.name).filter((other) => other !== name);
+/** Cuts a machine off from `hosts`. Returns a function that restores its connections. */
+function cutOff(
+  faultTarget: FaultTarget,
+  { name }: Host,
+  hosts = faultTarget.machines,
+): () => void {
+  const others = hosts.map((host) => host.name).filter((other) => other !== name);
   const ways = others.flatMap((other) => [[name, other] as const, [other, name] as const]);
   for (const [from, to] of ways) faultTarget.hub.block(from, to);
   return () => {

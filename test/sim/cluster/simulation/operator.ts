@@ -58,6 +58,15 @@ export class Operator {
     });
   }
 
+  /** Makes it the next task to demote all of `hosts`. */
+  demoteFirst(hosts: readonly Host[]): void {
+    this.#task = this.#demoteAll(hosts);
+  }
+
+  *#demoteAll(hosts: readonly Host[]): Task {
+    for (const host of hosts) while (!host.isLearner) yield* this.#changeRole(host);
+  }
+
   /** Finishes the current task and begins no other. */
   stop(): void {
     this.#isOver = true;
@@ -67,7 +76,7 @@ export class Operator {
     const voters = this.#faultTarget.machines.length;
     const dice = this.#prng.below(10);
     if (dice < 2) return this.#handOver();
-    if (this.#faultTarget.world.config.learnerAutoPromote === true) {
+    if (this.#faultTarget.world.config.learnerReads === true) {
       return dice < 4 && voters < VOTERS_MAX ? this.#grow() : this.#changeRole();
     }
     if (dice < 4 && voters >= VOTERS_MIN) return this.#replaceLost();
@@ -84,13 +93,13 @@ export class Operator {
    * Demotes a voter, or promotes a learner. A request in doubt can take effect at any later time,
    * so the first two members always stay voters, and these runs remove no member.
    */
-  *#changeRole(): Task {
+  *#changeRole(chosen?: Host): Task {
     const feature = encodeFeatureRequestToBytes({ name: MEMBER_DEMOTION });
     while (!this.#canDemote) {
       this.#canDemote = (yield* this.#ask("skeinpb.Settings/FeatureEnable", feature))?.ok === true;
     }
     const { machines } = this.#faultTarget;
-    const host = machines[this.#prng.between(2, machines.length - 1)]!;
+    const host = chosen ?? machines[this.#prng.between(2, machines.length - 1)]!;
     const members = yield* this.#list();
     const { id, isLearner } = members.find(({ peerURLs }) => peerURLs[0] === peerUrl(host.name))!;
     const isLeader = this.#faultTarget.leader() === host;

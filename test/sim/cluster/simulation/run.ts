@@ -5,7 +5,7 @@ import type { Replica } from "../../../../src/replica/replica.ts";
 import { BACKOFF_MS_MAX } from "../../../../src/replica/peers/transfer-backoff.ts";
 import { calm } from "../../../../src/sim/cluster/nemesis-target.ts";
 import type { Fault } from "../../../../src/sim/workload/nemeses.ts";
-import { every, type Timeline } from "../../../../src/sim/workload/timeline.ts";
+import { every, mix, type Timeline } from "../../../../src/sim/workload/timeline.ts";
 import type { Outcome, Plan } from "../../seeds/plan.ts";
 import { Tally } from "../../seeds/tally.ts";
 import { Violation, type ViolationKind } from "../../seeds/violation.ts";
@@ -15,7 +15,7 @@ import { type AvailabilityJudge, Calls } from "./calls.ts";
 import { HistoryChecker } from "./history-checker.ts";
 import { Clients } from "./clients.ts";
 import { runConsumerPlan } from "./consumers/run.ts";
-import { clusterFaults } from "./faults.ts";
+import { clusterFaults, unnoticedSuccessor } from "./faults.ts";
 import { DISK_MS, FaultTarget, type Host } from "./fault-target.ts";
 import { Holders } from "./holders.ts";
 import { LeaseChecker } from "./lease-checker.ts";
@@ -88,8 +88,9 @@ const MIXED_SYNCS_MS = [0, 0, 20, 100] as const;
  * - sick minority: only a minority has faults, and no request may fail at the other members.
  * - long outage: one fault outlasts the members' time-out for a request.
  * - sick member: one member has such a fault, and a client of all members must get past it.
+ * - read replicas: any faults, with lasting learners, many gets and many changes of the leader.
  */
-type Scenario = "any faults" | "sick minority" | "long outage" | "sick member";
+type Scenario = "any faults" | "sick minority" | "long outage" | "sick member" | "read replicas";
 
 /** What distinguishes one kind of cluster simulation from another. */
 interface Variant {
@@ -136,7 +137,8 @@ class ClusterSimulation {
     this.#prng = new Prng(plan.seed);
     const prng = this.#prng;
     this.#isSkewed = !isJudged && prng.chance(0.2);
-    this.#world = newWorld(prng, hasSickMinority && prng.chance(0.5) ? 5 : 3);
+    const isLarge = scenario === "read replicas" || (hasSickMinority && prng.chance(0.5));
+    this.#world = newWorld(prng, isLarge ? 5 : 3);
     if (!isJudged && prng.chance(0.25)) this.#mixTimeouts(prng.fork());
     if (!isJudged && prng.chance(0.3)) this.#mixDisks(prng.fork());
     Object.assign(this.#world.config, config);
@@ -218,6 +220,7 @@ class ClusterSimulation {
     for (const host of this.#faultTarget.machines) host.start();
     this.#count();
     this.#until("a first leader", CONVERGENCE_MS, () => this.#faultTarget.leader() !== null);
+    if (this.#scenario === "read replicas") this.#makeLearners();
     this.#clients.start(CLIENTS);
     if (!this.#isSkewed) this.#holders.start(HOLDERS);
     for (let at = 0; at < WATCHERS; at += 1) {
@@ -229,6 +232,7 @@ class ClusterSimulation {
     if (this.#scenario === "sick minority") this.#startSickMinority();
     else if (this.#scenario === "long outage") this.#startLongOutage();
     else if (this.#scenario === "sick member") this.#startSickMember();
+    else if (this.#scenario === "read replicas") this.#startReadReplicas();
     else this.#startAnyFaults();
     const troubleMs = this.#hasPriorities ? PRIORITY_TROUBLE_MS : TROUBLE_MS;
     this.#runFor(Math.min(troubleMs, this.#plan.troubleMsMax));
@@ -245,6 +249,22 @@ class ClusterSimulation {
     if (!this.#plan.without.includes("operator")) this.#operator.start();
     const gap = this.#hasPriorities ? PRIORITY_FAULT_GAP_MS : FAULT_GAP_MS;
     this.#play(every(this.#prng.fork(), gap, clusterFaults(this.#faultTarget, this.#isSkewed)));
+  }
+
+  #makeLearners(): void {
+    const hosts = this.#faultTarget.machines.slice(3);
+    this.#operator.demoteFirst(hosts);
+    this.#operator.start();
+    this.#until("learners", CONVERGENCE_MS, () => hosts.every(({ isLearner }) => isLearner));
+    if (this.#plan.without.includes("operator")) this.#operator.stop();
+  }
+
+  #startReadReplicas(): void {
+    const target = this.#faultTarget;
+    const faults = mix([2, unnoticedSuccessor(target)], [1, clusterFaults(target, this.#isSkewed)]);
+    this.#clients.startSteady();
+    this.#clients.startSteadyGets();
+    this.#play(every(this.#prng.fork(), FAULT_GAP_MS, faults));
   }
 
   #startSickMinority(): void {
@@ -483,6 +503,12 @@ export function runPlan(plan: Plan): Outcome {
 export function runLearnerPlan(plan: Plan): Outcome {
   const config = { learnerReads: true, learnerAutoPromote: true, maxLearners: 5 };
   return new ClusterSimulation(plan, { config }).run();
+}
+
+/** The same with learners that serve reads, and stay learners until the operator promotes them. */
+export function runReadReplicaPlan(plan: Plan): Outcome {
+  const config = { learnerReads: true, maxLearners: 5, strictReconfigCheck: false };
+  return new ClusterSimulation(plan, { config, scenario: "read replicas" }).run();
 }
 
 /** The same with a random --leader-priority for each member. */
