@@ -32,6 +32,10 @@ test("skein-load counts, checks and re-reads what etcd answers", FULL_TIER, asyn
     assert.equal(result.rise, result.rise_wanted, workload);
     assert.ok(result.verified, workload);
   }
+  const checked = { ...base, "check-gets": 1, count: 300 };
+  assert.deepEqual((await load({ ...checked, workload: "mixed" })).errors, {});
+  const otherSize = await load({ ...checked, workload: "range", value: 100 });
+  assert.equal(otherSize.errors["wrong"], 300);
   const update = { ...base, workload: "update", first: 1000, count: 2000 };
   const updated = await load({ ...update, routes: "0".repeat(1000) });
   assert.equal(updated.rise, 2000);

@@ -6,7 +6,7 @@ import { CORES_USAGE, runCores } from "./cores/compare.ts";
 import { runCatchUp } from "./cluster/catch-up.ts";
 import { runCluster } from "./cluster/compare.ts";
 import { runFederation } from "./cluster/federation.ts";
-import { runReads } from "./cluster/reads.ts";
+import { READS_USAGE, runReads } from "./reads/compare.ts";
 import { runShards } from "./shards/compare.ts";
 import { chooseDir, compare } from "./compare.ts";
 import { runDisk } from "./disk/figures.ts";
@@ -59,7 +59,8 @@ const USAGE = `npm run bench -- OPTIONS: one saturated member. Without arguments
 ${HEADLINE_USAGE}
 
 npm run bench -- losses: measures nothing; lists the largest losses of RESULTS.md again
-npm run bench -- reads [--record]: the capacity for gets of 3, 5 and 9 members
+
+${READS_USAGE}
 
 ${KUBERNETES_USAGE}
 

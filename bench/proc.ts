@@ -133,6 +133,13 @@ export function stolenMs(): number {
   return Number(total!.split(/ +/)[8]) * 10;
 }
 
+/** Total time that the CPUs have worked, in ms, of all CPUs together. */
+export function machineBusyMs(): number {
+  const [total] = readFileSync("/proc/stat", "latin1").split("\n");
+  const [user, nice, system, , , irq, softIrq] = total!.split(/ +/).slice(1).map(Number);
+  return (user! + nice! + system! + irq! + softIrq!) * JIFFY_SECONDS * 1000;
+}
+
 /** Median of an odd or even number of values; NaN when there are none. */
 export function median(values: readonly number[]): number {
   const sorted = values.toSorted((a, b) => a - b);

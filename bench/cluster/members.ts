@@ -42,6 +42,10 @@ export interface ClusterTarget extends Target {
   readonly members: readonly Omit<Server, "address">[];
 }
 
+function schemeOf({ tls }: StartOptions): string {
+  return tls === undefined ? "http" : "https";
+}
+
 async function newPlace(member: string, scheme = "http"): Promise<Place> {
   const [client, peer] = await freePorts(2);
   return { member, address: `127.0.0.1:${client}`, peer: `${scheme}://127.0.0.1:${peer}` };
@@ -75,12 +79,14 @@ export async function addLearner(
   options: StartOptions,
   target: ClusterTarget,
 ): Promise<ClusterTarget> {
-  const { member, address, peer } = await newPlace(`m${target.members.length + 1}`);
-  using leader = new Client({ endpoints: [target.address.split(",")[0]!] });
+  const scheme = schemeOf(options);
+  const { member, address, peer } = await newPlace(`m${target.members.length + 1}`, scheme);
+  const endpoints = [target.address.split(",")[0]!];
+  using leader = new Client({ endpoints, ...options.tls?.clientOptions });
   // A cluster refuses a new member until its members have been connected for some seconds.
   await waitFor("the addition", () => leader.cluster.memberAdd([peer], { isLearner: true }));
   const cluster = `${target.cluster},${member}=${peer}`;
-  const urls = { member, client: `http://${address}`, peer, cluster, joins: true };
+  const urls = { member, client: `${scheme}://${address}`, peer, cluster, joins: true };
   const learner = spawnMember(options, urls);
   return {
     name: target.name,
@@ -120,7 +126,7 @@ export async function removeFollower(target: ClusterTarget): Promise<ClusterTarg
  * Starts a cluster of `size` members with empty directories and waits until each of them answers.
  */
 export async function startCluster(options: StartOptions, size: number): Promise<ClusterTarget> {
-  const scheme = options.tls === undefined ? "http" : "https";
+  const scheme = schemeOf(options);
   const places = await Promise.all(
     Array.from({ length: size }, (_, at) => newPlace(`m${at + 1}`, scheme)),
   );

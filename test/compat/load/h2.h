@@ -24,6 +24,7 @@ struct call {
   int kind; /* workload.h */
   uint32_t keys;
   uint64_t key[4], seq;
+  uint64_t revision_min; /* of a checked get: the key's revision that was known at its start */
   /* outcome */
   int http_status, grpc_status;
   struct reply reply;

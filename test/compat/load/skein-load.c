@@ -19,12 +19,13 @@
 
 /* A server that finishes no call for SILENCE_SECONDS is given up. */
 enum { EVENTS = 256, DRAIN_SECONDS = 60, SILENCE_SECONDS = 60, REOPEN_MAX = 100 };
-enum { MEMBERS_MAX = 9 };
+enum { MEMBERS_MAX = 32 };
 enum stall { STALL_NONE, STALL_WINDOW, STALL_SOCKET };
 
 struct options {
   struct sockaddr_in to[MEMBERS_MAX]; /* connections go to them in turn */
   int pid[MEMBERS_MAX], members, processes;
+  int writers; /* mixed: so many of the first members get the puts */
   int conns, inflight;
   double warmup_s, seconds, rate;
   uint64_t count, seed, verify, timeout_us;
@@ -72,6 +73,7 @@ static bool start_call(struct run *r, struct conn *c, int64_t start_ns) {
   size_t n;
   int path;
   if (call == NULL || r->stopping) return false;
+  r->work->may_put = c->index % r->o->members < r->o->writers;
   if (r->exhausted || r->started == r->limit || !work_next(r->work, call, body, &n, &path)) {
     r->exhausted = true;
     return false;
@@ -111,7 +113,7 @@ static bool open_conn(struct run *r, int i) {
   int slots = r->o->inflight * (r->o->routes != NULL ? r->o->members : 1);
   if (!h2_open(c, &r->o->to[i % r->o->members], slots, &r->h2)) return false;
   c->index = i;
-  for (int s = 0; s < c->slots && r->work->kind == REREAD; s++)
+  for (int s = 0; s < c->slots && (r->work->kind == REREAD || r->work->check_gets); s++)
     c->calls[s].reply.kept = malloc(PB_CAPTURE_MAX);
   watch(r, c, EPOLL_CTL_ADD);
   return true;
@@ -349,6 +351,7 @@ static void usage(void) {
         "  --value BYTES            value size, at least 16 (256)\n"
         "  --limit K                keys of a list; most keys of a call of preload (1000)\n"
         "  --range-percent P        ranges in mixed (80)\n"
+        "  --writers N              puts of mixed go only to the first N addresses (all)\n"
         "  --pid P[,...]            server processes whose CPU time is counted\n"
         "  --cacert F --cert F --key F  mutual TLS (needs a build with -DWITH_TLS)\n"
         "  --token T                auth token\n"
@@ -356,6 +359,8 @@ static void usage(void) {
         "  --window B --conn-window B  what we let the peer send (1 MiB, 16 MiB)\n"
         "  --stall window|socket    never return window / never read\n"
         "  --verify N               re-read N of the keys written (1000)\n"
+        "  --check-gets 1           range, mixed: a get is wrong unless it has a value of its key,\n"
+        "                           and of no older revision than our last answered put\n"
         "  --shared 1               others write too: no exact rise, newer values are right\n"
         "  --revision R             compact: up to R (0: now)   --seed N\n",
         stderr);
@@ -403,6 +408,7 @@ static void parse(int argc, char **argv, struct options *o, struct work *w) {
     else if (strcmp(k, "inflight") == 0) o->inflight = (int)n;
     else if (strcmp(k, "seconds") == 0) o->seconds = strtod(v, NULL);
     else if (strcmp(k, "warmup") == 0) o->warmup_s = strtod(v, NULL);
+    else if (strcmp(k, "writers") == 0) o->writers = (int)n;
     else if (strcmp(k, "rate") == 0) o->rate = strtod(v, NULL);
     else if (strcmp(k, "count") == 0) o->count = n;
     else if (strcmp(k, "first") == 0) w->first = n;
@@ -415,6 +421,7 @@ static void parse(int argc, char **argv, struct options *o, struct work *w) {
     else if (strcmp(k, "window") == 0) o->stream_window = (uint32_t)n;
     else if (strcmp(k, "conn-window") == 0) o->conn_window = (uint32_t)n;
     else if (strcmp(k, "verify") == 0) o->verify = n;
+    else if (strcmp(k, "check-gets") == 0) w->check_gets = n;
     else if (strcmp(k, "shared") == 0) w->shared = n;
     else if (strcmp(k, "revision") == 0) w->compact_revision = n;
     else if (strcmp(k, "seed") == 0) o->seed = n;
@@ -458,7 +465,7 @@ int main(int argc, char **argv) {
   static struct run r;
   struct options o = {.conns = 16, .inflight = 8, .seconds = 5, .warmup_s = 0.5, .seed = 1,
                       .verify = 1000, .timeout_us = 5000000, .stream_window = 1 << 20,
-                      .conn_window = 1 << 24};
+                      .conn_window = 1 << 24, .writers = MEMBERS_MAX};
   struct work w = {.keys = 1000000, .value_bytes = 256, .limit = 1000, .range_percent = 80};
   signal(SIGUSR1, on_signal);
   parse(argc, argv, &o, &w);

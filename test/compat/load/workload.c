@@ -174,11 +174,17 @@ static bool choose(struct work *w, struct call *call) {
 bool work_next(struct work *w, struct call *call, uint8_t *body, size_t *n, int *path) {
   uint8_t *o = body;
   call->kind = w->kind;
-  if (w->kind == MIXED) call->kind = below(w, 100) < w->range_percent ? RANGE : PUT;
+  if (w->kind == MIXED) {
+    w->owed_puts += below(w, 100) >= w->range_percent;
+    call->kind = w->may_put && w->owed_puts > 0 ? PUT : RANGE;
+    w->owed_puts -= call->kind == PUT;
+  }
   bool has_keys = w->kind != COMPACT && w->kind != SNAPSHOT && w->kind != PROBE;
   if (has_keys && !choose(w, call)) return false;
-  reply_reset(&call->reply, call->kind == STREAM, call->kind == REREAD);
+  bool is_checked_get = call->kind == RANGE && w->check_gets;
+  reply_reset(&call->reply, call->kind == STREAM, call->kind == REREAD || is_checked_get);
   call->seq = w->seq;
+  call->revision_min = is_checked_get && w->track ? w->wrote_revision[call->key[0] - w->first] : 0;
   switch (call->kind) {
     case PUT:
     case INSERT:
@@ -247,27 +253,43 @@ static void read_kv(const uint8_t *p, const uint8_t *end, struct kv *kv) {
   }
 }
 
-static bool check_reread(struct work *w, struct call *call) {
-  const uint8_t *p = call->reply.kept, *end = p + call->reply.kept_len;
-  uint64_t at = call->key[0] - w->first, seq = w->wrote_seq[at];
-  uint8_t key[KEY_BYTES_MAX], want[BODY_MAX];
-  struct kv kv = {0};
+/* False if the captured reply is malformed. */
+static bool read_reply(const struct reply *reply, struct kv *kv) {
+  const uint8_t *p = reply->kept, *end = p + reply->kept_len;
   while (p < end) {
     uint64_t tag = pb_read(&p, end), v = pb_read(&p, end);
     if ((tag & 7) != 2) continue;
     if (v > (uint64_t)(end - p)) return false;
-    if (tag == 18) read_kv(p, p + v, &kv);
+    if (tag == 18) read_kv(p, p + v, kv);
     p += v;
   }
-  if (seq == UINT64_MAX) return kv.key == NULL; /* deleted */
-  if (kv.key_len != make_key(w, call->key[0], key) || memcmp(key, kv.key, kv.key_len)) return false;
-  if (kv.value_len != w->value_bytes || kv.mod < w->wrote_revision[at]) return false;
-  if (kv.mod > w->wrote_revision[at]) {
-    if (!w->shared) return false;
-    memcpy(&seq, kv.value + 8, 8);
-  }
-  make_value(want, w->value_bytes, call->key[0], seq);
-  return memcmp(want, kv.value, kv.value_len) == 0;
+  return true;
+}
+
+/* True if `kv` is key `i` with the value of some write to it. Gives that write's number. */
+static bool is_written(const struct work *w, uint64_t i, const struct kv *kv, uint64_t *seq) {
+  uint8_t key[KEY_BYTES_MAX], want[BODY_MAX];
+  if (kv->key_len != make_key(w, i, key) || memcmp(key, kv->key, kv->key_len)) return false;
+  if (kv->value_len != w->value_bytes) return false;
+  memcpy(seq, kv->value + 8, 8);
+  make_value(want, w->value_bytes, i, *seq);
+  return memcmp(want, kv->value, kv->value_len) == 0;
+}
+
+static bool check_reread(struct work *w, struct call *call) {
+  uint64_t at = call->key[0] - w->first, seq;
+  struct kv kv = {0};
+  if (!read_reply(&call->reply, &kv)) return false;
+  if (w->wrote_seq[at] == UINT64_MAX) return kv.key == NULL; /* deleted */
+  if (!is_written(w, call->key[0], &kv, &seq) || kv.mod < w->wrote_revision[at]) return false;
+  return kv.mod > w->wrote_revision[at] ? w->shared : seq == w->wrote_seq[at];
+}
+
+static bool check_get(const struct work *w, const struct call *call) {
+  uint64_t seq;
+  struct kv kv = {0};
+  return read_reply(&call->reply, &kv) && is_written(w, call->key[0], &kv, &seq) &&
+         kv.mod >= call->revision_min;
 }
 
 bool work_check(struct work *w, struct call *call) {
@@ -306,7 +328,7 @@ bool work_check(struct work *w, struct call *call) {
       ok = check_reread(w, call);
       w->reread_bad += !ok;
       break;
-    case RANGE:
+    case RANGE: ok = r->counts[2] == 1 && (!w->check_gets || check_get(w, call)); break;
     case SRANGE:
     case QUERY: ok = r->counts[2] == 1; break;
     default: break;

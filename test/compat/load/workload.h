@@ -19,10 +19,13 @@ struct work {
   enum workload kind;
   bool uuid;      /* keys are uuid/… instead of bench/… */
   bool shared;    /* others write as well: newer revisions than ours are right too */
+  bool check_gets; /* RANGE: the value and the revision of each answer are checked */
   uint64_t first; /* INSERT, DELETE, QUERY, PRELOAD: first key index */
   uint64_t keys;  /* how many key indexes are in play */
   uint64_t next;  /* INSERT, DELETE, PRELOAD: next index to use */
   uint32_t value_bytes, limit, range_percent;
+  bool may_put;       /* MIXED: the next call goes to a member that takes puts */
+  uint64_t owed_puts; /* MIXED: puts that were drawn, and wait for such a call */
   uint64_t rng, seq;
   uint64_t compact_revision;
   /* written by us: newest revision and its sequence number, by index - first */

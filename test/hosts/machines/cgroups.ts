@@ -23,7 +23,7 @@ const REMOVE_TRIES_MAX = 300;
 const REMOVE_PAUSE_MS = 100;
 
 /** This process's cgroup in one hierarchy, or undefined if the machine lacks that hierarchy. */
-function ownCgroup(hierarchy: string): string | undefined {
+export function ownCgroup(hierarchy: string): string | undefined {
   const wanted = hierarchy === UNIFIED ? "" : hierarchy;
   const lines = readFileSync("/proc/self/cgroup", "utf8").trim().split("\n");
   const own = lines.map((line) => line.split(":")).find((fields) => fields[1] === wanted);
