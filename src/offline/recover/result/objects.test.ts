@@ -72,6 +72,14 @@ test("an object that has lost its name or namespace is damaged, although it deco
   }
 });
 
+test("a definition with a flipped version is damaged, and a later version is not", async () => {
+  for (const version of ["v5", "v1beta3", "v1beta1", "v2"]) {
+    const type = `apiextensions.k8s.io/${version} CustomResourceDefinition`;
+    const { verdict } = await reportOn({ [DEFINITION]: json(type, "widgets.example.com") });
+    assert.equal(verdict === "partial", version === "v5" || version === "v1beta3", version);
+  }
+});
+
 test("other prefixes, copies and other programs' objects are not misplaced", async () => {
   const secret = object("v1 Secret", "db");
   const namespace = object("v1 Namespace", "shop");

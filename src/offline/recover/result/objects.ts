@@ -74,6 +74,12 @@ function isFlipped(type: string, known: string): boolean {
   return (bits & (bits - 1)) === 0 && is !== was + 1;
 }
 
+/** True if the version of a definition or an APIService is one bit from those that exist. */
+function hasFlippedVersion({ apiVersion }: InspectedObject): boolean {
+  const version = apiVersion.slice(apiVersion.indexOf("/") + 1);
+  return ["v1", "v1beta1"].some((each) => isFlipped(version, each));
+}
+
 /** The name of the definition of a custom resource, such as `widgets.example.com`. */
 function definitionOf(resource: string): string {
   return resource.split("/").reverse().join(".");
@@ -214,6 +220,8 @@ export class LiveObjects {
     const isAtHome =
       this.#defined.has(resource) || (isStored && builtInKindAt(key) === object.kind);
     if (isStored) this.#folders.note(key, object, isAtHome, hasMagic);
+    if (isAtHome && BUILT_IN_GROUPS.test(resource) && hasFlippedVersion(object))
+      this.damaged.set(key, copyOf(kv));
     // An API server makes the key from these names. It fails on an object that lacks one of them.
     if (isAtHome && (printable(object.name) !== name || printable(object.namespace) !== namespace))
       this.damaged.set(key, copyOf(kv));
