@@ -3,7 +3,7 @@
 import { resolve } from "node:path";
 import { maskControls } from "../../../base/terminal/escape.ts";
 import { quoted } from "../../../base/terminal/shell.ts";
-import type { RecoveryReport } from "../../../offline/recover/report.ts";
+import { LISTED_MAX, type RecoveryReport } from "../../../offline/recover/report.ts";
 import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
 import { affectedLines, danglingLines } from "./recovered-keys.ts";
 
@@ -153,10 +153,12 @@ function keySections(report: RecoveryReport): string[] {
   const noun = report.isKubernetes ? "objects" : "keys";
   const isClean = certain.length + uncertain.length + dangling.length === 0 && isAffectedComplete;
   const notChecked = affectedLines(unchecked).slice(0, BRIEF_LINES);
-  if (unchecked.length > 0)
+  if (unchecked.length > 0) {
+    const total = affected.length < LISTED_MAX ? "in all" : "or more";
     notChecked.push(
-      `${counted(unchecked.length, "long value")} in all, which nothing confirms or contradicts`,
+      `${counted(unchecked.length, "long value")} ${total}, which nothing confirms or contradicts`,
     );
+  }
   if (report.encryptedValues > 0)
     notChecked.push(
       `${counted(report.encryptedValues, "encrypted value")}, in which damage may not show;`,
