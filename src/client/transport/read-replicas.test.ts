@@ -172,6 +172,11 @@ test("without voters, reads go on and a write says that it cannot connect", asyn
   await cluster.advance(5000);
   assert.equal(write.state, "Unavailable: cannot connect");
 
+  replica.behaviour = failing(11, FUTURE);
+  const future = outcome(client.kv.get("k"));
+  await cluster.advance(100);
+  assert.ok(future.state?.endsWith(FUTURE), "without a voter to ask, the replica's error stands");
+
   replica.behaviour = failing(9, LEARNER);
   const waiting = outcome(client.kv.get("k"));
   await cluster.advance(4000);
@@ -206,31 +211,41 @@ test("a busy client replaces its connection to a replica, and an idle one does n
 
 test("a watch from now on drops what a lagging replica sends from before its call", async () => {
   const { cluster, client, replica } = replicaRig(1);
+  const send = async (...revisions: number[]): Promise<void> => {
+    const bytes = new Uint8Array(0);
+    const kv = { key: bytes, value: bytes, createRevision: 1, version: 1, lease: 0n };
+    const events = revisions.map((modRevision) => {
+      return { type: 0, kv: { ...kv, modRevision }, prevKv: undefined };
+    });
+    watchReply(cluster.seen.at(-1)!, 12, { events });
+    await cluster.run();
+  };
   replica.behaviour = member(7);
   const watch = client.watch("k");
   await cluster.run();
-  const call = cluster.seen.at(-1)!;
-  for (const revisions of [[8], [10, 11]]) {
-    const events = revisions.map((modRevision) => {
-      const bytes = new Uint8Array(0);
-      const kv = {
-        key: bytes,
-        value: bytes,
-        createRevision: 1,
-        modRevision,
-        version: 1,
-        lease: 0n,
-      };
-      return { type: 0, kv, prevKv: undefined };
-    });
-    watchReply(call, 12, { events });
-  }
-  await cluster.run();
+  await send(8);
+  const first = cluster.seen.at(-1)!;
+  first.connection.end(first.streamId, 14, "etcdserver: server stopped");
+  await cluster.advance(100);
+  const { message } = cluster.seen.at(-1)!;
+  const { requestUnion } = pb.decodeWatchRequest(message, 0, message.length);
+  assert.equal((requestUnion!.value as pb.WatchCreateRequest).startRevision, 11);
+  await send(10, 11);
   const { value } = await watch.next();
   assert.deepEqual(
     value!.events.map(({ kv }) => kv.modRevision),
     [11],
   );
+});
+
+test("an idle watch leaves a replica that lives, but answers no read", async () => {
+  const { cluster, client, got, replica } = replicaRig(1);
+  for (const server of cluster.servers) server.behaviour = member(10);
+  outcome(client.watch("k").next());
+  await cluster.run();
+  replica.behaviour = silent;
+  await cluster.advance(9000);
+  assert.equal(rolesOf(got("Watch")), "replica voter");
 });
 
 test("a watch that a replica refuses goes to a voter, and returns if it can resume", async () => {
