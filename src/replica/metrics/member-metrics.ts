@@ -28,6 +28,7 @@ export function registerMemberMetrics(
     "The value of --leader-priority.",
     () => config.leaderPriority,
   );
+  gauge("skein_server_max_learners", "The value of --max-learners.", () => config.maxLearners);
   const keys = replica.keySpace.storage.registerMetrics(metrics);
   registerStore(replica, keys, gauge);
   registerOperations(replica, keys, gauge, counter);
