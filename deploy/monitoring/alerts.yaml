@@ -24,7 +24,8 @@ groups:
           summary: "{{ $labels.instance }} refuses requests: {{ $labels.reason }}."
           description: The member's /health and its log give the cause and the remedy.
       - alert: SkeinMajorityDown
-        expr: avg by (job) (up{job=~".*skein.*"}) <= 0.5
+        # Read replicas do not vote, so the cluster serves without them.
+        expr: avg by (job) (up{job=~".*skein.*", job!~"skein-read-replicas.*"}) <= 0.5
         for: 1m
         labels: { severity: critical }
         annotations:

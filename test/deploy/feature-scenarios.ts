@@ -10,6 +10,7 @@ import { connect } from "node:tls";
 import { sendHttp } from "../../src/programs/common/http-client.ts";
 import { WireClient } from "../compat/zookeeper/client.ts";
 import { Pods, type Release } from "./pods.ts";
+import { joinWithOldCertificates, switchOnReadReplicas } from "./read-replica-scenarios.ts";
 import { helmRelease, SECRETS } from "./releases.ts";
 
 const BASE = { replicas: 1, bootstrap: true, shards: 0, shardReplicas: 3 };
@@ -133,6 +134,9 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     await assert.rejects(as("app", "get other"), /permission denied/);
     assert.equal(await pods.exec(0, "skeinctl user list"), "app\nmanual\nroot");
   },
+
+  "a read replica waits for the voters' limit, and has their TLS and users": switchOnReadReplicas,
+  "a read replica does not join with certificates that lack its name": joinWithOldCertificates,
 
   async "with a bad password, the upgrade and the pod say that the store is open"() {
     const pods = new Pods(helmRelease(BASE));

@@ -10,8 +10,10 @@ import { until } from "../until.ts";
 
 /** The domain of a release named `skein` in the namespace `default`. */
 export const DOMAIN = "skein-peers.default.svc.cluster.local";
-/** The tests have addresses for this many pods. */
-const PODS_MAX = 4;
+/** The numbers by which the tests name the pods of the first three read replicas. */
+export const READ_REPLICAS = [10, 11, 12] as const;
+/** The pods that have an address. */
+const PODS = [0, 1, 2, 3, ...READ_REPLICAS];
 const POLL_MS = 200;
 /** Ends a wait that hangs. */
 const WAIT_MS = 180_000;
@@ -27,6 +29,8 @@ export interface Container {
 /** What the chart renders for one set of values. */
 export interface Release {
   readonly member: Container;
+  /** Default: the same as `member`. */
+  readonly readReplica?: Container | undefined;
   readonly hook: Container;
   readonly authHook?: Container | undefined;
   readonly consul?: Container | undefined;
@@ -43,7 +47,7 @@ export class Pods {
 
   constructor(release: Release) {
     this.#release = release;
-    const lines = Array.from({ length: PODS_MAX }, (_, at) => `${addressOf(at)} ${hostOf(at)}\n`);
+    const lines = PODS.map((at) => `${addressOf(at)} ${hostOf(at)}\n`);
     writeFileSync("hosts", `127.0.0.1 localhost\n${lines.join("")}`);
     execFileSync("mount", ["--bind", "hosts", "/etc/hosts"]);
     // Secrets keep their first content, as with Helm's `lookup`.
@@ -87,7 +91,7 @@ export class Pods {
 
   #startContainer(at: number): void {
     // As in a container, the entry script is process 1, and its children end with it.
-    const args = ["--pid", "--kill-child", ...this.#release.member.command];
+    const args = ["--pid", "--kill-child", ...this.#containerOf(at).command];
     const child = spawn("unshare", args, this.#options(at));
     this.#running.set(at, child);
     child.stderr.setEncoding("utf8").on("data", (text: string) => {
@@ -98,9 +102,14 @@ export class Pods {
     });
   }
 
+  #containerOf(at: number): Container {
+    const { member, readReplica = member } = this.#release;
+    return isReadReplica(at) ? readReplica : member;
+  }
+
   #options(at: number): { cwd: string; env: NodeJS.ProcessEnv } {
-    const own = { POD_NAME: `skein-${at}`, LISTEN_HOST: addressOf(at) };
-    const env = { ...process.env, ...this.#release.member.env, ...own };
+    const own = { POD_NAME: nameOf(at), LISTEN_HOST: addressOf(at) };
+    const env = { ...process.env, ...this.#containerOf(at).env, ...own };
     const endpoint = this.#release.member.env["ETCDCTL_ENDPOINTS"]!;
     const ETCDCTL_ENDPOINTS = endpoint.replace("127.0.0.1", hostOf(at));
     return { cwd: `pod-${at}`, env: { ...env, ETCDCTL_ENDPOINTS } };
@@ -182,7 +191,8 @@ export class Pods {
   /** Waits until the readiness probes of these pods pass. */
   async ready(...ordinals: number[]): Promise<void> {
     for (const at of ordinals) {
-      await this.until(`pod ${at} to be ready`, () => this.probe(at, "/readyz"));
+      const route = isReadReplica(at) ? "/readyz?exclude=non_learner" : "/readyz";
+      await this.until(`pod ${at} to be ready`, () => this.probe(at, route));
     }
   }
 
@@ -205,6 +215,20 @@ function addressOf(at: number): string {
   return `127.0.1.${at + 1}`;
 }
 
+function isReadReplica(at: number): boolean {
+  return at >= READ_REPLICAS[0];
+}
+
+function nameOf(at: number): string {
+  return isReadReplica(at) ? `skein-read-${at - READ_REPLICAS[0]}` : `skein-${at}`;
+}
+
 function hostOf(at: number): string {
-  return `skein-${at}.${DOMAIN}`;
+  const domain = isReadReplica(at) ? "skein-read-peers.default.svc.cluster.local" : DOMAIN;
+  return `${nameOf(at)}.${domain}`;
+}
+
+/** The peer URL of pod `at` in a release without TLS. */
+export function peerUrlOf(at: number): string {
+  return `http://${hostOf(at)}:2380`;
 }

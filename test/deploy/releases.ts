@@ -79,18 +79,19 @@ export function helmRelease(values: Values): Release {
   );
   const wanted = [
     /^StatefulSet skein$/,
+    /^StatefulSet skein-read$/,
     /^Job/,
     /^Job skein-fails-if-store-is-open-/,
     /^Deployment skein-backup$/,
     /^StatefulSet skein-consul$/,
     /^Deployment skein-zookeeper$/,
   ];
-  const [member, hook, authHook, backup, consul, zookeeper] = wanted.map((pattern) => {
+  const [member, readReplica, hook, authHook, backup, consul, zookeeper] = wanted.map((pattern) => {
     const pod = manifests.find(({ kind, metadata }) => pattern.test(`${kind} ${metadata.name}`))
       ?.spec.template.spec;
     return pod && containerOf(pod, manifests);
   });
-  return { member: member!, hook: hook!, authHook, backup, consul, zookeeper };
+  return { member: member!, readReplica, hook: hook!, authHook, backup, consul, zookeeper };
 }
 
 function containerOf(pod: PodSpec, manifests: readonly Manifest[]): Container {

@@ -20,7 +20,10 @@ export const FEATURES = [
 /** The values for Secrets that the operator has created. */
 export const OWN_SECRETS = "tls.serverSecret=a,tls.peerSecret=b,tls.clientSecret=c";
 /** Every kind of object, and no key that Helm would have to generate. */
-const EVERYTHING = `${FEATURES},serviceMonitor.enabled=true,tls.certManager.enabled=true`;
+const EVERYTHING = [
+  FEATURES,
+  "serviceMonitor.enabled=true,tls.certManager.enabled=true,readReplicas=2",
+].join();
 /** The longest name of a release that Helm accepts. */
 const LONG_RELEASE = "r".repeat(53);
 
@@ -29,6 +32,14 @@ const REFUSED = [
   "replicas=0",
   "replicas=12",
   "replicas=null",
+  "readReplicas=-1",
+  "readReplicas=51",
+  "readReplicas=1,shards=8",
+  "readReplicas=1,extraArgs={--max-learners=3}",
+  "readReplicas=1,extraArgs={--learner-auto-promote}",
+  "readReplicas=1,extraArgs={--standby-of=https://primary:2379}",
+  "readReplicas=1,extraEnv[0].name=ETCD_LEARNER_AUTO_PROMOTE",
+  "readReplicas=1,extraEnv[0].name=ETCD_FEDERATION_NAME",
   "rememberCluster=null",
   "storage.size=8GB",
   "storage.existingClaim=shared",
@@ -66,7 +77,9 @@ interface Container {
 interface Manifest {
   readonly kind: string;
   readonly metadata: { name: string; labels: Labels; annotations?: Labels };
+  readonly data?: Labels;
   readonly spec?: {
+    readonly ingress?: { from: { podSelector: { matchLabels: Labels } }[] }[];
     readonly type?: string;
     readonly selector?: Labels & { matchLabels?: Labels };
     readonly podSelector?: { matchLabels: Labels };
@@ -75,6 +88,7 @@ interface Manifest {
       readonly metadata: { labels: Labels };
       readonly spec: {
         readonly securityContext: { runAsUser?: number; runAsNonRoot?: boolean };
+        readonly affinity?: object;
         readonly imagePullSecrets: object[];
         readonly containers: Container[];
         readonly initContainers?: Container[];
@@ -135,6 +149,55 @@ function assertSelectors(manifests: readonly Manifest[]): void {
   }
 }
 
+/** The components whose pods `selector` finds. */
+function componentsOf(manifests: readonly Manifest[], selector: Labels): string[] {
+  return templatesOf(manifests)
+    .map((template) => template.metadata.labels)
+    .filter((labels) => Object.entries(selector).every(([key, value]) => labels[key] === value))
+    .map((labels) => labels["app.kubernetes.io/component"]!);
+}
+
+function checkReplicaSelectors(): void {
+  const manifests = render(["skein", CHART, `--set=${EVERYTHING}`]);
+  for (const { kind, metadata, spec } of manifests) {
+    const selector = spec?.selector?.matchLabels ?? spec?.selector;
+    if (selector === undefined) continue;
+    const [component, ...others] = componentsOf(manifests, selector);
+    const subject = `${kind} ${metadata.name}`;
+    assert.deepEqual(others, [], subject);
+    assert.equal(component === "read-replica", metadata.name.startsWith("skein-read"), subject);
+    const affinity = spec!.template?.spec.affinity;
+    if (affinity !== undefined) assert.match(JSON.stringify(affinity), RegExp(`"${component}"`));
+  }
+  const [peerRule] = ofKind(manifests, "NetworkPolicy")[0]!.spec!.ingress!;
+  const peers = peerRule!.from.flatMap((from) => {
+    return componentsOf(manifests, from.podSelector.matchLabels);
+  });
+  assert.deepEqual(peers, ["member", "read-replica"]);
+}
+
+function checkWithoutReplicas(values: string): void {
+  const text = (count: number | null) =>
+    execFileSync("helm", ["template", CHART, `--set=${values},readReplicas=${count}`]).toString();
+  assert.equal(text(0), text(null), "0 is the same as the values of an older release");
+  const objects = (count: number) =>
+    render(["skein", CHART, `--set=${values},readReplicas=${count}`]);
+  const withoutScripts = objects(0).map((each) => ({
+    ...each,
+    data: each.data?.["settings.json"],
+  }));
+  assert.doesNotMatch(JSON.stringify(withoutScripts), /-read\b|read-?replica|learner/i);
+  const otherPods = (count: number) =>
+    objects(count).filter(({ kind, metadata }) => {
+      return /StatefulSet|Deployment/.test(kind) && metadata.name !== "skein-read";
+    });
+  for (const count of [1, 50]) assert.deepEqual(otherPods(count), otherPods(0));
+  const replicaPod = (count: number) =>
+    ofKind(objects(count), "StatefulSet").find(({ metadata }) => metadata.name === "skein-read")!
+      .spec!.template;
+  assert.deepEqual(replicaPod(1), replicaPod(50));
+}
+
 /** The Chart.yaml of a chart that depends on ours as `meta`, as `locks`, and without an alias. */
 export function parentChart(): string {
   const dependencies = ["meta", "locks", undefined].map((alias) => ({
@@ -169,7 +232,12 @@ function checkSubcharts(dir: string): void {
     metadata.name,
     spec!.volumeClaimTemplates![0]!.spec.storageClassName,
   ]);
-  assert.deepEqual(Object.fromEntries(classes), { "app-meta": "fast", "app-locks": "own" });
+  assert.deepEqual(Object.fromEntries(classes), {
+    "app-meta": "fast",
+    "app-meta-read": "fast",
+    "app-locks": "own",
+    "app-locks-read": "own",
+  });
   for (const { spec } of templatesOf(manifests)) {
     assert.deepEqual(spec.imagePullSecrets, [{ name: "plain" }, { name: "object" }]);
     assert.match(spec.containers[0]!.image, /^mirror\.example\.com\/team\/skein:/);
@@ -218,6 +286,12 @@ export const RENDERING_CHECKS: Record<string, () => void | Promise<void>> = {
     }
   },
 
+  "no selector takes read replicas for voters, or the reverse": checkReplicaSelectors,
+
+  "without read replicas nothing shows them, and their number restarts no pod"() {
+    for (const values of [OWN_SECRETS, EVERYTHING]) checkWithoutReplicas(values);
+  },
+
   "names follow Helm's usual rule"() {
     const cases = [
       { release: "skein", values: {}, name: "skein" },
@@ -237,7 +311,7 @@ export const RENDERING_CHECKS: Record<string, () => void | Promise<void>> = {
 
   "every pod sets its user and its working directory, and has the common labels"() {
     const manifests = render(["skein", CHART, `--set=${EVERYTHING}`]);
-    assert.equal(templatesOf(manifests).length, 6);
+    assert.equal(templatesOf(manifests).length, 7);
     for (const { metadata, spec } of templatesOf(manifests)) {
       assert.equal(spec.securityContext.runAsUser, 1000);
       assert.equal(spec.securityContext.runAsNonRoot, true);

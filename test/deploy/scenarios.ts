@@ -4,12 +4,14 @@ import { readdirSync } from "node:fs";
 import { assertKept, type Render, type Scenario, voters } from "./cluster-checks.ts";
 import { FEATURE_SCENARIOS } from "./feature-scenarios.ts";
 import { Pods } from "./pods.ts";
+import { READ_REPLICA_SCENARIOS } from "./read-replica-scenarios.ts";
 import { plainRelease } from "./releases.ts";
 import { VOLUME_SCENARIOS } from "./volume-scenarios.ts";
 
 /** Each scenario starts with three ready pods that hold one key. */
 export const SCENARIOS: Record<string, Scenario> = {
   ...VOLUME_SCENARIOS,
+  ...READ_REPLICA_SCENARIOS,
 
   async "the first pod loses its volume while the others are down"(pods, render) {
     const before = await voters(pods, 0);

@@ -1,5 +1,8 @@
-# Members. Change it with `helm upgrade`, never with `kubectl scale`.
+# Members that vote. Change it with `helm upgrade`, never with `kubectl scale`.
 replicas: 3
+# Further members that never vote, and serve reads and watches at the Service NAME-read. At most 50.
+# They have the voters' resources, storage and flags. Change it with `helm upgrade` too.
+readReplicas: 0
 
 # Spreads the keys over this many shards, such as 128, each on `shardReplicas` members.
 # Neither can be changed after the installation.

@@ -100,9 +100,9 @@ export class Namespace {
     return { endpoints: `http://${address}:2379` };
   }
 
-  /** How it reaches the Service `skein` with the certificate of a Secret. */
-  async tlsConnection(secret = "skein-client-tls"): Promise<ClientOptions> {
-    const address = await this.field("service/skein", ".spec.clusterIP");
+  /** How it reaches a Service with the certificate of a Secret. */
+  async tlsConnection(secret = "skein-client-tls", service = "skein"): Promise<ClientOptions> {
+    const address = await this.field(`service/${service}`, ".spec.clusterIP");
     const data = JSON.parse(await this.field(`secret/${secret}`, ".data")) as Record<
       string,
       string
@@ -111,7 +111,7 @@ export class Namespace {
       ca: atob(data["ca.crt"]!),
       cert: atob(data["tls.crt"]!),
       key: atob(data["tls.key"]!),
-      serverName: `skein.${this.name}.svc`,
+      serverName: `${service}.${this.name}.svc`,
     };
     return { endpoints: `https://${address}:2379`, tls };
   }

@@ -14,9 +14,10 @@ import { ETCD_3_5_IMAGE, runBitnamiScenarios } from "./bitnami.ts";
 import { runInstallationScenarios } from "./installations.ts";
 import { IMAGE_MOUNT } from "./namespace.ts";
 import { Operations } from "./operations.ts";
+import { runReadReplicaScenario } from "./read-replicas.ts";
 
 /** A volume is used only once, and the scheduler may put most pods on one node. */
-const VOLUMES_PER_NODE = 20;
+const VOLUMES_PER_NODE = 24;
 const GUIDE_NOT_RUN = {
   "install-the-chart/1": "there is no registry; the image is built by the same command beforehand",
 };
@@ -70,6 +71,7 @@ export async function onLan(lan: Lan): Promise<void> {
     runBitnamiScenarios(context),
     runInstallationScenarios(context),
   ]);
+  await runReadReplicaScenario(context);
   await operations.runNodeScenarios();
   if (!lan.runsAll) return;
   await lan.scenario("every command of the guide has run", async () => {

@@ -20,6 +20,8 @@ export interface LoadOptions {
   readonly pauseMs?: number;
   /** Chooses the size of each value. Default: 256. */
   readonly valueBytes?: () => number;
+  /** The time after which a put fails. Default: `PUT_MS_MAX`. */
+  readonly putMsMax?: number;
 }
 
 /** What the store has promised about a key. */
@@ -38,6 +40,7 @@ export class Load {
   readonly #options: LoadOptions;
   readonly #acknowledged = new Map<string, Acknowledged>();
   #keyCount = 0;
+  #failedCount = 0;
   #running: { readonly client: Client; readonly writers: Promise<unknown> } | undefined;
 
   constructor(options: LoadOptions = {}) {
@@ -49,6 +52,11 @@ export class Load {
     return this.#acknowledged.size;
   }
 
+  /** The number of puts that have failed, without those that `stop` has ended. */
+  get failed(): number {
+    return this.#failedCount;
+  }
+
   /** The highest revision of an acknowledged put, or 0. */
   get lastRevision(): number {
     return [...this.#acknowledged.values()].reduce((last, put) => Math.max(last, put.revision), 0);
@@ -57,7 +65,7 @@ export class Load {
   /** Starts the writers. A put that fails is not repeated. */
   start(connection: ClientOptions): void {
     assert.equal(this.#running, undefined, "the load is running");
-    const client = new Client({ ...connection, timeoutMs: PUT_MS_MAX });
+    const client = new Client({ ...connection, timeoutMs: this.#options.putMsMax ?? PUT_MS_MAX });
     const writers = Array.from({ length: this.#options.writers ?? 2 }, () => this.#write(client));
     this.#running = { client, writers: Promise.all(writers) };
   }
@@ -72,6 +80,7 @@ export class Load {
         this.#acknowledged.set(key, { bytes, revision: header.revision });
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
+        if (this.#running?.client === client) this.#failedCount += 1;
       }
       await sleep(this.#options.pauseMs ?? 100);
     } while (this.#running?.client === client);

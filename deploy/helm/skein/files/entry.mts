@@ -4,7 +4,7 @@
  *
  *   entry.mts start FLAGS            the command of a pod
  *   entry.mts finish                 runs beside the server: promotion, record and users
- *   entry.mts shrink REPLICAS        a Helm hook; drains and removes the members beyond REPLICAS
+ *   entry.mts shrink REPLICAS        a Helm hook; removes surplus read replicas and voters
  *   entry.mts await-auth             a Helm hook; ends when no ready pod serves without a login
  *   entry.mts rejoin                 lets a pod with an empty volume replace its member
  *   entry.mts restore SOURCE FLAGS   in the first pod; prepares a cluster from a backup
@@ -15,7 +15,8 @@
  * Invariant: only the first pod creates a cluster, and only after every other pod has said that
  * its volume is empty. A pod that does not answer may have data.
  * Invariant: an empty volume never takes over a member id. The pod joins as a new learner.
- * Invariant: a member or a cluster that has run is replaced only with the operator's consent.
+ * Invariant: a voter or a cluster that has run is replaced only with the operator's consent.
+ * Invariant: a read replica is never promoted, and never counts as a voter.
  * Invariant: data is set aside for a restore only after that restore has succeeded.
  */
 import { existsSync, writeFileSync } from "node:fs";
@@ -23,14 +24,18 @@ import { createServer, type Server } from "node:http";
 import { basename } from "node:path";
 import { applyUsers, awaitAuth } from "./enable-auth.mts";
 import { adoptOnlyMember, join, promote, REJOIN_FILE, shrink, wasRemoved } from "./membership.mts";
+import { removeAbandonedReplicas, shrinkReadReplicas } from "./membership.mts";
 import { bootstrap, BOOTSTRAP_FILE, requireAllEmpty, restore } from "./new-cluster.mts";
 import { useRestored, whyRestoredWaits } from "./new-cluster.mts";
 import { clientUrl, identityFlags, log, otherPods, POD, pods, readyAmong } from "./pod.mts";
-import { retry, scheme, settings, STATUS_PORT } from "./pod.mts";
+import { hostOf, isVoterPod, readReplicaPods, retry, scheme, settings } from "./pod.mts";
+import { STATUS_PORT } from "./pod.mts";
+import { learnerFlags } from "./read-replicas.mts";
 import { recordStart } from "./record.mts";
 import { answerSetAside, REQUEST_SIGNAL, requestSetAside } from "./set-aside.mts";
 import { requireNoUnknownFiles } from "./set-aside.mts";
 import { snapshotOf } from "./take-over.mts";
+import { Turn } from "./turn.mts";
 import { DATA_DIR, hasMember, hasRestored, isEmpty, moveAside, requireAccess } from "./volume.mts";
 
 /** Exists once this pod has run a member. It outlives the container, but not the pod. */
@@ -63,7 +68,9 @@ function existingFlags(cluster?: string): string[] {
 }
 
 function requireWanted(): void {
-  if (!pods().includes(POD)) throw new Error("this pod is beyond `replicas`; scale with Helm");
+  if (pods().includes(POD) || readReplicaPods().includes(POD)) return;
+  const value = isVoterPod(POD) ? "replicas" : "readReplicas";
+  throw new Error(`this pod is beyond \`${value}\`; scale with Helm`);
 }
 
 function requireUsable(): void {
@@ -81,7 +88,7 @@ function setRemovedAside(): void {
 }
 
 /** One attempt to find the cluster for a pod without a member. Returns server flags. */
-async function findCluster(extraFlags: string[]): Promise<string[]> {
+async function findCluster(extraFlags: string[], turn: Turn): Promise<string[]> {
   requireWanted();
   requireUsable();
   // The operator has put the data back.
@@ -89,7 +96,7 @@ async function findCluster(extraFlags: string[]): Promise<string[]> {
   if (!hasRestored()) {
     requireNoUnknownFiles();
     const [via] = await readyAmong(otherPods());
-    if (via !== undefined) return existingFlags(await join(via));
+    if (via !== undefined) return existingFlags(await join(via, turn));
     const first = pods()[0];
     if (POD !== first) throw new Error(`no other pod has a quorum; see the log of ${first}`);
     if (settings().restore.length === 0) return bootstrap(extraFlags);
@@ -116,12 +123,13 @@ function tlsFlags(): string[] {
 }
 
 /** Answers the liveness probe and the other pods until the server takes over the port. */
-function serveStatus(): Server {
+function serveStatus(turn: Turn): Server {
   return createServer(({ url = "" }, response) => {
-    const host = `${POD}.${settings().domain}`;
+    const host = hostOf(POD);
     const isTrue =
       url === "/livez" ||
       (url === `/empty/${host}` && isEmpty()) ||
+      (url === `/claiming/${host}` && turn.isClaimed) ||
       (url === `/restored/${host}` && hasRestored());
     response.writeHead(isTrue ? 200 : 503, { connection: "close" }).end();
   }).listen(STATUS_PORT, LISTEN_HOST);
@@ -131,19 +139,20 @@ function serveStatus(): Server {
 async function chooseCluster(extraFlags: string[]): Promise<string[]> {
   // An ordinary restart serves no status, or the startup probe would pass before the server runs.
   let status: Server | undefined;
-  await retry(() => {
+  const turn = new Turn(POD, isVoterPod(POD));
+  const isRemoved = await retry(async () => {
     try {
       requireUsable();
+      return hasMember() && (await wasRemoved());
     } catch (error) {
-      status ??= serveStatus();
+      status ??= serveStatus(turn);
       throw error;
     }
   });
-  const isRemoved = hasMember() && (await wasRemoved());
   if (hasMember() && !isRemoved) return existingFlags();
-  status ??= serveStatus();
+  status ??= serveStatus(turn);
   if (isRemoved) await retry(setRemovedAside);
-  return retry(() => findCluster(extraFlags));
+  return retry(() => turn.attempt(() => findCluster(extraFlags, turn)));
 }
 
 async function start(extraFlags: string[]): Promise<void> {
@@ -158,6 +167,7 @@ async function start(extraFlags: string[]): Promise<void> {
     `--listen-metrics-urls=http://${LISTEN_HOST}:${STATUS_PORT}`,
     `--advertise-client-urls=${clientUrl(POD)}`,
     ...cluster,
+    ...learnerFlags(!isVoterPod(POD), process.env),
     ...(settings().tls ? tlsFlags() : []),
   ];
   const args = [String(flags.length), ...flags, ...extraFlags];
@@ -165,11 +175,13 @@ async function start(extraFlags: string[]): Promise<void> {
 }
 
 async function finish(): Promise<void> {
+  if (!isVoterPod(POD)) return;
   await promote();
   await retry(async () => {
     if ((await readyAmong([POD])).length === 0) throw new Error("this pod is not ready yet");
   });
-  await Promise.all([retry(recordStart), applyUsers(), retry(adoptOnlyMember)]);
+  const tidyMembers = retry(removeAbandonedReplicas).then(() => retry(adoptOnlyMember));
+  await Promise.all([retry(recordStart), applyUsers(), tidyMembers]);
 }
 
 // Process 1 of a container has no default signal handlers.
@@ -188,6 +200,7 @@ const COMMANDS: Record<string, (args: string[]) => Promise<void>> = {
   },
   async shrink([replicas = ""]) {
     if (!/^[1-9]\d*$/.test(replicas)) throw new Error("shrink needs the number of pods to keep");
+    await shrinkReadReplicas();
     await shrink(Number(replicas));
   },
   async rejoin() {

@@ -1,40 +1,40 @@
 /** How pods join the cluster and leave it. */
-import { existsSync, rmSync, writeFileSync } from "node:fs";
-import {
-  commandIn,
-  emptyAmong,
-  log,
-  otherPods,
-  peerUrl,
-  POD,
-  pods,
-  readyAmong,
-  retry,
-  settings,
-  skeinctl,
-} from "./pod.mts";
+import { X509Certificate } from "node:crypto";
+import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import type { Member, Role } from "./member.mts";
+import { claimingAmong, commandIn, hostOf, isVoterPod, kubectl, log, otherPods } from "./pod.mts";
+import { peerUrl, POD, pods, readReplicaPods, readyAmong, retry, runningAmong } from "./pod.mts";
+import { settings, skeinctl, statusOf } from "./pod.mts";
+import { LEARNERS_MAX, surplusReplicas, surplusVoters } from "./read-replicas.mts";
+import { votersWithoutRoom } from "./read-replicas.mts";
+import type { Turn } from "./turn.mts";
 import { DATA_DIR, UNPROMOTED_FILE } from "./volume.mts";
-
-interface Member {
-  /** Hexadecimal. */
-  readonly id: string;
-  readonly peerUrl: string;
-  readonly isLearner: boolean;
-  readonly hasStarted: boolean;
-}
 
 /** The operator's consent to replace this pod's member once. */
 export const REJOIN_FILE = "tmp/rejoin";
 
-const podOf = (member: Member): string => new URL(member.peerUrl).hostname.split(".")[0]!;
+/** How often a hook asks for the members before it gives up. An election ends sooner. */
+const LIST_ATTEMPTS = 4;
+
+function roleOf(pod: string, url: string): Role {
+  if (isVoterPod(pod)) return "voter";
+  return url === peerUrl(pod) ? "read replica" : "foreign";
+}
 
 /** The list is linearizable, so a member that it lacks has really been removed. */
-async function members(pod: string): Promise<Member[]> {
-  const lines = (await skeinctl(pod, "member", "list", "--consistency=l")).trim().split("\n");
+async function members(via: string): Promise<Member[]> {
+  const lines = (await skeinctl(via, "member", "list", "--consistency=l")).trim().split("\n");
   return lines.map((line) => {
     const [id, status, , url, , isLearner] = line.split(", ");
-    const hasStarted = status === "started";
-    return { id: id!.trim(), peerUrl: url!, isLearner: isLearner === "true", hasStarted };
+    const pod = new URL(url!).hostname.split(".")[0]!;
+    return {
+      id: id!.trim(),
+      peerUrl: url!,
+      pod,
+      role: roleOf(pod, url!),
+      isLearner: isLearner === "true",
+      hasStarted: status === "started",
+    };
   });
 }
 
@@ -44,51 +44,91 @@ async function isSharded(via: string): Promise<boolean> {
 }
 
 async function ownMember(via: string): Promise<Member | undefined> {
-  return (await members(via)).find((member) => podOf(member) === POD);
+  return (await members(via)).find(({ pod }) => pod === POD);
 }
 
-/** False if no quorum answers: after a full outage, all members must start without one. */
-export async function wasRemoved(): Promise<boolean> {
-  const [via] = await readyAmong(otherPods());
-  if (via === undefined) return false;
-  return ownMember(via).then(
-    (member) => member === undefined,
-    () => false,
-  );
+/** The pod of a voter that reaches a quorum. @throws Error if none of `candidates` does. */
+async function readyVoter(candidates: string[]): Promise<string> {
+  const [via] = await readyAmong(candidates);
+  if (via === undefined) throw new Error(`no voter has a quorum; see the log of ${pods()[0]}`);
+  return via;
 }
 
 /**
- * A member cannot start if another one is added meanwhile. Without shards, the limit of one learner
- * prevents that. With shards, pods join in the order of their numbers.
+ * In a voter's pod, false if no quorum answers: after a full outage, all voters must start without
+ * one. @throws Error in that case in a read replica's pod, whose volume may be of a former cluster.
  */
-async function requireTurn(via: string): Promise<void> {
-  if (!(await isSharded(via))) return;
-  const earlier = await emptyAmong(pods().slice(0, pods().indexOf(POD)));
-  const starting = (await members(via)).filter(({ hasStarted }) => !hasStarted).map(podOf);
-  const [first] = [...starting, ...earlier];
-  if (first !== undefined) throw new Error(`${first} joins first`);
+export async function wasRemoved(): Promise<boolean> {
+  try {
+    return (await ownMember(await readyVoter(otherPods()))) === undefined;
+  } catch (error) {
+    if (isVoterPod(POD)) return false;
+    throw error;
+  }
+}
+
+/** A read replica has never voted, and the quorum has all its data, so it needs no consent. */
+function requireConsent(former: Member | undefined): void {
+  if (former?.hasStarted !== true || (former.role === "read replica" && former.isLearner)) return;
+  if (existsSync(REJOIN_FILE) || settings().rejoin.includes(POD)) return;
+  throw new Error(
+    `member ${former.id} has run in this pod, but the volume is empty. Check that the right ` +
+      `volume is mounted. If its data is lost, run: ${commandIn(POD, "rejoin")}`,
+  );
+}
+
+/** The operator's certificates may be older than the read replicas, and lack their names. */
+function requireOwnName(): void {
+  for (const kind of settings().tls ? ["server", "peer"] : []) {
+    const certificate = new X509Certificate(readFileSync(`tls/${kind}/tls.crt`));
+    if (certificate.checkHost(hostOf(POD)) !== undefined) continue;
+    throw new Error(`the ${kind} certificate needs the name ${hostOf(POD).replace(POD, "*")}`);
+  }
+}
+
+/** Once true, it stays true, although this pod then removes its former member from the list. */
+let hasSeenRoom = false;
+
+async function requireRoom(known: readonly Member[]): Promise<void> {
+  if (hasSeenRoom) return;
+  const voters = await votersWithoutRoom(known, (pod) => statusOf(pod, "/metrics"));
+  hasSeenRoom = voters.length === 0;
+  if (hasSeenRoom) return;
+  throw new Error(
+    `${voters.join(", ")} must run with --max-learners=${LEARNERS_MAX} first. If an older chart ` +
+      `has started the voters, use the image of this chart's version, and run: ` +
+      `${kubectl()} rollout restart statefulset/${settings().name}`,
+  );
 }
 
 /** Adds this pod as a learner, in place of its former member. Returns `--initial-cluster`. */
-export async function join(via: string): Promise<string> {
-  const former = await ownMember(via);
-  if (former?.hasStarted === true && !existsSync(REJOIN_FILE) && !settings().rejoin.includes(POD)) {
-    throw new Error(
-      `member ${former.id} has run in this pod, but the volume is empty. Check that the right ` +
-        `volume is mounted. If its data is lost, run: ${commandIn(POD, "rejoin")}`,
-    );
-  }
+export async function join(via: string, turn: Turn): Promise<string> {
+  const known = await members(via);
+  turn.notice(known);
+  const former = known.find(({ pod }) => pod === POD);
+  requireConsent(former);
   // A full volume fails here, before the cluster is changed.
   writeFileSync(UNPROMOTED_FILE, "");
+  if (!isVoterPod(POD)) {
+    rmSync(UNPROMOTED_FILE);
+    requireOwnName();
+    await requireRoom(known);
+  }
   if (former !== undefined) {
     await skeinctl(via, "member", "remove", former.id);
     log(`removed member ${former.id}, because its data is not on this volume`);
   }
   rmSync(REJOIN_FILE, { force: true });
-  await requireTurn(via);
+  await turn.take({
+    order: [...pods(), ...readReplicaPods()],
+    claimingAmong,
+    runningAmong,
+    members: () => members(via),
+    isSharded: () => isSharded(via),
+  });
   await skeinctl(via, "member", "add", POD, "--learner", `--peer-urls=${peerUrl(POD)}`);
   log("joining as a learner");
-  return (await members(via)).map((member) => `${podOf(member)}=${member.peerUrl}`).join(",");
+  return (await members(via)).map((member) => `${member.pod}=${member.peerUrl}`).join(",");
 }
 
 /** Makes this pod's member a voter, if it has joined as a learner. */
@@ -127,18 +167,17 @@ async function drain(via: string, surplus: Member[]): Promise<void> {
   if (!(await isSharded(via))) return;
   // All at once, or shards would move to members that leave next.
   for (const { id } of surplus) await skeinctl(via, "shard", "drain", id, "--wait=false");
-  log(`draining ${podOf(surplus[0]!)}`);
+  log(`draining ${surplus[0]!.pod}`);
   await skeinctl(via, "shard", "drain", surplus[0]!.id);
 }
 
 /**
- * Removes the members beyond the first `replicas`: one at a time, and only while all remaining pods
- * are ready voters.
+ * Removes the voters beyond the first `replicas`: one at a time, and only while all remaining
+ * voters are ready.
  */
 export async function shrink(replicas: number): Promise<void> {
   const kept = pods(replicas);
-  const surplusAt = async (via: string) =>
-    (await members(via)).filter((member) => !kept.includes(podOf(member)));
+  const surplusAt = async (via: string) => surplusVoters(await members(via), kept);
   // An upgrade that deletes no pod may be the repair of a broken cluster, so it must not wait.
   if (replicas >= settings().replicas) {
     const ready = await readyAmong(kept);
@@ -156,7 +195,46 @@ export async function shrink(replicas: number): Promise<void> {
       if (unready.length > 0) throw new Error(`${unready.join(", ")} must be ready first`);
       await drain(via, surplus);
       await skeinctl(via, "member", "remove", surplus[0]!.id);
-      log(`removed ${podOf(surplus[0]!)}`);
+      log(`removed ${surplus[0]!.pod}`);
     }
   });
+}
+
+async function removeReplicas(via: string, surplus: readonly Member[]): Promise<void> {
+  for (const { id, pod } of surplus) {
+    await skeinctl(via, "member", "remove", id);
+    log(`removed the read replica ${pod}`);
+  }
+}
+
+/**
+ * Removes the read replicas that the settings no longer have. Before an upgrade, the settings are
+ * the old ones. So a read replica leaves its Service before it leaves the cluster.
+ */
+export async function shrinkReadReplicas(): Promise<void> {
+  let attempts = 0;
+  let hasSurplus = false;
+  await retry(async () => {
+    try {
+      const via = await readyVoter(pods());
+      const surplus = surplusReplicas(await members(via), readReplicaPods());
+      hasSurplus = surplus.length > 0;
+      await removeReplicas(via, surplus);
+    } catch (error) {
+      // The upgrade may be the repair of a broken cluster, so it must not wait for a quorum.
+      if (hasSurplus || ++attempts < LIST_ATTEMPTS) throw error;
+      log(`did not look for surplus read replicas: ${(error as Error).message}`);
+    }
+  });
+}
+
+/**
+ * Removes the read replicas that no hook has removed, as after `helm uninstall` and an installation
+ * with fewer. It spares those that run, because this pod's settings may be a minute old.
+ */
+export async function removeAbandonedReplicas(): Promise<void> {
+  const surplus = surplusReplicas(await members(POD), readReplicaPods());
+  const running = await runningAmong(surplus.map(({ pod }) => pod));
+  const abandoned = surplus.filter(({ pod }) => !running.includes(pod));
+  await removeReplicas(POD, abandoned);
 }

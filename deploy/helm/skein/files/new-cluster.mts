@@ -2,7 +2,7 @@
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import { commandIn, emptyAmong, identityFlags, log, otherPods, POD, pods } from "./pod.mts";
-import { run, settings } from "./pod.mts";
+import { readReplicaPods, run, settings } from "./pod.mts";
 import { PRIVATE_URL, withPrivateMember } from "./private-member.mts";
 import { recordedStart } from "./record.mts";
 import { requireNoUnknownFiles } from "./set-aside.mts";
@@ -22,9 +22,12 @@ function requireFirstPod(): void {
   if (POD !== pods()[0]) throw new Error(`run this in ${pods()[0]}`);
 }
 
-/** The other pods that have not said that their volume is empty. */
+/**
+ * The other pods that have not said that their volume is empty. Read replicas count, because one of
+ * them may have the last copy of the data.
+ */
 async function othersWithData(): Promise<string[]> {
-  const others = otherPods();
+  const others = [...otherPods(), ...readReplicaPods()];
   const empty = await emptyAmong(others);
   return others.filter((pod) => !empty.includes(pod));
 }

@@ -7,12 +7,14 @@ import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
-/** Pod `i` is `${name}-${i}`, at the host `${name}-${i}.${domain}`. */
+/** The pod of voter `i` is `${name}-${i}`, at the host `${name}-${i}.${domain}`. */
 interface Settings {
   readonly name: string;
   readonly namespace: string;
   readonly domain: string;
   readonly replicas: number;
+  /** The pod of read replica `i` is `${name}-${i}`. Absent without read replicas. */
+  readonly readReplicas?: { readonly name: string; readonly count: number };
   readonly bootstrap: boolean;
   readonly tls: boolean;
   /** For a new cluster; 0 for no shards. Members that join learn both from the others. */
@@ -42,16 +44,37 @@ export function settings(): Settings {
   return JSON.parse(readFileSync("config/settings.json", "utf8")) as Settings;
 }
 
-/** The names of the first `count` pods. */
-export function pods(count = settings().replicas): string[] {
-  const { name } = settings();
+function numbered(name: string, count: number): string[] {
   return Array.from({ length: count }, (_, ordinal) => `${name}-${ordinal}`);
 }
 
+/** The names of the pods of the first `count` voters. */
+export function pods(count = settings().replicas): string[] {
+  return numbered(settings().name, count);
+}
+
+/** The names of the pods of the read replicas. */
+export function readReplicaPods(): string[] {
+  const { readReplicas } = settings();
+  return readReplicas === undefined ? [] : numbered(readReplicas.name, readReplicas.count);
+}
+
+/** The name alone decides, so no change of the settings can make a read replica a voter. */
+export function isVoterPod(pod: string): boolean {
+  return pod.replace(/-\d+$/, "") === settings().name;
+}
+
+/** The DNS name of a pod. The read replicas have a headless Service of their own. */
+export function hostOf(pod: string): string {
+  const { domain } = settings();
+  return `${pod}.${isVoterPod(pod) ? domain : domain.replace("-peers.", "-read-peers.")}`;
+}
+
+/** The pods of the voters, without this pod. */
 export const otherPods = (): string[] => pods().filter((pod) => pod !== POD);
 export const scheme = (): string => (settings().tls ? "https" : "http");
-export const clientUrl = (pod: string): string => `${scheme()}://${pod}.${settings().domain}:2379`;
-export const peerUrl = (pod: string): string => `${scheme()}://${pod}.${settings().domain}:2380`;
+export const clientUrl = (pod: string): string => `${scheme()}://${hostOf(pod)}:2379`;
+export const peerUrl = (pod: string): string => `${scheme()}://${hostOf(pod)}:2380`;
 export const log = (message: string): void => console.error(`entry: ${message}`);
 
 /** kubectl with the namespace of the release, for messages. */
@@ -102,17 +125,23 @@ export async function skeinctl(pod: string, ...args: string[]): Promise<string> 
   return (await run(["skeinctl", ...args], { env: { ETCDCTL_ENDPOINTS: clientUrl(pod) } })).stdout;
 }
 
+/** The text at `route` of a pod's status port, or null unless the pod answers 200. */
+export function statusOf(pod: string, route: string): Promise<string | null> {
+  const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
+  return fetch(`http://${hostOf(pod)}:${STATUS_PORT}${route}`, { signal })
+    .then((response) => (response.ok ? response.text() : null))
+    .catch(() => null);
+}
+
 /** The pods among `candidates` whose status port answers 200 at `route`. */
 async function answering(candidates: string[], route: (pod: string) => string): Promise<string[]> {
-  const answers = await Promise.all(
-    candidates.map(async (pod) => {
-      const url = `http://${pod}.${settings().domain}:${STATUS_PORT}${route(pod)}`;
-      const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
-      return (await fetch(url, { signal }).catch(() => null))?.ok === true;
-    }),
-  );
-  return candidates.filter((_, at) => answers[at]);
+  const answers = await Promise.all(candidates.map((pod) => statusOf(pod, route(pod))));
+  return candidates.filter((_, at) => answers[at] !== null);
 }
+
+/** The pods in which a server runs. The entry script does not answer this route. */
+export const runningAmong = (candidates: string[]): Promise<string[]> =>
+  answering(candidates, () => "/livez/serializable_read");
 
 /** The pods that reach a quorum, and run a voter or any member of a sharded cluster. */
 export const readyAmong = (candidates: string[]): Promise<string[]> =>
@@ -120,11 +149,15 @@ export const readyAmong = (candidates: string[]): Promise<string[]> =>
 
 /** The route names the pod, because a stale DNS record can lead to another one. */
 export const emptyAmong = (candidates: string[]): Promise<string[]> =>
-  answering(candidates, (pod) => `/empty/${pod}.${settings().domain}`);
+  answering(candidates, (pod) => `/empty/${hostOf(pod)}`);
+
+/** The pods that claim the turn to join. */
+export const claimingAmong = (candidates: string[]): Promise<string[]> =>
+  answering(candidates, (pod) => `/claiming/${hostOf(pod)}`);
 
 /** The pods that wait to start a restored cluster. */
 export const restoredAmong = (candidates: string[]): Promise<string[]> =>
-  answering(candidates, (pod) => `/restored/${pod}.${settings().domain}`);
+  answering(candidates, (pod) => `/restored/${hostOf(pod)}`);
 
 /** The flags that name this pod's member and its cluster. By default, it is the only member. */
 export function identityFlags(cluster = `${POD}=${peerUrl(POD)}`): string[] {

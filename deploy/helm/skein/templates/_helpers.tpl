@@ -15,7 +15,7 @@ Takes a list: the name, and the most characters.
 
 {{/*
 The full name, with which the names of all objects begin. A label of 63 characters holds a
-StatefulSet's name and 11 more, and the longest suffix of a Service has 10.
+StatefulSet's name and 11 more, and the longest suffix of a Service has 11.
 */}}
 {{- define "skein.name" -}}
 {{- $app := include "skein.app" . }}
@@ -25,6 +25,16 @@ StatefulSet's name and 11 more, and the longest suffix of a Service has 10.
 
 {{- define "skein.domain" -}}
 {{ include "skein.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* The name of the read replicas' StatefulSet. */}}
+{{- define "skein.readName" -}}
+{{ include "skein.fit" (list (print (include "skein.name" .) "-read") 52) }}
+{{- end }}
+
+{{/* Follows the values, for the names of jobs. `readReplicas: 0` counts as an absent value. */}}
+{{- define "skein.valuesHash" -}}
+{{ list (empty .Values.readReplicas | ternary (omit .Values "readReplicas") .Values) .Chart | toJson | sha256sum | trunc 5 }}
 {{- end }}
 
 {{- define "skein.scheme" -}}
@@ -84,12 +94,30 @@ existingClaim: {{ .existingClaim | default "" | quote }}
 {{- end }}
 {{- end }}
 
+{{/* The claims of a StatefulSet. Takes the result of "skein.storage". */}}
+{{- define "skein.claims" -}}
+volumeClaimTemplates:
+  - metadata:
+      name: data
+    spec:
+      accessModes: [ReadWriteOnce]
+      {{- with .className }}
+      storageClassName: {{ eq . "-" | ternary "" . | quote }}
+      {{- end }}
+      resources:
+        requests:
+          storage: {{ .size }}
+{{- end }}
+
 {{/* The settings of the entry script. */}}
 {{- define "skein.settings" -}}
 name: {{ include "skein.name" . | quote }}
 namespace: {{ .Release.Namespace | quote }}
 domain: {{ include "skein.domain" . }}
 replicas: {{ .Values.replicas }}
+{{- with .Values.readReplicas }}
+readReplicas: { name: {{ include "skein.readName" $ | quote }}, count: {{ . }} }
+{{- end }}
 bootstrap: {{ .Values.bootstrap }}
 tls: {{ .Values.tls.enabled }}
 shards: {{ .Values.shards }}
@@ -114,13 +142,16 @@ auth.enabled: {{ .Values.auth.enabled }}
 {{/* The certificates to issue. Peers have their own CA, so that a client cannot act as a member. */}}
 {{- define "skein.certificates" -}}
 {{- $name := include "skein.name" . }}
-{{- $pods := printf "*.%s" (include "skein.domain" .) }}
+{{- $pods := list (printf "*.%s" (include "skein.domain" .)) }}
+{{- if .Values.readReplicas }}
+  {{- $pods = append $pods (first $pods | replace "-peers." "-read-peers.") }}
+{{- end }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
-{{- $hosts := list $pods $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost" }}
-{{- range list "consul" "zookeeper" }}
-  {{- if (get $.Values .).enabled }}
-    {{- $host := printf "%s-%s.%s" $name . $.Release.Namespace }}
-    {{- $hosts = concat $hosts (list (print $name "-" .) $host (print $host ".svc") (print $host ".svc." $.Values.clusterDomain)) }}
+{{- $hosts := concat $pods (list $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost") }}
+{{- range $suffix, $exists := dict "consul" .Values.consul.enabled "read" .Values.readReplicas "zookeeper" .Values.zookeeper.enabled }}
+  {{- if $exists }}
+    {{- $host := printf "%s-%s.%s" $name $suffix $.Release.Namespace }}
+    {{- $hosts = concat $hosts (list (print $name "-" $suffix) $host (print $host ".svc") (print $host ".svc." $.Values.clusterDomain)) }}
   {{- end }}
 {{- end }}
 {{- $ips := list "127.0.0.1" }}
@@ -128,7 +159,7 @@ auth.enabled: {{ .Values.auth.enabled }}
   {{- if regexMatch "^[0-9.]+$|:" . }}{{ $ips = append $ips . }}{{ else }}{{ $hosts = append $hosts . }}{{ end }}
 {{- end -}}
 server: { ca: ca, name: skein-server, hosts: {{ toJson $hosts }}, ips: {{ toJson $ips }} }
-peer: { ca: peer-ca, name: skein-peer, hosts: [{{ quote $pods }}], ips: [] }
+peer: { ca: peer-ca, name: skein-peer, hosts: {{ toJson $pods }}, ips: [] }
 client: { ca: ca, name: root, hosts: [], ips: [] }
 {{- range .Values.auth.users }}
 user-{{ .name }}: { ca: ca, name: {{ quote .name }}, hosts: [], ips: [] }

@@ -1,5 +1,6 @@
-{{/* The spec of a member's pod. */}}
+{{/* The spec of a member's pod. For a read replica, the context has `isReadReplica`. */}}
 {{- define "skein.member" -}}
+{{- $selector := include "skein.component" (list . (empty .isReadReplica | ternary "member" "read-replica")) }}
 {{- $secrets := list . "tls/server" "tls/peer" "tls/client" "keys/data" "keys/backup" -}}
 spec:
   {{- include "skein.pod" . | nindent 2 }}
@@ -10,7 +11,7 @@ spec:
   topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
   affinity:
     podAntiAffinity:
-      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (include "skein.selector" . | fromYaml)) }}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (fromYaml $selector)) }}
       {{- if eq .Values.antiAffinity "required" }}
       requiredDuringSchedulingIgnoredDuringExecution:
         - {{ toJson $term }}
@@ -97,7 +98,7 @@ spec:
         timeoutSeconds: 10
         failureThreshold: 6
       readinessProbe:
-        httpGet: { path: /readyz, port: metrics }
+        httpGet: { path: {{ empty .isReadReplica | ternary "/readyz" (quote "/readyz?exclude=non_learner") }}, port: metrics }
         periodSeconds: 5
         timeoutSeconds: 5
       resources: {{ toJson .Values.resources }}

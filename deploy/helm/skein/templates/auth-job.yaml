@@ -5,7 +5,7 @@ apiVersion: batch/v1
 kind: Job
 # The name follows the values, because `kubectl apply` cannot update a job.
 # It is also all that Helm's error and `helm status` tell about a job that has failed.
-{{- $suffix := list .Values .Chart | toJson | sha256sum | trunc 5 | print "-fails-if-store-is-open-" }}
+{{- $suffix := include "skein.valuesHash" . | print "-fails-if-store-is-open-" }}
 metadata:
   name: {{ include "skein.fit" (list (include "skein.name" .) (len $suffix | sub 63 | int)) }}{{ $suffix }}
   namespace: {{ quote .Release.Namespace }}

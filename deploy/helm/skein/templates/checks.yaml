@@ -19,6 +19,7 @@
   {{- end }}
   {{- /* Helm deletes what the new chart lacks. A subchart cannot see what its parent keeps. */}}
   {{- $isOfRelease := eq (dig "annotations" "meta.helm.sh/release-name" "" .metadata) $.Release.Name }}
+  {{- $isOfRelease = and $isOfRelease (ne (get $labels "skein/cluster") $name) }}
   {{- $isStore := or (hasKey $labels "skein/cluster") (contains "etcd" .metadata.name) (contains "2379" (toJson .spec.template)) }}
   {{- if and $isAdded $isOfRelease (not $isSubchart) }}
     {{- fail (printf "this upgrade would delete the StatefulSet %s of another chart, and start an empty cluster. Install this chart as another release, and move the data as the guide \"Run on Kubernetes\" shows" .metadata.name) }}
@@ -34,9 +35,11 @@
     {{- fail (printf "%s cannot be changed from %v to %v. Keep the value, or install another release and restore a backup there. If the volumes are from an installation with the new value, uninstall and install again, which keeps the claims" $key $was $now) }}
   {{- end }}
 {{- end }}
-{{- range $key, $was := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "skein/storage" "{}" | fromJson }}
-  {{- if ne $was (get (include "skein.storage" $ | fromYaml) $key) }}
-    {{- fail (printf "storage.%s cannot be changed from %q, because the claims would stay as they are. Change the claims, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $key $was $name) }}
+{{- range $set := empty .Values.readReplicas | ternary (list $name) (list $name (include "skein.readName" .)) }}
+  {{- range $key, $was := lookup "apps/v1" "StatefulSet" $.Release.Namespace $set | dig "metadata" "annotations" "skein/storage" "{}" | fromJson }}
+    {{- if ne $was (get (include "skein.storage" $ | fromYaml) $key) }}
+      {{- fail (printf "storage.%s cannot be changed from %q, because the claims would stay as they are. Change the claims, run `kubectl delete statefulset %s --cascade=orphan`, and upgrade again" $key $was $set) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 
@@ -71,7 +74,7 @@
     {{- fail "service.nodePort needs the service.type NodePort or LoadBalancer" }}
   {{- end }}
   {{- range concat (.rejoin | default list) (.paused | default list) }}
-    {{- if not (regexMatch (print "^" $name "-[0-9]+$") .) }}
+    {{- if not (regexMatch (printf "^(%s|%s)-[0-9]+$" $name (include "skein.readName" $)) .) }}
       {{- fail (printf "rejoin or paused: %s is not the name of a pod, such as %s-1" . $name) }}
     {{- end }}
   {{- end }}
@@ -105,6 +108,22 @@
       {{- fail (print "extraEnv: remove " .name ", because the chart manages the members' identity and data") }}
     {{- else if hasPrefix "ETCD_ROOT_PASSWORD" .name }}
       {{- fail (print "extraEnv: " .name " has no effect here; set auth.enabled and auth.rootPasswordSecret") }}
+    {{- end }}
+  {{- end }}
+  {{- if .readReplicas }}
+    {{- if .shards }}
+      {{- fail "readReplicas cannot be used with shards, because a sharded cluster would move shards to them. Raise replicas instead" }}
+    {{- end }}
+    {{- $flags := .extraArgs | default list }}
+    {{- range .extraEnv }}
+      {{- if hasPrefix "ETCD_" .name }}{{ $flags = append $flags (.name | replace "ETCD_" "--" | replace "_" "-" | lower) }}{{ end }}
+    {{- end }}
+    {{- range $flags }}
+      {{- if regexMatch "^--?(max-learners|learner-reads|learner-auto-promote)(=|$)" . }}
+        {{- fail (printf "with readReplicas, remove %s from extraArgs or extraEnv, because the chart manages the learners" .) }}
+      {{- else if regexMatch "^--?(standby-of|federation-|witness-)" . }}
+        {{- fail (printf "readReplicas cannot be used with %s, because a federation with learners that serve reads is not tested" .) }}
+      {{- end }}
     {{- end }}
   {{- end }}
   {{- $hasTarget := or (not .backup.to) (hasPrefix "s3://" .backup.to) }}

@@ -2,6 +2,9 @@
 {{- /* The alert rules take each job with "skein" in its name for the members of one cluster. */}}
 {{- $release := print .Release.Namespace "/" (include "skein.name" .) }}
 {{- $jobs := dict "member" (print "skein/" $release) }}
+{{- if .Values.readReplicas }}
+{{- $_ := set $jobs "read-replica" (print "skein-read-replicas/" $release) }}
+{{- end }}
 {{- if .Values.backup.to }}
 {{- $_ := set $jobs "backup" (print "backup/" (replace "skein" "Skein" $release)) }}
 {{- end }}

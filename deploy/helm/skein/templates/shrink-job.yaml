@@ -1,5 +1,7 @@
 {{- $live := lookup "v1" "ConfigMap" .Release.Namespace (include "skein.name" .) }}
-{{- $before := (dig "data" "settings.json" "{}" $live | fromJson).replicas }}
+{{- $settings := dig "data" "settings.json" "{}" $live | fromJson }}
+{{- $before := $settings.replicas }}
+{{- /* Surplus read replicas are removed after their pods, also those of an upgrade that failed. */}}
 {{- /* `helm template` and a later rollback cannot know the number, so there the job finds it out. */}}
 {{- $mayShrink := or (not $before) (lt (int .Values.replicas) (int $before)) }}
 # Drains and removes surplus members before their pods are deleted. If it fails, Helm changes
@@ -7,9 +9,9 @@
 apiVersion: batch/v1
 kind: Job
 # The name follows the values, because `kubectl apply` cannot update a job.
-metadata: {{- include "skein.shortMetadata" (list . (list .Values .Chart | toJson | sha256sum | trunc 5 | print "-shrink-") 63) | nindent 2 }}
+metadata: {{- include "skein.shortMetadata" (list . (include "skein.valuesHash" . | print "-shrink-") 63) | nindent 2 }}
   annotations:
-    helm.sh/hook: {{ if $mayShrink }}pre-upgrade,post-upgrade,{{ end }}pre-rollback,post-rollback
+    helm.sh/hook: {{ if $mayShrink }}pre-upgrade,post-upgrade,{{ else if $settings.readReplicas }}post-upgrade,{{ end }}pre-rollback,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 0

@@ -21,15 +21,5 @@ spec:
       annotations: {{ merge (dict "skein/checksum" (include "skein.checksum" .)) (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "skein") | toJson }}
     {{- include "skein.member" . | nindent 4 }}
   {{- if not $storage.existingClaim }}
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        {{- with $storage.className }}
-        storageClassName: {{ eq . "-" | ternary "" . | quote }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ $storage.size }}
+  {{- include "skein.claims" $storage | nindent 2 }}
   {{- end }}
