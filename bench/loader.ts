@@ -37,6 +37,8 @@ export interface LoadResult {
   readonly client_cpu_us_per_op: number;
   /** Bytes that the server sent, with all framing. */
   readonly bytes_in: number;
+  /** The puts of a mixed load that were still waiting for a call to one of the `writers`. */
+  readonly owed_puts: number;
   readonly all_ok: number;
   readonly kvs: number;
   readonly next: number;

@@ -56,7 +56,7 @@ export async function runReads(argv: readonly string[]): Promise<number> {
         server: isSkein ? { name, baseDir, tls, flags, ...program } : { name, baseDir, tls },
         // The learners of etcd serve no linearizable reads.
         sizes: isSkein ? sizes : [VOTERS],
-        writesPercents: hasTls ? [0] : [0, 1],
+        writesPercents: hasTls ? [0] : [1, 0],
         seconds: Number(values.seconds),
       });
       series.push({ title: titleOf(name), hasTls, samples });

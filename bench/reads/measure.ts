@@ -3,7 +3,7 @@ import os from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "../../src/client/index.ts";
 import { addLearner, type ClusterTarget, startCluster } from "../cluster/members.ts";
-import { load, type LoadFlags } from "../loader.ts";
+import { load } from "../loader.ts";
 import { exactCpuMs, machineBusyMs } from "../proc.ts";
 import { requireVerified } from "../round.ts";
 import { type StartOptions, untilHealthy } from "../servers.ts";
@@ -16,18 +16,28 @@ export const KEYS = 10_000;
 /** The load on each member. */
 export const CONNECTIONS = 4;
 export const CALLS_PER_CONNECTION = 64;
-/** The load before the quota applies. Under the quota, V8 would compile for minutes. */
-const WARM_UP_GETS_PER_MEMBER = 50_000;
-const WARM_UP_PUTS = { count: 10_000, conns: VOTERS, inflight: 6 };
-/** The warm-up of twelve new members can take a minute. The load generator is killed after this. */
-const WARM_UP_SECONDS_MAX = 300;
+/**
+ * Each load first runs without the quota, under which V8 would compile for minutes. It keeps its
+ * connections afterwards, because new ones make V8 compile again.
+ */
+const WARM_UP_SECONDS = 5;
+/** Only for the first load at a size, which has new members. */
+const WARM_UP_SECONDS_PER_MEMBER = 1.6;
+/**
+ * The quota then falls in steps. Its pauses lead into code that has not run before, and the warm-up
+ * leaves work behind, such as a large commit.
+ */
+const STEPS_CORES = [0.4, 0.4, 0.2, 0.1];
+const STEP_SECONDS = 2;
 /** The first seconds under the quota fill the queues, and do not count. */
 const SETTLE_SECONDS = 2;
+/** Under the quota, a garbage collection of 50 ms pauses a member for the default timeout. */
+export const ELECTION_TIMEOUT_MS = 5000;
 /** etcd needs seconds for a request under this load. A time-out would hide that. */
 const DEADLINE_MS = 60_000;
 
-/** A run is void if the voters take less than this part of its puts. Chance explains the rest. */
-const WRITES_SHARE_MIN = 0.7;
+/** A run is void if the voters have not taken this part of its puts at its end. */
+const OWED_PUTS_MAX = 0.1;
 
 /** One load at one size. */
 export interface Sample {
@@ -51,7 +61,8 @@ export interface Plan {
 
 /** @throws Error if a request fails or gets a wrong answer, or if the leader changes. */
 export async function measure(plan: Plan): Promise<Sample[]> {
-  const { server } = plan;
+  const flags = [...(plan.server.flags ?? []), `--election-timeout=${ELECTION_TIMEOUT_MS}`];
+  const server = { ...plan.server, flags };
   await using quotas = new Quotas();
   let cluster = await startCluster(server, VOTERS);
   try {
@@ -59,15 +70,12 @@ export async function measure(plan: Plan): Promise<Sample[]> {
     requireVerified(await load({ ...preload, ...server.tls?.loadFlags }));
     const samples: Sample[] = [];
     for (const size of plan.sizes) {
-      const warm = size === plan.sizes[0] ? 0 : cluster.pids.length;
       while (cluster.pids.length < size) {
         cluster = await addLearner(server, cluster);
         await untilHealthy(cluster.address.split(",").at(-1)!, cluster.members, server.tls);
       }
-      await warmUp(plan, cluster, warm);
       for (const writesPercent of plan.writesPercents) {
-        const run = () => sample(plan, cluster, writesPercent);
-        samples.push(await quotas.during(cluster.pids, QUOTA_CORES, run));
+        samples.push(await sample(plan, cluster, quotas, writesPercent));
         console.log(server.name, JSON.stringify(samples.at(-1)));
       }
     }
@@ -77,50 +85,46 @@ export async function measure(plan: Plan): Promise<Sample[]> {
   }
 }
 
-function flagsOf({ server }: Plan, addresses: readonly string[], writesPercent: number): LoadFlags {
-  return {
-    addr: addresses.join(),
+async function sample(
+  { server, seconds, writesPercents }: Plan,
+  { address, pids }: ClusterTarget,
+  quotas: Quotas,
+  writesPercent: number,
+): Promise<Sample> {
+  const coldMembers = writesPercent === writesPercents[0] ? pids.length : 0;
+  const warmUpSeconds = WARM_UP_SECONDS + WARM_UP_SECONDS_PER_MEMBER * coldMembers;
+  const loading = load({
+    addr: address,
     workload: "mixed",
     "range-percent": 100 - writesPercent,
     writers: VOTERS,
     keys: KEYS,
-    conns: CONNECTIONS * addresses.length,
+    conns: CONNECTIONS * pids.length,
     inflight: CALLS_PER_CONNECTION,
     "check-gets": 1,
     "timeout-ms": DEADLINE_MS,
-    verify: 100,
+    warmup: warmUpSeconds + STEPS_CORES.length * STEP_SECONDS + SETTLE_SECONDS,
+    seconds,
     ...server.tls?.loadFlags,
+  });
+  const limit = async () => {
+    await sleep(warmUpSeconds * 1000);
+    for (const cores of STEPS_CORES) {
+      quotas.set(pids, cores);
+      await sleep(STEP_SECONDS * 1000);
+    }
+    quotas.set(pids, QUOTA_CORES);
+    return busyShares(pids[0]!, seconds).finally(() => quotas.set(pids, null));
   };
-}
-
-/** The first `warm` members have had their gets. All members apply the puts. */
-async function warmUp(plan: Plan, cluster: ClusterTarget, warm: number): Promise<void> {
-  const addresses = cluster.address.split(",");
-  const seconds = WARM_UP_SECONDS_MAX;
-  if (plan.writesPercents.some((percent) => percent > 0)) {
-    const flags = flagsOf(plan, addresses.slice(0, VOTERS), 100);
-    requireVerified(await load({ ...flags, ...WARM_UP_PUTS, seconds }));
-    // The puts did not wait for the learners.
-    for (const address of addresses) await untilHealthy(address, cluster.members, plan.server.tls);
+  const [result, busy] = await Promise.all([loading, limit()]);
+  const { throughput, ok, p99_us: p99Us, owed_puts: owed } = requireVerified(result);
+  if (100 * owed > OWED_PUTS_MAX * writesPercent * ok) {
+    throw new Error(`the voters are ${owed} puts behind after ${ok} requests`);
   }
-  const cold = addresses.slice(warm);
-  const count = WARM_UP_GETS_PER_MEMBER * cold.length;
-  requireVerified(await load({ ...flagsOf(plan, cold, 0), count, seconds }));
-}
-
-async function sample(plan: Plan, cluster: ClusterTarget, writesPercent: number): Promise<Sample> {
-  const { seconds } = plan;
-  const addresses = cluster.address.split(",");
-  const flags = { ...flagsOf(plan, addresses, writesPercent), seconds, warmup: SETTLE_SECONDS };
-  const [result, busy] = await Promise.all([load(flags), busyShares(cluster.pids[0]!, seconds)]);
-  const { throughput, p99_us: p99Us, rise, all_ok: answered } = requireVerified(result);
-  if (100 * rise < WRITES_SHARE_MIN * writesPercent * answered) {
-    throw new Error(`the voters took only ${rise} puts among ${answered} requests`);
-  }
-  using first = new Client({ endpoints: [addresses[0]!], ...plan.server.tls?.clientOptions });
+  using first = new Client({ endpoints: address.split(",")[0], ...server.tls?.clientOptions });
   const { leader, header } = await first.maintenance.status();
   if (leader !== header.memberId) throw new Error("the leader has changed during the run");
-  return { members: addresses.length, writesPercent, throughput, p99Ms: p99Us / 1000, ...busy };
+  return { members: pids.length, writesPercent, throughput, p99Ms: p99Us / 1000, ...busy };
 }
 
 async function busyShares(leaderPid: number, seconds: number) {

@@ -21,22 +21,16 @@ export class Quotas implements AsyncDisposable {
     this.#parent = parent;
   }
 
-  /** Limits each process, with all its threads, to `cores` while `run` runs. */
-  async during<T>(pids: readonly number[], cores: number, run: () => Promise<T>): Promise<T> {
-    for (const pid of pids) this.#set(pid, String(Math.round(cores * PERIOD_MS * 1000)));
-    try {
-      return await run();
-    } finally {
-      for (const pid of pids) this.#set(pid, NO_QUOTA);
+  /** Limits each process, with all its threads, to this part of a core. Null lifts the limit. */
+  set(pids: readonly number[], cores: number | null): void {
+    const quotaUs = cores === null ? NO_QUOTA : String(Math.round(cores * PERIOD_MS * 1000));
+    for (const pid of pids) {
+      const folder = path.join(this.#parent, `${this.#prefix}${pid}`);
+      mkdirSync(folder, { recursive: true });
+      writeFileSync(path.join(folder, "cpu.cfs_period_us"), String(PERIOD_MS * 1000));
+      writeFileSync(path.join(folder, "cpu.cfs_quota_us"), quotaUs);
+      writeFileSync(path.join(folder, "cgroup.procs"), String(pid));
     }
-  }
-
-  #set(pid: number, quotaUs: string): void {
-    const folder = path.join(this.#parent, `${this.#prefix}${pid}`);
-    mkdirSync(folder, { recursive: true });
-    writeFileSync(path.join(folder, "cpu.cfs_period_us"), String(PERIOD_MS * 1000));
-    writeFileSync(path.join(folder, "cpu.cfs_quota_us"), quotaUs);
-    writeFileSync(path.join(folder, "cgroup.procs"), String(pid));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -1,6 +1,7 @@
 /** The section of bench/RESULTS.md on the read capacity with learners. */
 import { markdownTable, significant } from "../report.ts";
-import { CALLS_PER_CONNECTION, CONNECTIONS, QUOTA_CORES, type Sample, VOTERS } from "./measure.ts";
+import { CALLS_PER_CONNECTION, CONNECTIONS, ELECTION_TIMEOUT_MS, QUOTA_CORES } from "./measure.ts";
+import { type Sample, VOTERS } from "./measure.ts";
 import { PERIOD_MS } from "./quotas.ts";
 
 const GOAL_PER_SECOND = 1_000_000;
@@ -69,7 +70,7 @@ are learners with \`--learner-reads\`. etcd's learners serve no linearizable rea
 
 Each member has ${inFlight} requests with values of 256 B in flight. A get counts only if it has
 a right value that is no older than the last acknowledged put. TLS is mutual, also between
-members. Each row is one run.
+members. The election timeout is ${ELECTION_TIMEOUT_MS / 1000} s. Each row is one run.
 
 ${measured}
 

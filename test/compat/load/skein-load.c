@@ -327,7 +327,7 @@ static void print_result(const struct run *r, const struct window *w, const stru
          r->hist.n ? (double)r->hist.sum / (double)r->hist.n / 1e3 : 0);
   printf("\"cpu_us_per_op\":%.3f,\"client_cpu_us_per_op\":%.3f,\"cpu_seconds\":%.2f,",
          w->cpu_seconds * per_op, w->client_cpu_seconds * per_op, w->cpu_seconds);
-  printf("\"bytes_in\":%" PRIu64 ",", r->bytes_in);
+  printf("\"bytes_in\":%" PRIu64 ",\"owed_puts\":%" PRIu64 ",", r->bytes_in, k->owed_puts);
   printf("\"all_ok\":%" PRIu64 ",\"kvs\":%" PRIu64 ",\"next\":%" PRIu64 ",", r->by_status[0],
          k->kvs, k->next);
   printf("\"revision\":%" PRIu64 ",\"rise\":%" PRIu64 ",\"rise_wanted\":%" PRIu64
