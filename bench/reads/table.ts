@@ -89,5 +89,7 @@ The model leaves these things out:
   implies, and heartbeats cost ${factor} times more.
 - Every member applies every write. More members give no more writes, and each write takes
   capacity from all of them.
-- The members share the caches of a few cores with each other and with the load generator.`;
+- The members share the caches of a few cores with each other and with the load generator.
+- V8 sometimes compiles again while the quota holds, which can halve a row. If that row has three
+  members, the ratios of its larger sizes are too high. A ratio above 1 shows that.`;
 }
