@@ -1,8 +1,9 @@
 /** `npm run docs`: builds the documentation site into site/dist. See site/README.md. */
-import { readFileSync } from "node:fs";
+import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { Application } from "typedoc";
 import { build } from "vitepress";
+import { buildPlayground } from "../playground/build.ts";
 import { ROOT } from "./navigation.ts";
 import { stagePages } from "./stage.ts";
 
@@ -37,7 +38,13 @@ async function buildApiReference(): Promise<void> {
   if (typedoc.logger.hasErrors()) throw new Error("TypeDoc failed; see the lines above");
 }
 
+async function writePlayground(dir: string): Promise<void> {
+  mkdirSync(dir, { recursive: true });
+  for (const [name, text] of await buildPlayground()) writeFileSync(path.join(dir, name), text);
+}
+
 await stagePages(path.join(SITE, ".pages"));
 await build(SITE);
 await buildApiReference();
+await writePlayground(path.join(SITE, "dist/playground"));
 console.log("The site is in site/dist. To read it, run: npm run docs:serve");

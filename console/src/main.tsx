@@ -6,8 +6,9 @@ import { heartbeat, isConnected, refusal, status, statusDenial } from "./api/clu
 import { currentUser, logIn, login, logOut, needsLogin } from "./api/gateway.ts";
 import { isReadOnly, isSkeinctl, isSnapshot, server } from "./api/server.ts";
 import { Keys } from "./keys/keys.tsx";
-import { language, t, theme } from "./lib/i18n.ts";
+import { t } from "./lib/i18n.ts";
 import { hasUnfinishedWork, link, view } from "./lib/route.ts";
+import { Brand, Preferences } from "./ui/basics.tsx";
 import { Overlays } from "./ui/dialog.tsx";
 import { focusOnMount, useAction } from "./ui/hooks.ts";
 import { Icon } from "./ui/icon.tsx";
@@ -56,35 +57,6 @@ addEventListener("keydown", (event) => {
   event.preventDefault();
   document.querySelector<HTMLElement>("input[type=search]")?.focus();
 });
-
-function Brand() {
-  return (
-    <div class="brand">
-      <img src="icon.svg" alt="" />
-      Skein
-    </div>
-  );
-}
-
-function Preferences() {
-  const isChinese = language.value === "zh";
-  const isDark = theme.value === "dark";
-  return (
-    <div class="tools">
-      <button class="quiet" onClick={() => (language.value = isChinese ? "en" : "zh")}>
-        {isChinese ? "English" : "中文"}
-      </button>
-      <button
-        class="quiet"
-        aria-label={t("Dark theme")}
-        aria-pressed={isDark}
-        onClick={() => (theme.value = isDark ? "light" : "dark")}
-      >
-        <Icon name="theme" />
-      </button>
-    </div>
-  );
-}
 
 function Login() {
   const action = useAction();

@@ -41,6 +41,7 @@ function steps(): readonly Step[] {
     // Each further thread would check the shared types again.
     { name: "types", command: tool("tsc", "-p", ".", "--singleThreaded"), remedy: "fix the types" },
     { name: "console", command: tool("tsc", "-p", "console"), remedy: "fix the types" },
+    { name: "playground", command: tool("tsc", "-p", "playground/page"), remedy: "fix the types" },
     { name: "tidy", command: node("check/tidy.ts"), remedy: "the limits are in CONTRIBUTING.md" },
     {
       name: "flag docs",

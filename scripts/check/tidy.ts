@@ -43,7 +43,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
 /** The files of the clone: texts of code and documents, other files only by name. */
 function readClone(): ReadonlyMap<string, string> {
   const texts = new Map<string, string>();
-  const folders = "src,console,test,bench,scripts,docs,deploy,examples,proto,.ci";
+  const folders = "src,console,playground,test,bench,scripts,docs,deploy,examples,proto,.ci";
   const files = globSync(`{*,site/*,{${folders}}/**/*}`, {
     cwd: root,
     withFileTypes: true,

@@ -3,6 +3,8 @@ import { INDEXES, sidebarOf } from "../navigation.ts";
 
 /** TypeDoc writes these pages. The target keeps VitePress's router from looking for them. */
 const API = { text: "Node API", link: "/api/", target: "_self" };
+/** `site/build.ts` adds this page after VitePress has run. */
+const PLAYGROUND = { link: "/playground/", target: "_self" };
 
 /** The anchor that code hosts give to a heading, so that a link works there and on the site. */
 function slugify(heading: string): string {
@@ -88,6 +90,7 @@ export default defineConfig({
       themeConfig: {
         sidebar: sidebarOf(INDEXES.en),
         nav: [
+          { text: "Playground", ...PLAYGROUND },
           { text: "All pages", link: "/contents" },
           { text: "Runbook", link: "/guides/runbook" },
           API,
@@ -100,6 +103,7 @@ export default defineConfig({
       themeConfig: {
         sidebar: sidebarOf(INDEXES.zh),
         nav: [
+          { text: "演练场", ...PLAYGROUND },
           { text: "目录", link: "/zh/contents" },
           { text: "故障处理", link: "/zh/guides/runbook" },
           API,

@@ -67,6 +67,10 @@ export interface StartTuning extends ReplicaTuning {
   readonly signal?: AbortSignal | undefined;
   /** More HTTP routes for the client listeners. They get requests as soon as those are bound. */
   readonly mounts?: (platform: ProcessPlatform) => readonly HttpMount[];
+  /** Creates the transport to the other members, for an observer of Raft's messages. */
+  readonly newTransport?: (platform: ProcessPlatform) => Transport;
+  /** Gets the replica's host at each start, for an observer of the log. It must only read. */
+  readonly onHost?: (host: ReplicaHost) => void;
 }
 
 /**
@@ -142,7 +146,7 @@ class RunningMember implements MemberRun {
     config: MemberConfig,
     world: Platform,
     newProvider: KeySpaceChoice["newProvider"],
-    { mounts = () => [], walSegmentBytes }: StartTuning,
+    { mounts = () => [], walSegmentBytes, newTransport, onHost }: StartTuning,
   ) {
     const onFatal = (error: Error): void => this.#fail(error);
     this.#tls = new MemberTls(config, world);
@@ -154,7 +158,7 @@ class RunningMember implements MemberRun {
     this.#platform = platform;
     this.#dispatcher = dispatcher;
     this.#peerPort = new PeerPort(platform);
-    const transport = new Transport(platform);
+    const transport = newTransport?.(platform) ?? new Transport(platform);
     this.#host = new ReplicaHost({
       newProvider,
       walSegmentBytes,
@@ -166,6 +170,7 @@ class RunningMember implements MemberRun {
       // Deferred, because the entry is still being applied.
       onClusterChange: () => platform.clock.defer(() => this.#leaveIfRemoved()),
     });
+    onHost?.(this.#host);
     this.#frontEnds = new FrontEnds(config, platform, dispatcher, this.#host, mounts(platform));
     this.#clientListeners = new Listeners(
       platform.clientNetwork ?? platform.network,

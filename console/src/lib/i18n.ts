@@ -33,7 +33,12 @@ export function translated(text: Text): string {
 
 /** Translates a text and fills in `{name}`. `{count|key|keys}` adds the singular or plural. */
 export function t(text: Text, values: Record<string, string | number> = {}): string {
-  return translated(text).replace(
+  return fill(translated(text), values);
+}
+
+/** Fills in the placeholders of a text that is already translated; see `t`. */
+export function fill(text: string, values: Record<string, string | number>): string {
+  return text.replace(
     /\{(\w+)(?:\|(.*?)\|(.*?))?\}/g,
     (_, name: string, one?: string, many?: string) => {
       const value = values[name] ?? "";

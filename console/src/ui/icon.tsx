@@ -13,6 +13,7 @@ const PATHS = {
   folder: "M3 5h6l2 3h10v11H3z",
   file: "M6 3h8l4 4v14H6zM9 12h6M9 16h6",
   warning: "M12 3l10 18H2zM12 10v5M12 18v.1",
+  scissors: "M3 6a3 3 0 1 0 6 0a3 3 0 1 0-6 0M3 18a3 3 0 1 0 6 0a3 3 0 1 0-6 0M8 8l13 11M8 16L21 5",
   theme: "M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10",
 } as const;
 

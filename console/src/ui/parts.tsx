@@ -7,11 +7,11 @@ import { type Bytes, escaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
+import { Notice, type Parent, type Tone } from "./basics.tsx";
 import type { Query } from "./hooks.ts";
 import { Icon, type IconName } from "./icon.tsx";
 
-export type Tone = "good" | "warn" | "bad" | "accent" | "plain";
-type Parent = { children?: ComponentChildren };
+export { Badge, Card, Choice, download, Notice, type Tone } from "./basics.tsx";
 
 /** A key can have a megabyte. Lists show only its start. */
 const SHOWN_KEY_BYTES_MAX = 512;
@@ -36,24 +36,6 @@ export function Page(props: Parent & { title: string; hint?: string; tools?: Com
       {props.children}
     </>
   );
-}
-
-export function Card(props: Parent & { title?: string; tools?: ComponentChildren }) {
-  return (
-    <section class="card">
-      {props.title !== undefined && (
-        <header>
-          <h2>{props.title}</h2>
-          <div class="tools">{props.tools}</div>
-        </header>
-      )}
-      {props.children}
-    </section>
-  );
-}
-
-export function Badge({ tone = "plain", children }: Parent & { tone?: Tone }) {
-  return <span class={`badge ${tone}`}>{children}</span>;
 }
 
 /** A bar for a fraction. The figure always stands beside it, so screen readers skip it. */
@@ -121,18 +103,6 @@ export function Empty(props: Parent & { icon: IconName; title: string; isError?:
       <Icon name={props.icon} />
       <strong>{props.title}</strong>
       <p>{props.children}</p>
-    </div>
-  );
-}
-
-export function Notice(props: Parent & { tone: Tone; title: string }) {
-  return (
-    <div class={`notice ${props.tone}`} role="alert">
-      <Icon name="warning" />
-      <div>
-        <strong>{props.title}</strong>
-        <div>{props.children}</div>
-      </div>
     </div>
   );
 }
@@ -209,27 +179,6 @@ export function KeyLink({ name }: { name: Bytes }) {
   );
 }
 
-/** A choice among a few options, as a row of buttons. */
-export function Choice<T extends string>(props: {
-  options: readonly (readonly [value: T, label: string])[];
-  value: T;
-  onChange: (value: T) => void;
-}) {
-  return (
-    <div class="choice">
-      {props.options.map(([value, label]) => (
-        <button
-          type="button"
-          aria-pressed={value === props.value}
-          onClick={() => props.onChange(value)}
-        >
-          {label}
-        </button>
-      ))}
-    </div>
-  );
-}
-
 /** A search field for a parameter of the address. The key `/` focuses it. */
 export function Search({ name, label }: { name: string; label: string }) {
   const value = param(name);
@@ -259,12 +208,4 @@ export function Field({ label, children }: Parent & { label: string }) {
       {children}
     </label>
   );
-}
-
-/** Lets the browser save `parts` as a file. */
-export function download(name: string, parts: BlobPart[]): void {
-  const href = URL.createObjectURL(new Blob(parts, { type: "application/octet-stream" }));
-  Object.assign(document.createElement("a"), { href, download: name }).click();
-  // The browser needs the URL until the user has chosen where to save the file.
-  setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }

@@ -65,7 +65,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   federation: { values: [...BELOW_SERVICE, "service", "replica", "client"] },
   shards: { values: [...BELOW_SERVICE, "service", "replica"] },
   member: { values: [...BELOW_MEMBER, "platform/node", "client", "shards"], types: ["federation"] },
-  sim: { values: EVERYTHING },
+  sim: { values: EVERYTHING, types: ["client"] },
   client: { values: ["base", "proto", "wire", "x509"] },
   "remote-store": { values: ["wire"] },
   kubernetes: { values: ["base", "proto", "remote-store"] },

@@ -49,7 +49,7 @@ export function checkSizes(project: Project): readonly Finding[] {
       }
     });
     checkFunctions(source, report);
-    if (!/^(src|console)\//.test(source.path)) continue;
+    if (!/^(src|console|playground)\//.test(source.path)) continue;
     const folder = source.path.slice(0, source.path.lastIndexOf("/"));
     const depth = folder.split("/").length - 1;
     if (depth > LIMITS.folderDepth) report(1, `${depth} folders deep below src`);

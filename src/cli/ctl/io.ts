@@ -1,3 +1,4 @@
+import type { ClientPlatform } from "../../client/index.ts";
 import type { CommandNode } from "../common/command-tree.ts";
 import type { FlagSet } from "../common/flags.ts";
 
@@ -21,6 +22,8 @@ export interface Io {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** The directory in which the node's `etc/kubernetes` is, if not `/`. */
   readonly nodeRoot?: string | undefined;
+  /** The sockets and timers of the session's clients, if they are not Node's. */
+  readonly clientPlatform?: ClientPlatform;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
   /** Milliseconds since an arbitrary origin, fractional. */

@@ -2,7 +2,7 @@ import { commandNameOf, execute } from "../common/command-tree.ts";
 import { rootCommand } from "./command/root.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
-import type { Io } from "./io.ts";
+import type { Command, Io } from "./io.ts";
 import { ALLOW_DAMAGED_FLAG, checkSnapshotFlag } from "./snapshot/flags.ts";
 import { toByteString } from "../../base/go/go-text.ts";
 import { maskControls } from "../../base/terminal/escape.ts";
@@ -23,7 +23,12 @@ const EXIT_DAMAGED_FILE = 7;
  * Runs skeinctl once. `argv` and all texts of `io` are byte strings. @returns the exit code; only
  * bugs are thrown.
  */
-export async function runCtl(argv: readonly string[], io: Io, version: string): Promise<number> {
+export async function runCtl(
+  argv: readonly string[],
+  io: Io,
+  version: string,
+  root = rootCommand(version),
+): Promise<number> {
   const causes = new Set<string>();
   const onCause = (cause: string): void =>
     void causes.add(`${toByteString(maskControls(cause))}\n`);
@@ -34,6 +39,7 @@ export async function runCtl(argv: readonly string[], io: Io, version: string): 
       argv,
       io.isReadByPerson === true ? { ...io, onCause } : io,
       version,
+      root,
     );
   } catch (error) {
     if (!(error instanceof ToolError)) throw error;
@@ -47,13 +53,18 @@ export async function runCtl(argv: readonly string[], io: Io, version: string): 
     const { REMEDIES } = await import("./remedies.ts");
     // If a member has refused the request, the endpoints that are down are not the reason.
     const reason = errorLine.includes("etcdserver: ") ? errorLine : text;
-    io.err(remedyLine(reason, await commandNameOf(rootCommand(version), argv), REMEDIES));
+    io.err(remedyLine(reason, await commandNameOf(root, argv), REMEDIES));
   }
   return exitCode;
 }
 
 /** Like `runCtl`, but leaves a failure to its caller. @throws ToolError */
-async function runCommand(argv: readonly string[], io: Io, version: string): Promise<number> {
+async function runCommand(
+  argv: readonly string[],
+  io: Io,
+  version: string,
+  root: Command,
+): Promise<number> {
   let damageWarning = "";
   const onDamagedFile = (warning: string): void => {
     damageWarning = `Warning: ${warning}\n`;
@@ -62,7 +73,7 @@ async function runCommand(argv: readonly string[], io: Io, version: string): Pro
   if (io.env["ETCDCTL_API"] === "2") {
     return (await import("./v2/run.ts")).runV2(argv, io, version);
   }
-  const exitCode = await execute(rootCommand(version), argv, {
+  const exitCode = await execute(root, argv, {
     out: (text) => io.out(text),
     isReadByPerson: io.isReadByPerson,
     usageError: (line, help) => io.err(line + (V2_ONLY.test(line) ? V2_HINT : help)),

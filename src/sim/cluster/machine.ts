@@ -35,6 +35,8 @@ export class Machine<P> {
   #running: P | null = null;
   #isStalled = false;
   #isRetired = false;
+  /** True from `unplug` until the peers learn that the process has ended. */
+  #isUnplugged = false;
   #rate = 1;
   /** Shared with the disk, so that `slowDisk` affects the next operation. */
   readonly #diskMs: { min: number; max: number };
@@ -58,6 +60,17 @@ export class Machine<P> {
     return this.#running;
   }
 
+  /** The disk of the running process, or of the next one. */
+  get disk(): VirtualDisk {
+    return this.#disk;
+  }
+
+  /** Gives the next process an earlier `fork` of this machine's disk. */
+  replaceDisk(disk: VirtualDisk): void {
+    assert(this.#running === null, `${this.name} runs`);
+    this.#disk = disk;
+  }
+
   get isStalled(): boolean {
     return this.#isStalled;
   }
@@ -70,6 +83,7 @@ export class Machine<P> {
     assert(this.#running === null, `${this.name} runs`);
     if (this.#isRetired) return;
     const { clock, hub, prng, name, program } = this.#options;
+    if (this.#isUnplugged) this.#resetConnections();
     this.#clock = new ProcessClock(clock);
     this.#clock.setRate(this.#rate);
     this.#running = program({
@@ -84,8 +98,24 @@ export class Machine<P> {
    * Ends the process at any point of its work; see `VirtualDisk.crash` for what stays on the disk.
    */
   crash(mode: CrashMode): void {
-    this.#clock.die();
+    this.#resetConnections();
+    this.#end(mode);
+  }
+
+  /** Like `crash("power")`, but the peers get no reset until the next `start` or `crash`. */
+  unplug(): void {
+    this.#isUnplugged = true;
+    this.#options.hub.stall(this.name);
+    this.#end("power");
+  }
+
+  #resetConnections(): void {
+    this.#isUnplugged = false;
     this.#options.hub.crash(this.name);
+  }
+
+  #end(mode: CrashMode): void {
+    this.#clock.die();
     this.#disk = this.#disk.crash(mode);
     this.#running = null;
     this.#isStalled = false;

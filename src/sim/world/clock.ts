@@ -87,6 +87,11 @@ export class VirtualClock implements Clock {
     return true;
   }
 
+  /** Moves time on to exactly `atMs` (monotonic). Call it after `step(atMs)` has returned false. */
+  skipTo(atMs: number): void {
+    this.#nowMs = Math.max(this.#nowMs, atMs);
+  }
+
   /** Runs until nothing is left; returns the number of steps. */
   runUntilIdle(stepsMax = STEPS_MAX): number {
     let steps = 0;

@@ -59,6 +59,8 @@ export class VirtualSwitch implements Link {
   readonly #messagePorts: ReadonlyMap<number, MessageFaults>;
   readonly #connectTimeoutMs: number;
   #nextPort = FIRST_FREE_PORT;
+  /** The size of `#sockets` at which the closed ones are dropped. */
+  #sweepSize = 0;
 
   constructor(options: VirtualSwitchOptions) {
     this.clock = options.clock;
@@ -232,6 +234,8 @@ export class VirtualSwitch implements Link {
       const server = new VirtualSocket(this, { host: to, remoteAddress: from }, messageFaults);
       VirtualSocket.join(client, server);
       this.#sockets.add(client).add(server);
+      // A long run without faults would otherwise keep every socket that it has ever had.
+      if (this.#sockets.size >= this.#sweepSize) this.#sweepSize = 2 * this.#open().length;
       this.notify(to, () => listening.accept(server));
       this.clock.startTimer(backMs, () => {
         this.notify(from, () => {

@@ -17,7 +17,7 @@ import {
   Session,
 } from "../../../src/client/index.ts";
 import { scenario } from "./scenario.ts";
-import { virtualPlatform } from "./world.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
 
 const TTL = { ttl: 20 };
 const OUTAGE_MS = 45_000;

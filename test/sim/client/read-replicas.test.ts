@@ -13,7 +13,7 @@ import {
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import { collect } from "./scenario.ts";
 import { NAMES, ThreeMembers, url } from "./three-members.ts";
-import { virtualPlatform } from "./world.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
 
 const LEARNERS = ["r0", "r1"];
 /** The address of a load balancer, which gives each new connection to the next learner. */

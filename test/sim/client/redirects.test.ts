@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Client } from "../../../src/client/index.ts";
 import { NAMES, ThreeMembers } from "./three-members.ts";
-import { virtualPlatform } from "./world.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
 
 async function startedAndCut(...groups: string[][]): Promise<ThreeMembers> {
   const world = new ThreeMembers();

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { Client, type EtcdError, Mutex, ops } from "../../../src/client/index.ts";
 import { collect } from "./scenario.ts";
 import { NAMES, ThreeMembers } from "./three-members.ts";
-import { virtualPlatform } from "./world.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
 
 const FAULT_MS = 20_000;
 /** Each makes a member slow, and returns the repair. */

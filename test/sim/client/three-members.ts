@@ -12,7 +12,8 @@ import { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import { ProcessClock } from "../../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../../src/sim/world/random.ts";
 import { VirtualResolver } from "../../../src/sim/world/resolver.ts";
-import { nextIteration, virtualPlatform } from "./world.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
+import { nextIteration } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_220);
 const LIMIT_MS = 60_000;

@@ -1,13 +1,12 @@
 import assert from "node:assert/strict";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
-import { Client, type ClientOptions, type ClientPlatform } from "../../../src/client/index.ts";
+import { Client, type ClientOptions } from "../../../src/client/index.ts";
 import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
 import { startMember } from "../../../src/member/member.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
-import type { Clock } from "../../../src/platform/clock.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
-import type { ByteSocket } from "../../../src/platform/network.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";
@@ -131,49 +130,4 @@ export class ClientWorld {
 /** Waits until all promises have continued that can. */
 export function nextIteration(): Promise<void> {
   return new Promise((resolve) => void setImmediate(resolve));
-}
-
-/** What a client needs, on a simulated host. */
-export function virtualPlatform(
-  { clock, net, prng }: Pick<ClientWorld, "net" | "prng"> & { readonly clock: Clock },
-  host: string,
-): ClientPlatform {
-  const network = net.host(host);
-  return {
-    monotonicMs: () => clock.monotonicMs(),
-    startTimer: (delayMs, callback) => clock.startTimer(delayMs, callback),
-    cancelTimer: (handle) => clock.cancelTimer(handle),
-    defer: (callback) => clock.defer(callback),
-    random: () => prng.float(),
-    connect: (target, _tls, handler) => {
-      let socket: ByteSocket | null = null;
-      let isClosed = false;
-      const close = (reason: string): void => {
-        if (isClosed) return;
-        isClosed = true;
-        handler.onClose(reason);
-      };
-      const connected = (opened: ByteSocket): void => {
-        if (isClosed) return opened.destroy();
-        socket = opened;
-        opened.attach({
-          onData: (chunk) => handler.onData(chunk),
-          onDrain: () => handler.onDrain(),
-          onEnd: () => opened.destroy(),
-          onClose: (error) => close(error ?? "closed"),
-        });
-        handler.onOpen();
-      };
-      network.connect(target, connected, (error) => close(error.message));
-      return {
-        write: (bytes) => socket?.write(bytes) ?? true,
-        pause: () => socket?.pause(),
-        resume: () => socket?.resume(),
-        destroy: () => {
-          if (socket === null) clock.defer(() => close("destroyed"));
-          else socket.destroy();
-        },
-      };
-    },
-  };
 }

@@ -22,7 +22,7 @@ import { ProcessClock } from "../../../src/sim/world/process-clock.ts";
 import { SeededRandom } from "../../../src/sim/world/random.ts";
 import { VirtualResolver } from "../../../src/sim/world/resolver.ts";
 import { NAMES, ThreeMembers } from "../client/three-members.ts";
-import { virtualPlatform } from "../client/world.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
 import { type Outcome, SILENT } from "../sim-member.ts";
 
 /** The host of the proxy. */

@@ -21,7 +21,8 @@ import { clusterId, memberId } from "../../../src/state/membership/identity.ts";
 import { restore } from "../../../src/storage/restore/restore.ts";
 import { newDigest } from "../../../src/storage/restore/testing/rig.ts";
 import { clusterOf, NAMES, url } from "../client/three-members.ts";
-import { nextIteration, virtualPlatform } from "../client/world.ts";
+import { virtualPlatform } from "../../../src/sim/world/client-platform.ts";
+import { nextIteration } from "../client/world.ts";
 import { Violation } from "../seeds/violation.ts";
 
 export const PREFIX = "zk/";

@@ -63,8 +63,8 @@ const OPTIONS: Command = {
   },
 };
 
-/** The tree of all commands. */
-export function rootCommand(version: string): Command {
+/** The tree of all commands, or only of those in `names`. */
+export function rootCommand(version: string, names?: readonly string[]): Command {
   const builtins = builtinCommands<Invocation>({
     root: () => root,
     version,
@@ -76,7 +76,9 @@ export function rootCommand(version: string): Command {
     summary: "Talks to a Skein or etcd cluster from the command line",
     sharedFlags: [...GLOBAL_FLAGS, LEADING_SNAPSHOT_FLAG],
     hideSharedFlags: true,
-    children: [...COMMANDS, OPTIONS, ...builtins],
+    children: [...COMMANDS, OPTIONS, ...builtins].filter(
+      ({ name }) => names?.includes(name) ?? true,
+    ),
   };
   return root;
 }

@@ -155,6 +155,7 @@ export async function withSession(
   const format = flags.text("write-out") === options.ownFormat ? "simple" : flags.text("write-out");
   const printer = newPrinter(format, io, { hex: flags.flag("hex"), valueOnly });
   const clientOptions = {
+    ...(io.clientPlatform && { platform: io.clientPlatform }),
     ...access,
     endpoints: endpoints.map(fromByteString),
     ...messageLimitsOf(flags, options.maxReceiveBytes),
@@ -178,7 +179,8 @@ export async function withSession(
     });
     opened.push(made);
     made.on("connected", () => (hasConnected = true));
-    if (how.logsInNow) stops.push(logOutages(made, (...line) => log(io, ...line)));
+    if (how.logsInNow)
+      stops.push(logOutages(made, (...line) => log(io, ...line), io.clientPlatform));
     try {
       if (how.logsInNow) await made.login();
     } catch (error) {

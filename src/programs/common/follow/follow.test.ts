@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { virtualPlatform } from "../../../../test/sim/client/world.ts";
+import { virtualPlatform } from "../../../sim/world/client-platform.ts";
 import { ZkWorld } from "../../../../test/sim/zookeeper/world.ts";
 import { AssertionError } from "../../../base/assert.ts";
 import { stub } from "../../../base/testing/stub.ts";

@@ -1,0 +1,163 @@
+import { panic } from "../../src/base/assert.ts";
+import { fromByteString, toByteString } from "../../src/base/go/go-text.ts";
+import { maskControls } from "../../src/base/terminal/escape.ts";
+import { ToolError } from "../../src/base/terminal/exit.ts";
+import { loadAll } from "../../src/cli/common/command-tree.ts";
+import { rootCommand } from "../../src/cli/ctl/command/root.ts";
+import { splitWords } from "../../src/cli/ctl/command/txn-language.ts";
+import type { Command, Io } from "../../src/cli/ctl/io.ts";
+import { runCtl } from "../../src/cli/ctl/run.ts";
+import { virtualPlatform } from "../../src/sim/world/client-platform.ts";
+import { ProcessClock } from "../../src/sim/world/process-clock.ts";
+import type { TerminalView } from "../shared/view.ts";
+import { CLIENT_PORT, type World } from "./world.ts";
+
+/** The commands of skeinctl that the playground has. `build.ts` leaves the others out. */
+const COMMANDS = "put get del txn watch lease lock compaction member endpoint help options";
+/** The screen keeps this many lines, and this much of each. */
+const LINES_MAX = 200;
+const SHOWN_CHARS_MAX = 1000;
+/** Further lines that are typed while a command runs are dropped. */
+const TYPED_AHEAD_MAX = 20;
+/** The version is not shown, because the command `version` is left out. */
+const NO_VERSION = "";
+
+type Line = TerminalView["lines"][number];
+
+/** Loads skeinctl's code. A lazy import during a run would take real time. */
+export async function loadCommands(): Promise<Command> {
+  await import("../../src/cli/ctl/remedies.ts");
+  return loadAll(rootCommand(NO_VERSION, COMMANDS.split(" ")));
+}
+
+/** One run of skeinctl. */
+interface Process {
+  readonly clock: ProcessClock;
+  /** Set if the command handles SIGINT itself. */
+  interruption: AbortController | null;
+  /** Set while the command waits for a line. */
+  reader: ((line: string) => void) | null;
+}
+
+/** A shell on a simulated host, which runs skeinctl's own code. */
+export class Terminal {
+  readonly #world: World;
+  readonly #name: string;
+  readonly #root: Command;
+  readonly #lines: Line[] = [];
+  /** As in a shell, a line that the running command does not read becomes the next command. */
+  #typed: { readonly members: readonly string[]; readonly text: string }[] = [];
+  #process: Process | null = null;
+
+  constructor(world: World, name: string, root: Command) {
+    this.#world = world;
+    this.#name = name;
+    this.#root = root;
+  }
+
+  /** Enters a line. If it is a command, it goes to `members`, unless it has `--endpoints`. */
+  type(members: readonly string[], text: string): void {
+    if (this.#typed.length < TYPED_AHEAD_MAX) this.#typed.push({ members, text });
+    this.#takeLine();
+  }
+
+  /** Ctrl-C. A command that handles it, such as `lock`, ends only at the second one. */
+  interrupt(): void {
+    if (this.#process === null) return;
+    const { interruption } = this.#process;
+    this.#typed = [];
+    this.#print("input", "^C");
+    if (interruption === null || interruption.signal.aborted) this.#exit();
+    else interruption.abort();
+  }
+
+  /** Ends the command without giving it a chance to clean up. */
+  crash(): void {
+    if (this.#process === null) return;
+    this.#typed = [];
+    this.#print("error", "Killed");
+    this.#exit();
+  }
+
+  view(): TerminalView {
+    const state = this.#process === null ? "idle" : this.#process.reader ? "reading" : "running";
+    return { name: this.#name, state, lines: [...this.#lines] };
+  }
+
+  #takeLine(): void {
+    const process = this.#process;
+    if (this.#typed.length === 0 || process?.reader === null) return;
+    const { members, text } = this.#typed.shift()!;
+    if (process === null) return void this.#run(members, text);
+    this.#print("input", text);
+    process.reader?.(`${toByteString(text)}\n`);
+    process.reader = null;
+  }
+
+  async #run(members: readonly string[], text: string): Promise<void> {
+    const clock = new ProcessClock(this.#world.clock);
+    const process: Process = { clock, interruption: null, reader: null };
+    this.#process = process;
+    this.#print("input", `${members.length === 1 ? members[0] : ""}$ ${text}`);
+    const io = this.#ioOf(process);
+    try {
+      const words = splitWords(toByteString(text.replace(/^\s*(skeinctl|etcdctl)\b/, "")));
+      if (words.length > 0) await runCtl(argvOf(words, members), io, NO_VERSION, this.#root);
+    } catch (error) {
+      if (!(error instanceof ToolError)) throw error;
+      io.err(`Error: ${error.message}\n`);
+    }
+    if (this.#process === process) this.#exit();
+  }
+
+  /** The process gets no more callbacks, and the members see its connections break. */
+  #exit(): void {
+    this.#process?.clock.die();
+    this.#process = null;
+    this.#world.net.crash(this.#name);
+    this.#takeLine();
+  }
+
+  #ioOf(process: Process): Io {
+    const { clock } = process;
+    const { net, prng } = this.#world;
+    const printer = (kind: Line["kind"]) => (bytes: string) => {
+      if (this.#process === process && bytes !== "") this.#print(kind, fromByteString(bytes));
+    };
+    return {
+      out: printer("output"),
+      err: printer("error"),
+      isTerminal: false,
+      isReadByPerson: true,
+      env: {},
+      clientPlatform: virtualPlatform({ clock, net, prng }, this.#name),
+      readLine: () =>
+        new Promise((resolve) => {
+          process.reader = resolve;
+          this.#takeLine();
+        }),
+      readAll: () => Promise.resolve(""),
+      promptSecret: () => Promise.resolve(""),
+      sleep: (delayMs) => new Promise((resolve) => void clock.startTimer(delayMs, resolve)),
+      nowMs: () => clock.monotonicMs(),
+      wallMs: () => clock.wallMs(),
+      newFile: () => panic("no command of the playground writes a file"),
+      runProgram: () => Promise.resolve({ exitCode: 1, error: "the playground runs no programs" }),
+      interruption: () => (process.interruption ??= new AbortController()).signal,
+    };
+  }
+
+  #print(kind: Line["kind"], text: string): void {
+    this.#world.note(`${this.#name}: ${text}`);
+    for (const line of text.replace(/\n$/, "").split("\n").slice(-LINES_MAX)) {
+      const shown = line.length > SHOWN_CHARS_MAX ? `${line.slice(0, SHOWN_CHARS_MAX)}…` : line;
+      this.#lines.push({ kind, text: maskControls(shown.replaceAll("\t", "  ")) });
+    }
+    this.#lines.splice(0, this.#lines.length - LINES_MAX);
+  }
+}
+
+function argvOf(words: readonly string[], members: readonly string[]): readonly string[] {
+  if (words.some((word) => word.startsWith("--endpoints"))) return words;
+  return [`--endpoints=${members.map((name) => `${name}:${CLIENT_PORT}`).join(",")}`, ...words];
+}

@@ -1,0 +1,70 @@
+import { Prng } from "../../src/base/prng.ts";
+import { Client } from "../../src/client/index.ts";
+import { virtualPlatform } from "../../src/sim/world/client-platform.ts";
+import { VirtualClock } from "../../src/sim/world/clock.ts";
+import { VirtualSwitch } from "../../src/sim/world/network.ts";
+import { Trace } from "../../src/sim/world/trace.ts";
+import { MEMBER_NAMES } from "../shared/actions.ts";
+import { FLIGHT_MS } from "../shared/view.ts";
+
+export const CLIENT_PORT = 2379;
+export const PEER_PORT = 2380;
+/** The host of the steady writer, and of the client that changes members and takes snapshots. */
+export const TOOLS_HOST = "tools";
+/** A run begins this long after its members, which then have a leader and accept new members. */
+const BOOT_MS = 10_000;
+
+/** A network in which the members are far from each other, and near to their clients. */
+class WideNetwork extends VirtualSwitch {
+  override delayMs(from: string, to: string): number {
+    const isFar = MEMBER_NAMES.includes(from) && MEMBER_NAMES.includes(to);
+    return super.delayMs(from, to) + (isFar ? FLIGHT_MS : 0);
+  }
+}
+
+/** The time, the network and the random numbers of one run, and the log of what has happened. */
+export class World {
+  readonly clock = new VirtualClock();
+  readonly net: VirtualSwitch;
+  readonly prng: Prng;
+  readonly #log = new Trace();
+
+  constructor(seed: number) {
+    this.prng = new Prng(seed);
+    this.net = new WideNetwork({ clock: this.clock, seed });
+  }
+
+  /** The time of the run. It is negative while the members boot. */
+  get nowMs(): number {
+    return this.clock.monotonicMs() - BOOT_MS;
+  }
+
+  /** Equal runs have equal hashes. */
+  get logHash(): string {
+    return this.#log.hash();
+  }
+
+  /** Adds a line to the log. */
+  note(line: string): void {
+    this.#log.add(`${this.clock.monotonicMs()} ${line}`);
+  }
+
+  /**
+   * Runs all that is due up to `untilMs`. `settle` must resolve in a new task of the event loop.
+   * Invariant: all promises have settled before each step, so real time cannot reorder anything.
+   */
+  async runUntil(untilMs: number, settle: () => Promise<void>): Promise<void> {
+    while (this.clock.step(untilMs + BOOT_MS)) await settle();
+    this.clock.skipTo(untilMs + BOOT_MS);
+  }
+
+  sleep(delayMs: number): Promise<void> {
+    return new Promise((resolve) => void this.clock.startTimer(delayMs, resolve));
+  }
+
+  /** A new client of these members. */
+  connect(members: readonly string[]): Client {
+    const endpoints = members.map((name) => `${name}:${CLIENT_PORT}`);
+    return new Client({ endpoints, platform: virtualPlatform(this, TOOLS_HOST) });
+  }
+}

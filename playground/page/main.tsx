@@ -1,0 +1,177 @@
+/** The page: its header, its notices, and the start of a run. */
+import { effect, signal } from "@preact/signals";
+import { render } from "preact";
+import { Brand, Card, Notice, Preferences } from "../../console/src/ui/basics.tsx";
+import { fragmentOf, parseFragment, type Setup } from "../shared/link.ts";
+import { ClusterCard } from "./cluster.tsx";
+import {
+  act,
+  failure,
+  isOver,
+  isReady,
+  part,
+  record,
+  saveSnapshot,
+  start,
+  VERSION,
+} from "./driver.ts";
+import { Lessons, progress } from "./lessons.tsx";
+import { Terminals } from "./terminal.tsx";
+import { t, type Text } from "./text.ts";
+import { WriterCard } from "./writer.tsx";
+
+const LINK_PROBLEMS = {
+  invalid: "This link is damaged, or beyond the playground's limits. Here is a new cluster.",
+  "other-version":
+    "This link is from another build, which runs differently. Here is a new cluster.",
+} as const;
+const REPLAYS = {
+  running: "Replaying a link. If you act, the run goes your way from there.",
+  equal: "The replay has ended, with the same log as the original run. Resume to go on.",
+  different: "The replay has ended, but its log differs from that of the original run.",
+} as const;
+
+const replay = part("replay");
+const task = part("task");
+/** What the visitor should know about a link. */
+const linkNote = signal<{ readonly text: Text; readonly url?: string } | null>(null);
+
+async function startFresh(size: Setup["size"]): Promise<void> {
+  history.replaceState(null, "", location.pathname);
+  progress.value = null;
+  await start({ seed: crypto.getRandomValues(new Uint32Array(1))[0], size });
+  await act("writer");
+}
+
+function startFromAddress(): void {
+  const run = location.hash.length > 1 ? parseFragment(location.hash.slice(1), VERSION) : null;
+  progress.value = null;
+  linkNote.value = typeof run === "string" ? { text: LINK_PROBLEMS[run] } : null;
+  void (run === null || typeof run === "string" ? startFresh(3) : start(run));
+}
+
+async function share(): Promise<void> {
+  const fragment = fragmentOf(await record(), VERSION);
+  const url = new URL(`#${fragment}`, location.href).href;
+  linkNote.value =
+    fragment === null
+      ? { text: "This run is too long for a link. Start a new cluster to share one." }
+      : { text: "This link replays your run up to now, exactly:", url };
+}
+
+function Header() {
+  return (
+    <header class="top">
+      <Brand />
+      <h1>{t("Playground")}</h1>
+      <p class="muted grow">{t("A real etcd-compatible cluster, inside this tab")}</p>
+      {isReady.value && (
+        <div class="tools">
+          <button onClick={() => void startFresh(3)}>
+            {t("New: {count} members", { count: 3 })}
+          </button>
+          <button onClick={() => void startFresh(5)}>
+            {t("New: {count} members", { count: 5 })}
+          </button>
+          <button onClick={() => void share()}>{t("Share")}</button>
+          <button disabled={task.value?.error === null} onClick={saveSnapshot}>
+            {t("Save a snapshot")}
+          </button>
+        </div>
+      )}
+      <Preferences />
+    </header>
+  );
+}
+
+function Notes() {
+  const note = linkNote.value;
+  return (
+    <div class="notes" role="status">
+      {isOver.value && (
+        <p class="notice warn">{t("A run ends after three hours. Start a new cluster.")}</p>
+      )}
+      {replay.value && (
+        <p class={`notice ${replay.value === "different" ? "warn" : "accent"}`}>
+          {t(REPLAYS[replay.value])}
+        </p>
+      )}
+      {note && (
+        <div class={`notice ${note.url ? "accent" : "warn"}`}>
+          <span class={note.url ? "" : "grow"}>{t(note.text)}</span>
+          {note.url && (
+            <input
+              class="mono grow"
+              readOnly
+              aria-label={t("Link")}
+              value={note.url}
+              onFocus={(event) => event.currentTarget.select()}
+            />
+          )}
+          {note.url && isSecureContext && (
+            <button onClick={() => void navigator.clipboard.writeText(note.url!)}>
+              {t("Copy")}
+            </button>
+          )}
+          <button onClick={() => (linkNote.value = null)}>{t("Close")}</button>
+        </div>
+      )}
+    </div>
+  );
+}
+
+function About() {
+  return (
+    <Card title={t("What is real here?")}>
+      <small>
+        <strong>{t("Real:")}</strong>{" "}
+        {t("Skein's unchanged server with Raft, its files and gRPC; its client; skeinctl.")}
+      </small>
+      <small>
+        <strong>{t("Simulated:")}</strong>{" "}
+        {t("the clock, the disks, and a slow network of 40 ms. Nothing leaves this tab.")}{" "}
+        {t("At 1/5 and faster, the dots fly more slowly than their messages.")}
+      </small>
+    </Card>
+  );
+}
+
+function App() {
+  return (
+    <>
+      <Header />
+      <main>
+        {failure.value !== null && (
+          <Notice
+            tone="bad"
+            title={t("The playground has stopped. Reload the page, and please report this.")}
+          >
+            {failure.value}
+          </Notice>
+        )}
+        {!isReady.value && failure.value === null && (
+          <p class="empty loading">{t("Starting the members…")}</p>
+        )}
+        {isReady.value && (
+          <>
+            <Notes />
+            <div class="side">
+              <Lessons />
+              <WriterCard />
+              <About />
+            </div>
+            <div class="stage">
+              <ClusterCard />
+              <Terminals />
+            </div>
+          </>
+        )}
+      </main>
+    </>
+  );
+}
+
+effect(() => void (document.title = `${t("Playground")} · Skein`));
+addEventListener("hashchange", startFromAddress);
+startFromAddress();
+render(<App />, document.body);

@@ -1,0 +1,119 @@
+/** What each step of a lesson does, and what it waits for. The texts are in `page/lessons.json`. */
+import type { Action } from "./actions.ts";
+import { leaderOf, type MemberView, type View } from "./view.ts";
+
+/** The members that a lesson names, by their roles at its start. */
+export type Cast = { readonly leader: string; readonly follower: string };
+
+export interface Step {
+  readonly actions: readonly Action[];
+  /** The speed of time during the step. Default: 1. */
+  readonly speed?: number;
+  /** Time stops this long after the actions. */
+  readonly pauseAfterMs?: number;
+  /** True once the members show what the step's text claims. */
+  readonly isDone: (view: View) => boolean;
+}
+
+/** The lines that a terminal has printed since its latest command. */
+function outputOf({ terminals }: View, terminal: string): string {
+  const { lines } = terminals.find(({ name }) => name === terminal)!;
+  const start = lines.findLastIndex(({ kind }) => kind === "input") + 1;
+  return lines
+    .slice(start)
+    .map(({ text }) => text)
+    .join("\n");
+}
+
+function prints(terminal: string, pattern: RegExp): Step["isDone"] {
+  return (view) => pattern.test(outputOf(view, terminal));
+}
+
+function raftOf({ members }: View, member: string): MemberView["raft"] | undefined {
+  return members.find(({ name }) => name === member)?.raft;
+}
+
+/** True if all members have applied a request with this label as their last one. */
+function allHaveApplied({ members }: View, label: string): boolean {
+  const lasts = members.map(({ raft }) => raft?.log.at(-1));
+  return lasts.every((last) => last?.label === label && last.state === "applied");
+}
+
+function hasLeaderOtherThan({ members }: View, old: string): boolean {
+  return (leaderOf(members)?.name ?? old) !== old;
+}
+
+export const LESSONS = {
+  replication: ({ leader, follower }: Cast): Step[] => [
+    {
+      actions: [["type", "A", leader, "put color blue"]],
+      speed: 0.04,
+      pauseAfterMs: 32,
+      isDone: (view) => raftOf(view, leader)?.log.at(-1)?.label === "put color blue",
+    },
+    { actions: [], speed: 0.04, isDone: (view) => allHaveApplied(view, "put color blue") },
+    { actions: [["type", "B", follower, "get color"]], isDone: prints("B", /blue/) },
+  ],
+  election: ({ leader }: Cast): Step[] => [
+    { actions: [["writer"]], isDone: ({ writer }) => writer.found >= 8 },
+    { actions: [["unplug", leader]], isDone: (view) => hasLeaderOtherThan(view, leader) },
+    {
+      actions: [["restart", leader]],
+      isDone: (view) => {
+        const applied = raftOf(view, leader)?.appliedIndex ?? 0;
+        const committed = leaderOf(view.members)?.raft?.commitIndex ?? Infinity;
+        // The writer goes on, so a follower is often one entry behind.
+        return applied >= committed - 1 && view.writer.missing === 0;
+      },
+    },
+  ],
+  minority: ({ leader, follower }: Cast): Step[] => [
+    {
+      actions: [["type", "A", leader, "put color blue"]],
+      isDone: (view) => allHaveApplied(view, "put color blue"),
+    },
+    {
+      actions: [
+        ["isolate", follower],
+        ["type", "A", leader, "put color green"],
+      ],
+      isDone: (view) => outputOf(view, "A") === "OK" && raftOf(view, follower)?.hasLeader === false,
+    },
+    { actions: [["type", "B", follower, "put color red"]], isDone: prints("B", /^Error/m) },
+    {
+      actions: [["type", "B", follower, "get color --consistency=s"]],
+      isDone: prints("B", /blue/),
+    },
+    {
+      actions: [
+        ["heal", follower],
+        ["type", "B", follower, "get color --command-timeout=20s"],
+      ],
+      isDone: prints("B", /green/),
+    },
+  ],
+  watch: ({ leader, follower }: Cast): Step[] => [
+    {
+      actions: [
+        ["type", "A", leader, "put color blue"],
+        ["type", "A", leader, "put color green"],
+      ],
+      isDone: (view) => allHaveApplied(view, "put color green"),
+    },
+    {
+      actions: [["type", "B", follower, "watch color --rev=1"]],
+      isDone: prints("B", /blue.*green/s),
+    },
+    { actions: [["type", "A", leader, "del color"]], isDone: prints("B", /DELETE/) },
+  ],
+  lease: ({ leader, follower }: Cast): Step[] => [
+    { actions: [["type", "A", leader, "lock job --ttl=5"]], isDone: prints("A", /^job\//) },
+    {
+      actions: [["type", "B", follower, "lock job"]],
+      isDone: (view) => raftOf(view, follower)?.keyCount === 2,
+    },
+    { actions: [["crash", "A"]], isDone: prints("B", /^job\//) },
+  ],
+};
+
+export type LessonName = keyof typeof LESSONS;
