@@ -1,7 +1,7 @@
 version: 2
 
 updates:
-  # The root includes the workspace scripts/runtime, which pins Node. Node's security releases get
+  # The root also pins Node, among its optional dependencies. Node's security releases get
   # no advisories on npm, so only these daily version updates report them.
   - package-ecosystem: npm
     directory: /
@@ -9,7 +9,7 @@ updates:
       interval: daily
     groups:
       runtime:
-        patterns: ["node-linux-*", "node-darwin-*", "node-bin-*"]
+        patterns: ["node-linux-*", "node-darwin-*", "node-bin-*", "node-win-*"]
       libraries:
         patterns: ["*"]
         update-types: [minor, patch]

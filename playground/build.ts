@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { type InputOptions, type Plugin, rolldown } from "rolldown";
+import { withSlashes } from "../src/platform/node/system.ts";
 
 const ROOT = path.join(import.meta.dirname, "..");
 const NODE = path.join(ROOT, "playground/worker/node.ts");
@@ -14,7 +15,7 @@ const NEEDS_NODE = [
   /src\/platform\/node\/(assets|host|process-metrics)\.ts$/,
   /src\/client\/(tls|node-socket)\.ts$/,
 ];
-/** The lazy imports that the bundle keeps: the commands in `engine/terminal.ts`, and their advice. */
+/** The lazy imports that stay: the commands in `engine/terminal.ts`, and their advice. */
 const KEPT_LAZY =
   /\/ctl\/(\w+\/)?(put|get|del|txn|watch|lease|lock|compaction|member|endpoint|remedies)\.ts$/;
 
@@ -22,7 +23,7 @@ const FOR_BROWSERS: Plugin = {
   name: "for-browsers",
   resolveId(specifier, importer = "", { kind }) {
     const isRelative = specifier.startsWith(".");
-    const target = isRelative ? path.join(importer, "..", specifier) : specifier;
+    const target = isRelative ? withSlashes(path.join(importer, "..", specifier)) : specifier;
     if (kind === "dynamic-import" && !KEPT_LAZY.test(target)) return LEFT_OUT;
     return NEEDS_NODE.some((pattern) => pattern.test(target)) ? NODE : null;
   },

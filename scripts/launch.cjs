@@ -32,8 +32,8 @@ function requireNode(program, oldest) {
  */
 function enableCompileCache() {
   const modules = require("node:module");
-  const { XDG_CACHE_HOME, HOME } = process.env;
-  const userCache = XDG_CACHE_HOME || (HOME && path.join(HOME, ".cache"));
+  const { XDG_CACHE_HOME, LOCALAPPDATA, HOME } = process.env;
+  const userCache = XDG_CACHE_HOME || LOCALAPPDATA || (HOME && path.join(HOME, ".cache"));
   for (const cache of [path.join(ROOT, "node_modules", ".cache"), userCache]) {
     const directory = cache && modules.enableCompileCache?.(path.join(cache, "skein")).directory;
     if (directory) return path.join(cache, "skein");
@@ -139,15 +139,24 @@ function endIfSignalled() {
 }
 
 /**
+ * Stands in for exec on Windows: runs a program, and exits as it does. Ctrl-C reaches all processes
+ * of the console by itself. If this process is killed, libuv's job object kills the program.
+ */
+function runInPlace(program, args, env) {
+  for (const signal of ["SIGINT", "SIGBREAK", "SIGHUP"]) process.on(signal, () => {});
+  const { spawnSync } = require("node:child_process");
+  const { status, error } = spawnSync(program, args, { env, stdio: "inherit" });
+  if (error !== undefined) fail(`skein: cannot start ${program}: ${error.message}`);
+  process.exit(status ?? 1);
+}
+
+/**
  * Replaces this process (exec) with a Node that is tuned for the server. V8 takes the sizes of its
  * heap, and glibc those of malloc, only at the start of a process.
  * @param argumentsFor Given Node's options, returns all that precedes the user's arguments.
  */
 function execServer(argumentsFor) {
   requireNode("skein", "24.12");
-  if (process.platform === "win32") {
-    fail('skein: the server needs Linux or macOS. On Windows, install WSL 2: "wsl --install".');
-  }
   const cache = hasCompiledCode() ? undefined : enableCompileCache();
   const env = {
     // glibc gives blocks of this size and more back when they are freed. By default it keeps what
@@ -163,7 +172,8 @@ function execServer(argumentsFor) {
   const asEtcd = [process.argv0, process.argv[1]].find((file) => /(^|\/)etcd$/.test(file));
   const args = [asEtcd ?? process.execPath, ...argumentsFor(options), ...process.argv.slice(2)];
   endIfSignalled();
+  if (process.platform === "win32") runInPlace(process.execPath, args.slice(1), env);
   process.execve(process.execPath, args, env);
 }
 
-module.exports = { execServer, loadProgram, NO_DEBUGGER, requireNode };
+module.exports = { execServer, loadProgram, NO_DEBUGGER, requireNode, runInPlace };

@@ -1,6 +1,7 @@
 # sh scripts/run.sh [--console | --exclusive] FILE [ARGUMENT...]
 # Sets the clone up (see setup.cjs), and then runs FILE with the clone's Node. The npm scripts call
 # this file, because npm leaves out `pre` hooks for a user who has set `ignore-scripts`.
+# On Windows, the same npm scripts lead to run-on-windows.cjs instead, through exec.cmd.
 option=
 case $1 in --*) option=$1 && shift ;; esac
 

@@ -16,7 +16,10 @@ const MODULES = path.join(ROOT, "node_modules");
 const MARKER = path.join(MODULES, ".skein-installed");
 /** npm writes this file when it has unpacked all packages. */
 const NPM_MARKER = path.join(MODULES, ".package-lock.json");
-const PACKAGED_NODE = path.join(MODULES, ".bin", "node");
+const IS_WINDOWS = process.platform === "win32";
+const PACKAGED_NODE = IS_WINDOWS
+  ? path.join(MODULES, `node-win-${process.arch}`, "bin", "node.exe")
+  : path.join(MODULES, ".bin", "node");
 const MANIFEST = path.join(ROOT, "package.json");
 /** How soon the install ends after the command that started it was killed. */
 const CALLER_CHECK_MS = 200;
@@ -34,7 +37,6 @@ const INSTALL_SETTINGS = [
   "--install-strategy=hoisted",
 ];
 
-const npmPid = Number(process.argv[2]) || process.ppid;
 const lockText = fs.readFileSync(path.join(ROOT, "package-lock.json"), "utf8");
 const { packages } = JSON.parse(lockText);
 const fingerprint = createHash("sha256").update(lockText).digest("hex");
@@ -62,7 +64,8 @@ function packagedNodeProblem() {
   if (status === 0) return null;
   if (fs.existsSync(PACKAGED_NODE)) {
     const reason = error?.message ?? signal ?? String(stderr).trim();
-    return `The packaged Node, which needs glibc and libatomic, does not run here (${reason})`;
+    const needs = IS_WINDOWS ? "Windows 10" : "glibc and libatomic";
+    return `The packaged Node, which needs ${needs}, does not run here (${reason})`;
   }
   return Object.values(packages).some((entry) => entry.bin?.node && isForThisSystem(entry))
     ? "npm could not fetch the packaged Node: check the network and the free disk space"
@@ -84,13 +87,26 @@ function hasPackagedNode(folder) {
   return fs.existsSync(node) && fs.realpathSync(node).startsWith(MODULES + path.sep);
 }
 
+/** The Node that runs the clone's programs, once it is set up. */
+const clonesNode = () => (fs.existsSync(PACKAGED_NODE) ? PACKAGED_NODE : process.execPath);
+
+/** The command for npm. On Windows `npm` is a batch file, which takes the Node beside it. */
+function npmCommand(firstFolders) {
+  if (!IS_WINDOWS) return ["npm"];
+  const besideNode = path.join(path.dirname(process.execPath), "node_modules/npm/bin/npm-cli.js");
+  const { npm_execpath: caller = "" } = process.env;
+  const node = firstFolders.length > 0 ? PACKAGED_NODE : process.execPath;
+  return [node, caller.endsWith("npm-cli.js") ? caller : besideNode];
+}
+
 /** Runs npm, also if pnpm, Yarn or Bun has called us: they do not follow our lock file. */
 async function runNpm(firstFolders) {
   const folders = process.env.PATH.split(path.delimiter).filter((each) => !hasPackagedNode(each));
   const env = { ...process.env, PATH: [...firstFolders, ...folders].join(path.delimiter) };
   const options = { cwd: ROOT, env, stdio: ["ignore", 2, 2] };
   remove(NPM_MARKER);
-  const npm = spawn("npm", [...INSTALL, ...INSTALL_SETTINGS], options);
+  const [program, ...args] = [...npmCommand(firstFolders), ...INSTALL, ...INSTALL_SETTINGS];
+  const npm = spawn(program, args, options);
   // After any other signal, npm would go on until its downloads have ended.
   process.once("exit", () => npm.kill("SIGKILL"));
   shareLock(npm.pid);
@@ -145,31 +161,42 @@ function updateConsole() {
     fs.readdirSync(dir, { recursive: true }).map((name) => path.join(dir, name)),
   );
   if ([MARKER, build, ...inputs].every((file) => changedMs(file) <= builtMs)) return;
-  const node = fs.existsSync(PACKAGED_NODE) ? PACKAGED_NODE : process.execPath;
-  if (spawnSync(node, [build], { stdio: ["ignore", 2, 2] }).status !== 0) {
+  if (spawnSync(clonesNode(), [build], { stdio: ["ignore", 2, 2] }).status !== 0) {
     say("the web console could not be built; starting without it");
   }
 }
 
-function endWithCaller() {
+function endWithCaller(npmPid) {
   const end = () => process.exit(1);
   for (const signal of ["SIGHUP", "SIGINT", "SIGTERM"]) process.on(signal, end);
+  if (IS_WINDOWS) return;
   const caller = identityOf(npmPid);
   setInterval(() => identityOf(npmPid) === caller || end(), CALLER_CHECK_MS).unref();
 }
 
-async function main() {
-  const isExclusive = process.argv.includes("--exclusive");
-  if (isExclusive || !isInstalled()) {
-    endWithCaller();
-    await takeLock((pid) => say(`waiting for process ${pid}, which installs or builds here ...`));
-    if (!isInstalled()) await install();
-    if (isExclusive) shareLock(process.ppid);
+/**
+ * Sets the clone up, or ends the process with the reason why it cannot.
+ * @param option `--console`, `--exclusive` or nothing.
+ * @param onLock Called before this process waits for the clone's lock.
+ */
+async function setUp(option, onLock = () => {}) {
+  try {
+    if (option === "--exclusive" || !isInstalled()) {
+      onLock();
+      const release = await takeLock((who) => say(`waiting for ${who}, which installs or builds here ...`));
+      if (!isInstalled()) await install();
+      if (option === "--exclusive") shareLock(process.ppid);
+      else release();
+    }
+    if (option === "--console") updateConsole();
+  } catch (error) {
+    say(error.message);
+    process.exit(1);
   }
-  if (process.argv.includes("--console")) updateConsole();
 }
 
-main().catch((error) => {
-  say(error.message);
-  process.exit(1);
-});
+module.exports = { clonesNode, setUp };
+if (require.main === module) {
+  const option = process.argv.find((word) => word.startsWith("--"));
+  void setUp(option, () => endWithCaller(Number(process.argv[2]) || process.ppid));
+}

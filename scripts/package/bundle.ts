@@ -8,7 +8,8 @@ import { builtinModules, createRequire } from "node:module";
 import path from "node:path";
 import { build, type BuildOptions, type OutputBundle, type OutputChunk } from "rolldown";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
-import { exportedSources, type Manifest, stemOf } from "./manifest.ts";
+import { withSlashes } from "../../src/platform/node/system.ts";
+import { exportedSources, type Manifest, nativeLibraries, stemOf } from "./manifest.ts";
 import { sharedClasses } from "./shared-classes.ts";
 
 /** What the files in `bin` load. */
@@ -75,7 +76,7 @@ async function tableOfNames(natives: readonly string[], dist: string): Promise<s
 
 /** Writes the server's JavaScript. Returns the paths of all files that went into it. */
 export async function writeBundle(manifest: Manifest, dist: string): Promise<string[]> {
-  const natives = Object.keys(manifest.optionalDependencies ?? {});
+  const natives = Object.keys(nativeLibraries(manifest));
   writeFileSync(
     path.join(dist, BY_NAME),
     allowRebundling(await tableOfNames(natives, dist), natives),
@@ -98,8 +99,8 @@ export async function writeLibraryBundle(manifest: Manifest, dist: string): Prom
 /** The options that all builds into `dist` share. */
 function buildOptions(manifest: Manifest, dist: string) {
   // Libraries with native code, and those that the user's program must share with us.
-  const external = Object.keys({ ...manifest.optionalDependencies, ...manifest.peerDependencies });
-  const natives = Object.keys(manifest.optionalDependencies ?? {});
+  const external = Object.keys({ ...nativeLibraries(manifest), ...manifest.peerDependencies });
+  const natives = Object.keys(nativeLibraries(manifest));
   const generateBundle = (_options: unknown, bundle: OutputBundle): void => {
     for (const file of Object.values(bundle)) {
       if (file.type === "chunk")
@@ -131,7 +132,8 @@ function buildOptions(manifest: Manifest, dist: string) {
 
 /** True for a dynamic import that no command line reaches if bin/skeinctl.cjs calls it a probe. */
 function isBeyondProbes(source: string, importer = ""): boolean {
-  if (importer.endsWith("ctl/command/root.ts")) return !/^\.\/(endpoint|get)\.ts$/.test(source);
+  if (withSlashes(importer).endsWith("ctl/command/root.ts"))
+    return !/^\.\/(endpoint|get)\.ts$/.test(source);
   return /\/(v2\/run|snapshot\/serve)\.ts$/.test(source);
 }
 

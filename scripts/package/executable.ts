@@ -14,6 +14,9 @@ export function run(command: string, args: readonly string[], cwd?: string): voi
 
 /** Writes `skein` and the links to it into `target`, from the unpacked package in `folder`. */
 export function writeExecutable(folder: string, target: string): void {
+  if (process.platform === "win32") {
+    throw new Error("there is no single executable for Windows; use `npm run package` instead");
+  }
   if (parseInt(process.versions.node, 10) < 26) {
     throw new Error(`building the executable needs Node 26, and this is ${process.versions.node}`);
   }

@@ -23,10 +23,12 @@ export interface Manifest {
   readonly peerDependenciesMeta?: object;
 }
 
+/** The packages that bring a clone its Node, and that no user of the tarball gets (ADR 0001). */
+export const NODE_PACKAGE = /^node-(bin|darwin|linux|win)-/;
+
 /** What only a clone needs. The libraries under `dependencies` are in the bundle. */
 const CLONE_FIELDS = [
   "private",
-  "workspaces",
   "scripts",
   "dependencies",
   "devDependencies",
@@ -53,6 +55,12 @@ export function libraryManifests(server: Manifest): Manifest[] {
     exports: { ".": server.exports[`./${part}`]! },
     engines: { node: ">=20.16" },
   }));
+}
+
+/** The optional libraries that are not bundled, because they have native code. */
+export function nativeLibraries({ optionalDependencies = {} }: Manifest): Table {
+  const all = Object.entries(optionalDependencies);
+  return Object.fromEntries(all.filter(([name]) => !NODE_PACKAGE.test(name)));
 }
 
 /** Writes the package.json in `folder`. */
@@ -90,6 +98,7 @@ export function packedManifest(manifest: Manifest): object {
   const git = spawnSync("git", ["rev-parse", "HEAD"], { cwd: PACKAGE_ROOT, encoding: "utf8" });
   return {
     ...Object.fromEntries(Object.entries(manifest).filter(([key]) => !CLONE_FIELDS.includes(key))),
+    ...(manifest.optionalDependencies && { optionalDependencies: nativeLibraries(manifest) }),
     type: "commonjs",
     // Yarn would not install the server's package on Node 22, where `skeindb/testing` works.
     ...(manifest.bin && { engines: { node: ">=22.12" } }),

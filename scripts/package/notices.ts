@@ -3,6 +3,7 @@ import { existsSync, globSync, readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { VERSION as KUBERNETES_VERSION } from "../generate/kubernetes-schemas.ts";
+import { withSlashes } from "../../src/platform/node/system.ts";
 import { type Manifest, readManifest } from "./manifest.ts";
 
 /** A library, or Node itself. */
@@ -56,7 +57,7 @@ function kubernetesModules(): Component[] {
 
 /** The libraries of the console, and those that `bundledFiles` (absolute paths) belong to. */
 export function bundledComponents(bundledFiles: readonly string[]): Component[] {
-  const folders = bundledFiles.flatMap((file) => PACKAGE_FOLDER.exec(file)?.[0] ?? []);
+  const folders = bundledFiles.flatMap((file) => PACKAGE_FOLDER.exec(withSlashes(file))?.[0] ?? []);
   const byPurl = new Map<string, Component>();
   for (const folder of new Set([...folders, ...consoleLibraries()])) {
     const { name, version, license } = readManifest(folder);

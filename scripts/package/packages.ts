@@ -54,7 +54,11 @@ async function stageLibrary(manifest: Manifest): Promise<string> {
 export async function writeTarballs(server: ServerPackage, target: string): Promise<string[]> {
   const folders = [server.folder];
   for (const library of libraryManifests(readManifest())) folders.push(await stageLibrary(library));
-  run("npm", ["pack", "--loglevel=error", "--pack-destination", STAGE, ...folders], STAGE);
+  const pack = ["pack", "--loglevel=error", "--pack-destination", STAGE, ...folders];
+  // On Windows `npm` is a batch file, which only a shell can run.
+  if (process.platform === "win32")
+    run(process.execPath, [process.env["npm_execpath"]!, ...pack], STAGE);
+  else run("npm", pack, STAGE);
   return folders.map((folder) => {
     const { name, version } = readManifest(folder);
     const file = `${name}-${version}.tgz`;

@@ -4,6 +4,7 @@
  * `instanceof` accept the objects of both, by a symbol from the global registry.
  */
 import path from "node:path";
+import { pathToFileURL } from "node:url";
 import type { Plugin } from "rolldown";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { exportedSources, libraryManifests, readManifest } from "./manifest.ts";
@@ -26,7 +27,10 @@ export async function sharedClasses(): Promise<Plugin> {
   const namesByFolder = new Map<string, string[]>();
   for (const source of libraryManifests(readManifest()).flatMap(exportedSources)) {
     const file = path.join(PACKAGE_ROOT, source);
-    namesByFolder.set(path.dirname(file) + path.sep, Object.keys((await import(file)) as object));
+    namesByFolder.set(
+      path.dirname(file) + path.sep,
+      Object.keys((await import(pathToFileURL(file).href)) as object),
+    );
   }
   return {
     name: "shared-classes",

@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
+import { withSlashes } from "../../src/platform/node/system.ts";
 import { stemOf } from "./manifest.ts";
 
 const RELATIVE_IMPORT = /(from |import\(|import )"(\.[^"]*)\.ts"/g;
@@ -45,7 +46,7 @@ export function emitDeclarations(sources: readonly string[], outDir: string): vo
       rootDir: path.join(PACKAGE_ROOT, "src"),
       outDir,
     },
-    include: sources.map((source) => path.join(PACKAGE_ROOT, source)),
+    include: sources.map((source) => withSlashes(path.join(PACKAGE_ROOT, source))),
   };
   mkdirSync(outDir);
   writeFileSync(path.join(outDir, "tsconfig.json"), JSON.stringify(project));

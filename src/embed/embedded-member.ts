@@ -6,6 +6,7 @@ import type { Disk } from "../platform/disk.ts";
 import type { LogFields, Logger } from "../platform/logger.ts";
 import type { Platform } from "../platform/platform.ts";
 import { nodePlatform, requireMemberNode } from "../platform/node/platform.ts";
+import { warnOfSystem } from "../platform/node/system.ts";
 import { checkOptions, type LogEntry, type MemberOptions } from "./options.ts";
 import { runMember, SILENT } from "./run-member.ts";
 import type { Encryption } from "../cli/server/encryption-keys.ts";
@@ -67,6 +68,7 @@ export async function startEmbedded(
   const { config, logLevel, notes } = checkOptions(options);
   const logger = options.onLog === undefined ? SILENT : callbackLogger(options.onLog, logLevel, {});
   for (const { level, message, fields } of notes) logger.log(level, message, fields);
+  if (options.inMemory !== true) warnOfSystem(logger);
   let { disk } = world;
   if (options.inMemory === true) disk ??= (await import("./memory-disk.ts")).memoryDisk();
   const platform = nodePlatform(logger, disk);

@@ -15,7 +15,7 @@ import type { Takeover } from "../edge/sniffer.ts";
 import type { HttpHandler } from "../platform/http.ts";
 import { NodeGzip } from "../platform/node/gzip.ts";
 import { loadModule, readAsset } from "../platform/node/assets.ts";
-import type * as webSocketModule from "../platform/node/websocket.ts";
+import type * as webSocketModule from "../platform/node/sockets/websocket.ts";
 import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
 import { healthSource, registerRefusals } from "./health-source.ts";
 import type { MetricsRegistry } from "../base/metrics/registry.ts";
@@ -120,7 +120,7 @@ export class FrontEnds {
   #openGateway(): gatewayModule.Gateway {
     const { Gateway } = loadModule("src/edge/gateway/gateway.ts") as typeof gatewayModule;
     const { overWebSocket } = loadModule(
-      "src/platform/node/websocket.ts",
+      "src/platform/node/sockets/websocket.ts",
     ) as typeof webSocketModule;
     const { clock, scheduler, memory } = this.#platform;
     const { dispatcher, counters, limits } = this.#grpc.core;

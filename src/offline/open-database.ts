@@ -1,4 +1,4 @@
-import { resolve } from "node:path";
+import { absolutePath } from "../platform/node/system.ts";
 import { DiskError } from "../platform/disk.ts";
 import type { FileId } from "../platform/disk.ts";
 import { BoltError } from "../storage/bolt/pages/error.ts";
@@ -67,13 +67,13 @@ export async function lockFile(world: World, request: OpenRequest): Promise<File
  */
 export function refuseSharded({ disk }: World, path: string): void {
   const match = /^(.*\/)?shards\/(?:groups\/[\d-]+\.db|control\/member\/snap\/db)$/u.exec(
-    resolve(path),
+    absolutePath(path),
   );
-  const [, dir] = match ?? /^(.*\/)member\/snap\/db$/u.exec(resolve(path)) ?? [];
+  const [, dir] = match ?? /^(.*\/)member\/snap\/db$/u.exec(absolutePath(path)) ?? [];
   if (dir === undefined || !disk.existsSync(`${dir}shards/layout`)) return;
   throw new ToolError(
     Exit.error,
-    `${resolve(dir)} belongs to a sharded cluster, and has no database of etcd's format. ` +
+    `${absolutePath(dir)} belongs to a sharded cluster, and has no database of etcd's format. ` +
       "Run skeinctl snapshot save against the cluster, or skeinutl shard export if that is down, " +
       "and use that file.",
   );

@@ -52,7 +52,7 @@ async function prepare(): Promise<Share> {
     const platform = ["--cpu=arm64", "--os=linux", "--libc=glibc"];
     execute(["npm", "install", "--prefix", target, ...platform, files[0]!]);
     for (const file of files) rmSync(file);
-    const runtime = readManifest(path.join(ROOT, "scripts", "runtime"));
+    const runtime = readManifest();
     const node = `${NODE_PACKAGE}@${runtime.optionalDependencies![NODE_PACKAGE]}`;
     const archive = execute(["npm", "pack", "--silent", node], { cwd: scratch }).trim();
     mkdirSync(path.join(target, "node"));

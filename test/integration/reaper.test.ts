@@ -11,8 +11,8 @@ const MEMBER = `
   const server = net.createServer().listen(0, "127.0.0.1");
   server.on("listening", () => console.error(String(server.address().port)));`;
 const OWNER = `
-  import { Reaper } from "./src/cli/cluster/reaper.ts";
-  const reaper = new Reaper(process.argv[1], null);
+  import { newReaper } from "./src/cli/cluster/reaper.ts";
+  const reaper = newReaper(process.argv[1], null);
   reaper.setUsesScreen(true);
   const member = reaper.spawn([process.execPath, "-e", process.argv[2]]);
   member.stderr.once("data", (port) => {

@@ -1,13 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Controls, type Side } from "./controls.ts";
+import { type Fault, FAULTS } from "./faults.ts";
 import { commandHints } from "./hints.ts";
 import { prepareSecurity } from "./security.ts";
 import { keysOf } from "./terminal.ts";
 import { fakeSide } from "./testing/sides.ts";
 
 function faultsAfter(input: string, sides: readonly Side[]): string {
-  const controls = new Controls(sides);
+  const controls = new Controls(sides, Object.keys(FAULTS) as Fault[]);
   for (const key of keysOf(input)) controls.press(key);
   const faulty = sides.flatMap(({ members }) => members).filter(({ fault }) => fault !== null);
   return faulty.map(({ ports, fault }) => `${fault} ${ports.name}`).join(", ");

@@ -1,15 +1,7 @@
 // Decides which members a key hits.
+import { type Fault, FAULTS, OFFERED_FAULTS } from "./faults.ts";
 import type { MemberPorts } from "./layout.ts";
 
-/** For each fault: its key, its name on the screen, and the state of a member that has it. */
-export const FAULTS = {
-  kill: { key: "k", verb: "kill", state: "killed" },
-  freeze: { key: "f", verb: "freeze", state: "frozen" },
-  cut: { key: "c", verb: "cut off", state: "cut off" },
-  stop: { key: "s", verb: "stop", state: "stopped" },
-} as const;
-/** What a key can do to a member. */
-export type Fault = keyof typeof FAULTS;
 /** The other keys. `members` has one key for each member. */
 export const KEYS = { members: "1234567", leader: "l", heal: "h", write: "w", end: "q" } as const;
 
@@ -80,9 +72,11 @@ export class Controls {
   readonly #sides: readonly Side[];
   /** For a member of Skein, all members that its present fault has hit. */
   readonly #hitTogether = new Map<Member, readonly Member[]>();
+  readonly #offered: readonly Fault[];
   #target: Member | null = null;
 
-  constructor(sides: readonly Side[]) {
+  constructor(sides: readonly Side[], offered = OFFERED_FAULTS) {
+    this.#offered = offered;
     this.#sides = sides;
   }
 
@@ -93,7 +87,7 @@ export class Controls {
 
   /** Acts on a key. Returns null if the key means nothing here. */
   press(key: string): Outcome | null {
-    const fault = (Object.keys(FAULTS) as Fault[]).find((each) => FAULTS[each].key === key);
+    const fault = this.#offered.find((each) => FAULTS[each].key === key);
     if (fault !== undefined) return this.#inject(fault);
     if (key === KEYS.heal) return this.#heal();
     const target = key === KEYS.leader ? null : this.#sides[0]!.members[KEYS.members.indexOf(key)];

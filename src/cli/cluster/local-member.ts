@@ -1,7 +1,9 @@
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
-import type { Fault, Member, MemberStatus } from "./controls.ts";
+import { HAS_SIGNALS } from "../../platform/node/system.ts";
+import type { Member, MemberStatus } from "./controls.ts";
+import type { Fault } from "./faults.ts";
 import type { Reaper } from "./reaper.ts";
 import type { MemberPorts } from "./layout.ts";
 import type { PeerProxy } from "./peer-proxy.ts";
@@ -104,7 +106,7 @@ export class LocalMember implements Member {
     if (child === null) return;
     const timer = setTimeout(() => child.kill("SIGKILL"), STOP_MS);
     child.kill(how === "kill" ? "SIGKILL" : "SIGTERM");
-    child.kill("SIGCONT");
+    if (HAS_SIGNALS) child.kill("SIGCONT");
     await once(child, "close");
     clearTimeout(timer);
   }

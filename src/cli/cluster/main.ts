@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-import { exitProcess } from "../../platform/node/host.ts";
+import { endBySignal, exitProcess } from "../../platform/node/host.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { HelpRequest, UsageError } from "../common/flags.ts";
 import { HELP, readOptions } from "./options.ts";
@@ -7,7 +7,10 @@ import { runCluster } from "./run.ts";
 
 try {
   const signal = await runCluster(readOptions(process.argv.slice(2)));
-  if (signal !== null) process.removeAllListeners(signal).kill(process.pid, signal);
+  if (signal !== null) {
+    process.removeAllListeners(signal);
+    endBySignal(signal);
+  }
   exitProcess(Exit.ok);
 } catch (error) {
   if (error instanceof HelpRequest) {

@@ -1,6 +1,7 @@
 import { flagTable } from "../common/flag-help.ts";
 import { type FlagSpec, FlagSet, UsageError } from "../common/flags.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
+import { type Fault, FAULTS, OFFERED_FAULTS } from "./faults.ts";
 
 const SIZES = [1, 3, 5, 7];
 const SIZE_DEFAULT = 3;
@@ -45,11 +46,16 @@ const FLAGS: readonly FlagSpec[] = [
   },
 ];
 
+const FAULT_HELP: Readonly<Record<Fault, string>> = {
+  kill: "kills the target (SIGKILL)",
+  freeze: "freezes it (SIGSTOP)",
+  cut: "cuts it off from its peers; clients still reach it",
+  stop: "stops it (SIGTERM); a leader hands over first",
+};
+const faultLine = (fault: Fault): string => `  ${FAULTS[fault].key}         ${FAULT_HELP[fault]}`;
+
 /** The keys that work with and without the full screen. */
-export const KEY_HELP = `  k         kills the target (SIGKILL)
-  f         freezes it (SIGSTOP)
-  c         cuts it off from its peers; clients still reach it
-  s         stops it (SIGTERM); a leader hands over first
+export const KEY_HELP = `${OFFERED_FAULTS.map(faultLine).join("\n")}
   h         heals the chosen member if it has a fault, and otherwise all members
   1 2 3 …   chooses that member as the target
   l         chooses the leader as the target, as at the start

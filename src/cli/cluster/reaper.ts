@@ -1,5 +1,8 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { rmSync } from "node:fs";
+import { removeAfterExit } from "../../platform/node/disk/remove-after-exit.ts";
+import { HAS_SHELL } from "../../platform/node/system.ts";
 import { LEAVE_SCREEN, type TerminalModes } from "./terminal.ts";
 
 /**
@@ -17,12 +20,48 @@ while read -r first rest; do screen=$first pids=$rest; done
 [ -z "$dir" ] || rm -rf -- "$dir" || { sleep 1; rm -rf -- "$dir"; }
 `;
 
+/** Cleans up when this process ends, even if it is killed. */
+export interface Reaper {
+  /** Starts a program that does not outlive this process. Its stdin and stderr are pipes. */
+  spawn(command: readonly string[]): ChildProcess;
+  /** Says whether the terminal shows the full screen, which the reaper must then leave. */
+  setUsesScreen(usesScreen: boolean): void;
+  /** Cleans up now. */
+  close(): Promise<void>;
+}
+
+/** `modes` is null if the input is not a terminal. */
+export function newReaper(temporaryDir: string | null, modes: TerminalModes | null): Reaper {
+  return HAS_SHELL ? new ShellReaper(temporaryDir, modes) : reaperWithoutShell(temporaryDir);
+}
+
+/** Here the system kills the members. After a kill of this process, the screen is not restored. */
+function reaperWithoutShell(temporaryDir: string | null): Reaper {
+  const removal = temporaryDir === null ? null : removeAfterExit(temporaryDir);
+  let usesScreen = false;
+  return {
+    spawn([program, ...args]) {
+      const child = spawn(program!, args, { stdio: ["pipe", "ignore", "pipe"] });
+      child.stdin.on("error", () => {});
+      return child;
+    },
+    setUsesScreen: (isUsed) => void (usesScreen = isUsed),
+    close() {
+      if (usesScreen) process.stdout.write(LEAVE_SCREEN);
+      if (temporaryDir !== null)
+        rmSync(temporaryDir, { recursive: true, force: true, maxRetries: 10 });
+      removal?.[Symbol.dispose]();
+      return Promise.resolve();
+    },
+  };
+}
+
 /**
  * A shell that cleans up when this process ends, even by SIGKILL, because its input closes then.
  * It kills the members, restores the terminal and deletes the temporary directory. A frozen member
  * or an etcd could not notice that end by itself.
  */
-export class Reaper {
+class ShellReaper implements Reaper {
   readonly #shell: ChildProcess;
   readonly #ended: Promise<unknown>;
   readonly #pids = new Set<number>();
@@ -39,7 +78,6 @@ export class Reaper {
     this.#ended = once(this.#shell, "exit");
   }
 
-  /** Starts a program that does not outlive this process. Its stdin and stderr are pipes. */
   spawn(command: readonly string[]): ChildProcess {
     // The program begins only after the reaper has been sent its process id.
     const args = ["-c", 'read -r go && exec "$@"', "member", ...command];
@@ -57,13 +95,11 @@ export class Reaper {
     return child;
   }
 
-  /** Says whether the terminal shows the full screen, which the reaper must then leave. */
   setUsesScreen(usesScreen: boolean): void {
     this.#usesScreen = usesScreen;
     this.#send();
   }
 
-  /** Cleans up now. */
   async close(): Promise<void> {
     this.#shell.stdin!.end();
     await this.#ended;

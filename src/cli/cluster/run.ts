@@ -5,7 +5,7 @@ import { NodeDisk } from "../../platform/node/disk.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { KEYS, type Side } from "./controls.ts";
 import { commandHints } from "./hints.ts";
-import { Reaper } from "./reaper.ts";
+import { newReaper } from "./reaper.ts";
 import { DEFAULT_CLIENT_PORT } from "./layout.ts";
 import type { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEY_HELP } from "./options.ts";
@@ -16,6 +16,7 @@ import { pollStatus, showChanges, showScreen } from "./status-view.ts";
 import { canUseScreen, enterRawMode, keysOf } from "./terminal.ts";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+type StopSignal = (typeof STOP_SIGNALS)[number];
 /** Ctrl-C as a terminal in raw mode sends it. */
 const INTERRUPT = "\u0003";
 /** Lines of its log that are shown when a member does not start. */
@@ -25,7 +26,7 @@ const LOG_TAIL_LINES = 10;
  * Runs the cluster until a signal or a key ends it. Returns the signal, or null for the key.
  * @throws ToolError when a member does not start.
  */
-export async function runCluster(options: ClusterOptions): Promise<NodeJS.Signals | null> {
+export async function runCluster(options: ClusterOptions): Promise<StopSignal | null> {
   const { dataDir, compares } = options;
   const etcdVersion = compares ? findEtcd() : null;
   if (compares && !canUseScreen())
@@ -33,7 +34,7 @@ export async function runCluster(options: ClusterOptions): Promise<NodeJS.Signal
   if (dataDir !== null) makeDataDir(dataDir);
   const ending = nextEnd();
   const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
-  const reaper = new Reaper(dataDir === null ? dir : null, enterRawMode());
+  const reaper = newReaper(dataDir === null ? dir : null, enterRawMode());
   // The proxy can tell the callers apart only in etcd's peer protocol, without TLS.
   const isPlain = !options.usesTls && options.standbySize === 0 && options.shards === 0;
   const proxy = isPlain && process.stdin.isTTY ? new PeerProxy() : null;
@@ -116,9 +117,9 @@ function hintsOf({ members }: Side, run: Run): string[] {
 }
 
 /** Resolves when the cluster should end: with a signal, or with null for the key. */
-function nextEnd(): Promise<NodeJS.Signals | null> {
+function nextEnd(): Promise<StopSignal | null> {
   return new Promise((resolve) => {
-    for (const signal of STOP_SIGNALS) process.once(signal, resolve);
+    for (const signal of STOP_SIGNALS) process.once(signal, () => resolve(signal));
     if (!process.stdin.isTTY) return;
     // A terminal can close without sending its signal to this process.
     const hangUp = (): void => resolve("SIGHUP");

@@ -2,7 +2,8 @@
 import { stripVTControlCharacters } from "node:util";
 import { widthOf } from "../common/text-width.ts";
 import { chartLines, markLine, paint, tallyText, WAITING_CELL } from "./chart.ts";
-import { FAULTS, KEYS, type Member, type Side, stateOf } from "./controls.ts";
+import { KEYS, type Member, type Side, stateOf } from "./controls.ts";
+import { FAULTS, OFFERED_FAULTS } from "./faults.ts";
 import { PUT_TIMEOUT_MS, PUTS_PER_SECOND, type Recording } from "./writer.ts";
 
 /** The heights of a chart, the best first. With the first two, the axis names every second. */
@@ -117,7 +118,7 @@ function footerLines({ sides, target, recording, notice }: Scene): string[] {
   const name = target?.ports.name ?? "the leader";
   const faults = [
     paint("bold", `Hit ${name}:`.padEnd(15)),
-    ...Object.values(FAULTS).map(({ key, verb }) => keyText(key, verb)),
+    ...OFFERED_FAULTS.map((fault) => keyText(FAULTS[fault].key, FAULTS[fault].verb)),
     keyText(KEYS.heal, `heal ${target?.fault ? name : "all"}`),
   ];
   const others = [

@@ -1,5 +1,6 @@
 import { writeSync } from "node:fs";
 import { exitProcess } from "../../platform/node/host.ts";
+import { FILE_MODES_WARNING, HAS_FILE_MODES } from "../../platform/node/system.ts";
 import { Exit } from "../../base/terminal/exit.ts";
 
 const STDERR = 2;
@@ -26,6 +27,15 @@ export function writeOut(descriptor: number, bytes: Uint8Array): void {
       Atomics.wait(SLEEP_CELL, 0, 0, RETRY_MS);
     }
   }
+}
+
+/** Returns the function that a tool calls when it creates a file. It warns at most once. */
+export function fileModeWarner(): () => void {
+  let isDue = !HAS_FILE_MODES;
+  return () => {
+    if (isDue) writeOut(STDERR, Buffer.from(`Warning: ${FILE_MODES_WARNING}\n`));
+    isDue = false;
+  };
 }
 
 /** True if standard error is a terminal that understands cursor movements. */

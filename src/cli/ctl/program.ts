@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
-import { stderrIsTerminal, writeOut } from "../common/output.ts";
+import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
 import { commandLineFile, runAsChild } from "../common/process-one.ts";
 import { fromByteString, toByteString } from "../../base/go/go-text.ts";
 import type { Io } from "./io.ts";
@@ -99,6 +99,7 @@ async function promptSecret(input: StandardInput, prompt: string): Promise<strin
 export async function main(): Promise<never> {
   if (process.pid === 1) return runAsChild();
   const input = new StandardInput();
+  const warnOfFileModes = fileModeWarner();
   const io: Io = {
     out: (text) => writeOut(1, Buffer.from(text, "latin1")),
     err: (text) => writeOut(2, Buffer.from(text, "latin1")),
@@ -112,7 +113,10 @@ export async function main(): Promise<never> {
     sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
     nowMs: () => performance.now(),
     wallMs: () => Date.now(),
-    newFile,
+    newFile: (path) => {
+      warnOfFileModes();
+      return newFile(path);
+    },
     promptSecret: (prompt) => promptSecret(input, prompt),
     runProgram,
     interruption,

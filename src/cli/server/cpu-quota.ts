@@ -3,7 +3,7 @@
 // "CFS Bandwidth Control" and "Control Group v2".
 
 import { readFileSync } from "node:fs";
-import path from "node:path";
+import path from "node:path/posix";
 import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Logger } from "../../platform/logger.ts";
 

@@ -17,6 +17,7 @@ import {
   type nodePlatform,
   systemMemoryBytes,
 } from "../../platform/node/platform.ts";
+import { warnOfSystem } from "../../platform/node/system.ts";
 import { budgetBytesOf, MEMORY_LIMIT_ADVISED_BYTES } from "../../platform/sched/memory-budget.ts";
 import { bannerText } from "./banner.ts";
 import { monitorCpuQuota, quotaCores } from "./cpu-quota.ts";
@@ -110,6 +111,7 @@ export async function runServer(
   process.on("uncaughtException", (error) => crash(error, config, logger));
   for (const note of notes) logger.log(note.level, note.message, note.fields);
   logger.log("info", "starting an etcd server", startFields(config));
+  warnOfSystem(logger);
   const signal = nextStopSignal();
   const limitBytes = config.memoryLimitBytes || systemMemoryBytes();
   const io = await startIoThreads(ioThreads ?? 0, limitBytes, logger);

@@ -1,5 +1,5 @@
 import { isatty } from "node:tty";
-import { exitProcess } from "../../platform/node/host.ts";
+import { endBySignal, exitProcess } from "../../platform/node/host.ts";
 import { restoreDefaultAction } from "../common/process-one.ts";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
@@ -56,5 +56,5 @@ export function restoreDefaultSignals(): void {
  */
 export function exitWithSignal(signal: StopSignal): void {
   if (process.pid === 1) exitProcess(0);
-  process.kill(process.pid, signal);
+  endBySignal(signal);
 }

@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs";
-import path from "node:path";
+import { absolutePath } from "../../platform/node/system.ts";
 import { quoted } from "../../base/terminal/shell.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { diskFault } from "../../replica/disk-fault.ts";
@@ -47,10 +47,10 @@ function lastResortOf(config: MemberConfig): string {
   const { dataDir, walDir, encryptionKey, federation } = config;
   if (existsSync(shardsDirOf(config))) return SHARDS_REMEDY;
   if (federation.standbyOf.length > 0) return FEDERATION_REMEDY;
-  const words = ["skeinutl", "recover", "--data-dir", path.resolve(dataDir)];
-  if (walDir !== `${dataDir}/member/wal`) words.push("--wal-dir", path.resolve(walDir));
+  const words = ["skeinutl", "recover", "--data-dir", absolutePath(dataDir)];
+  if (walDir !== `${dataDir}/member/wal`) words.push("--wal-dir", absolutePath(walDir));
   if (encryptionKey.file !== "")
-    words.push("--encryption-key-file", path.resolve(encryptionKey.file));
+    words.push("--encryption-key-file", absolutePath(encryptionKey.file));
   // The command that prints the key may have a secret in it, and this text goes to the log.
   if (encryptionKey.command !== "") words.push("--encryption-key-command", "COMMAND");
   const command = [...words, "recovered.db"].map(quoted).join(" ");

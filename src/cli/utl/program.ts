@@ -5,10 +5,11 @@ import { exitProcess, programName, setProcessName } from "../../platform/node/ho
 import { NodeClock } from "../../platform/node/clock.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { NodeDisk } from "../../platform/node/disk.ts";
+import { removeAfterExit } from "../../platform/node/disk/remove-after-exit.ts";
+import { withSlashes } from "../../platform/node/system.ts";
 import type { Digest } from "../../platform/crypto.ts";
-import { stderrIsTerminal, writeOut } from "../common/output.ts";
+import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
 import { runAsChild } from "../common/process-one.ts";
-import { removeAfterExit } from "./remove-after-exit.ts";
 import { runUtl } from "./run.ts";
 import { isReadByPerson } from "../common/terminal-errors.ts";
 
@@ -21,13 +22,13 @@ function newDigest(): Digest {
 }
 
 /** The real machine. */
-export function realWorld(): World {
+export function realWorld(disk = new NodeDisk()): World {
   return {
     out: (text) => writeOut(STDOUT, Buffer.from(text)),
     err: (text) => writeOut(STDERR, Buffer.from(text)),
     isTerminal: stderrIsTerminal(),
     env: process.env,
-    disk: new NodeDisk(),
+    disk,
     clock: new NodeClock(),
     crypto: nodeCrypto,
     newDigest,
@@ -41,6 +42,9 @@ export async function main(): Promise<never> {
   if (process.pid === 1) return runAsChild();
   if (programName("skeinutl") === "etcdutl") setProcessName("etcdutl");
   const { version } = ownManifest();
-  const world: World = { ...realWorld(), removeAfterExit };
-  exitProcess(await runUtl(process.argv.slice(2), world, version, isReadByPerson("skeinutl")));
+  const disk = new NodeDisk({ onCreate: fileModeWarner() });
+  const world: World = { ...realWorld(disk), removeAfterExit };
+  // No argument of this tool has a backslash for another purpose than to separate folders.
+  const args = process.argv.slice(2).map(withSlashes);
+  exitProcess(await runUtl(args, world, version, isReadByPerson("skeinutl")));
 }

@@ -3,7 +3,7 @@ import { DiskWait } from "../../platform/disk-reads.ts";
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { overWebSocket } from "../../platform/node/websocket.ts";
+import { overWebSocket } from "../../platform/node/sockets/websocket.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 import { encode, parse } from "../../proto/testing/json.ts";

@@ -33,7 +33,7 @@ export interface GatewayOptions extends Resources {
   readonly counters: GrpcCounters;
   /** All gateway calls share one `maxConcurrentStreams`; further calls wait. */
   readonly limits: Pick<GrpcLimits, "maxMessageBytes" | "maxConcurrentStreams">;
-  /** See `platform/node/websocket.ts`. Null turns WebSockets off. */
+  /** See `platform/node/sockets/websocket.ts`. Null turns WebSockets off. */
   readonly overWebSocket: ((inner: HttpHandler, messageBytesMax: number) => HttpHandler) | null;
 }
 

@@ -1,8 +1,8 @@
 // Lists the changes of keys in a backup, with what the backup knows about their times.
 
 import { randomUUID } from "node:crypto";
-import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { removeIfPossible } from "../source/private-file.ts";
 import { type ByteSpan, copyOfSpan, newSpan } from "../../base/span.ts";
 import type { ChangeTime } from "../../programs/backup/change-time.ts";
 import { decodeKeyValue, type KeyValue } from "../../proto/gen/mvccpb.ts";
@@ -67,13 +67,12 @@ export async function readChanges(
   const { progress, repository, backup } = query;
   const world = withScratchKey(query.world);
   const dir = `${query.tempDir || tmpdir()}/skein-${randomUUID()}`;
-  const remove = (): void => rmSync(dir, { recursive: true, force: true });
   const read = { revision: 0, compactRevision: 0 };
   const observe = (store: KvStore, time: ChangeTime): boolean => {
     if (read.revision === 0) {
       read.compactRevision = store.compactRevision;
       // The file is open, so from now on not even a killed process leaves it behind.
-      remove();
+      removeIfPossible(world.disk, dir);
     }
     if (query.isTooLate?.(time) === true) return false;
     const first = Math.max(query.fromRevision, read.revision + 1);
@@ -89,6 +88,6 @@ export async function readChanges(
     return read;
   } finally {
     progress.end();
-    remove();
+    world.disk.removeTreeSync(dir);
   }
 }

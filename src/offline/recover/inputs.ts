@@ -2,6 +2,7 @@
 
 import { existsSync, realpathSync } from "node:fs";
 import { dirname, resolve } from "node:path";
+import { isInside } from "../../platform/node/system.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { DiskError } from "../../platform/disk.ts";
 import { DAMAGED_FILE_REMEDY } from "../../storage/damage-remedy.ts";
@@ -83,7 +84,7 @@ export function checkOutputs(
   const parent = dirname(output);
   if (!disk.existsSync(parent))
     throw refusal(`the directory ${parent} does not exist. Create it, or give another output.`);
-  const outer = inputs.find((dir) => `${realPath(parent)}/`.startsWith(`${realPath(dir)}/`));
+  const outer = inputs.find((dir) => isInside(realPath(parent), realPath(dir)));
   if (outer !== undefined)
     throw refusal(
       `${output} is inside ${outer}, which must stay as it is. Give a file in another directory.`,

@@ -16,12 +16,13 @@ const REMEDY = "Set TMPDIR to a writable directory with more space.";
 /**
  * A temporary file for a copy of a snapshot, which holds Secrets. It loses its name before the
  * first byte is written. So no other user can open it, and the system deletes it when the process
- * ends, even by SIGKILL.
+ * ends, even by SIGKILL. Where an open file keeps its name, it is removed when it is disposed of.
  */
 export class PrivateFile implements Disposable {
   readonly file: FileId;
   readonly #disk: World["disk"];
   readonly #parent: string;
+  readonly #dir: string;
   readonly #reserveBytes: number;
 
   /** `parent`: the directory whose file system holds it; empty for TMPDIR. @throws ToolError */
@@ -29,12 +30,13 @@ export class PrivateFile implements Disposable {
     this.#disk = disk;
     this.#parent = parent || env["TMPDIR"] || tmpdir();
     const dir = `${this.#parent}/skein-${randomUUID()}`;
+    this.#dir = dir;
     try {
       disk.mkdirSync(dir);
       try {
         this.file = disk.openSync(`${dir}/db`, { write: true, create: true, exclusive: true });
       } finally {
-        disk.removeTreeSync(dir);
+        removeIfPossible(disk, dir);
       }
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
@@ -59,5 +61,17 @@ export class PrivateFile implements Disposable {
 
   [Symbol.dispose](): void {
     this.#disk.closeSync(this.file);
+    this.#disk.removeTreeSync(this.#dir);
+  }
+}
+
+/** Removes a directory with an open file. NFS, FAT and Wine keep it until the file is closed. */
+export function removeIfPossible(disk: World["disk"], dir: string): void {
+  try {
+    disk.removeTreeSync(dir);
+  } catch (error) {
+    const isInUse =
+      error instanceof DiskError && ["ENOTEMPTY", "EBUSY", "EPERM"].includes(error.code);
+    if (!isInUse) throw error;
   }
 }

@@ -12,11 +12,14 @@ import { tryLock } from "./disk/lock.ts";
 import {
   allocate,
   withDiskErrors,
+  exists,
+  listNames,
   makeDirectories,
   openFile,
   posixCode,
   spaceOf,
   refuseSpecialFile,
+  rename,
   renameExclusive,
   syncDirectory,
   writeAll,
@@ -25,12 +28,15 @@ import { QueueThreads } from "./disk/queues.ts";
 import { Code } from "./disk/ring.ts";
 import type { FailureMessage } from "./disk/ring.ts";
 import { NodeScan } from "./disk/scan.ts";
+import { IS_WINDOWS } from "./system.ts";
 
 export interface NodeDiskOptions {
   /** See `DiskChannel`. */
   readonly mayBlock?: boolean;
   /** Starts the thread of `Disk.copier`, whose code belongs to a higher layer. */
   readonly startCopier?: (() => Worker) | undefined;
+  /** Called when a file was opened with `create`. */
+  readonly onCreate?: () => void;
 }
 
 interface OpenFile {
@@ -38,6 +44,8 @@ interface OpenFile {
   readonly path: string;
   /** True once a close has been submitted. The descriptor may then be reused for another file. */
   closing: boolean;
+  /** True once it has a lock. */
+  isLocked: boolean;
 }
 
 const OPERATION: Readonly<Record<DiskOp["op"], string>> = {
@@ -69,9 +77,11 @@ export class NodeDisk implements Disk {
   readonly copier: NodeCopier | undefined;
   readonly reads = new DiskReads(this.#device);
   readonly #scanPool = { isInUse: false };
+  readonly #onCreate: () => void;
   #nextFile = 1;
 
-  constructor({ mayBlock = true, startCopier }: NodeDiskOptions = {}) {
+  constructor({ mayBlock = true, startCopier, onCreate = () => {} }: NodeDiskOptions = {}) {
+    this.#onCreate = onCreate;
     this.copier = startCopier && new NodeCopier(startCopier, this.#descriptorOf);
     this.#queues = new QueueThreads(new DiskChannel(mayBlock), startSecondThread);
   }
@@ -133,8 +143,9 @@ export class NodeDisk implements Disk {
       (options.exclusive === true ? O_EXCL : 0);
     if (flags === O_RDONLY) withDiskErrors("open", path, () => refuseSpecialFile(path));
     const fd = withDiskErrors("open", path, () => openFile(path, flags));
+    if (options.create === true) this.#onCreate();
     const file = this.#nextFile++;
-    this.#files.set(file, { fd, path, closing: false });
+    this.#files.set(file, { fd, path, closing: false, isLocked: false });
     return file;
   }
 
@@ -195,7 +206,7 @@ export class NodeDisk implements Disk {
   }
 
   existsSync(path: string): boolean {
-    return fs.existsSync(path);
+    return withDiskErrors("stat", path, () => exists(path));
   }
 
   freeBytesSync(path: string): number {
@@ -207,8 +218,7 @@ export class NodeDisk implements Disk {
   }
 
   listSync(path: string): string[] {
-    const names = withDiskErrors("list", path, () => fs.readdirSync(path, { encoding: "buffer" }));
-    return names.toSorted((a, b) => a.compare(b)).map((name) => name.toString());
+    return withDiskErrors("list", path, () => listNames(path));
   }
 
   mkdirSync(path: string): void {
@@ -216,7 +226,7 @@ export class NodeDisk implements Disk {
   }
 
   renameSync(from: string, to: string): void {
-    withDiskErrors("rename", from, () => fs.renameSync(from, to));
+    withDiskErrors("rename", from, () => rename(from, to));
   }
 
   renameExclusiveSync(from: string, to: string): void {
@@ -236,8 +246,12 @@ export class NodeDisk implements Disk {
   }
 
   tryLockSync(file: FileId, kind: LockKind = "flock"): boolean {
-    const { fd, path } = this.#open(file);
-    return withDiskErrors("lock", path, () => tryLock(fd, kind, path));
+    const open = this.#open(file);
+    // Windows has one kind of lock, and refuses it even to the file that holds it.
+    if (IS_WINDOWS && open.isLocked) return true;
+    const { fd, path } = open;
+    open.isLocked = withDiskErrors("lock", path, () => tryLock(fd, kind, path));
+    return open.isLocked;
   }
 
   /**

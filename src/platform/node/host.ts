@@ -5,6 +5,7 @@ import { closeSync, readFileSync, writeFileSync } from "node:fs";
 import modules from "node:module";
 import type { Logger } from "../logger.ts";
 import { callLibc } from "./libc.ts";
+import { HAS_SIGNALS } from "./system.ts";
 
 const AF_UNIX = 1;
 const SOCK_DGRAM = 2;
@@ -21,6 +22,12 @@ export function exitProcess(code: number): never {
   modules.flushCompileCache?.();
   callLibc("_exit", code);
   process.exit(code);
+}
+
+/** Ends the process as `signal` would by default. It must have no listener for that signal. */
+export function endBySignal(signal: "SIGHUP" | "SIGINT" | "SIGTERM"): void {
+  if (HAS_SIGNALS) process.kill(process.pid, signal);
+  else exitProcess(128 + process.getBuiltinModule("node:os").constants.signals[signal]);
 }
 
 /**

@@ -1,6 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
 import path from "node:path";
+import { syncDirectoryInPool } from "../../platform/node/disk/posix.ts";
 import { type Target, TargetError } from "./target.ts";
 
 /** Backups contain every key and all password hashes. */
@@ -21,7 +22,7 @@ export class DirectoryTarget implements Target {
       const made = await mkdir(this.location, { recursive: true, mode: FOLDER_MODE });
       for (let dir = this.location; dir.length >= (made?.length ?? Infinity);) {
         dir = path.dirname(dir);
-        await syncDirectory(dir);
+        await syncDirectoryInPool(dir);
       }
       for (const name of await readdir(this.location)) {
         if (TEMPORARY.test(name)) await rm(this.#path(name), { force: true });
@@ -48,7 +49,7 @@ export class DirectoryTarget implements Target {
         await rm(temporary, { force: true });
         throw error;
       }
-      await syncDirectory(folder);
+      await syncDirectoryInPool(folder);
     });
   }
 
@@ -73,17 +74,12 @@ export class DirectoryTarget implements Target {
   /** Not recursive: a missing root means that a mount is gone, and must not be replaced. */
   async #makeFolder(folder: string): Promise<void> {
     await mkdir(folder, FOLDER_MODE).catch(on("EEXIST", undefined));
-    await syncDirectory(this.location);
+    await syncDirectoryInPool(this.location);
   }
 
   #path(name: string): string {
     return path.join(this.location, name);
   }
-}
-
-async function syncDirectory(directory: string): Promise<void> {
-  await using handle = await open(directory, "r");
-  await handle.sync();
 }
 
 /** A rejection handler that turns one error code into a value. */

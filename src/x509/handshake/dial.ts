@@ -3,7 +3,7 @@
 import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { Queue } from "../../base/queue.ts";
 import { nodeTls } from "../openssl.ts";
-import { canMeter } from "./handle.ts";
+import { canMeterHandshake, missingHandleMembers } from "./handle.ts";
 import { meterHandshake, pauseAfterMs } from "./metered-input.ts";
 import { type RecordFlood, RecordMeter } from "./record-meter.ts";
 import { monotonicMs, setImmediate, setTimeout } from "../../base/node/real-time.ts";
@@ -45,7 +45,8 @@ const RECORDS = new RecordMeter();
 /**
  * Like `tls.connect`, but the server cannot make the handshake costly: the socket fails with an
  * error instead. Its later records are metered, and `onFlood` learns what the meter did. On a
- * runtime without Node's private handles, such as Bun, there are no such bounds.
+ * runtime without Node's private handles, such as Bun, there are no such bounds. On Windows,
+ * only the records are metered.
  *
  * The server is not verified. The caller must do that on "secureConnect".
  */
@@ -60,8 +61,9 @@ export function dialTls(
   });
   const meter = (): void => {
     const fail = (error: Error): void => void stream.destroy(error);
-    if (!canMeter(stream)) return;
-    meterHandshake(stream, { remote: "server", takeTurn: TURNS.take, fail });
+    if (missingHandleMembers(stream).length > 0) return;
+    if (canMeterHandshake(stream))
+      meterHandshake(stream, { remote: "server", takeTurn: TURNS.take, fail });
     const host = stream.remoteAddress ?? "@";
     stream.once("secure", () => RECORDS.add(stream, { remote: "server", host, onFlood }));
   };

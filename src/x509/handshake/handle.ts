@@ -39,7 +39,7 @@ export function missingHandleMembers(stream: TLSSocket): string[] {
     .map(([name]) => `_handle.${name}`);
 }
 
-/** Whether the meters work on this connected stream. */
-export function canMeter(stream: TLSSocket): boolean {
-  return missingHandleMembers(stream).length === 0 && handleOf(stream)!.fd >= 0;
+/** Whether a connected stream, which has all members of `Handle`, can be read without Node. */
+export function canMeterHandshake(stream: TLSSocket): boolean {
+  return handleOf(stream)!.fd >= 0;
 }

@@ -97,7 +97,7 @@ export class RecordMeter {
   #isTurnDue = false;
   #sweepTimer: NodeJS.Timeout | undefined;
 
-  /** Meters a stream until it closes. Call this on its event "secure", and only if `canMeter`. */
+  /** Meters a stream until it closes. Call this on its event "secure", if it has a `Handle`. */
   add(stream: TLSSocket, options: RecordMeterOptions): void {
     if (stream.destroyed) return;
     const connection = new MeteredConnection(this, stream, options);

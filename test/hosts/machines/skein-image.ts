@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
 import { writeFileSync } from "node:fs";
 import path from "node:path";
-import { readManifest } from "../../../scripts/package/manifest.ts";
+import { nativeLibraries, readManifest } from "../../../scripts/package/manifest.ts";
 import { ROOT } from "../../integration/program.ts";
 import type { Box } from "./box.ts";
 import { cached, execute } from "./cache.ts";
@@ -58,13 +58,13 @@ function npmCache(): Promise<string> {
     const searchPath = [path.dirname(process.execPath), process.env["PATH"]].join(path.delimiter);
     const env = { ...process.env, PATH: searchPath, npm_config_cache: target };
     const clone = path.join(scratch, "clone");
-    for (const name of ["package.json", "package-lock.json", "scripts/runtime/package.json"]) {
+    for (const name of ["package.json", "package-lock.json"]) {
       cpSync(path.join(ROOT, name), path.join(clone, name));
     }
     execute([...install, "--include=dev", "--include=optional"], { cwd: clone, env });
     // The tarball has no lock file, so npm asks the registry about its dependencies again.
     const user = path.join(scratch, "user");
-    const { optionalDependencies } = readManifest();
+    const optionalDependencies = nativeLibraries(readManifest());
     mkdirSync(user);
     writeFileSync(path.join(user, "package.json"), JSON.stringify({ optionalDependencies }));
     execute(install, { cwd: user, env });

@@ -1,4 +1,5 @@
-import type { Fault, Member, MemberStatus, Side } from "../controls.ts";
+import type { Member, MemberStatus, Side } from "../controls.ts";
+import type { Fault } from "../faults.ts";
 
 /** A member without a process. */
 export class FakeLocalMember implements Member {

@@ -1,4 +1,4 @@
-import path from "node:path";
+import { absolutePath } from "../../../platform/node/system.ts";
 import type { TlsConfig, TlsRole, TlsVersion } from "../../../platform/tls.ts";
 import type { InitialMember, MemberConfig, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_QUOTA_BACKEND_BYTES } from "../../../replica/config.ts";
@@ -161,12 +161,12 @@ export function buildConfig(
   advertised: readonly MemberUrl[],
   auth: AuthSettings,
 ): MemberConfig {
-  const dataDir = path.resolve(dataDirOf(settings));
+  const dataDir = absolutePath(dataDirOf(settings));
   const quota = settings.number("quota-backend-bytes");
   return {
     name: settings.text("name"),
     dataDir,
-    walDir: path.resolve(settings.text("wal-dir") || path.join(dataDir, "member", "wal")),
+    walDir: absolutePath(settings.text("wal-dir") || `${dataDir}/member/wal`),
     initialCluster: cluster,
     ...discoveryConfig(settings),
     initialClusterState: settings.text("initial-cluster-state") as "new" | "existing",

@@ -1,3 +1,4 @@
+import { isAbsolute } from "node:path";
 import { parseGoUrl } from "../../../base/go-url.ts";
 import type { Parsed } from "../../../base/go/go-number.ts";
 import type { Settings } from "./settings.ts";
@@ -11,7 +12,7 @@ export function logOutputs(settings: Settings): Parsed<readonly string[]> {
   if (given.length === 0) return { value: ["default"] };
   if (settings.bool("enable-log-rotation")) return { value: given };
   if (given.includes("/dev/null")) return { value: ["/dev/null"] };
-  const paths = given.map((output) => (output.startsWith("/") ? output : pathOf(output)));
+  const paths = given.map((output) => (isAbsolute(output) ? output : pathOf(output)));
   const wrong = given[paths.indexOf("")];
   if (wrong === undefined) return { value: paths };
   const remedy = "use stdout, stderr, an absolute path or a file:/// URL";

@@ -1,4 +1,4 @@
-import { relative } from "node:path";
+import { isInside } from "../../../platform/node/system.ts";
 import { newProgress } from "../../../offline/world.ts";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
@@ -11,7 +11,7 @@ import { type Command, type Invocation, textFlag } from "../invocation.ts";
 
 /** All files in `dirs` are converted. A key that is encrypted with itself is lost. */
 function refuseKeyIn(dirs: readonly string[], keyFile: string): void {
-  const dir = dirs.find((each) => !relative(each, keyFile).startsWith("../"));
+  const dir = dirs.find((each) => isInside(keyFile, each));
   if (keyFile === "" || dir === undefined) return;
   const message = `the key file is inside ${dir}, whose files are all converted; move it out first`;
   throw new ToolError(Exit.error, message);

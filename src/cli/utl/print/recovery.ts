@@ -1,6 +1,6 @@
 // The report of `skeinutl recover`, and the commands that follow it.
 
-import { resolve } from "node:path";
+import { absolutePath } from "../../../platform/node/system.ts";
 import { maskControls } from "../../../base/terminal/escape.ts";
 import { quoted } from "../../../base/terminal/shell.ts";
 import { LISTED_MAX, type RecoveryReport } from "../../../offline/recover/report.ts";
@@ -38,7 +38,7 @@ export interface RestorePlace {
 export function restoreCommands(report: RecoveryReport, place: RestorePlace): string[] {
   const { output, member } = report;
   if (output === null) return [];
-  const dataDir = place.dataDir === null ? "DATA_DIR" : resolve(place.dataDir);
+  const dataDir = place.dataDir === null ? "DATA_DIR" : absolutePath(place.dataDir);
   const fresh = `${dataDir}.new-${place.suffix}`;
   const kept = `${dataDir}.damaged-${place.suffix}`;
   const name = member?.name || "NAME";
@@ -51,13 +51,13 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     "--initial-cluster-token": `recovered-${place.suffix}`,
     "--bump-revision": String(ADVISED_BUMP + report.newestRevision - report.revision),
   };
-  const walDir = place.walDir === "" ? `${dataDir}/member/wal` : resolve(place.walDir);
+  const walDir = place.walDir === "" ? `${dataDir}/member/wal` : absolutePath(place.walDir);
   const commands = [
     [
       ...place.tool,
       "snapshot",
       "restore",
-      resolve(output),
+      absolutePath(output),
       ...Object.entries(flags).flat(),
       "--mark-compacted",
       ...place.keyFlags,

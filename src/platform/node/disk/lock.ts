@@ -2,7 +2,9 @@ import { loadModule } from "../assets.ts";
 import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
 import { callLibc } from "../libc.ts";
+import { IS_WINDOWS } from "../system.ts";
 import { posixCode } from "./posix.ts";
+import { LOCKED_BYTE } from "./windows.ts";
 
 /** LOCK_EX | LOCK_NB of flock(2). */
 const EXCLUSIVE_NONBLOCKING = 6;
@@ -48,7 +50,7 @@ const LOCK_COMMANDS: Readonly<Record<LockKind, readonly LockCommand[]>> = {
 
 /** What we use of the optional package fs-native-extensions, which calls F_OFD_SETLK in 1.4 µs. */
 export interface NativeLock {
-  tryLock(fd: number): boolean;
+  tryLock(fd: number, offset?: number, length?: number): boolean;
 }
 
 function loadNative(path: string): NativeLock {
@@ -92,9 +94,27 @@ const PERL_NO_SUCH_LOCK = 3;
  * to take it.
  */
 export function tryLock(fd: number, kind: LockKind, path: string): boolean {
+  if (IS_WINDOWS) return tryLockOnWindows(fd, path);
   if (kind === "flock") return tryFlock(fd, path);
   const native = process.platform === "linux" ? loadNative(path) : null;
   return native === null ? tryLockByChild(fd, kind, path) : tryLockBy(native, fd, path);
+}
+
+/** Windows has one kind of lock, LockFileEx, and only the native package can take it. */
+function tryLockOnWindows(fd: number, path: string): boolean {
+  let native: NativeLock;
+  try {
+    native = loadModule("fs-native-extensions") as NativeLock;
+  } catch {
+    throw new DiskError("ENOLCK", path, "lock");
+  }
+  try {
+    return native.tryLock(fd, LOCKED_BYTE, 1);
+  } catch (error) {
+    // This is libuv's name for ERROR_LOCK_VIOLATION.
+    if (posixCode(error) === "EBUSY") return false;
+    throw error;
+  }
 }
 
 function tryFlock(fd: number, path: string): boolean {

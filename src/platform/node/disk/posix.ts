@@ -2,6 +2,9 @@ import * as fs from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
 import { DiskError } from "../../disk.ts";
+import { IS_WINDOWS } from "../system.ts";
+import { endReplacement, existsBetweenReplacements, replace } from "./windows.ts";
+import { REPLACED_SUFFIX, syncDirectoryIfPermitted } from "./windows.ts";
 
 /**
  * Zeros for extending files, allocated once. Under load the WAL is extended 100 times a second, and
@@ -41,7 +44,8 @@ export function withDiskErrors<T>(operation: string, path: string, call: () => T
  */
 export function makeDirectories(path: string): void {
   if (isDirectory(path)) return;
-  makeDirectories(dirname(path));
+  // A drive that does not exist is its own parent.
+  if (dirname(path) !== path) makeDirectories(dirname(path));
   try {
     fs.mkdirSync(path, { mode: 0o700 });
   } catch (error) {
@@ -59,8 +63,9 @@ function isDirectory(path: string): boolean {
  * @throws DiskError EFTYPE, or Node's error.
  */
 export function refuseSpecialFile(path: string): void {
-  const stat = fs.statSync(path);
-  if (!stat.isFile() && !stat.isDirectory()) throw new DiskError("EFTYPE", path, "open");
+  const stat = fs.statSync(path, { throwIfNoEntry: false });
+  if (stat !== undefined && !stat.isFile() && !stat.isDirectory())
+    throw new DiskError("EFTYPE", path, "open");
 }
 
 /**
@@ -68,6 +73,10 @@ export function refuseSpecialFile(path: string): void {
  * owner), which saves a tenth of the cost of a small read.
  */
 export function openFile(path: string, flags: number): number {
+  const { O_CREAT, O_EXCL } = fs.constants;
+  // On Windows, a name is free for a moment while its file is replaced. Nobody may take it then.
+  if (IS_WINDOWS && exists(path) && (flags & O_EXCL) === 0)
+    return fs.openSync(path, flags & ~O_CREAT);
   try {
     return fs.openSync(path, flags | (fs.constants.O_NOATIME ?? 0), 0o600);
   } catch (error) {
@@ -108,6 +117,7 @@ export function allocate(fd: number, lengthBytes: number): void {
 
 /** Syncs a directory, which makes its renames, creations and removals durable. */
 export function syncDirectory(path: string): void {
+  if (IS_WINDOWS) return syncDirectoryIfPermitted(path);
   const fd = fs.openSync(path, fs.constants.O_RDONLY);
   try {
     fs.fsyncSync(fd);
@@ -116,8 +126,45 @@ export function syncDirectory(path: string): void {
   }
 }
 
+/** Like `syncDirectory`, but it does not block the event loop, except on Windows. */
+export async function syncDirectoryInPool(path: string): Promise<void> {
+  if (IS_WINDOWS) return syncDirectoryIfPermitted(path);
+  await using handle = await fs.promises.open(path, "r");
+  await handle.sync();
+}
+
+/** Like rename(2): it replaces `to`, also if that file is open. */
+export function rename(from: string, to: string): void {
+  if (IS_WINDOWS) replace(from, to);
+  else fs.renameSync(from, to);
+}
+
+/** Whether `path` exists. It shows no step of a `rename`. */
+export function exists(path: string): boolean {
+  return IS_WINDOWS ? existsBetweenReplacements(path) : fs.existsSync(path);
+}
+
+/** The names in a directory, sorted bytewise. It shows no step of a `rename`. */
+export function listNames(path: string): string[] {
+  const list = (): string[] =>
+    fs
+      .readdirSync(path, { encoding: "buffer" })
+      .toSorted((a, b) => a.compare(b))
+      .map((name) => name.toString());
+  const names = list();
+  const isAside = (name: string): boolean => IS_WINDOWS && name.endsWith(REPLACED_SUFFIX);
+  if (!names.some(isAside)) return names;
+  for (const name of names.filter(isAside))
+    endReplacement(`${path}/${name.slice(0, -REPLACED_SUFFIX.length)}`);
+  return list().filter((name) => !isAside(name));
+}
+
 /** Errors of link(2) on a file system without hard links. */
-const NO_LINKS: ReadonlySet<string> = new Set(["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"]);
+const NO_LINKS: ReadonlySet<string> = new Set([
+  ...["EPERM", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"],
+  // libuv's name for the answer of FAT and exFAT on Windows.
+  ...(IS_WINDOWS ? ["EISDIR"] : []),
+]);
 
 /** See `Disk.renameExclusiveSync`. Without hard links, the check and the rename are not atomic. */
 export function renameExclusive(from: string, to: string): void {

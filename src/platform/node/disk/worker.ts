@@ -6,7 +6,7 @@ import * as fs from "node:fs";
 import { flushCompileCache } from "node:module";
 import { runInNewContext } from "node:vm";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
-import { allocate, posixCode, syncDirectory, writeAll } from "./posix.ts";
+import { allocate, posixCode, rename, syncDirectory, writeAll } from "./posix.ts";
 import { Code, Control, RING_WORDS, timesPosition, timeWord } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
 import { monotonicMs } from "../../../base/node/real-time.ts";
@@ -121,7 +121,7 @@ class DiskThread {
     if (code === Code.rename) {
       const from = this.#text();
       const to = this.#text();
-      return () => fs.renameSync(from, to);
+      return () => rename(from, to);
     }
     if (code === Code.unlink || code === Code.syncDir) {
       const path = this.#text();

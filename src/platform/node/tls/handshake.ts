@@ -7,7 +7,7 @@ import { createSecureContext, TLSSocket } from "node:tls";
 import { withoutZone } from "../../../base/ip.ts";
 import type { Certificate } from "../../../x509/certificate.ts";
 import { dialTls } from "../../../x509/handshake/dial.ts";
-import { missingHandleMembers } from "../../../x509/handshake/handle.ts";
+import { canMeterHandshake, missingHandleMembers } from "../../../x509/handshake/handle.ts";
 import { meterHandshake, type TakeTurn } from "../../../x509/handshake/metered-input.ts";
 import type { RecordFlood, RecordMeter } from "../../../x509/handshake/record-meter.ts";
 import { nameText } from "../../../x509/name-text.ts";
@@ -124,6 +124,8 @@ export class Handshake {
           wrong === null ? this.#establish(stream) : this.fail(wrong),
         );
     });
+    // On Windows the handshake is not metered, and `warnOfSystem` has said so.
+    if (!canMeterHandshake(stream)) return;
     const fail = (error: Error): void => this.fail(errorText(error));
     meterHandshake(stream, {
       remote: "client",

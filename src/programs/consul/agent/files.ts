@@ -3,6 +3,7 @@
 import { hash } from "node:crypto";
 import fs from "node:fs/promises";
 import path from "node:path";
+import { syncDirectoryInPool } from "../../../platform/node/disk/posix.ts";
 import { type Definitions, parseDefinitions } from "../local/config.ts";
 import { SAVED_INSTANCE, type SavedInstance } from "../local/records.ts";
 import { nodeKey } from "../store/tables.ts";
@@ -63,17 +64,16 @@ export class AgentDirectory {
   /** Makes these instances durable. Calls must not overlap. @throws Error */
   async save(instances: readonly SavedInstance[]): Promise<void> {
     if (instances.length === 0 && this.#isComplete) return;
-    await using dir = await fs.open(this.#dir);
     for (const instance of instances) {
       const name = fileOf(instance.ID);
       if (instance.Service || instance.Checks.length > 0)
         await this.#replace(name, JSON.stringify(instance));
       else await fs.rm(path.join(this.#dir, name), { force: true });
     }
-    await dir.sync();
+    await syncDirectoryInPool(this.#dir);
     if (this.#isComplete) return;
     await this.#replace(NODE_FILE, this.#node);
-    await dir.sync();
+    await syncDirectoryInPool(this.#dir);
     this.#isComplete = true;
   }
 

@@ -9,8 +9,8 @@ import type {
   HttpReply,
   HttpRequest,
   HttpResponse,
-} from "../http.ts";
-import { loadModule } from "./assets.ts";
+} from "../../http.ts";
+import { loadModule } from "../assets.ts";
 
 /** The header and mask of a control frame from a client. */
 const CONTROL_HEADER_BYTES = 6;
