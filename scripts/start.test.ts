@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
+import { needs } from "../src/base/testing/needs.ts";
 
 /** The arguments that `start.cjs` executes Node with, given this version of Node or V8. */
 function argumentsFor(part: "node" | "v8", version: string, before = ""): string {
@@ -12,17 +13,25 @@ function argumentsFor(part: "node" | "v8", version: string, before = ""): string
   return execFileSync(process.execPath, ["-e", script], { encoding: "utf8", stdio: "pipe" });
 }
 
-test("Node 24 is not given an option that it does not know, as it would not start", () => {
-  assert.doesNotMatch(argumentsFor("v8", "13.6.233.17-node.37"), /max-growing-factor/);
-  assert.match(argumentsFor("v8", "14.6.202.34-node.34"), /max-growing-factor/);
-});
+test(
+  "Node 24 is not given an option that it does not know, as it would not start",
+  needs("exec"),
+  () => {
+    assert.doesNotMatch(argumentsFor("v8", "13.6.233.17-node.37"), /max-growing-factor/);
+    assert.match(argumentsFor("v8", "14.6.202.34-node.34"), /max-growing-factor/);
+  },
+);
 
-test("a tested V8 gets the options that a trial finds, without the time of a trial", () => {
-  const tested = argumentsFor("v8", process.versions.v8, "child_process.spawnSync = null;");
-  assert.equal(tested, argumentsFor("v8", "99.0.0"));
-});
+test(
+  "a tested V8 gets the options that a trial finds, without the time of a trial",
+  needs("exec"),
+  () => {
+    const tested = argumentsFor("v8", process.versions.v8, "child_process.spawnSync = null;");
+    assert.equal(tested, argumentsFor("v8", "99.0.0"));
+  },
+);
 
-test("an untested V8 gets all options but those that it refuses", () => {
+test("an untested V8 gets all options but those that it refuses", needs("exec"), () => {
   // The launcher is loaded with two options that no V8 has.
   const plant = `require.extensions[".cjs"] = (module, file) =>
     module._compile(fs.readFileSync(file, "utf8").replace(/global-limit|reducer/g, "gone"), file);`;

@@ -2,10 +2,11 @@
  * Runs a test command with a time limit, and kills every process that it leaves behind. Used by
  * `npm test`, by CI and by the runner of etcd's test suites.
  */
-import { spawn } from "node:child_process";
+import { type ChildProcess, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from "node:fs";
+import { closeSync, existsSync, mkdtempSync, openSync, readdirSync } from "node:fs";
+import { readFileSync, rmSync, symlinkSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import path from "node:path";
 
@@ -53,29 +54,45 @@ for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) {
   process.on(signal, () => process.exit(128 + constants.signals[signal]));
 }
 
+/** Starts the command of `job`, with its output in `dir`. `marker` is a variable for it. */
+function start(
+  { command, cwd, env, isLowPriority }: Job,
+  dir: string,
+  marker: string,
+): ChildProcess {
+  // Tests compare the output of programs, which must not contain colour codes.
+  const options = { cwd, env: { ...process.env, FORCE_COLOR: undefined, ...env, [marker]: "1" } };
+  if (process.platform !== "win32") {
+    const [program, ...args] = isLowPriority ? ["nice", "-n", "19", "/bin/sh"] : ["/bin/sh"];
+    const words = [...args, "-c", WRAPPER, dir, ...command];
+    return spawn(program, words, { ...options, stdio: "ignore", detached: true });
+  }
+  // On Windows, the children of a Node process end with it. Their CPU time is not known.
+  const output = openSync(path.join(dir, "output"), "a");
+  try {
+    return spawn(command[0]!, command.slice(1), { ...options, stdio: ["ignore", output, output] });
+  } finally {
+    closeSync(output);
+  }
+}
+
 /** Runs `job` to its end or its time limit. A failure of the command is reported, not thrown. */
 export async function runJob(job: Job): Promise<JobResult> {
-  const { command, cwd, env, timeoutMs, isLowPriority, outputFile } = job;
+  const { timeoutMs, outputFile } = job;
   const dir = mkdtempSync(path.join(tmpdir(), "skein-job-"));
   if (outputFile !== undefined) symlinkSync(outputFile, path.join(dir, "output"));
   // Descendants inherit this variable, also those that leave the process group.
   const marker = `TEST_JOB_${randomBytes(8).toString("hex")}`;
   const startMs = performance.now();
-  const [program, ...args] = isLowPriority ? ["nice", "-n", "19", "/bin/sh"] : ["/bin/sh"];
-  const child = spawn(program, [...args, "-c", WRAPPER, dir, ...command], {
-    cwd,
-    // Tests compare the output of programs, which must not contain colour codes.
-    env: { ...process.env, FORCE_COLOR: undefined, ...env, [marker]: "1" },
-    stdio: "ignore",
-    detached: true,
-  });
+  const child = start(job, dir, marker);
   const killAll = (): void => {
+    if (process.platform === "win32") return void child.kill("SIGKILL");
     if (child.pid !== undefined) kill(-child.pid);
     for (const pid of processesWith(marker)) kill(pid);
   };
   const cleanup = (): void => {
     killAll();
-    rmSync(dir, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
   };
   cleanups.add(cleanup);
   const timer = setTimeout(killAll, timeoutMs);

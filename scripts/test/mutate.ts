@@ -9,6 +9,7 @@ import { availableParallelism } from "node:os";
 import path from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
+import { withSlashes } from "../../src/platform/node/system.ts";
 import { type GeneratedMutant, instrument } from "../../test/mutation/instrument.ts";
 import { type JobResult, mapConcurrently, runJob } from "./job.ts";
 
@@ -35,8 +36,9 @@ interface TestFile {
 
 /** The source files that `paths` name, and the test files in the same folders. */
 export function filesToMutate(paths: readonly string[]): { files: string[]; tests: string[] } {
-  const find = (patterns: string[]): string[] => globSync(patterns, { cwd: ROOT }).sort();
-  const relative = paths.map((each) => path.relative(ROOT, path.resolve(ROOT, each)));
+  const find = (patterns: string[]): string[] =>
+    globSync(patterns, { cwd: ROOT }).map(withSlashes).sort();
+  const relative = paths.map((each) => withSlashes(path.relative(ROOT, path.resolve(ROOT, each))));
   const named = find(relative.map((each) => (each.endsWith(".ts") ? each : `${each}/**/*.ts`)));
   const files = named.filter((file) => !/\.(test|contract)\.ts$|\/(testing|gen)\//u.test(file));
   return { files, tests: find(named.map((file) => `${path.dirname(file)}/*.test.ts`)) };

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { needs } from "../../src/base/testing/needs.ts";
 import { withTempDir } from "../../test/integration/program.ts";
 import { type Run, RUNS } from "./long-runs.ts";
 import { SUITES } from "./suites.ts";
@@ -40,7 +41,7 @@ test("a suite runs only beside those that its lane allows", async () => {
   }
 });
 
-test("only the table may differ from the commit that a row names", () =>
+test("only the table may differ from the commit that a row names", needs("a POSIX shell"), () =>
   withTempDir(async (dir) => {
     const env = { PATH: process.env["PATH"], HOME: dir };
     const shell = (line: string): string => execSync(line, { cwd: dir, env, encoding: "utf8" });
@@ -56,4 +57,5 @@ test("only the table may differ from the commit that a row names", () =>
     assert.throws(() => assertUnchanged(dir, commit), /code$/);
     shell(COMMIT);
     assert.throws(() => assertUnchanged(dir, commit), /code$/);
-  }));
+  }),
+);

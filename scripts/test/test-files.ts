@@ -1,6 +1,7 @@
 /** Which test files run, in which order, and which of them share a process. */
 import { globSync, readFileSync } from "node:fs";
 import path from "node:path";
+import { withSlashes } from "../../src/platform/node/system.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 
@@ -102,7 +103,7 @@ export function findTests(patterns: readonly string[], wantsAll = false): string
   const options = { cwd: ROOT, exclude: ["**/node_modules/**"] };
   // The many short tests of `src` come last, so that all cores finish together.
   return ["test", "scripts", "bench", "src"]
-    .flatMap((folder) => globSync(`${folder}/**/*.test.ts`, options).sort())
+    .flatMap((folder) => globSync(`${folder}/**/*.test.ts`, options).map(withSlashes).sort())
     .filter(isWanted);
 }
 
@@ -119,7 +120,7 @@ function isQuick(file: string): boolean {
 /** The folder under which `npm test` reports a file, such as `src/raft` or `bench`. */
 export function areaOf(file: string): string {
   const depth = /^(src|test)\//.test(file) ? 2 : 1;
-  return path.dirname(file).split("/").slice(0, depth).join("/");
+  return path.posix.dirname(file).split("/").slice(0, depth).join("/");
 }
 
 /**

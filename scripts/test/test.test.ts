@@ -4,13 +4,14 @@ import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { needs } from "../../src/base/testing/needs.ts";
 import { withTempDir } from "../../test/integration/program.ts";
 import { countResults, type JobResult } from "./job.ts";
 import { findTests, groupByProcess, isPropertyTest, QUICK_FILES } from "./test-files.ts";
 import { runTestFiles } from "./test.ts";
 
 const HANG_GUARD_MS = 60_000;
-const ON_LINUX = { skip: process.platform !== "linux", timeout: HANG_GUARD_MS };
+const ON_LINUX = { ...needs("/proc"), timeout: HANG_GUARD_MS };
 const IMPORTS = `
   import assert from "node:assert/strict";
   import { execFileSync, spawn } from "node:child_process";
@@ -95,7 +96,10 @@ test("only the quick tier leaves a test out, and a pipe gets a line for each are
     const args = [`${import.meta.dirname}/test.ts`, "testing/tier.test.ts", ...flags];
     return exec(process.execPath, args, { env, encoding: "utf8" });
   };
-  assert.match(outputOf("--quick"), /^ok +src\/base .*npm test -- --all\n1 passed, 0 failed\n$/ms);
+  assert.match(
+    outputOf("--quick"),
+    /^ok +src\/base .*npm test -- --all\n.* 0 tests skipped, .*\n1 passed, 0 failed\n$/ms,
+  );
   assert.match(outputOf("--all"), /\n2 passed, 0 failed\n$/);
 });
 

@@ -11,6 +11,7 @@
 import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
+import { withSlashes } from "../../src/platform/node/system.ts";
 import { countResults, type JobResult, mapConcurrently, runJob } from "./job.ts";
 import { areaOf, findTests, groupByProcess, isInCi, isPropertyTest } from "./test-files.ts";
 
@@ -135,7 +136,8 @@ async function main(args: readonly string[]): Promise<number> {
   const isQuick = values.quick ?? (patterns.length === 0 && !wantsAll);
   process.env["SKEIN_TEST_TIER"] = isQuick ? "quick" : "full";
   if (values.seed !== undefined) process.env["SEED"] = values.seed;
-  const found = findTests(patterns, wantsAll).filter((file) => !values.ci || isInCi(file));
+  const wanted = patterns.map(withSlashes);
+  const found = findTests(wanted, wantsAll).filter((file) => !values.ci || isInCi(file));
   const files = values.properties ? found.filter(isPropertyTest) : found;
   console.log(
     `Running ${files.length} test files ${isQuick ? "in the quick tier" : "at full size"}.`,
@@ -147,9 +149,10 @@ async function main(args: readonly string[]): Promise<number> {
     tally.failed += 1;
   }
   if (values.times) printHeaviest(finished);
-  const times = `${process.uptime().toFixed(0)} s, CPU ${tally.cpuSeconds.toFixed(0)} s`;
-  console.log(`${files.length} test files, ${tally.skipped} tests skipped, ${times}`);
   if (isQuick) console.log("To run every test at full size: npm test -- --all");
+  const cpu = tally.cpuSeconds > 0 ? `, CPU ${tally.cpuSeconds.toFixed(0)} s` : "";
+  const times = `${process.uptime().toFixed(0)} s${cpu}`;
+  console.log(`${files.length} test files, ${tally.skipped} tests skipped, ${times}`);
   console.log(`${tally.passed} passed, ${tally.failed} failed`);
   return tally.failed === 0 ? 0 : 1;
 }

@@ -6,6 +6,7 @@ import net from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
+import { needs } from "../base/testing/needs.ts";
 import * as grpc from "@grpc/grpc-js";
 import { until } from "../../test/until.ts";
 import { LetterSource, PATHS } from "./testing/stub-service.ts";
@@ -207,7 +208,7 @@ test("pipelined HTTP/1.1: answered in order, and others do not wait for it", asy
   t.diagnostic(`${user + system} µs of work before five others`);
 });
 
-test("unix sockets, and one that was left behind", async (t) => {
+test("unix sockets, and one that was left behind", needs("unix sockets"), async (t) => {
   const file = path.join(tmpdir(), `skein-edge-${process.pid}.sock`);
   const first = await serve({}, { kind: "unix", path: file });
   const second = await serve({}, { kind: "unix", path: file });

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { has } from "../../src/base/testing/needs.ts";
 
 /** The root directory of the clone. */
 export const ROOT = path.join(import.meta.dirname, "..", "..");
@@ -19,7 +20,7 @@ export async function withTempDir<T>(use: (dir: string) => Promise<T>): Promise<
   try {
     return await use(dir);
   } finally {
-    rmSync(dir, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
   }
 }
 
@@ -57,7 +58,7 @@ export class Program {
   constructor(command: readonly string[], env: NodeJS.ProcessEnv, cwd: string) {
     // In a process group of its own, so that a program started by npm can be ended together with
     // npm.
-    this.child = spawn(command[0]!, command.slice(1), { cwd, env, detached: true });
+    this.child = spawn(command[0]!, command.slice(1), { cwd, env, detached: has("POSIX signals") });
     this.child.stdout!.setEncoding("utf8").on("data", (text: string) => {
       this.stdout += text;
       this.#wake();
@@ -96,6 +97,8 @@ export class Program {
 
   /** Sends a signal to the program and to all processes that it has started. */
   kill(signal: NodeJS.Signals): void {
+    // On Windows, the children of a Node process end with it.
+    if (!has("POSIX signals")) return void this.child.kill(signal);
     try {
       process.kill(-this.child.pid!, signal);
     } catch {

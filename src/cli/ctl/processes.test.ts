@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { needs } from "../../base/testing/needs.ts";
 import { toByteString } from "../../base/go/go-text.ts";
 import { runProgram } from "./processes.ts";
 
 /** Linux does not accept an argument or variable of this length. */
 const TOO_LARGE = "x".repeat(1 << 20);
 
-test("how a program ended, in the words of Go", async () => {
+test("how a program ended, in the words of Go", needs("a POSIX shell"), async () => {
   const cases: [string[], number, string][] = [
     [["true"], 0, ""],
     [["sh", "-c", "exit 7"], 7, "exit status 7"],
@@ -26,8 +27,12 @@ test("how a program ended, in the words of Go", async () => {
   }
 });
 
-test("a program has the environment of the tool and what is added, in bytes", async () => {
-  const word = toByteString("ключ");
-  const script = `test "$VALUE" = "${word}" && test -n "$PATH"`;
-  assert.equal((await runProgram(["sh", "-c", script], { VALUE: word })).exitCode, 0);
-});
+test(
+  "a program has the environment of the tool and what is added, in bytes",
+  needs("a POSIX shell"),
+  async () => {
+    const word = toByteString("ключ");
+    const script = `test "$VALUE" = "${word}" && test -n "$PATH"`;
+    assert.equal((await runProgram(["sh", "-c", script], { VALUE: word })).exitCode, 0);
+  },
+);

@@ -25,6 +25,7 @@ function responseOf(valueSizes: readonly number[], fragment = false): Uint8Array
 test("no other file creates a watch, apart from the console's, which has no fragments", () => {
   const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
   const creators = globSync("{src,console/src}/**/*.{ts,tsx}", { cwd: ROOT })
+    .map((file) => file.replaceAll(path.sep, "/"))
     .filter((file) => !/\.test\.|\/(gen|testing)\//.test(file))
     .filter((file) => /case: "createRequest"|create_?[rR]equest"?:/.test(read(file)));
   assert.deepEqual(creators.sort(), [

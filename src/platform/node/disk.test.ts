@@ -5,6 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { has, needs } from "../../base/testing/needs.ts";
 import { FULL_TIER } from "../../base/testing/tier.ts";
 import { runAll } from "../disk.contract.ts";
 import type { DiskUnderTest } from "../disk.contract.ts";
@@ -30,7 +31,7 @@ async function newDisk(): Promise<DiskUnderTest & { disk: NodeDisk }> {
 
 runAll(newDisk);
 
-test("a full device is ENOSPC, with its path", async () => {
+test("a full device is ENOSPC, with its path", needs("/dev/full"), async () => {
   const on = await newDisk();
   const file = on.disk.openSync("/dev/full", { write: true });
   const bytes = new Uint8Array(1);
@@ -42,7 +43,7 @@ test("a full device is ENOSPC, with its path", async () => {
   await on.close();
 });
 
-test("paths may be as long as the system allows", async () => {
+test("paths may be as long as the system allows", needs("Linux's system calls"), async () => {
   const on = await newDisk();
   const from = `/${"a".repeat(203)}`.repeat(20) + "/".repeat(15);
   assert.equal(from.length, 4095);
@@ -54,18 +55,22 @@ test("paths may be as long as the system allows", async () => {
   await on.close();
 });
 
-test("a directory that the system does not make is refused, not waited for", async () => {
-  const exit = child(`
+test(
+  "a directory that the system does not make is refused, not waited for",
+  needs("/proc"),
+  async () => {
+    const exit = child(`
     try {
       new NodeDisk().mkdirSync("/proc/skein/data");
     } catch (error) {
       console.log(String(error));
     }
   `);
-  const giveUp = setTimeout(() => process.kill(exit.pid, "SIGKILL"), 60_000);
-  assert.match(await exit.line, /mkdir \/proc\/skein\/data: ENOENT/);
-  clearTimeout(giveUp);
-});
+    const giveUp = setTimeout(() => process.kill(exit.pid, "SIGKILL"), 60_000);
+    assert.match(await exit.line, /mkdir \/proc\/skein\/data: ENOENT/);
+    clearTimeout(giveUp);
+  },
+);
 
 /** Runs a program with a NodeDisk in another process; returns its first line and how it ended. */
 function child(source: string): { pid: number; line: Promise<string>; exit: Promise<unknown> } {
@@ -126,12 +131,15 @@ test("a list succeeds although the thread's end is noticed before it", FULL_TIER
   assert.equal(await closing.exit, 0);
 });
 
-test("a hung disk does not block even a quiet event loop", async () => {
-  const dir = await mkdtemp(join(tmpdir(), "disk-test-"));
-  // To open a named pipe blocks until somebody opens its other end.
-  const pipe = join(dir, "pipe");
-  execFileSync("mkfifo", [pipe]);
-  const hung = child(`
+test(
+  "a hung disk does not block even a quiet event loop",
+  needs("POSIX special files"),
+  async () => {
+    const dir = await mkdtemp(join(tmpdir(), "disk-test-"));
+    // To open a named pipe blocks until somebody opens its other end.
+    const pipe = join(dir, "pipe");
+    execFileSync("mkfifo", [pipe]);
+    const hung = child(`
     import { closeSync, constants, openSync } from "node:fs";
     const disk = new NodeDisk();
     const pipe = ${JSON.stringify(pipe)};
@@ -147,11 +155,12 @@ test("a hung disk does not block even a quiet event loop", async () => {
       await run(pipe);
     }
   `);
-  const giveUp = setTimeout(() => process.kill(hung.pid, "SIGKILL"), 60_000);
-  assert.equal(await hung.exit, 0);
-  clearTimeout(giveUp);
-  await rm(dir, { recursive: true });
-});
+    const giveUp = setTimeout(() => process.kill(hung.pid, "SIGKILL"), 60_000);
+    assert.equal(await hung.exit, 0);
+    clearTimeout(giveUp);
+    await rm(dir, { recursive: true });
+  },
+);
 
 test("locks die with a killed process", async () => {
   const on = await newDisk();
@@ -166,47 +175,55 @@ test("locks die with a killed process", async () => {
   assert.equal(on.disk.tryLockSync(file, "flock"), false);
   assert.equal(on.disk.tryLockSync(file, "record"), false);
   process.kill(holder.pid, "SIGKILL");
-  assert.equal(await holder.exit, "SIGKILL");
+  assert.equal(await holder.exit, has("POSIX signals") ? "SIGKILL" : 1);
   assert.equal(on.disk.tryLockSync(file, "flock"), true);
   assert.equal(on.disk.tryLockSync(file, "record"), true);
   await on.close();
 });
 
-test("a lock taken by a child and one taken by the package exclude each other", async () => {
-  const on = await newDisk();
-  const path = join(on.dir, "locked");
-  const first = openSync(path, "w+");
-  const second = openSync(path, "r+");
-  assert.equal(tryLockByChild(first, "record", path), true);
-  assert.equal(tryLockByChild(second, "record", path), false);
-  assert.equal(tryLock(second, "record", path), false);
-  closeSync(first);
-  assert.equal(tryLock(second, "record", path), true);
-  const third = openSync(path, "r+");
-  assert.equal(tryLockByChild(third, "record", path), false);
-  closeSync(second);
-  closeSync(third);
-  await on.close();
-});
+test(
+  "a lock taken by a child and one taken by the package exclude each other",
+  needs("Linux's tools"),
+  async () => {
+    const on = await newDisk();
+    const path = join(on.dir, "locked");
+    const first = openSync(path, "w+");
+    const second = openSync(path, "r+");
+    assert.equal(tryLockByChild(first, "record", path), true);
+    assert.equal(tryLockByChild(second, "record", path), false);
+    assert.equal(tryLock(second, "record", path), false);
+    closeSync(first);
+    assert.equal(tryLock(second, "record", path), true);
+    const third = openSync(path, "r+");
+    assert.equal(tryLockByChild(third, "record", path), false);
+    closeSync(second);
+    closeSync(third);
+    await on.close();
+  },
+);
 
-test("a system without record locks, and a machine without a tool, are told apart", async () => {
-  const on = await newDisk();
-  const path = join(on.dir, "locked");
-  const file = openSync(path, "w+");
-  const failing = (code: string) => ({
-    tryLock: (): boolean => {
-      throw Object.assign(new Error("fcntl"), { code });
-    },
-  });
-  for (const code of ["EINVAL", "ENOSYS", "ENOLCK"]) {
-    assert.throws(() => tryLockBy(failing(code), file, path), { code: "ENOTSUP" });
-  }
-  assert.equal(tryLockBy(failing("EACCES"), file, path), false);
-  assert.throws(() => tryLockBy(failing("EIO"), file, path), { code: "EIO" });
-  const ways = [{ command: "there-is-no-such-program", args: [] }];
-  assert.throws(() => tryLockByChild(file, "record", path, ways), { code: "ENOLCK" });
-  const old = [{ command: "perl", args: ["-e", "exit 3"] }];
-  assert.throws(() => tryLockByChild(file, "record", path, old), { code: "ENOTSUP" });
-  closeSync(file);
-  await on.close();
-});
+test(
+  "a system without record locks, and a machine without a tool, are told apart",
+  needs("Linux's tools"),
+  async () => {
+    const on = await newDisk();
+    const path = join(on.dir, "locked");
+    const file = openSync(path, "w+");
+    const failing = (code: string) => ({
+      tryLock: (): boolean => {
+        throw Object.assign(new Error("fcntl"), { code });
+      },
+    });
+    for (const code of ["EINVAL", "ENOSYS", "ENOLCK"]) {
+      assert.throws(() => tryLockBy(failing(code), file, path), { code: "ENOTSUP" });
+    }
+    assert.equal(tryLockBy(failing("EACCES"), file, path), false);
+    assert.throws(() => tryLockBy(failing("EIO"), file, path), { code: "EIO" });
+    const ways = [{ command: "there-is-no-such-program", args: [] }];
+    assert.throws(() => tryLockByChild(file, "record", path, ways), { code: "ENOLCK" });
+    const old = [{ command: "perl", args: ["-e", "exit 3"] }];
+    assert.throws(() => tryLockByChild(file, "record", path, old), { code: "ENOTSUP" });
+    closeSync(file);
+    await on.close();
+  },
+);

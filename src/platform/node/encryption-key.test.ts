@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { normalize } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
+import { has, needs } from "../../base/testing/needs.ts";
 import { keyId, loadKeys } from "./encryption-key.ts";
 
 const FIRST = new Uint8Array(32).fill(1);
@@ -19,11 +21,12 @@ function fileWith(t: TestContext, text: string): string {
 test("a file or a command gives the keys in order", async (t) => {
   const file = fileWith(t, `# current\n${base64(FIRST)}\r\n\n ${base64(SECOND)}`);
   assert.deepEqual(await loadKeys({ file }), [FIRST, SECOND]);
-  assert.deepEqual(await loadKeys({ file: "", command: `cat ${file}` }), [FIRST, SECOND]);
+  const command = has("a POSIX shell") ? `cat ${file}` : `type "${normalize(file)}"`;
+  assert.deepEqual(await loadKeys({ file: "", command }), [FIRST, SECOND]);
   assert.equal(await loadKeys({ file: "", command: "" }), null);
 });
 
-test("errors name the cause and contain no key material", async (t) => {
+test("errors name the cause and contain no key material", needs("a POSIX shell"), async (t) => {
   const short = base64(FIRST.subarray(1));
   const cases = [
     [{ file: "/none/key" }, /cannot read the encryption key file \/none\/key: ENOENT/],

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test, type TestContext } from "node:test";
 import { gunzipSync } from "node:zlib";
+import { has, needs } from "../../base/testing/needs.ts";
 import type { LogFile, LogRotation } from "../log-file.ts";
 import { openLogFile } from "./log-file.ts";
 
@@ -52,6 +53,7 @@ test("the newest backups are kept and compressed, and all files are private", as
   const { append, contents, files } = newRig(t);
   await append("1\n2\n3\n4\n5\n", { maxSizeBytes: 2, maxBackups: 2, compress: true });
   assert.deepEqual(contents(), ["gz:3\n", "gz:4\n", "5\n"]);
+  if (!has("POSIX file modes")) return;
   for (const file of files()) assert.equal(fs.statSync(file).mode & 0o777, 0o600);
 });
 
@@ -76,7 +78,7 @@ test("a failed rotation returns the unwritten lines, and the next write recovers
   assert.deepEqual(contents(), ["22\n"]);
 });
 
-test("a symbolic link is never renamed", async (t) => {
+test("a symbolic link is never renamed", needs("symbolic links"), async (t) => {
   const { append, at, contents } = newRig(t);
   fs.symlinkSync(at("target"), at("a.log"));
   await append("1\n2\n", { maxSizeBytes: 2 });

@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
+import { needs } from "../../base/testing/needs.ts";
 import type { NodeLogger } from "./logger.ts";
 import { createNodeLogger, timestamp } from "./logger.ts";
 import { LineSampler } from "./logger-sampler.ts";
@@ -86,13 +87,14 @@ test("timestamps are Go's, with microseconds", () => {
   assert.match(timestamp(new Date("2026-11-21T12:00:00.005Z")), expected);
 });
 
-const LOGGER = JSON.stringify(path.join(import.meta.dirname, "logger.ts"));
+const LOGGER = JSON.stringify(import.meta.resolve("./logger.ts"));
 /** Much more than is needed: a process that takes this long hangs. */
 const LIMIT_MS = 30_000;
 
 for (const how of ["close", "flush"] as const) {
   for (const reader of ["gone", "asleep"] as const) {
-    test(`a program ends though the reader of its log is ${reader}: ${how}`, async () => {
+    const options = reader === "asleep" ? needs("pipes that do not block") : {};
+    test(`a program ends though the reader of its log is ${reader}: ${how}`, options, async () => {
       const script = `
         const { createNodeLogger } = await import(${LOGGER});
         const logger = createNodeLogger({ outputs: ["stdout"], level: "info", format: "json" });

@@ -5,6 +5,7 @@ import { existsSync } from "node:fs";
 import net from "node:net";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
+import { needs } from "../../base/testing/needs.ts";
 import { until } from "../../../test/until.ts";
 import { secondsToTcpProbe, CAN_READ_TCP_PROBES } from "../../base/testing/tcp-probes.ts";
 import type { Address, ByteSocket, Listener } from "../network.ts";
@@ -136,29 +137,33 @@ both("half-open: after the peer's end it can be written to; then both are told",
   assert.deepEqual(one.told, ["end", "close null"]);
 });
 
-both("a reader that stalls: full, queued, drained; the end comes behind all of it", async (t) => {
-  const { accepted, port } = await listen(t);
-  const peer = await client(t, port);
-  await until(() => accepted.length === 1);
-  const { socket, told } = accepted[0]!;
-  peer.pause();
-  const pieces = [20_000_000, 300_000, 10].map((bytes, i) => Buffer.alloc(bytes, `${i}-piece`));
-  assert.equal(socket.write(pieces[0]!), false);
-  assert.ok(socket.queuedBytes() > 0);
-  for (const piece of pieces.slice(1)) socket.write(piece);
-  const chunks: Buffer[] = [];
-  peer.on("data", (chunk: Buffer) => chunks.push(chunk));
-  peer.resume();
-  await until(() => told.includes("drain"));
-  await until(() => socket.queuedBytes() === 0);
-  assert.equal(socket.write(Buffer.from("small")), true);
-  socket.write(pieces[0]!);
-  socket.end();
-  await once(peer, "end");
-  const received = Buffer.concat(chunks);
-  const wanted = Buffer.concat([...pieces, Buffer.from("small"), pieces[0]!]);
-  assert.ok(received.equals(wanted), `${received.length} of ${wanted.length} bytes`);
-});
+both(
+  "a reader that stalls: full, queued, drained; the end comes behind all of it",
+  needs("partial writes to sockets"),
+  async (t) => {
+    const { accepted, port } = await listen(t);
+    const peer = await client(t, port);
+    await until(() => accepted.length === 1);
+    const { socket, told } = accepted[0]!;
+    peer.pause();
+    const pieces = [20_000_000, 300_000, 10].map((bytes, i) => Buffer.alloc(bytes, `${i}-piece`));
+    assert.equal(socket.write(pieces[0]!), false);
+    assert.ok(socket.queuedBytes() > 0);
+    for (const piece of pieces.slice(1)) socket.write(piece);
+    const chunks: Buffer[] = [];
+    peer.on("data", (chunk: Buffer) => chunks.push(chunk));
+    peer.resume();
+    await until(() => told.includes("drain"));
+    await until(() => socket.queuedBytes() === 0);
+    assert.equal(socket.write(Buffer.from("small")), true);
+    socket.write(pieces[0]!);
+    socket.end();
+    await once(peer, "end");
+    const received = Buffer.concat(chunks);
+    const wanted = Buffer.concat([...pieces, Buffer.from("small"), pieces[0]!]);
+    assert.ok(received.equals(wanted), `${received.length} of ${wanted.length} bytes`);
+  },
+);
 
 both("a write that the peer's reset undoes closes the socket, once", async (t) => {
   const { accepted, port } = await listen(t);
@@ -236,26 +241,30 @@ both(
   },
 );
 
-both("a unix socket's server may speak first and close at once; its file is removed", async (t) => {
-  const network = networkOf(t);
-  const address = { kind: "unix", path: `${tmpdir()}/skein-${process.pid}.sock` } as const;
-  const greet = (socket: ByteSocket): void => {
-    socket.write(Buffer.from(`hello ${socket.remoteAddress}`));
-    socket.destroy();
-  };
-  const listener = await new Promise((resolve) => network.listen(address, greet, resolve));
-  for (let round = 0; round < 2; round++) {
-    const made = new Recorder(
-      await new Promise((resolve, reject) => network.connect(address, resolve, reject)),
-    );
-    await until(() => made.told.includes("end"));
-    made.socket.destroy();
-    assert.equal(made.text, "hello @");
-  }
-  (listener as Listener).close();
-  await t.io?.flush();
-  assert.equal(existsSync(address.path), false);
-});
+both(
+  "a unix socket's server may speak first and close at once; its file is removed",
+  needs("unix sockets"),
+  async (t) => {
+    const network = networkOf(t);
+    const address = { kind: "unix", path: `${tmpdir()}/skein-${process.pid}.sock` } as const;
+    const greet = (socket: ByteSocket): void => {
+      socket.write(Buffer.from(`hello ${socket.remoteAddress}`));
+      socket.destroy();
+    };
+    const listener = await new Promise((resolve) => network.listen(address, greet, resolve));
+    for (let round = 0; round < 2; round++) {
+      const made = new Recorder(
+        await new Promise((resolve, reject) => network.connect(address, resolve, reject)),
+      );
+      await until(() => made.told.includes("end"));
+      made.socket.destroy();
+      assert.equal(made.text, "hello @");
+    }
+    (listener as Listener).close();
+    await t.io?.flush();
+    assert.equal(existsSync(address.path), false);
+  },
+);
 
 test("sockets also work on a Node without user buffers", async (t) => {
   const accepted: Recorder[] = [];
@@ -290,29 +299,33 @@ test("localhost listens on 127.0.0.1 even when the resolver prefers ::1", async 
   client.destroy();
 });
 
-test("a busy listener accepts many connections per iteration, until it is closed", async (t) => {
-  if (process.platform !== "linux" || !process.getBuiltinModule("node:ffi")) return t.skip();
-  let accepted = 0;
-  const listener = await new Promise<Listener>((resolve) =>
-    new NodeNetwork().listen(
-      { kind: "tcp", host: "127.0.0.1", port: 0 },
-      (socket) => {
-        accepted++;
-        socket.destroy();
-      },
-      (result) => resolve(result as Listener),
-    ),
-  );
-  const dial = () => net.connect(listener.address as net.TcpNetConnectOpts).on("error", () => {});
-  let most = 0;
-  for (let target = 100; target <= 400; target += 100) {
-    Array.from({ length: 100 }, dial);
-    for (let before = accepted; before < target; before = accepted) {
-      await new Promise(setImmediate);
-      most = Math.max(most, accepted - before);
+test(
+  "a busy listener accepts many connections per iteration, until it is closed",
+  needs("Linux's system calls"),
+  async (t) => {
+    if (!process.getBuiltinModule("node:ffi")) return t.skip("needs node:ffi");
+    let accepted = 0;
+    const listener = await new Promise<Listener>((resolve) =>
+      new NodeNetwork().listen(
+        { kind: "tcp", host: "127.0.0.1", port: 0 },
+        (socket) => {
+          accepted++;
+          socket.destroy();
+        },
+        (result) => resolve(result as Listener),
+      ),
+    );
+    const dial = () => net.connect(listener.address as net.TcpNetConnectOpts).on("error", () => {});
+    let most = 0;
+    for (let target = 100; target <= 400; target += 100) {
+      Array.from({ length: 100 }, dial);
+      for (let before = accepted; before < target; before = accepted) {
+        await new Promise(setImmediate);
+        most = Math.max(most, accepted - before);
+      }
     }
-  }
-  listener.close();
-  assert.ok(most > 8, `${most} connections`);
-  await assert.rejects(once(dial(), "connect"), /ECONNREFUSED/);
-});
+    listener.close();
+    assert.ok(most > 8, `${most} connections`);
+    await assert.rejects(once(dial(), "connect"), /ECONNREFUSED/);
+  },
+);

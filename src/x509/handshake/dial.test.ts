@@ -4,6 +4,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { test } from "node:test";
 import type tls from "node:tls";
+import { needs } from "../../base/testing/needs.ts";
 import { altNames, certificate, pem } from "../testing/certificates.ts";
 import { COSTLY_CHAINS, echoServer, LOOPBACK, presenting } from "../testing/costly.ts";
 import { dialTls } from "./dial.ts";
@@ -31,42 +32,66 @@ const SERVERS: Readonly<Record<string, tls.TlsOptions>> = {
 };
 
 for (const [name, options] of Object.entries(SERVERS)) {
-  test(`with ${name}, a costly certificate is refused and an ordinary one passes`, async () => {
-    await echo({ ...presenting([LOOPBACK]), ...options });
-    await assert.rejects(echo({ ...presenting([LOOPBACK, ...COSTLY]), ...options }), RELATIVE_NAME);
-  });
+  test(
+    `with ${name}, a costly certificate is refused and an ordinary one passes`,
+    needs("descriptors for sockets"),
+    async () => {
+      await echo({ ...presenting([LOOPBACK]), ...options });
+      await assert.rejects(
+        echo({ ...presenting([LOOPBACK, ...COSTLY]), ...options }),
+        RELATIVE_NAME,
+      );
+    },
+  );
 }
 
-test("a server may have thousands of names and many CAs, up to a limit", async () => {
-  const names = altNames(...Array.from({ length: 4000 }, (_, at) => `dns:host-${at}.example.com`));
-  const large = presenting([certificate({ extensions: [names] })]);
-  for (const maxVersion of ["TLSv1.2", "TLSv1.3"] as const) {
-    const naming = (bytes: number): Promise<void> => {
-      const ca = pem(certificate({ subject: "a".repeat(bytes) }));
-      return echo({ ...large, maxVersion, ca, requestCert: true, rejectUnauthorized: false });
-    };
-    await naming(30_000);
-    await assert.rejects(naming(50_000), /handshake is larger than 131072 bytes/u);
-  }
-});
+test(
+  "a server may have thousands of names and many CAs, up to a limit",
+  needs("descriptors for sockets"),
+  async () => {
+    const names = altNames(
+      ...Array.from({ length: 4000 }, (_, at) => `dns:host-${at}.example.com`),
+    );
+    const large = presenting([certificate({ extensions: [names] })]);
+    for (const maxVersion of ["TLSv1.2", "TLSv1.3"] as const) {
+      const naming = (bytes: number): Promise<void> => {
+        const ca = pem(certificate({ subject: "a".repeat(bytes) }));
+        return echo({ ...large, maxVersion, ca, requestCert: true, rejectUnauthorized: false });
+      };
+      await naming(30_000);
+      await assert.rejects(naming(50_000), /handshake is larger than 131072 bytes/u);
+    }
+  },
+);
 
-test("the bound holds at the second address of a host", async () => {
-  const addresses = ["::1", "127.0.0.1"].map((address) => ({ address, family: net.isIP(address) }));
-  const lookup: net.LookupFunction = (_host, _options, done) =>
-    void setImmediate(done, null, addresses);
-  await assert.rejects(
-    echo(presenting(COSTLY), (port) => dial(port, { host: "a.test", lookup })),
-    RELATIVE_NAME,
-  );
-});
+test(
+  "the bound holds at the second address of a host",
+  needs("descriptors for sockets"),
+  async () => {
+    const addresses = ["::1", "127.0.0.1"].map((address) => ({
+      address,
+      family: net.isIP(address),
+    }));
+    const lookup: net.LookupFunction = (_host, _options, done) =>
+      void setImmediate(done, null, addresses);
+    await assert.rejects(
+      echo(presenting(COSTLY), (port) => dial(port, { host: "a.test", lookup })),
+      RELATIVE_NAME,
+    );
+  },
+);
 
-test("a server whose cipher suite the filter cannot read is refused", async () => {
-  const ciphers = "TLS_AES_128_CCM_SHA256";
-  await assert.rejects(
-    echo({ ...presenting([LOOPBACK]), ciphers }, (port) => dial(port, { ciphers })),
-    /unexpected record/u,
-  );
-});
+test(
+  "a server whose cipher suite the filter cannot read is refused",
+  needs("descriptors for sockets"),
+  async () => {
+    const ciphers = "TLS_AES_128_CCM_SHA256";
+    await assert.rejects(
+      echo({ ...presenting([LOOPBACK]), ciphers }, (port) => dial(port, { ciphers })),
+      /unexpected record/u,
+    );
+  },
+);
 
 test("without Node's private handles, a client connects without the bound", async () => {
   for (const [member, value] of [
@@ -99,19 +124,23 @@ test("a server that closes, resets or speaks plaintext fails the handshake", asy
   }
 });
 
-test("no two handshakes are examined in one event-loop iteration", async () => {
-  await using server = await echoServer(presenting([LOOPBACK]));
-  let iteration = 0;
-  let counter = setImmediate(function count() {
-    iteration += 1;
-    counter = setImmediate(count);
-  });
-  const sockets = Array.from({ length: 10 }, () => dial(server.port).end().resume());
-  const seen = await Promise.all(
-    sockets.map((socket) => once(socket, "secureConnect").then(() => iteration)),
-  ).finally(() => clearImmediate(counter));
-  assert.equal(new Set(seen).size, sockets.length);
-});
+test(
+  "no two handshakes are examined in one event-loop iteration",
+  needs("descriptors for sockets"),
+  async () => {
+    await using server = await echoServer(presenting([LOOPBACK]));
+    let iteration = 0;
+    let counter = setImmediate(function count() {
+      iteration += 1;
+      counter = setImmediate(count);
+    });
+    const sockets = Array.from({ length: 10 }, () => dial(server.port).end().resume());
+    const seen = await Promise.all(
+      sockets.map((socket) => once(socket, "secureConnect").then(() => iteration)),
+    ).finally(() => clearImmediate(counter));
+    assert.equal(new Set(seen).size, sockets.length);
+  },
+);
 
 test("long work is followed by a pause as long, up to half a second", () => {
   assert.equal(pauseAfterMs(19), 0);

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { test } from "node:test";
 import tls from "node:tls";
+import { needs } from "../../base/testing/needs.ts";
 import { certificate, extension } from "../testing/certificates.ts";
 import { COSTLY_CHAINS, LOOPBACK, presenting } from "../testing/costly.ts";
 import { record } from "../testing/raw-tls.ts";
@@ -43,14 +44,21 @@ async function outcomeOf(client: Buffer | tls.SecureContextOptions): Promise<str
 }
 
 for (const maxVersion of ["TLSv1.2", "TLSv1.3"] as const) {
-  test(`${maxVersion}: a client's certificates must be cheap and fit into 16 KiB`, async () => {
-    const present = (...chain: Buffer[]) => outcomeOf({ ...presenting(chain), maxVersion });
-    const padded = (bytes: number) =>
-      certificate({ extensions: [extension("unknown", Buffer.alloc(bytes))] });
-    assert.equal(await present(padded(13_000)), "data");
-    assert.match(await present(padded(16_000)), /larger than 16384 bytes \(the remote/u);
-    assert.match(await present(...COSTLY_CHAINS[0]![1]), /client certificate: x509: invalid CRL/u);
-  });
+  test(
+    `${maxVersion}: a client's certificates must be cheap and fit into 16 KiB`,
+    needs("descriptors for sockets"),
+    async () => {
+      const present = (...chain: Buffer[]) => outcomeOf({ ...presenting(chain), maxVersion });
+      const padded = (bytes: number) =>
+        certificate({ extensions: [extension("unknown", Buffer.alloc(bytes))] });
+      assert.equal(await present(padded(13_000)), "data");
+      assert.match(await present(padded(16_000)), /larger than 16384 bytes \(the remote/u);
+      assert.match(
+        await present(...COSTLY_CHAINS[0]![1]),
+        /client certificate: x509: invalid CRL/u,
+      );
+    },
+  );
 }
 
 test("the first bytes are counted and filtered too, and may have no certificates", async () => {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { absolutePath } from "../../../platform/node/system.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import { memberConfig } from "../../../replica/config.ts";
 import type { Surroundings } from "./interpret.ts";
@@ -36,7 +37,7 @@ function warnings(argv: readonly string[]): readonly string[] {
 }
 
 test("without flags the configuration is that of memberConfig in default.etcd", () => {
-  const dataDir = `${process.cwd()}/default.etcd`;
+  const dataDir = absolutePath("default.etcd");
   assert.deepEqual(configOf([]), memberConfig({ dataDir }));
   assert.deepEqual(warnings([]), []);
 });
@@ -84,8 +85,8 @@ const FORMS: readonly (readonly [string, readonly string[], Partial<MemberConfig
   ["no time", ["--auto-compaction-retention=0s"], { autoCompaction: { mode: "off" } }],
   ["the shortest election", ["--election-timeout=500"], { electionTimeoutMs: 500 }],
   ["the longest election", ["--election-timeout=50000"], { electionTimeoutMs: 50_000 }],
-  ["a wal directory", ["--wal-dir=/w"], { walDir: "/w" }],
-  ["the data directory of a name", ["--name=a"], { dataDir: `${process.cwd()}/a.etcd` }],
+  ["a wal directory", ["--wal-dir=/w"], { walDir: absolutePath("/w") }],
+  ["the data directory of a name", ["--name=a"], { dataDir: absolutePath("a.etcd") }],
   [
     "the cluster of a name",
     ["--name=a"],

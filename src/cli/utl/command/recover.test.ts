@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { needs } from "../../../base/testing/needs.ts";
 import { Prng } from "../../../base/prng.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
 import { PATHS, worldWith } from "../../../offline/recover/testing/directory.ts";
@@ -27,7 +28,7 @@ function filesOf(member: Recording) {
   return { db: member.commit(), wal: member.wal() };
 }
 
-test("the printed command restores the member as a new cluster", async () => {
+test("the printed command restores the member as a new cluster", needs("POSIX paths"), async () => {
   const world = worldWith(filesOf(fill(new Recording(), 20)));
   const { code, text } = await run(world, `${RECOVER} -w json`);
   assert.equal(code, 0);

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { constants } from "node:os";
 import { test } from "node:test";
+import { needs } from "../../../base/testing/needs.ts";
 import { tryLockBy } from "./lock.ts";
 import { withDiskErrors, spaceOf } from "./posix.ts";
 
@@ -22,16 +23,23 @@ test("a file system that reports no size is not full", () => {
   }
 });
 
-test("an error that Node knows only by its number gets its POSIX name", () => {
-  for (const code of ["ENOLCK", "EDQUOT", "ESTALE"] as const) {
-    const errno = -constants.errno[code];
-    for (const fields of [{ code: `Unknown system error ${errno}` }, { code: "UNKNOWN", errno }]) {
-      assert.throws(() => withDiskErrors("write", "/f", failing(fields)), {
-        name: "DiskError",
-        code,
-      });
+test(
+  "an error that Node knows only by its number gets its POSIX name",
+  needs("POSIX error numbers"),
+  () => {
+    for (const code of ["ENOLCK", "EDQUOT", "ESTALE"] as const) {
+      const errno = -constants.errno[code];
+      for (const fields of [
+        { code: `Unknown system error ${errno}` },
+        { code: "UNKNOWN", errno },
+      ]) {
+        assert.throws(() => withDiskErrors("write", "/f", failing(fields)), {
+          name: "DiskError",
+          code,
+        });
+      }
     }
-  }
-  const tryLock = failing({ code: `Unknown system error -${constants.errno.ENOLCK}` });
-  assert.throws(() => tryLockBy({ tryLock }, 0, "/f"), { code: "ENOTSUP" });
-});
+    const tryLock = failing({ code: `Unknown system error -${constants.errno.ENOLCK}` });
+    assert.throws(() => tryLockBy({ tryLock }, 0, "/f"), { code: "ENOTSUP" });
+  },
+);

@@ -3,13 +3,16 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { needs } from "../../../base/testing/needs.ts";
 import { DiskReads, DiskWait } from "../../disk-reads.ts";
 import { NodeDisk } from "../disk.ts";
 import { NodeReadDevice, RESTART_MS } from "./read-device.ts";
 import { openSystemCache } from "./system-cache.ts";
 
 const MIB = 1024 * 1024;
-const CAN_ASK = { skip: openSystemCache() === null };
+const CAN_ASK = {
+  skip: needs("Linux's system calls").skip || (openSystemCache() === null && "needs node:ffi"),
+};
 
 /** A file whose first MiB and last bytes are cached. The hole between them is not. */
 function sparseFile(t: TestContext): { path: string; fd: number } {

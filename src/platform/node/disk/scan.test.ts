@@ -3,6 +3,7 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { needs } from "../../../base/testing/needs.ts";
 import { NodeScan } from "./scan.ts";
 
 const PIECE_BYTES = 64 * 1024;
@@ -111,7 +112,7 @@ function descriptorsOf(path: string): number {
   return fs.readdirSync("/proc/self/fd").filter((fd) => targetOf(fd) === real).length;
 }
 
-const ON_LINUX = { skip: process.platform !== "linux", timeout: 60_000 };
+const ON_LINUX = { ...needs("/proc"), timeout: 60_000 };
 
 test(
   "closing a waiting scan cancels its callback and closes its descriptor",

@@ -4,6 +4,7 @@ import net from "node:net";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
 import type { MessagePort } from "node:worker_threads";
+import { needs } from "../../../base/testing/needs.ts";
 import type { Address, Listener } from "../../network.ts";
 import type { NodeSocket } from "../network.ts";
 import { Acceptor } from "./acceptor.ts";
@@ -61,11 +62,15 @@ test("the threads take turns, and share one limit of open connections", async (t
   assert.equal(await connect(2), "c-");
 });
 
-test("connections to a unix socket stay in the thread that listens", async (t) => {
-  const path = `${tmpdir()}/skein-acceptor-${process.pid}`;
-  const { connect } = await setUp(t, 2, { kind: "unix", path });
-  assert.equal(await connect(3), "aa-");
-});
+test(
+  "connections to a unix socket stay in the thread that listens",
+  needs("unix sockets"),
+  async (t) => {
+    const path = `${tmpdir()}/skein-acceptor-${process.pid}`;
+    const { connect } = await setUp(t, 2, { kind: "unix", path });
+    assert.equal(await connect(3), "aa-");
+  },
+);
 
 for (const [rule, fault, names] of [
   ["a connection that cannot be moved is served in place", "refused", "a---"],

@@ -8,6 +8,7 @@ import path from "node:path";
 import { Duplex } from "node:stream";
 import { after, test } from "node:test";
 import tls from "node:tls";
+import { needs } from "../../../base/testing/needs.ts";
 import { HANDSHAKE_BYTES_MAX } from "../../../x509/handshake/metered-input.ts";
 import { pemText } from "../../../x509/pem.ts";
 import type { ByteSocket } from "../../network.ts";
@@ -107,18 +108,22 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
     assert.match(await rig.nextWarning(), /incompatible key usage/);
   });
 
-  both(`${maxVersion}: a handshake's size is limited, but not the data behind it`, async (t) => {
-    const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion });
-    const padded = (share: number): Pair => {
-      const copies = (share * HANDSHAKE_BYTES_MAX.client) / leaf.certificate.rawData.byteLength;
-      return { key: good.key, cert: good.cert + leaf.cert.repeat(copies) };
-    };
-    assert.equal(await echoes(connect(rig, padded(1))), false);
-    assert.match(await rig.nextWarning(), /handshake is larger/);
-    const data = randomBytes(8 * HANDSHAKE_BYTES_MAX.client);
-    const echoed = await connect(rig, padded(0.7)).end(data).toArray();
-    assert.ok(Buffer.concat(echoed).equals(data));
-  });
+  both(
+    `${maxVersion}: a handshake's size is limited, but not the data behind it`,
+    needs("descriptors for sockets"),
+    async (t) => {
+      const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion });
+      const padded = (share: number): Pair => {
+        const copies = (share * HANDSHAKE_BYTES_MAX.client) / leaf.certificate.rawData.byteLength;
+        return { key: good.key, cert: good.cert + leaf.cert.repeat(copies) };
+      };
+      assert.equal(await echoes(connect(rig, padded(1))), false);
+      assert.match(await rig.nextWarning(), /handshake is larger/);
+      const data = randomBytes(8 * HANDSHAKE_BYTES_MAX.client);
+      const echoed = await connect(rig, padded(0.7)).end(data).toArray();
+      assert.ok(Buffer.concat(echoed).equals(data));
+    },
+  );
 
   both(`${maxVersion}: a saved session does not bypass a new CRL or CA`, async (t) => {
     const files = { crlFile: file(await ca.revoke()), trustedCaFile: file(ca.own.cert) };
@@ -477,27 +482,31 @@ both("data survives backpressure and the reuse of written buffers", async (t) =>
   assert.ok(Buffer.concat(received).equals(Buffer.concat(sent)));
 });
 
-both("a rejected client that resets its connection does not crash the process", async (t) => {
-  const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion: "TLS1.2" });
-  for (let i = 0; i < 10; i++) {
-    const raw = net.connect(rig.port, "127.0.0.1");
-    let flights = 0;
-    // The reset directly follows the certificate, so that the server's alert cannot be written.
-    const socket = new Duplex({
-      read: () => {},
-      writev: (chunks, done) => {
-        raw.write(Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer)));
-        if (++flights === 2) raw.resetAndDestroy();
-        done();
-      },
-    });
-    raw.on("data", (chunk) => socket.push(chunk));
-    connect(rig, { ...stranger, socket });
-    assert.match(await rig.nextWarning(), /unknown authority/);
-    await rig.advance(60_000);
-  }
-  assert.ok(await echoes(connect(rig, good)));
-});
+both(
+  "a rejected client that resets its connection does not crash the process",
+  needs("sockets that keep their input after a reset"),
+  async (t) => {
+    const rig = await TlsRig.open(t, { ...MUTUAL, maxVersion: "TLS1.2" });
+    for (let i = 0; i < 10; i++) {
+      const raw = net.connect(rig.port, "127.0.0.1");
+      let flights = 0;
+      // The reset directly follows the certificate, so that the server's alert cannot be written.
+      const socket = new Duplex({
+        read: () => {},
+        writev: (chunks, done) => {
+          raw.write(Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer)));
+          if (++flights === 2) raw.resetAndDestroy();
+          done();
+        },
+      });
+      raw.on("data", (chunk) => socket.push(chunk));
+      connect(rig, { ...stranger, socket });
+      assert.match(await rig.nextWarning(), /unknown authority/);
+      await rig.advance(60_000);
+    }
+    assert.ok(await echoes(connect(rig, good)));
+  },
+);
 
 test("a network counts the writes and the successful handshakes of its clients", async (t) => {
   const rig = await TlsRig.open(t, MUTUAL);

@@ -6,6 +6,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { after, test } from "node:test";
 import tls from "node:tls";
+import { needs } from "../../../base/testing/needs.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import type { Logger } from "../../logger.ts";
 import { TestAuthority, type TestCertificate } from "../testing/authority.ts";
@@ -48,42 +49,51 @@ function serverName({ port }: TlsRig, { cert, key }: TestCertificate): Promise<u
   });
 }
 
-both("a hung certificate file stops neither handshakes nor a revocation", async (t) => {
-  const server = await ca.issue("old");
-  const client = await ca.issue("client");
-  const crlFile = `${server.certFile}.crl`;
-  fs.writeFileSync(crlFile, await ca.revoke());
-  const rig = await TlsRig.open(t, { ...server, trustedCaFile: ca.own.certFile, crlFile });
-  const release = hang(t, server.certFile);
-  const first = serverName(rig, client);
-  await once(rig.events, "connection");
-  // The handshake waits for the file, and the event loop goes on.
-  while (!rig.warnings.some((line) => line.includes(server.certFile))) {
+both(
+  "a hung certificate file stops neither handshakes nor a revocation",
+  needs("POSIX special files"),
+  async (t) => {
+    const server = await ca.issue("old");
+    const client = await ca.issue("client");
+    const crlFile = `${server.certFile}.crl`;
+    fs.writeFileSync(crlFile, await ca.revoke());
+    const rig = await TlsRig.open(t, { ...server, trustedCaFile: ca.own.certFile, crlFile });
+    const release = hang(t, server.certFile);
+    const first = serverName(rig, client);
+    await once(rig.events, "connection");
+    // The handshake waits for the file, and the event loop goes on.
+    while (!rig.warnings.some((line) => line.includes(server.certFile))) {
+      await rig.finishReads(1);
+      rig.clock.runFor(RELOAD_WAIT_MS);
+    }
+    assert.match(rig.warnings.join(), /^reading TLS files hangs; keeping the previous ones/);
+    assert.equal(await first, "old");
     await rig.finishReads(1);
-    rig.clock.runFor(RELOAD_WAIT_MS);
-  }
-  assert.match(rig.warnings.join(), /^reading TLS files hangs; keeping the previous ones/);
-  assert.equal(await first, "old");
-  await rig.finishReads(1);
-  fs.writeFileSync(crlFile, await ca.revoke(client));
-  assert.equal(await serverName(rig, client), null);
+    fs.writeFileSync(crlFile, await ca.revoke(client));
+    assert.equal(await serverName(rig, client), null);
 
-  const renewed = await ca.issue("new");
-  fs.writeFileSync(server.keyFile, renewed.key);
-  release(renewed.cert);
-  await rig.finishReads();
-  assert.equal(await serverName(rig, renewed), "new");
-});
+    const renewed = await ca.issue("new");
+    fs.writeFileSync(server.keyFile, renewed.key);
+    release(renewed.cert);
+    await rig.finishReads();
+    assert.equal(await serverName(rig, renewed), "new");
+  },
+);
 
-test("hung files leave a thread of Node's pool to other work", async (t) => {
-  const reads = new TlsFileReads();
-  const files = Array.from({ length: 8 }, (_, at) => path.join(dir, `hung-${at}`));
-  const releases = files.map((file) => hang(t, file));
-  const results = files.map((file) => reads.read({ flag: "--cert-file", path: file }));
-  for (let i = 0; i < 10; i++) await fs.promises.readFile(ca.own.certFile);
-  for (const release of releases) release("content");
-  for (const result of results) assert.equal(String(((await result) as TlsFile).bytes), "content");
-});
+test(
+  "hung files leave a thread of Node's pool to other work",
+  needs("POSIX special files"),
+  async (t) => {
+    const reads = new TlsFileReads();
+    const files = Array.from({ length: 8 }, (_, at) => path.join(dir, `hung-${at}`));
+    const releases = files.map((file) => hang(t, file));
+    const results = files.map((file) => reads.read({ flag: "--cert-file", path: file }));
+    for (let i = 0; i < 10; i++) await fs.promises.readFile(ca.own.certFile);
+    for (const release of releases) release("content");
+    for (const result of results)
+      assert.equal(String(((await result) as TlsFile).bytes), "content");
+  },
+);
 
 test("a caller never gets a read that began before its call, and callers share reads", async () => {
   const clock = new VirtualClock();

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { needs } from "../../../base/testing/needs.ts";
 import { FULL_TIER, sized } from "../../../base/testing/tier.ts";
 import type { Side } from "../../../x509/handshake/certificate-filter.ts";
 import { IDLE_MESSAGES_MAX } from "../../../x509/handshake/record-meter.ts";
@@ -169,12 +170,16 @@ test("many floods at once are spread over event-loop iterations", FULL_TIER, asy
   assert.ok(readAtOnceMax < floods.length / 2, `${readAtOnceMax} floods in one iteration`);
 });
 
-both("a handshake without client certificates is bounded too", async (t) => {
-  const rig = await openRig(t, "client");
-  const socket = net.connect(rig.port, "127.0.0.1").on("error", () => {});
-  t.after(() => socket.destroy());
-  socket.write(record(Buffer.of(1, 2, 0, 0)));
-  socket.write(Buffer.concat(Array.from({ length: 20_000 }, () => record(Buffer.of(0)))));
-  assert.match(await rig.nextWarning(), /handshake is larger than 16384 bytes/);
-  assert.match(rig.limits.join(), /^tls: handshake is larger at 127.0.0.1:\d+$/);
-});
+both(
+  "a handshake without client certificates is bounded too",
+  needs("descriptors for sockets"),
+  async (t) => {
+    const rig = await openRig(t, "client");
+    const socket = net.connect(rig.port, "127.0.0.1").on("error", () => {});
+    t.after(() => socket.destroy());
+    socket.write(record(Buffer.of(1, 2, 0, 0)));
+    socket.write(Buffer.concat(Array.from({ length: 20_000 }, () => record(Buffer.of(0)))));
+    assert.match(await rig.nextWarning(), /handshake is larger than 16384 bytes/);
+    assert.match(rig.limits.join(), /^tls: handshake is larger at 127.0.0.1:\d+$/);
+  },
+);

@@ -3,6 +3,7 @@ import { cpSync, mkdtempDisposableSync, utimesSync, writeFileSync } from "node:f
 import { open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
+import { needs } from "../../../base/testing/needs.ts";
 import { readDirectories } from "./directories.ts";
 
 const FIXTURES = `${import.meta.dirname}/fixtures`;
@@ -23,7 +24,7 @@ test("the files of a server that still writes are refused", () => {
   assert.throws(() => readDirectories(dir.path, FIXTURES, onWarning), /Stop ZooKeeper first/);
 });
 
-const LINUX = { skip: process.platform !== "linux" };
+const LINUX = needs("/proc");
 
 test("a log that is open for writing is refused, but not its copy", LINUX, async () => {
   using dir = mkdtempDisposableSync(`${tmpdir()}/skein-test-`);
