@@ -3,6 +3,7 @@
  * it prints a warning in GitHub's format that names the runs which this machine cannot do.
  */
 import { hasHybridCgroups } from "../../test/hosts/machines/cgroups.ts";
+import { missingWine } from "../../test/platforms/wine-machine.ts";
 import { RUNS } from "./long-runs.ts";
 import type { Need } from "./suites.ts";
 
@@ -23,6 +24,7 @@ if (import.meta.main) {
   const lacking: Need[] = [];
   if (process.getuid?.() !== 0) lacking.push("root");
   if (!hasHybridCgroups()) lacking.push("cgroup v1");
+  if (missingWine() !== null) lacking.push("Wine 10");
   const { suites, leftOut } = planNightly(lacking);
   if (leftOut.length > 0) console.error(`::warning::This machine cannot run ${leftOut.join(", ")}`);
   console.log(`suites=${JSON.stringify(suites)}`);

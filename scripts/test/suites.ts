@@ -28,7 +28,8 @@ export type Need =
   | "micromamba"
   | "namespaces"
   | "root"
-  | "cgroup v1";
+  | "cgroup v1"
+  | "Wine 10";
 
 /**
  * What may run beside a suite in `npm run qualify`. No delay can change the outcome of the lanes
@@ -1037,6 +1038,15 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     needs: ["root"],
     ci: "never",
     release: { size: "full", lane: "alone", minutes: 5 },
+  },
+  wine: {
+    proves: "the npm scripts of a fresh clone on Windows' Node, under Wine 10",
+    group: "Installation and guides",
+    module: "test/platforms/wine.ts",
+    options: "--only PATTERN",
+    needs: ["oracles", "Wine 10"],
+    ci: "never",
+    release: { size: "full", lane: "alone", minutes: 15 },
   },
   arm64: {
     proves: "the package on an emulated arm64, and its files read by etcd",
