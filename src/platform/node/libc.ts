@@ -31,6 +31,9 @@ const SIGNATURES = {
   sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },
 };
 
+/** The function that returns the address of `errno`: in glibc and musl, and on macOS. */
+const ERRNO_FUNCTIONS = ["__errno_location", "__error"];
+
 /**
  * Calls a function of the C library. Returns null if this Node or system cannot do that.
  * @throws Error with the POSIX name in `code`, if the function fails.
@@ -38,9 +41,9 @@ const SIGNATURES = {
 export function callLibc(name: keyof typeof SIGNATURES, ...args: Argument[]): number | null {
   const opened = open(name);
   if (opened === null) return null;
-  const { ffi, lib, functions } = opened;
+  const { ffi, lib, functions, errnoFunction } = opened;
   try {
-    const errnoPointer = functions["__errno_location"]!();
+    const errnoPointer = functions[errnoFunction]!();
     const result = Number(functions[name]!(...args));
     if (result >= 0) return result;
     const code = getSystemErrorName(-ffi.getInt32(errnoPointer));
@@ -60,17 +63,27 @@ export function bindLibc<Name extends keyof typeof SIGNATURES>(
 }
 
 function open(...names: (keyof typeof SIGNATURES)[]) {
-  // The signatures and the callers' constants are those of 64-bit Linux.
-  if (process.platform !== "linux" || !["x64", "arm64"].includes(process.arch)) return null;
+  // The signatures and the callers' constants are those of 64-bit Linux. macOS has the same flock.
+  const isFlockOfMacOs = process.platform === "darwin" && names.every((name) => name === "flock");
+  if (process.platform !== "linux" && !isFlockOfMacOs) return null;
+  if (!["x64", "arm64"].includes(process.arch)) return null;
+  for (const errnoFunction of ERRNO_FUNCTIONS) {
+    const opened = openWith(errnoFunction, names);
+    if (opened !== null) return opened;
+  }
+  return null;
+}
+
+function openWith(errnoFunction: string, names: (keyof typeof SIGNATURES)[]) {
   try {
     const ffi = withoutWarnings(() => process.getBuiltinModule("node:ffi")) as Ffi | undefined;
     if (ffi === undefined) return null;
     const errno = { arguments: [], return: "pointer" };
     // Only these functions: `dlopen` fails if any is missing, and musl has no `malloc_trim`.
     const named = Object.fromEntries(names.map((name) => [name, SIGNATURES[name]]));
-    const wanted = { ...named, __errno_location: errno };
+    const wanted = { ...named, [errnoFunction]: errno };
     const { lib, functions } = withoutWarnings(() => ffi.dlopen(null, wanted));
-    return { ffi, lib, functions };
+    return { ffi, lib, functions, errnoFunction };
   } catch {
     return null;
   }

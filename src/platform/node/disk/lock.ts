@@ -3,6 +3,7 @@ import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
 import { callLibc } from "../libc.ts";
 import { IS_WINDOWS } from "../system.ts";
+import { loadForMusl } from "./musl.ts";
 import { posixCode } from "./posix.ts";
 import { LOCKED_BYTE } from "./windows.ts";
 
@@ -18,7 +19,12 @@ const F_OFD_SETLK = 37;
 interface LockCommand {
   readonly command: string;
   readonly args: readonly string[];
+  /** BusyBox's flock exits with 1 for a held lock and for errors, but prints only the errors. */
+  readonly isSilentIfHeld?: true;
 }
+
+/** The exit code by which a command reports a held lock, if we can choose it: EX_TEMPFAIL. */
+const EXIT_HELD = 75;
 
 /**
  * The fields of struct flock: F_WRLCK, SEEK_SET, start 0, length 0 (the whole file), pid 0. 37 is
@@ -28,37 +34,45 @@ const PERL_RECORD = [
   'open(my $f, "+<&=", 3) or exit 3;',
   'my $l = pack("s s x4 q q l x4", 1, 0, 0, 0, 0);',
   "exit 0 if fcntl($f, 37, $l);",
-  "exit($!{EAGAIN} || $!{EACCES} ? 1 : 3)",
+  `exit($!{EAGAIN} || $!{EACCES} ? ${EXIT_HELD} : 3)`,
 ].join(" ");
 
 const PERL_FLOCK = [
   'open(my $f, "+<&=", 3) or exit 3;',
   "exit 0 if flock($f, 6);",
-  "exit($!{EAGAIN} ? 1 : 3)",
+  `exit($!{EAGAIN} ? ${EXIT_HELD} : 3)`,
 ].join(" ");
 
 const LOCK_COMMANDS: Readonly<Record<LockKind, readonly LockCommand[]>> = {
   flock: [
-    { command: "flock", args: ["-x", "-n", "3"] },
+    { command: "flock", args: ["-x", "-n", "3"], isSilentIfHeld: true },
     { command: "perl", args: ["-e", PERL_FLOCK] },
   ],
   record: [
     { command: "perl", args: ["-e", PERL_RECORD] },
-    { command: "flock", args: ["--fcntl", "-x", "-n", "3"] },
+    { command: "flock", args: ["--fcntl", "-x", "-n", "-E", `${EXIT_HELD}`, "3"] },
   ],
 };
 
-/** What we use of the optional package fs-native-extensions, which calls F_OFD_SETLK in 1.4 µs. */
+/**
+ * What we use of the optional package fs-native-extensions. It calls F_OFD_SETLK on Linux, in
+ * 1.4 µs, and flock(2) on macOS.
+ */
 export interface NativeLock {
   tryLock(fd: number, offset?: number, length?: number): boolean;
 }
 
-function loadNative(path: string): NativeLock {
+/** The package, or else the next best way to take the kind of lock that it takes on this system. */
+function loadNative(kind: LockKind, path: string): NativeLock {
   try {
     return loadModule("fs-native-extensions") as NativeLock;
-  } catch {
+  } catch (error) {
+    if (kind === "flock") return { tryLock: (fd) => tryLockByChild(fd, kind, path) };
     // The single executable has no native packages, and may run where there is no Perl.
-    return { tryLock: (fd) => tryRecordLock(fd) ?? tryLockByChild(fd, "record", path) };
+    return {
+      tryLock: (fd) =>
+        tryRecordLock(fd) ?? loadForMusl(error)?.tryLock(fd) ?? tryLockByChild(fd, kind, path),
+    };
   }
 }
 
@@ -96,7 +110,7 @@ const PERL_NO_SUCH_LOCK = 3;
 export function tryLock(fd: number, kind: LockKind, path: string): boolean {
   if (IS_WINDOWS) return tryLockOnWindows(fd, path);
   if (kind === "flock") return tryFlock(fd, path);
-  const native = process.platform === "linux" ? loadNative(path) : null;
+  const native = process.platform === "linux" ? loadNative(kind, path) : null;
   return native === null ? tryLockByChild(fd, kind, path) : tryLockBy(native, fd, path);
 }
 
@@ -127,6 +141,7 @@ function tryFlock(fd: number, path: string): boolean {
     const isUnsupported = NO_SUCH_LOCK.has(code) && code !== "ENOLCK";
     throw new DiskError(isUnsupported ? "ENOTSUP" : code, path, "lock");
   }
+  if (process.platform === "darwin") return loadNative("flock", path).tryLock(fd);
   return tryLockByChild(fd, "flock", path);
 }
 
@@ -135,6 +150,8 @@ export function tryLockBy(native: NativeLock, fd: number, path: string): boolean
   try {
     return native.tryLock(fd);
   } catch (error) {
+    // ENOLCK from a stand-in for the package means that a tool is missing, not the kind of lock.
+    if (error instanceof DiskError) throw error;
     const code = posixCode(error);
     // POSIX allows EACCES as well as EAGAIN for a lock that is taken.
     if (code === "EACCES") return false;
@@ -145,7 +162,7 @@ export function tryLockBy(native: NativeLock, fd: number, path: string): boolean
 
 /**
  * Takes a lock with a child process, for machines without the native package; otherwise as
- * `tryLock`.
+ * `tryLock`. After a result that says neither "taken" nor "held", the next command is tried.
  */
 export function tryLockByChild(
   fd: number,
@@ -159,11 +176,14 @@ export function tryLockByChild(
   for (const tool of tools) {
     const { spawnSync } = process.getBuiltinModule("node:child_process");
     const result = spawnSync(tool.command, tool.args, {
-      stdio: ["ignore", "ignore", "ignore", fd],
+      stdio: ["ignore", "pipe", "pipe", fd],
       env: { ...process.env, PATH: process.env["PATH"] || "/usr/bin:/bin" },
     });
     if (result.status === 0) return true;
-    if (result.status === 1) return false;
+    const isHeld = tool.isSilentIfHeld
+      ? result.status === 1 && result.stdout.length + result.stderr.length === 0
+      : result.status === EXIT_HELD;
+    if (isHeld) return false;
     if (result.status === PERL_NO_SUCH_LOCK && tool.command === "perl") {
       throw new DiskError("ENOTSUP", path, "lock");
     }
