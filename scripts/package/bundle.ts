@@ -17,6 +17,16 @@ const PROGRAMS = ["src/cli/server/main.ts", "src/cli/ctl/program.ts", "src/cli/u
 const BY_NAME = "./by-name.cjs";
 /** The fallback is for Node before 20.16. */
 const LOAD_BUILTIN = "(process.getBuiltinModule?.($1) ?? require($1))";
+/**
+ * Jest's jsdom environment hides globals of Node, and no `Buffer` is an instance of its
+ * `Uint8Array`.
+ * This check runs before an export loads its modules, because those use the globals as they load.
+ */
+const REFUSE_JSDOM = `if (typeof jest === "object" && typeof window === "object" &&
+  (typeof TextDecoder !== "function" || !(Buffer.alloc(0) instanceof Uint8Array))) {
+  throw new Error("Skein does not run in Jest's jsdom environment: " +
+    "begin this test file with the comment /** @jest-environment node */");
+}`;
 
 /** The names that the sources pass to one of these functions. */
 function namesPassedTo(callee: "startWorker" | "loadModule"): string[] {
@@ -161,12 +171,16 @@ async function writeEntries(manifest: Manifest, others: string[], dist: string):
   const entries = [...exportedSources(manifest), ...others].filter(
     (name) => !options.external.includes(name),
   );
+  const exported = exportedSources(manifest).map(stemOf);
+  const intro = (chunk: { name: string; isEntry: boolean }): string =>
+    chunk.isEntry && exported.includes(chunk.name) ? REFUSE_JSDOM : "";
   const { output } = await build({
     ...options,
+    output: { ...options.output, intro },
     input: Object.fromEntries(entries.map((name) => [stemOf(name), fileOf(name)])),
     plugins: [await sharedClasses(), ...options.plugins],
   });
-  for (const stem of exportedSources(manifest).map(stemOf)) {
+  for (const stem of exported) {
     // `import` and `require` share one copy of the code, so `instanceof` works across them.
     const { exports } = output.find((file) => file.fileName === `${stem}.cjs`) as OutputChunk;
     const text = `export { ${exports.join(", ")} } from "./${stem}.cjs";\n`;

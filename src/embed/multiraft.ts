@@ -13,6 +13,7 @@ import type { Listener } from "../platform/network.ts";
 import { NodeClock } from "../platform/node/clock.ts";
 import { NodeDisk } from "../platform/node/disk.ts";
 import { NodeNetwork } from "../platform/node/network.ts";
+import { requireNodeForDisk } from "../platform/node/platform.ts";
 import { NodeRandom } from "../platform/node/random.ts";
 
 export * from "../consensus/multi/index.ts";
@@ -25,6 +26,7 @@ export interface SystemPlatform extends Omit<MultiRaftOptions<never>["platform"]
 
 /** Creates the platform for one `new MultiRaft` with your own transport. `startNode` needs none. */
 export function systemPlatform(): SystemPlatform {
+  requireNodeForDisk();
   const disk = new NodeDisk();
   let closed: Promise<void> | undefined;
   const close = (): Promise<void> => (closed ??= new Promise((resolve) => disk.close(resolve)));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { requireMemberNode } from "../platform/node/platform.ts";
+import { requireMemberNode, requireNodeForDisk } from "../platform/node/platform.ts";
 import { testCluster, type TestContext, testMember } from "./testing.ts";
 
 test("a member and its client keep real time under fake timers", async () => {
@@ -49,4 +49,10 @@ test("only a browser that may open the console gets a link to it at /", async (t
   assert.equal((await fetch(on, { ...browser, method: "POST" })).status, 404, "a POST");
   assert.equal((await fetch(`${on}/other`, browser)).status, 404, "another path");
   assert.equal((await fetch(off, browser)).status, 404, "the console is off");
+});
+
+test("Bun and Deno are refused a data directory", () => {
+  requireNodeForDisk({ node: "26.0.0" });
+  assert.throws(() => requireNodeForDisk({ node: "26.0.0", bun: "1.5.0" }), /in Bun: run/);
+  assert.throws(() => requireNodeForDisk({ node: "26.0.0", deno: "2.9.0" }), /in Deno: run/);
 });

@@ -55,6 +55,7 @@ export function requireMemberNode(
   storage: keyof typeof OLDEST_NODE,
   version = process.versions.node,
 ): void {
+  if (storage === "on disk") requireNodeForDisk();
   const oldest = OLDEST_NODE[storage];
   // Not `localeCompare`, which loads megabytes of ICU's tables.
   const [major = 0, minor = 0] = version.split(".").map(Number);
@@ -62,6 +63,19 @@ export function requireMemberNode(
   const needed = `Node ${oldest.major}.${oldest.minor} or newer`;
   throw new Error(
     `a Skein member with its data ${storage} needs ${needed}, and this is ${version}`,
+  );
+}
+
+/**
+ * Checks that this is Node itself. Bun and Deno lack interfaces that the disk threads use.
+ * @throws Error with the remedy, in those runtimes.
+ */
+export function requireNodeForDisk(versions: object = process.versions): void {
+  const runtime = ["Bun", "Deno"].find((name) => name.toLowerCase() in versions);
+  if (runtime === undefined) return;
+  throw new Error(
+    `Skein cannot keep a data directory in ${runtime}: run this program with Node, ` +
+      "or use a member in memory, such as that of skeindb/testing",
   );
 }
 
