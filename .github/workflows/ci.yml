@@ -33,6 +33,21 @@ jobs:
           node-version: 20
       - run: npm test
 
+  # The same on the systems that Skein supports for development.
+  other-systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, windows-2025]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      - run: npm test
+
   workflows:
     runs-on: ubuntu-24.04
     steps:

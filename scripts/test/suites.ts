@@ -203,6 +203,14 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
+  platforms: {
+    proves: "the programs on other systems, real or faked; the libraries in Bun, Deno and jsdom",
+    group: "Installation and guides",
+    module: "test/platforms/suite.ts",
+    options: "--only REGEX, --musl-node PATH",
+    ci: "always",
+    release: { size: "full", lane: "shared", minutes: 3 },
+  },
   "multiraft-sim": {
     proves: "many Raft groups on five nodes in virtual time, with faults and moves",
     group: "Cluster simulations",
