@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { has } from "../base/testing/needs.ts";
 import { utf8 } from "../base/testing/bytes.ts";
 import { DiskError, SCAN_BYTES_MAX } from "./disk.ts";
 import type { Disk, DiskOp, DiskTimes } from "./disk.ts";
@@ -106,6 +107,7 @@ function blocking(check: Check): void {
   });
 
   for (const kind of ["flock", "record"] as const) {
+    if (kind === "record" && !has("record locks")) continue;
     check(`${kind} locks exclude other open files until close`, async ({ disk, dir }) => {
       const open = (): number => disk.openSync(`${dir}/lock`, { write: true, create: true });
       const first = open();

@@ -15,6 +15,7 @@ const FACILITIES = {
   "Linux's system calls": ["linux"],
   "Linux's tools": ["linux"],
   "loopback addresses besides 127.0.0.1": ["linux", "win32"],
+  "record locks": ["linux", "win32"],
   "a POSIX shell": EVERYWHERE_BUT_WINDOWS,
   exec: EVERYWHERE_BUT_WINDOWS,
   "POSIX signals": EVERYWHERE_BUT_WINDOWS,

@@ -2,15 +2,20 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { openSync } from "node:fs";
 import { test } from "node:test";
+import { needs } from "../../base/testing/needs.ts";
 
-test("output that a full device does not take is an error with its reason", () => {
-  const module = JSON.stringify(new URL("./output.ts", import.meta.url).href);
-  const program = `import { writeOut } from ${module}; writeOut(1, Buffer.from("k1"));`;
-  const { status, stderr } = spawnSync(
-    process.execPath,
-    ["--input-type=module-typescript", "-e", program],
-    { stdio: ["ignore", openSync("/dev/full", "w"), "pipe"], encoding: "utf8" },
-  );
-  assert.match(stderr, /^Error: the output cannot be written: ENOSPC.*\n$/);
-  assert.equal(status, 1);
-});
+test(
+  "output that a full device does not take is an error with its reason",
+  needs("/dev/full"),
+  () => {
+    const module = JSON.stringify(new URL("./output.ts", import.meta.url).href);
+    const program = `import { writeOut } from ${module}; writeOut(1, Buffer.from("k1"));`;
+    const { status, stderr } = spawnSync(
+      process.execPath,
+      ["--input-type=module-typescript", "-e", program],
+      { stdio: ["ignore", openSync("/dev/full", "w"), "pipe"], encoding: "utf8" },
+    );
+    assert.match(stderr, /^Error: the output cannot be written: ENOSPC.*\n$/);
+    assert.equal(status, 1);
+  },
+);

@@ -9,7 +9,7 @@ import { has, needs } from "../../base/testing/needs.ts";
 import { FULL_TIER } from "../../base/testing/tier.ts";
 import { runAll } from "../disk.contract.ts";
 import type { DiskUnderTest } from "../disk.contract.ts";
-import type { DiskError } from "../disk.ts";
+import type { DiskError, LockKind } from "../disk.ts";
 import { NodeDisk } from "./disk.ts";
 import { tryLock, tryLockBy, tryLockByChild } from "./disk/lock.ts";
 
@@ -165,19 +165,18 @@ test(
 test("locks die with a killed process", async () => {
   const on = await newDisk();
   const path = join(on.dir, "lock");
+  const kinds: LockKind[] = has("record locks") ? ["flock", "record"] : ["flock"];
   const holder = child(`
     const disk = new NodeDisk();
     const file = disk.openSync(${JSON.stringify(path)}, { write: true, create: true });
-    console.log(disk.tryLockSync(file, "flock") && disk.tryLockSync(file, "record"));
+    console.log(${JSON.stringify(kinds)}.every((kind) => disk.tryLockSync(file, kind)));
     setInterval(() => {}, 1000);`);
   assert.equal((await holder.line).trim(), "true");
   const file = on.disk.openSync(path, { write: true });
-  assert.equal(on.disk.tryLockSync(file, "flock"), false);
-  assert.equal(on.disk.tryLockSync(file, "record"), false);
+  for (const kind of kinds) assert.equal(on.disk.tryLockSync(file, kind), false, kind);
   process.kill(holder.pid, "SIGKILL");
   assert.equal(await holder.exit, has("POSIX signals") ? "SIGKILL" : 1);
-  assert.equal(on.disk.tryLockSync(file, "flock"), true);
-  assert.equal(on.disk.tryLockSync(file, "record"), true);
+  for (const kind of kinds) assert.equal(on.disk.tryLockSync(file, kind), true, kind);
   await on.close();
 });
 

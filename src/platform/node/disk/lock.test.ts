@@ -3,6 +3,7 @@ import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { needs } from "../../../base/testing/needs.ts";
 import { DiskError, type LockKind } from "../../disk.ts";
 import { tryLockBy, tryLockByChild } from "./lock.ts";
 
@@ -44,13 +45,9 @@ const CASES: readonly [string, LockKind, Record<string, string>, boolean | strin
 ];
 
 for (const [name, kind, scripts, expected] of CASES) {
-  test(
-    `a lock by a child gives ${expected} if ${name}`,
-    { skip: process.platform !== "linux" },
-    () => {
-      assert.equal(lockWith(kind, scripts), expected);
-    },
-  );
+  test(`a lock by a child gives ${expected} if ${name}`, needs("Linux's tools"), () => {
+    assert.equal(lockWith(kind, scripts), expected);
+  });
 }
 
 test("a missing tool is not taken for a system without record locks", () => {
