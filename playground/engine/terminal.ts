@@ -13,7 +13,9 @@ import type { TerminalView } from "../shared/view.ts";
 import { CLIENT_PORT, type World } from "./world.ts";
 
 /** The commands of skeinctl that the playground has. `build.ts` leaves the others out. */
-const COMMANDS = "put get del txn watch lease lock compaction member endpoint help options";
+const COMMANDS = "put get del txn watch lease lock compaction member endpoint help options".split(
+  " ",
+);
 /** The screen keeps this many lines, and this much of each. */
 const LINES_MAX = 200;
 const SHOWN_CHARS_MAX = 1000;
@@ -27,7 +29,7 @@ type Line = TerminalView["lines"][number];
 /** Loads skeinctl's code. A lazy import during a run would take real time. */
 export async function loadCommands(): Promise<Command> {
   await import("../../src/cli/ctl/remedies.ts");
-  return loadAll(rootCommand(NO_VERSION, COMMANDS.split(" ")));
+  return loadAll(rootCommand(NO_VERSION, COMMANDS));
 }
 
 /** One run of skeinctl. */
@@ -102,7 +104,8 @@ export class Terminal {
     const io = this.#ioOf(process);
     try {
       const words = splitWords(toByteString(text.replace(/^\s*(skeinctl|etcdctl)\b/, "")));
-      if (words.length > 0) await runCtl(argvOf(words, members), io, NO_VERSION, this.#root);
+      if (isLeftOut(words[0])) io.err(`The playground lacks this command. Type help for a list.\n`);
+      else if (words.length > 0) await runCtl(argvOf(words, members), io, NO_VERSION, this.#root);
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;
       io.err(`Error: ${error.message}\n`);
@@ -155,6 +158,12 @@ export class Terminal {
     }
     this.#lines.splice(0, this.#lines.length - LINES_MAX);
   }
+}
+
+/** True for a command that only the installed skeinctl has. Its advice may name one. */
+function isLeftOut(word: string | undefined): boolean {
+  const { children = [] } = rootCommand(NO_VERSION);
+  return children.some(({ name }) => name === word && !COMMANDS.includes(name));
 }
 
 function argvOf(words: readonly string[], members: readonly string[]): readonly string[] {

@@ -13,10 +13,13 @@ export const PEER_PORT = 2380;
 export const TOOLS_HOST = "tools";
 /** A run begins this long after its members, which then have a leader and accept new members. */
 const BOOT_MS = 10_000;
+/** The delay of a packet on a cut link, as of TCP's resending. A reset tries again this often. */
+const RESEND_MS = 200;
 
 /** A network in which the members are far from each other, and near to their clients. */
 class WideNetwork extends VirtualSwitch {
   override delayMs(from: string, to: string): number {
+    if (this.blocked(from, to)) return RESEND_MS;
     const isFar = MEMBER_NAMES.includes(from) && MEMBER_NAMES.includes(to);
     return super.delayMs(from, to) + (isFar ? FLIGHT_MS : 0);
   }

@@ -79,8 +79,9 @@ export class Writer {
   }
 
   async #put(): Promise<void> {
+    this.#sent += 1;
     const key = WRITER_PREFIX + (this.#sent % KEYS);
-    const value = `#${++this.#sent}`;
+    const value = `#${this.#sent}`;
     const end = this.#waits.begin(this.#world.nowMs);
     try {
       const { header } = await this.#client.kv.put(key, value, { timeoutMs: PUT_TIMEOUT_MS });

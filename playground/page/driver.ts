@@ -15,7 +15,10 @@ export const VERSION = BUILD_VERSION;
 /** 25 frames a second look smooth, and cost less than half as much as the screen's 60. */
 const FRAME_MS = 40;
 /** Real time beyond this between two frames is dropped, so a slow machine gets a slow run. */
-const FRAME_MS_MAX = 200;
+const FRAME_MS_MAX = 500;
+/** After this long without input, the page saves power: it draws seldom, and draws no messages. */
+const REST_AFTER_MS = 60_000;
+const RESTING_FRAME_MS = 400;
 
 /** Null until the first cluster has booted. */
 export const view = signal<View | null>(null);
@@ -26,6 +29,12 @@ export const isPaused = signal(false);
 export const failure = signal<string | null>(null);
 export const isReady = computed(() => view.value !== null);
 export const isOver = computed(() => (view.value?.nowMs ?? 0) >= RUN_MS_MAX);
+
+const isUnattended = signal(false);
+/** A paused picture costs nothing, and a replay is watched without input, so neither rests. */
+export const isResting = computed(
+  () => isUnattended.value && !isPaused.value && view.value?.replay !== "running",
+);
 
 /** One part of the view. A component that reads it is drawn again only when that part changes. */
 export function part<Name extends keyof View>(name: Name): ReadonlySignal<View[Name]> {
@@ -105,8 +114,18 @@ const isRunning = computed(
   () => isReady.value && !(isPaused.value || isHidden.value || isOver.value || failure.value),
 );
 
+let restTimer = 0;
+function noteInput(): void {
+  isUnattended.value = false;
+  clearTimeout(restTimer);
+  restTimer = setTimeout(() => (isUnattended.value = true), REST_AFTER_MS);
+}
+for (const type of ["pointermove", "pointerdown", "keydown", "focus"])
+  addEventListener(type, noteInput);
+noteInput();
+
 /** Asks for frames until the returned function is called. */
-function runFrames(): () => void {
+function runFrames(frameMs: number): () => void {
   let lastMs = performance.now();
   let dueMs = 0;
   let isWaiting = false;
@@ -118,8 +137,10 @@ function runFrames(): () => void {
     dueMs %= 1;
     isWaiting = true;
     void ask({ kind: "advance", byMs }).then(() => (isWaiting = false));
-  }, FRAME_MS);
+  }, frameMs);
   return () => clearInterval(timer);
 }
 
-effect(() => (isRunning.value ? runFrames() : undefined));
+effect(() =>
+  isRunning.value ? runFrames(isResting.value ? RESTING_FRAME_MS : FRAME_MS) : undefined,
+);

@@ -4,15 +4,12 @@ import { useEffect, useRef } from "preact/hooks";
 import { fill, language } from "../../console/src/lib/i18n.ts";
 import { Card } from "../../console/src/ui/basics.tsx";
 import { Icon } from "../../console/src/ui/icon.tsx";
-import { type Cast, type LessonName, LESSONS } from "../shared/lessons.ts";
-import { leaderOf } from "../shared/view.ts";
+import { type Cast, castOf, LESSON_SETUP, type LessonName, LESSONS } from "../shared/lessons.ts";
 import { act, isPaused, play, start, view } from "./driver.ts";
 import TEXTS from "./lessons.json" with { type: "json" };
 import { chosenName } from "./picture.tsx";
 import { t } from "./text.ts";
 
-/** Every visitor gets the same cluster for a lesson. */
-const SETUP = { seed: 1, size: 3 } as const;
 const NAMES = Object.keys(LESSONS) as LessonName[];
 
 interface Progress {
@@ -33,12 +30,10 @@ function textsOf(name: LessonName) {
 
 async function open(name: LessonName): Promise<void> {
   history.replaceState(null, "", location.pathname);
-  await start(SETUP);
-  const { members } = view.value!;
-  const leader = leaderOf(members)!.name;
-  const follower = members.find((member) => member.name !== leader)!.name;
-  chosenName.value = leader;
-  progress.value = { name, cast: { leader, follower }, done: 0, next: "offered" };
+  await start(LESSON_SETUP);
+  const cast = castOf(view.value!);
+  chosenName.value = cast.leader;
+  progress.value = { name, cast, done: 0, next: "offered" };
 }
 
 async function doStep(now: Progress): Promise<void> {
@@ -46,7 +41,10 @@ async function doStep(now: Progress): Promise<void> {
   const { actions, speed = 1, pauseAfterMs } = LESSONS[now.name](now.cast)[now.done];
   const acting = (progress.value = { ...now, next: "acting" });
   isPaused.value = true;
-  for (const action of actions) await act(...action);
+  for (const action of actions) {
+    if (action[0] === "isolate") chosenName.value = action[1];
+    await act(...action);
+  }
   if (progress.value !== acting) return;
   play(speed, pauseAfterMs);
   progress.value = { ...now, next: "waiting" };

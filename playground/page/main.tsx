@@ -27,7 +27,7 @@ const LINK_PROBLEMS = {
 } as const;
 const REPLAYS = {
   running: "Replaying a link. If you act, the run goes your way from there.",
-  equal: "The replay has ended, with the same log as the original run. Resume to go on.",
+  equal: "The replay has ended, with the same log as the original run.",
   different: "The replay has ended, but its log differs from that of the original run.",
 } as const;
 

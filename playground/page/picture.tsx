@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import { Badge, type Tone } from "../../console/src/ui/basics.tsx";
 import { Icon } from "../../console/src/ui/icon.tsx";
 import { FLIGHT_MS, MESSAGE_KEPT_MS, type MemberView, type RaftView } from "../shared/view.ts";
-import { act, isPaused, part, speed } from "./driver.ts";
+import { act, isPaused, isResting, part, speed } from "./driver.ts";
 import { t, type Text } from "./text.ts";
 
 type Point = { readonly x: number; readonly y: number };
@@ -113,6 +113,7 @@ function Member({ member }: { member: MemberView }) {
 function Messages() {
   const stretchedMs = Math.min(VISIBLE_MS * speed.value, MESSAGE_KEPT_MS);
   const flightMs = isPaused.value ? FLIGHT_MS : Math.max(FLIGHT_MS, stretchedMs);
+  if (isResting.value) return null;
   const dots = messages.value.flatMap(({ from, to, kind, sentMs }) => {
     const progress = (nowMs.value - sentMs) / flightMs;
     const sender = members.value.find(({ name }) => name === from);
@@ -180,12 +181,14 @@ export function Legend() {
     <div class="legend muted">
       <p>
         <strong>{t("Messages")}</strong>
-        {kinds.map((kind) => (
-          <span>
-            <i class={`message ${kind}`} />
-            {t(kind)}
-          </span>
-        ))}
+        {isResting.value && t("are hidden to save power, until you move the pointer")}
+        {!isResting.value &&
+          kinds.map((kind) => (
+            <span>
+              <i class={`message ${kind}`} />
+              {t(kind)}
+            </span>
+          ))}
       </p>
       <p>
         <strong>{t("Log entries")}</strong>

@@ -52,9 +52,18 @@ export function WriterCard() {
       {isOn ? t("Stop writing") : t("Start writing")}
     </button>
   );
+  if (!isOn && acknowledged + failed === 0) {
+    return (
+      <Card title={t("A steady writer")} tools={toggle}>
+        <small class="muted">
+          {t("It writes four times a second, and checks that no write gets lost.")}
+        </small>
+      </Card>
+    );
+  }
   return (
     <Card title={t("A steady writer")} tools={toggle}>
-      <small class="muted">{t("Each bar is the wait of its writes. ▲ marks a fault.")}</small>
+      <small class="muted">{t("How long writes wait. ▲ marks a fault.")}</small>
       <Chart bars={bars} />
       <div class="verdict">
         <p role="status">

@@ -5,6 +5,15 @@ import { leaderOf, type MemberView, type View } from "./view.ts";
 /** The members that a lesson names, by their roles at its start. */
 export type Cast = { readonly leader: string; readonly follower: string };
 
+/** Every visitor gets the same cluster for a lesson. */
+export const LESSON_SETUP = { seed: 1, size: 3 } as const;
+
+/** The cast of a cluster that has just booted. */
+export function castOf({ members }: View): Cast {
+  const leader = leaderOf(members)!.name;
+  return { leader, follower: members.find(({ name }) => name !== leader)!.name };
+}
+
 export interface Step {
   readonly actions: readonly Action[];
   /** The speed of time during the step. Default: 1. */
@@ -33,10 +42,11 @@ function raftOf({ members }: View, member: string): MemberView["raft"] | undefin
   return members.find(({ name }) => name === member)?.raft;
 }
 
-/** True if all members have applied a request with this label as their last one. */
-function allHaveApplied({ members }: View, label: string): boolean {
-  const lasts = members.map(({ raft }) => raft?.log.at(-1));
-  return lasts.every((last) => last?.label === label && last.state === "applied");
+/** True if the end of each member's log has an applied request with this label. */
+function allHaveApplied({ members }: View, request: string): boolean {
+  return members.every(({ raft }) =>
+    raft?.log.some(({ label, state }) => label === request && state === "applied"),
+  );
 }
 
 function hasLeaderOtherThan({ members }: View, old: string): boolean {
@@ -49,7 +59,8 @@ export const LESSONS = {
       actions: [["type", "A", leader, "put color blue"]],
       speed: 0.04,
       pauseAfterMs: 32,
-      isDone: (view) => raftOf(view, leader)?.log.at(-1)?.label === "put color blue",
+      isDone: (view) =>
+        raftOf(view, leader)?.log.some(({ label }) => label === "put color blue") === true,
     },
     { actions: [], speed: 0.04, isDone: (view) => allHaveApplied(view, "put color blue") },
     { actions: [["type", "B", follower, "get color"]], isDone: prints("B", /blue/) },
@@ -110,7 +121,7 @@ export const LESSONS = {
     { actions: [["type", "A", leader, "lock job --ttl=5"]], isDone: prints("A", /^job\//) },
     {
       actions: [["type", "B", follower, "lock job"]],
-      isDone: (view) => raftOf(view, follower)?.keyCount === 2,
+      isDone: (view) => (raftOf(view, follower)?.keyCount ?? 0) >= 2,
     },
     { actions: [["crash", "A"]], isDone: prints("B", /^job\//) },
   ],

@@ -476,6 +476,15 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     ci: "always",
     release: { size: "full", lane: "alone", minutes: 13 },
   },
+  playground: {
+    proves: "the playground's lessons, links, snapshot and check of writes, in Chromium",
+    group: "Tools",
+    module: "test/playground/suite.ts",
+    options: "--only REGEX, --screenshots DIR",
+    needs: ["oracles", "Chromium"],
+    ci: "always",
+    release: { size: "full", lane: "shared", minutes: 12 },
+  },
   compose: {
     proves: "the mounts and users that Compose reads from deploy/compose.yaml; needs no engine",
     group: "Installation and guides",

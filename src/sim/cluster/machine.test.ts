@@ -14,6 +14,7 @@ function machineWithLog(): {
   machine: Machine<SimPlatform>;
   events: string[];
   socket: ByteSocket;
+  peer: { resets: number };
 } {
   const clock = new VirtualClock();
   const hub = new VirtualSwitch({ clock, seed: 1 });
@@ -33,13 +34,19 @@ function machineWithLog(): {
   const machine = new Machine({ name: "m", clock, hub, prng: new Prng(1), program, diskMs });
   machine.start();
   let socket: ByteSocket | null = null;
+  const peer = { resets: 0 };
   const connected = (made: ByteSocket): void => {
     socket = made;
-    made.attach({ onData: () => {}, onDrain: () => {}, onEnd: () => {}, onClose: () => {} });
+    made.attach({
+      onData: () => {},
+      onDrain: () => {},
+      onEnd: () => {},
+      onClose: () => peer.resets++,
+    });
   };
   hub.host("client").connect({ kind: "tcp", host: "m", port: PORT }, connected, assert.fail);
   clock.runUntilIdle();
-  return { clock, machine, events, socket: socket! };
+  return { clock, machine, events, socket: socket!, peer };
 }
 
 test("after a pause come timers, then disk and sockets, then what was deferred", () => {
@@ -95,4 +102,16 @@ test("a fast clock is ahead and its timers are early", () => {
   clock.runUntilIdle();
   assert.equal(firedMs - worldMs, 50);
   assert.equal(own.monotonicMs() - ownMs, 100);
+});
+
+test("the peer of an unplugged machine gets a reset only when the machine starts again", () => {
+  const { clock, machine, events, socket, peer } = machineWithLog();
+  machine.unplug();
+  socket.write(Uint8Array.of(65));
+  clock.runUntilIdle();
+  assert.deepEqual(events, []);
+  assert.equal(peer.resets, 0);
+  machine.start();
+  clock.runUntilIdle();
+  assert.equal(peer.resets, 1);
 });

@@ -1,0 +1,134 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as settle } from "node:timers/promises";
+import { Run } from "../../playground/engine/run.ts";
+import { castOf, LESSON_SETUP, LESSONS } from "../../playground/shared/lessons.ts";
+import { leaderOf } from "../../playground/shared/view.ts";
+import { Prng } from "../../src/base/prng.ts";
+import { randomAction } from "./actions.ts";
+
+const SEED = Number(process.env["SEED"] ?? 126);
+const ROUNDS = Number(process.env["ROUNDS"] ?? 1);
+const ACTIONS = Number(process.env["ACTIONS"] ?? 40);
+
+async function startWriting(seed = SEED, size: 3 | 5 = 3): Promise<Run> {
+  const run = await Run.start({ seed, size }, settle);
+  await run.act(["writer"]);
+  await run.advance(3000);
+  return run;
+}
+
+/** Types the lines into terminal A, and returns its screen a second later. */
+async function type(run: Run, ...lines: string[]): Promise<string> {
+  for (const line of lines) await run.act(["type", "A", "", line]);
+  await run.advance(1000);
+  return run
+    .view()
+    .terminals[0].lines.map(({ text }) => text)
+    .join("\n");
+}
+
+test("random actions lose no write, and their replay has the same log", async () => {
+  for (let seed = SEED; seed < SEED + ROUNDS; seed++) {
+    const prng = new Prng(seed);
+    const run = await startWriting(seed, prng.pick([3, 5] as const));
+    for (let count = 0; count < ACTIONS; count++) {
+      await run.act(randomAction(prng));
+      await run.advance(prng.pick([0, 3, 50, 500, 2500]));
+      for (const { error } of run.view().members) {
+        assert.doesNotMatch(error, /AssertionError|TypeError|RangeError/, `seed ${seed}`);
+      }
+    }
+    await run.act(["writer"]);
+    await run.act(["heal-all"]);
+    await run.advance(30_000);
+    const { acknowledged, found, changed, unknown, missing } = run.view().writer;
+    assert.equal(missing, 0, `seed ${seed}`);
+    assert.equal(found + changed + unknown, acknowledged, `seed ${seed}: all were read back`);
+    const replay = await Run.start(run.recording(), settle);
+    while (replay.isReplaying) await replay.advance(prng.between(1, 700));
+    assert.equal(replay.view().replay, "equal", `seed ${seed}`);
+  }
+});
+
+test("each step of each lesson comes true, whenever the visitor clicks", async () => {
+  for (let seed = SEED; seed < SEED + ROUNDS; seed++) {
+    const prng = new Prng(seed);
+    for (const [name, stepsOf] of Object.entries(LESSONS)) {
+      const run = await Run.start(LESSON_SETUP, settle);
+      for (const [at, step] of stepsOf(castOf(run.view())).entries()) {
+        await run.advance(prng.pick([0, prng.below(200), prng.below(6000)]));
+        for (const action of step.actions) await run.act(action);
+        const endMs = run.world.nowMs + (step.pauseAfterMs ?? 20_000);
+        while (!step.isDone(run.view()) && run.world.nowMs < endMs) await run.advance(16);
+        assert.ok(step.isDone(run.view()), `seed ${seed}: step ${at + 1} of ${name}`);
+      }
+    }
+  }
+});
+
+test("a replay with one action a ms later has another log", async () => {
+  const recording = (await startWriting()).recording();
+  const replay = await Run.start({ ...recording, actions: [[1, "writer"]] }, settle);
+  await replay.advance(Infinity);
+  assert.equal(replay.view().replay, "different");
+});
+
+test("the check finds the writes that older copies of all disks lack", async () => {
+  const run = await startWriting();
+  const { clock } = run.world;
+  const machines = [...run.cluster.servers.values()].map(({ machine }) => machine);
+  const copies = machines.map(({ disk }) => disk.fork("kill", { clock, seed: SEED }));
+  const before = run.view().writer.acknowledged;
+  await run.advance(1000);
+  const lost = run.view().writer.acknowledged - before;
+  for (const { name } of machines) await run.act(["unplug", name]);
+  // The writer goes through all its keys meanwhile, which must not make the check forget.
+  await run.advance(20_000);
+  for (const [at, machine] of machines.entries()) machine.replaceDisk(copies[at]);
+  await run.act(["heal-all"]);
+  await run.advance(20_000);
+  const { missing } = run.view().writer;
+  assert.ok(Math.abs(missing - lost) <= 1 && missing > 0, `${missing} missing, ${lost} lost`);
+});
+
+test("the visitor's put, del and compact raise no alarm", async () => {
+  const run = await startWriting();
+  await run.act(["writer"]);
+  await type(run, "put writer/2 mine", "del writer/1");
+  await run.advance(2000);
+  assert.equal(run.view().writer.changed, 2);
+  const revision = run.view().writer.acknowledged + 4;
+  assert.match(await type(run, "del writer/ --prefix", `compact ${revision}`), /compacted rev/);
+  await run.advance(2000);
+  const { unknown, found, missing } = run.view().writer;
+  assert.ok(unknown > 0, "the history was gone before the check");
+  assert.equal(found, 0);
+  assert.equal(missing, 0);
+});
+
+test("a transaction reads its lines, and Ctrl-C ends a watch and releases a lock", async () => {
+  const run = await Run.start({ seed: SEED, size: 3 }, settle);
+  assert.match(await type(run, "txn", 'version("a") = "0"', "", "put a b", "", ""), /SUCCESS/);
+  assert.match(await type(run, "put"), /Error: put command needs/);
+  for (const command of ["watch a", "lock job"]) {
+    await type(run, command);
+    assert.equal(run.view().terminals[0].state, "running", command);
+    await run.act(["interrupt", "A"]);
+    await run.advance(1000);
+    assert.equal(run.view().terminals[0].state, "idle", command);
+  }
+  assert.match(await type(run, "lease list"), /found 0 leases/);
+});
+
+test("a new member becomes a voter, and a removed leader leaves the picture", async () => {
+  const run = await startWriting();
+  await run.act(["add"]);
+  await run.advance(10_000);
+  assert.equal(run.view().members[3].raft?.role, "follower");
+  const { name } = leaderOf(run.view().members)!;
+  await run.act(["remove", name]);
+  await run.advance(10_000);
+  assert.ok(!run.cluster.names.includes(name));
+  assert.doesNotMatch(await type(run, "member list"), new RegExp(name));
+});

@@ -1,0 +1,61 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LINE_CHARS_MAX } from "../../playground/shared/actions.ts";
+import {
+  ACTIONS_MAX,
+  fragmentOf,
+  parseFragment,
+  type Recording,
+  RUN_MS_MAX,
+} from "../../playground/shared/link.ts";
+
+const GOOD: Recording = {
+  seed: 7,
+  size: 3,
+  actions: [[5, "type", "A", "m1", "put 键 <b>"]],
+  endMs: 10,
+  logHash: "1-2",
+};
+
+test("a link keeps its recording, but only for the same build", () => {
+  assert.deepEqual(parseFragment(fragmentOf(GOOD, "1-a")!, "1-a"), GOOD);
+  assert.equal(parseFragment(fragmentOf(GOOD, "1-a")!, "1-b"), "other-version");
+});
+
+test("a run with too many actions has no link", () => {
+  const actions = Array.from({ length: ACTIONS_MAX + 1 }, () => [0, "add"] as const);
+  assert.equal(fragmentOf({ ...GOOD, actions }, "1"), null);
+});
+
+test("a link beyond any limit is invalid", () => {
+  const hostile = [
+    { size: 1000 },
+    { seed: -1 },
+    { endMs: RUN_MS_MAX + 1 },
+    { endMs: 10.5 },
+    { actions: {} },
+    { actions: [null] },
+    { actions: [[0]] },
+    { actions: [[11, "add"]] },
+    {
+      actions: [
+        [2, "add"],
+        [1, "add"],
+      ],
+    },
+    { actions: [[0, "constructor"]] },
+    { actions: [[0, "kill", "m6"]] },
+    { actions: [[0, "kill", ["m1"]]] },
+    { actions: [[0, "type", "A", "", "x".repeat(LINE_CHARS_MAX + 1)]] },
+    { actions: Array.from({ length: ACTIONS_MAX + 1 }, () => [0, "add"]) },
+    { logHash: "x".repeat(100_000) },
+  ];
+  for (const change of hostile) {
+    const json = Buffer.from(JSON.stringify({ ...GOOD, ...change }));
+    const verdict = parseFragment(`1/${json.toString("base64")}`, "1");
+    assert.equal(verdict, "invalid", JSON.stringify(change).slice(0, 80));
+  }
+  for (const text of ["", "<b>", "1/%", `1/${btoa("null")}`, `1/${btoa("[".repeat(40_000))}`]) {
+    assert.equal(parseFragment(text, "1"), "invalid", text.slice(0, 80));
+  }
+});

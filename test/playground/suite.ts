@@ -1,0 +1,362 @@
+/** Drives the playground in Chromium. Each scenario waits for outcomes, and never for real time. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempDisposableSync, readFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { gzipSync } from "node:zlib";
+import axe from "axe-core";
+import type { BrowserContextOptions, Page } from "playwright-core";
+import { buildPlayground, buildWorker } from "../../playground/build.ts";
+import { servePlayground } from "../../playground/serve.ts";
+import { fragmentOf } from "../../playground/shared/link.ts";
+import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
+import { Prng } from "../../src/base/prng.ts";
+import { needProgram } from "../compat/utl/tools.ts";
+import { launchChromium, press, see } from "../console/world.ts";
+import { eventually as repeat } from "../until.ts";
+import { randomLine } from "./actions.ts";
+
+const PAGE_BYTES_MAX = 700_000;
+/** Only a failing test waits this long. */
+const WAIT_MS = 180_000;
+const CI_CLICKS = 20;
+const FULL_CLICKING_MS = 600_000;
+
+interface Visit {
+  readonly page: Page;
+  readonly options: LongOptions;
+  /** Checks accessibility and the page's width, and saves a screenshot if so configured. */
+  look(name: string): Promise<void>;
+}
+
+interface Scenario {
+  readonly name: string;
+  readonly screen?: BrowserContextOptions;
+  run(visit: Visit): Promise<void>;
+}
+
+function eventually(attempt: () => Promise<void>): Promise<void> {
+  return repeat(attempt, { timeoutMs: WAIT_MS, intervalMs: 100 });
+}
+
+/** What the cards show of the members' state. */
+async function cards(page: Page) {
+  const texts = await page.locator(".member").allInnerTexts();
+  return texts.map((text) => ({
+    name: text.slice(0, 2),
+    role: /Leader|Follower|Candidate|No power/.exec(text)?.[0],
+    term: Number(/term (\d+)/.exec(text)?.[1]),
+    commit: Number(/Committed up to entry (\d+)/.exec(text)?.[1]),
+    last: text.split("\n").find((line) => /^(put|del|lease|txn)/.test(line)),
+  }));
+}
+
+async function leader(page: Page) {
+  return (await cards(page)).find(({ role }) => role === "Leader")!;
+}
+
+/** Does the next step of the lesson, and waits until the page calls it done. */
+async function doStep(page: Page): Promise<void> {
+  const done = await page.locator(".dots .done").count();
+  await page.locator(".go").click();
+  await page.locator(".dots .done").nth(done).waitFor();
+}
+
+async function openLesson(page: Page, title: string, steps: number): Promise<void> {
+  await page.getByRole("button", { name: title }).click();
+  const href = await page.getByRole("link", { name: "Read more" }).getAttribute("href");
+  assert.ok((await fetch(new URL(href!, page.url()))).ok, `${href} exists`);
+  for (let step = 0; step < steps; step++) await doStep(page);
+}
+
+/** The lines that a terminal has printed since its latest command. */
+async function output(page: Page, terminal: string): Promise<string> {
+  const screen = page.getByRole("log", { name: `Terminal ${terminal}` });
+  return (await screen.locator(".input ~ :not(.input, :has(~ .input))").allInnerTexts()).join("\n");
+}
+
+async function type(page: Page, terminal: string, line: string): Promise<void> {
+  await page.getByLabel(`Command in terminal ${terminal}`).fill(line);
+  await page.keyboard.press("Enter");
+}
+
+async function expectOutput(page: Page, line: string, pattern: RegExp): Promise<void> {
+  await type(page, "A", line);
+  await page.locator(".screen .input").getByText(line).last().waitFor();
+  await eventually(async () => assert.match(await output(page, "A"), pattern));
+}
+
+async function onEachMember(page: Page, button: string): Promise<void> {
+  for (let at = 0; at < 3; at++) {
+    await page.locator(".member").nth(at).click();
+    await press(page, button);
+  }
+}
+
+async function writerCounts(page: Page) {
+  const text = (await page.locator(".verdict small").innerText()).replaceAll(/(?<=\d),(?=\d)/g, "");
+  const [acknowledged, found, _failed, ...others] = text.match(/\d+/g)!.map(Number);
+  return { acknowledged, judged: others.reduce((sum, count) => sum + count, found) };
+}
+
+async function waitForWrites(page: Page, more: number): Promise<void> {
+  const wanted = (await writerCounts(page)).acknowledged + more;
+  await eventually(async () => assert.ok((await writerCounts(page)).acknowledged >= wanted));
+}
+
+async function replication({ page, look }: Visit): Promise<void> {
+  await openLesson(page, "A write is replicated", 1);
+  const holders = (await cards(page)).filter(({ last }) => last === "put color blue");
+  assert.deepEqual(holders, [await leader(page)], "only the leader has the write");
+  assert.equal(await page.locator(".member .stored").count(), 1, "it is not committed");
+  assert.equal(await page.locator(".messages .entry").count(), 2, "two copies are on their way");
+  assert.equal(await output(page, "A"), "");
+  await look("1-replication");
+  await doStep(page);
+  assert.equal(await output(page, "A"), "OK");
+  for (const { commit } of await cards(page)) assert.equal(commit, holders[0].commit + 1);
+  await doStep(page);
+  assert.equal(await output(page, "B"), "color\nblue");
+}
+
+async function election({ page, look }: Visit): Promise<void> {
+  await openLesson(page, "The leader dies", 1);
+  const old = await leader(page);
+  await doStep(page);
+  const elected = await leader(page);
+  assert.notEqual(elected.name, old.name);
+  assert.ok(elected.term > old.term);
+  await waitForWrites(page, 4);
+  await press(page, "Pause");
+  await look("2-election");
+  await doStep(page);
+  const returned = (await cards(page)).find(({ name }) => name === old.name)!;
+  assert.equal(returned.role, "Follower");
+  assert.ok(returned.commit > elected.commit);
+  await see(page, "No acknowledged write is missing");
+}
+
+async function minority({ page, look }: Visit): Promise<void> {
+  await openLesson(page, "A minority cannot write", 3);
+  assert.match(await output(page, "B"), /^Error: /m);
+  const lasts = (await cards(page)).map(({ last }) => String(last));
+  assert.deepEqual(lasts.sort(), ["put color blue", "put color green", "put color green"]);
+  await doStep(page);
+  assert.equal(await output(page, "B"), "color\nblue");
+  await look("3-minority");
+  await doStep(page);
+  assert.equal(await output(page, "B"), "color\ngreen");
+}
+
+async function watch({ page, look }: Visit): Promise<void> {
+  await openLesson(page, "A watch replays history", 2);
+  assert.equal(await output(page, "B"), "PUT\ncolor\nblue\nPUT\ncolor\ngreen");
+  await doStep(page);
+  assert.match(await output(page, "B"), /green\nDELETE\ncolor/);
+  await look("4-watch");
+  await page.getByLabel("Command in terminal B").press("Control+c");
+  await page.getByLabel("Member for terminal B").waitFor();
+  await expectOutput(page, "get color --rev=2", /^color\nblue$/);
+}
+
+async function lease({ page, look }: Visit): Promise<void> {
+  await openLesson(page, "A lease frees a lock", 2);
+  const first = (await output(page, "A")).trim();
+  assert.equal(await output(page, "B"), "", "the second program waits");
+  await doStep(page);
+  const second = (await output(page, "B")).trim();
+  assert.notEqual(second, first);
+  assert.equal((await leader(page)).last, "lease revoke");
+  await look("5-lease");
+  await expectOutput(page, "get job/ --prefix --keys-only", new RegExp(`^${second}\\s*$`));
+}
+
+async function link({ page }: Visit): Promise<void> {
+  await press(page, "Kill");
+  await expectOutput(page, "put 颜色 <b>blue</b>", /OK/);
+  await press(page, "Restart");
+  await type(page, "B", "lock job");
+  await eventually(async () => assert.match(await output(page, "B"), /^job/));
+  await press(page, "Share");
+  const url = await page.getByLabel("Link", { exact: true }).inputValue();
+  for (const buttons of [["10×"], ["1/5", "Pause", "Step", "Step", "1×", "Resume"]]) {
+    await page.goto("about:blank");
+    await page.goto(url);
+    for (const button of buttons)
+      await page
+        .getByRole("button", { name: button === "Pause" ? /^(Pause|Resume)$/ : button })
+        .click();
+    await see(page, "with the same log as the original run");
+    await see(page, "put 颜色 <b>blue</b>");
+  }
+  await page.goto(url.replace("#", "#9"));
+  await see(page, "from another build");
+  await page.goto(url.slice(0, -20));
+  await see(page, "This link is damaged");
+}
+
+async function snapshot({ page }: Visit): Promise<void> {
+  await expectOutput(page, "put taken along-from-the-tab", /OK/);
+  await expectOutput(page, "get a --snapshot=x", /the playground lacks/);
+  await expectOutput(page, "get a --cacert=x", /no TLS/);
+  const [file] = await Promise.all([page.waitForEvent("download"), press(page, "Save a snapshot")]);
+  using dir = mkdtempDisposableSync(path.join(tmpdir(), "playground-"));
+  const restore = ["snapshot", "restore", await file.path(), "--data-dir", `${dir.path}/data`];
+  execFileSync(needProgram("etcdutl", "3.7"), restore, { stdio: "pipe" });
+  const check = execFileSync(needProgram("bbolt"), ["check", `${dir.path}/data/member/snap/db`]);
+  assert.match(String(check), /OK/);
+  assert.ok(readFileSync(`${dir.path}/data/member/snap/db`).includes("along-from-the-tab"));
+}
+
+async function mutant({ page }: Visit): Promise<void> {
+  const body = await buildWorker("test/playground/rolled-back-worker.ts");
+  await page.route("**/worker.js*", (route) =>
+    route.fulfill({ body, contentType: "text/javascript" }),
+  );
+  await page.reload();
+  await onEachMember(page, "Freeze");
+  await waitForWrites(page, 8);
+  await see(page, "No acknowledged write is missing");
+  await press(page, "Pause");
+  await onEachMember(page, "Cut the power");
+  await press(page, "Heal all");
+  await press(page, "10×");
+  await press(page, "Resume");
+  await see(page, "Acknowledged writes missing");
+}
+
+async function phone({ page, look }: Visit): Promise<void> {
+  await press(page, "New: 5 members");
+  await page.locator(".member").nth(4).click();
+  await press(page, "Hang the disk");
+  await press(page, "Cut the link m1–m3");
+  await see(page, "Disk hangs");
+  await press(page, "Pause");
+  await press(page, "中文");
+  await look("phone");
+}
+
+/** Opens a link whose run ends at time 0, where the page pauses. */
+async function openPaused(page: Page, seed: number): Promise<void> {
+  await press(page, "Share");
+  const [base, version] = (await page.getByLabel("Link", { exact: true }).inputValue()).split(
+    /#(.*?)\//,
+  );
+  const recording = { seed, size: 3, actions: [[0, "writer"]], endMs: 0, logHash: "" } as const;
+  await page.goto(`${base}#${fragmentOf(recording, version)}`);
+  await see(page, "The replay has ended");
+}
+
+type Button = { click(): void };
+
+/** Runs in the page, because a button may be gone before a click from outside reaches it. */
+function clickSome(buttons: Button[], fractions: number[]): void {
+  for (const fraction of fractions) buttons[Math.floor(fraction * buttons.length)]?.click();
+}
+
+/** In CI, time passes only by the button Step, so that real time decides nothing. */
+async function randomClicks({ page, options: { seed, size } }: Visit): Promise<void> {
+  const prng = new Prng(seed);
+  const endMs = performance.now() + FULL_CLICKING_MS;
+  // These buttons leave the run and its writer in place, so the last check covers all writes.
+  const buttons = page.locator(
+    size === "full" ? ".stage button" : ".picture button, .faults button",
+  );
+  const resume = page.getByRole("button", { name: "Resume" });
+  const step = page.getByRole("button", { name: "Step" });
+  await openPaused(page, seed);
+  await press(page, "10×");
+  let clicks = 0;
+  for (; size === "full" ? performance.now() < endMs : clicks < CI_CLICKS; clicks++) {
+    if (prng.chance(0.2)) await type(page, prng.pick(["A", "B"]), randomLine(prng));
+    else if (prng.chance(0.15)) await press(page, prng.pick(["Heal all", "Heal all", "10×"]));
+    else await buttons.evaluateAll(clickSome, [prng.float()]);
+    await (size === "full"
+      ? resume.evaluateAll(clickSome, [0])
+      : step.evaluateAll(clickSome, [0, 0, 0, 0]));
+    assert.equal(await page.getByText(/writes missing|playground has stopped/).count(), 0);
+  }
+  for (const button of ["Stop writing", "Heal all", "10×"]) await press(page, button);
+  await resume.evaluateAll(clickSome, [0]);
+  await eventually(async () => {
+    const { acknowledged, judged } = await writerCounts(page);
+    assert.equal(judged, acknowledged, "each acknowledged write was read back");
+  });
+  console.log(`${clicks} clicks: ${await page.locator(".verdict").innerText()}`);
+}
+
+const NARROW = { viewport: { width: 1024, height: 768 } };
+const SCENARIOS: readonly Scenario[] = [
+  { name: "lesson: replication", run: replication },
+  { name: "lesson: election", run: election, screen: { colorScheme: "dark" } },
+  { name: "lesson: minority", run: minority },
+  { name: "lesson: watch", run: watch, screen: NARROW },
+  { name: "lesson: lease", run: lease, screen: { colorScheme: "dark", reducedMotion: "reduce" } },
+  { name: "a link repeats its run at any speed", run: link },
+  { name: "etcdutl restores the snapshot", run: snapshot },
+  { name: "older disks turn the check red", run: mutant },
+  {
+    name: "a phone",
+    run: phone,
+    screen: { viewport: { width: 375, height: 740 }, hasTouch: true },
+  },
+  { name: "random clicks", run: randomClicks },
+];
+
+async function look(page: Page, name: string, screenshots: string | undefined): Promise<void> {
+  if (screenshots)
+    await page.screenshot({ path: path.join(screenshots, `${name}.png`), fullPage: true });
+  await page.evaluate(axe.source);
+  const { violations } = await page.evaluate<axe.AxeResults>(
+    "axe.run({ preload: false, resultTypes: ['violations'] })",
+  );
+  const found = violations.map(
+    ({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`,
+  );
+  assert.deepEqual(found, [], `accessibility of ${name}`);
+  assert.ok(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "it fits");
+}
+
+/** `--only` selects scenarios, and `--screenshots DIR` saves a picture of each lesson. */
+export async function run(options: LongOptions): Promise<LongResult> {
+  const { args } = options;
+  const option = (name: string) => (args.includes(name) ? args[args.indexOf(name) + 1] : undefined);
+  const files = await buildPlayground();
+  const bytes = [...files.values()].reduce((sum, text) => sum + gzipSync(text).length, 0);
+  assert.ok(bytes <= PAGE_BYTES_MAX, `the page has ${bytes} bytes after gzip`);
+  const { server, url } = await servePlayground(files, 0);
+  await using _server = server;
+  await using browser = await launchChromium();
+  const result = { passed: 0, failed: 0 };
+  for (const scenario of SCENARIOS) {
+    if (!new RegExp(option("--only") ?? "").test(scenario.name)) continue;
+    const viewport = { width: 1280, height: 860 };
+    await using page = await browser.newPage({ viewport, locale: "en-US", ...scenario.screen });
+    const problems: string[] = [];
+    page.setDefaultTimeout(WAIT_MS);
+    page.on("pageerror", (error) => problems.push(String(error.stack)));
+    page.on("console", (message) => message.type() === "error" && problems.push(message.text()));
+    try {
+      // The page draws the seed of a new cluster.
+      await page.addInitScript(`crypto.getRandomValues = () => [${options.seed}]`);
+      await page.goto(url);
+      await scenario.run({
+        page,
+        options,
+        look: (name) => look(page, name, option("--screenshots")),
+      });
+      assert.deepEqual(problems, []);
+      result.passed += 1;
+      console.log(`ok     ${scenario.name}`);
+    } catch (error) {
+      result.failed += 1;
+      console.log(`FAILED ${scenario.name}\n`, error, problems);
+      console.log(
+        "The page shows:",
+        (await page.locator("main").innerText()).replaceAll("\n", " "),
+      );
+    }
+  }
+  return result;
+}
