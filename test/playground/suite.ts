@@ -20,6 +20,8 @@ import { randomLine } from "./actions.ts";
 const PAGE_BYTES_MAX = 700_000;
 /** Only a failing test waits this long. */
 const WAIT_MS = 180_000;
+/** Each scenario costs some ten CPU seconds. For the others, CI has `engine.test.ts`. */
+const IN_CI = "^lesson|^a link";
 const CI_CLICKS = 20;
 const FULL_CLICKING_MS = 600_000;
 
@@ -255,7 +257,7 @@ function clickSome(buttons: Button[], fractions: number[]): void {
   for (const fraction of fractions) buttons[Math.floor(fraction * buttons.length)]?.click();
 }
 
-/** In CI, time passes only by the button Step, so that real time decides nothing. */
+/** At the small size, time passes only by the button Step, so that real time decides nothing. */
 async function randomClicks({ page, options: { seed, size } }: Visit): Promise<void> {
   const prng = new Prng(seed);
   const endMs = performance.now() + FULL_CLICKING_MS;
@@ -322,6 +324,7 @@ async function look(page: Page, name: string, screenshots: string | undefined): 
 export async function run(options: LongOptions): Promise<LongResult> {
   const { args } = options;
   const option = (name: string) => (args.includes(name) ? args[args.indexOf(name) + 1] : undefined);
+  const only = new RegExp(option("--only") ?? (options.size === "ci" ? IN_CI : ""));
   const files = await buildPlayground();
   const bytes = [...files.values()].reduce((sum, text) => sum + gzipSync(text).length, 0);
   assert.ok(bytes <= PAGE_BYTES_MAX, `the page has ${bytes} bytes after gzip`);
@@ -330,7 +333,7 @@ export async function run(options: LongOptions): Promise<LongResult> {
   await using browser = await launchChromium();
   const result = { passed: 0, failed: 0 };
   for (const scenario of SCENARIOS) {
-    if (!new RegExp(option("--only") ?? "").test(scenario.name)) continue;
+    if (!only.test(scenario.name)) continue;
     const viewport = { width: 1280, height: 860 };
     await using page = await browser.newPage({ viewport, locale: "en-US", ...scenario.screen });
     const problems: string[] = [];
