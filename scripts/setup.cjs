@@ -183,7 +183,9 @@ async function setUp(option, onLock = () => {}) {
   try {
     if (option === "--exclusive" || !isInstalled()) {
       onLock();
-      const release = await takeLock((who) => say(`waiting for ${who}, which installs or builds here ...`));
+      const release = await takeLock((who) =>
+        say(`waiting for ${who}, which installs or builds here ...`),
+      );
       if (!isInstalled()) await install();
       if (option === "--exclusive") shareLock(process.ppid);
       else release();
