@@ -89,6 +89,9 @@ for (const kind of ["log", "watch"]) {
     assert.match((await ctl(DOWN, ["changes", `--from=${file}`])).text, /is a file.*--snapshot/);
     await client.kv.compact(5);
     const { text } = await ctl(endpoint, ["changes"]);
-    assert.match(text, /^Changes before revision 5 were compacted.*\n5 PUT \S+other\/db v\n$/);
+    assert.match(
+      text,
+      /^Changes before revision 5 were compacted.*\n5 PUT \S+other\/db \(Secret, hidden.*\n$/,
+    );
   });
 }

@@ -69,7 +69,7 @@ test(
     };
     await kv.put(key, json("n"));
     await kv.put("/k/events/shop/e", json("e"));
-    await kv.put("/k/secrets/shop/old", json("o", TERMINATING));
+    await kv.put("/k/secrets/shop/old", json("o", TERMINATING).replace("Any", "Secret"));
     await kv.put("/k/secrets/shop/db", secret("hunter"));
     await undo(shop, 1, /shop exists, and .* shows no beginning of a deletion/);
     const before = await save();
