@@ -39,9 +39,9 @@ function simpleText([a, b]: Pair, flags: FlagSet): string {
     return `${a === undefined ? "+" : "~"} ${show(b.key)}\n`;
   }
   const values = new ValuePrinter(flags);
-  const [before, after] = [a, b].map(
-    (kv) => kv && { key: byteText(kv.key), value: byteText(kv.value) },
-  );
+  const textOf = (kv: typeof a) => kv && { key: byteText(kv.key), value: byteText(kv.value) };
+  const before = textOf(a);
+  const after = textOf(b);
   const line = (sign: string, kv: typeof before): string =>
     kv === undefined ? "" : `${sign} ${word(kv.key, values.isHex)} ${values.inline(kv)}\n`;
   return line("-", before) + line("+", after) + values.changes(before, after);
