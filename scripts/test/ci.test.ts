@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import path from "node:path";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { needs } from "../../src/base/testing/needs.ts";
 import { runSteps, stepsOf } from "./ci.ts";
 import { RUNS } from "./long-runs.ts";
 import { EXIT_TIMED_OUT, exitCodeOf } from "./long.ts";
@@ -70,4 +73,16 @@ test("one wrong answer beside a time-out makes the failure final", () => {
   assert.equal(exitCodeOf({ passed: 1, failed: 1, timedOut: 1 }), EXIT_TIMED_OUT);
   assert.equal(exitCodeOf({ passed: 1, failed: 2, timedOut: 1 }), 1);
   assert.equal(exitCodeOf({ passed: 1, failed: 0, timedOut: 0 }), 0);
+});
+
+test("without CI, .ci/run only prints how to install what it lacks", needs("Linux's tools"), () => {
+  // The script finds no program on this PATH, so a faulty one could not install anything either.
+  const { status, stdout } = spawnSync("/bin/bash", [".ci/run"], {
+    cwd: path.join(import.meta.dirname, "..", ".."),
+    env: { PATH: "/nonexistent" },
+    encoding: "utf8",
+  });
+  assert.match(stdout, /^ {2}sudo apt-get install --no-install-recommends etcd-server .* maven$/m);
+  assert.match(stdout, /\n0 passed, 1 failed\n$/);
+  assert.equal(status, 1);
 });
