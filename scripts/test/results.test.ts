@@ -18,6 +18,8 @@ const RED = "2 passed, 1 failed";
 
 const add = (table: string, run: Run, output: string, exitCode: number | null = 0): string =>
   withRow(table, run, "abc", { output, exitCode, wallSeconds: 7.2, cpuSeconds: 0 });
+const addOn = (commit: string, table: string, run: Run, output: string): string =>
+  withRow(table, run, commit, { output, exitCode: 0, wallSeconds: 7.2, cpuSeconds: 0 });
 const explain = (table: string, text: string): string =>
   table.replace("1 failed. ", `1 failed. ${text} `);
 
@@ -26,6 +28,8 @@ test("a row is green only if the suite ended well, and some scenario passed", ()
   for (const [output, exitCode, result] of [
     ["1 passed, 0 failed", 0, "green: 1 passed"],
     [`${skipped}\n${GREEN}`, 0, `green: 2 passed, ${skipped}`],
+    [`0 repeated\n${GREEN}`, 0, "green: 2 passed"],
+    [`1 repeated\n${GREEN}`, 0, "green: 2 passed, 1 repeated after a failure"],
     [`${skipped}\n0 passed, 0 failed`, 0, `red: 0 passed, ${skipped}.`],
     [RED, 1, "red: 2 passed, 1 failed."],
     [GREEN, 1, "red: 2 passed, 1 failed."],
@@ -33,7 +37,7 @@ test("a row is green only if the suite ended well, and some scenario passed", ()
     ["", 0, "red: 0 passed, 1 failed."],
   ] as const) {
     const row = rowsOf(add("", A, output, exitCode)).get("a");
-    assert.equal(row, `| \`a\` | abc | \`ci\`, seed 1 | 7 s | ${result} | 0 |`);
+    assert.equal(row, `| \`a\` | abc | \`ci\`, seed 1 | 7 s | ${result} | no | never |`);
   }
 });
 
@@ -42,21 +46,34 @@ test("the row of a simulation names the seeds that really ran", () => {
   assert.match(table, /\| `full --to 9`, seeds 10 to 21 \|/);
 });
 
-test("repeats count the earlier runs of the suite, and the repeated scenarios of this run", () => {
+test("a row tells a repetition after a failure from a later run", () => {
   let table = "";
-  for (const [output, repeats] of [
-    [`10 repeated\n${RED}`, "scenarios 10"],
-    [`1 repeated\n${GREEN}`, "suite 1, scenarios 1"],
-    [`0 repeated\n${GREEN}`, "suite 2"],
+  for (const [commit, output, failures] of [
+    ["c1", GREEN, "no"],
+    ["c2", RED, "no"],
+    ["c2", RED, "red on c2"],
+    ["c3", GREEN, "red on c2, c2"],
+    ["c4", GREEN, "no"],
   ] as const) {
-    table = add(table, A, output);
-    assert.ok(table.endsWith(`| ${repeats} |\n`), table);
+    table = addOn(commit, table, A, output);
+    assert.ok(table.endsWith(`| ${failures} | never |\n`), table);
   }
+});
+
+test("a small run keeps the result of the last full run, also a red one", () => {
+  const small: Run = { ...B, size: "ci", amount: "" };
+  const full = explain(addOn("c1", "", B, RED), "Reason: x | y");
+  assert.ok(full.endsWith("| this one |\n"), full);
+  const kept = "| c1, `full --to 9`, red: 2 passed, 1 failed. Reason: x / y |\n";
+  const once = addOn("c2", full, small, GREEN);
+  assert.ok(once.endsWith(kept), once);
+  const twice = addOn("c3", once, small, GREEN);
+  assert.ok(twice.endsWith(kept), twice);
 });
 
 test("a reason stays until its row is green", () => {
   const table = add(explain(add("", A, RED), "Reason: x | y"), B, GREEN);
-  assert.match(add(table, A, "0 passed, 3 failed"), /3 failed\. Reason: x \| y \| suite 1 \|\n/);
+  assert.match(add(table, A, "0 passed, 3 failed"), /3 failed\. Reason: x \| y \| red on abc \|/);
   assert.doesNotMatch(add(table, A, GREEN), /Reason: x/);
 });
 

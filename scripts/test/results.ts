@@ -16,15 +16,21 @@ that it names. To repeat a run, use \`npm run long -- SUITE --seed ${SEED} --siz
   change that amount.
 - **Result:** a row is red if a scenario failed, or if none passed. A person adds \`Reason:\` and
   the cause to a red result.
-- **Repeats:** \`suite 1\` means that this run replaced one earlier run. \`scenarios 1\` means that
-  the suite itself ran a failed scenario again.
+- **After a failure:** \`no\` means that the run before this one was green, or that there was none.
+  Otherwise the cell names the commit of each red run since the last green one. If that is the
+  row's own commit, the suite was repeated without a fix. \`not recorded\` marks a row that is
+  older than this column.
+- **Last full run:** the latest run at the size \`full\`, or \`never\`.
 
-| suite | commit | size | time | result | repeats |
-|---|---|---|---|---|---|
+| suite | commit | size | time | result | after a failure | last full run |
+|---|---|---|---|---|---|---|
 `;
 /** The result is written by hand in part, and may contain any character. */
-const ROW = /^\|(?:[^|]*\|){4}(?<result>.*)\|(?<repeats>[^|]*)\|\s*$/;
+const ROW =
+  /^\|[^|]*\|(?<commit>[^|]*)\|(?<size>[^|]*)\|[^|]*\|(?<result>.*)\|(?<failures>[^|]*)\|(?<full>[^|]*)\|\s*$/;
+type Column = "commit" | "size" | "result" | "failures" | "full";
 const REASON = /Reason: *\S.*/;
+const THIS_RUN = "this one";
 
 /** The text of the table; empty if there is none. */
 export function readResults(root: string): string {
@@ -38,7 +44,7 @@ export function rowsOf(text: string): Map<string, string> {
   return new Map(Array.from(rows, ([line, name]) => [name!, line]));
 }
 
-function cellOf(row: string | undefined, column: "result" | "repeats"): string {
+function cellOf(row: string | undefined, column: Column): string {
   return ROW.exec(row ?? "")?.groups![column]!.trim() ?? "";
 }
 
@@ -54,18 +60,29 @@ function resultCell(job: JobResult, earlier: string | undefined): string {
   const counts = [`${passed} passed`];
   if (failed > 0) counts.push(job.exitCode === null ? "timed out" : `${failed} failed`);
   counts.push(...(/^\d+ skipped or expected to fail$/m.exec(job.output) ?? []));
+  const repeated = Number(/^(\d+) repeated$/m.exec(job.output)?.[1] ?? 0);
+  if (repeated > 0) counts.push(`${repeated} repeated after a failure`);
   if (passed > 0 && failed === 0) return `green: ${counts.join(", ")}`;
   return [`red: ${counts.join(", ")}.`, ...(REASON.exec(cellOf(earlier, "result")) ?? [])].join(
     " ",
   );
 }
 
-function repeatsCell({ output }: JobResult, earlier: string | undefined): string {
-  const before = Number(/suite (\d+)/.exec(cellOf(earlier, "repeats"))?.[1] ?? 0);
-  const scenarios = Number(/^(\d+) repeated$/m.exec(output)?.[1] ?? 0);
-  const counts = earlier === undefined ? [] : [`suite ${before + 1}`];
-  if (scenarios > 0) counts.push(`scenarios ${scenarios}`);
-  return counts.join(", ") || "0";
+/** Names the commits of the red runs since the last green one, up to the row `earlier`. */
+function failuresCell(earlier: string | undefined): string {
+  if (!cellOf(earlier, "result").startsWith("red:")) return "no";
+  const before = cellOf(earlier, "failures");
+  const commit = cellOf(earlier, "commit");
+  return before.startsWith("red on") ? `${before}, ${commit}` : `red on ${commit}`;
+}
+
+/** What a small run keeps of the latest full run, so that it cannot hide that run's result. */
+function lastFullRun(earlier: string | undefined): string {
+  const known = cellOf(earlier, "full");
+  if (known !== THIS_RUN) return known || "never";
+  const size = /`.*`/.exec(cellOf(earlier, "size"))![0];
+  const result = cellOf(earlier, "result").replaceAll("|", "/");
+  return `${cellOf(earlier, "commit")}, ${size}, ${result}`;
 }
 
 /** The table with a new row for `run`. A row keeps its reason for as long as it stays red. */
@@ -78,7 +95,8 @@ export function withRow(text: string, run: Run, commit: string, job: JobResult):
     sizeCell(run, job),
     `${job.wallSeconds.toFixed(0)} s`,
     resultCell(job, earlier),
-    repeatsCell(job, earlier),
+    failuresCell(earlier),
+    run.size === "full" ? THIS_RUN : lastFullRun(earlier),
   ];
   rows.set(run.name, `| ${cells.join(" | ")} |`);
   const names = [...rows.keys()].sort();
