@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "./prng.ts";
-import { utcText } from "./text.ts";
+import { byteText, utcText } from "./text.ts";
 
 test("times are written as Date writes them", () => {
   const prng = new Prng(1);
@@ -17,4 +17,13 @@ test("times are written as Date writes them", () => {
   const rangeMs = 200 * 365 * 86_400_000;
   for (let i = 0; i < 10_000; i += 1) times.push(Math.floor(prng.float() * rangeMs));
   for (const ms of times) assert.equal(utcText(ms), new Date(ms).toISOString());
+});
+
+test("each byte becomes the character with its code", () => {
+  const allBytes = Uint8Array.from({ length: 10_000 }, (_, at) => at * 7);
+  for (const length of [0, 64, 65, 4096, 4097, 9000]) {
+    const view = allBytes.subarray(3, 3 + length);
+    const codes = Array.from(byteText(view), (character) => character.charCodeAt(0));
+    assert.deepEqual(codes, Array.from(view));
+  }
 });

@@ -1,13 +1,25 @@
+import { SMALL_ARRAY_BYTES } from "./span.ts";
+
 /** Arguments of one String.fromCharCode call; engines bound their number. */
 const CHUNK = 4096;
 
-/** Converts bytes to a Latin-1 string, which sorts like the bytes and can be a Map or Set key. */
-export function bytesToKeyText(bytes: Uint8Array): string {
-  if (bytes.length <= CHUNK) return String.fromCharCode.apply(null, bytes as unknown as number[]);
-  let text = "";
-  for (let at = 0; at < bytes.length; at += CHUNK) {
-    text += bytesToKeyText(bytes.subarray(at, at + CHUNK));
+/** What this module uses of Node's class. It also runs in the web console, which lacks it. */
+declare const Buffer:
+  | { from(of: ArrayBufferLike, start: number, length: number): { toString(as: "latin1"): string } }
+  | undefined;
+
+/**
+ * Converts bytes to Latin-1 text, which has one character for each byte. It sorts like the bytes,
+ * and can be the key of a Map. `TextDecoder` cannot do this: its "latin1" is Windows-1252.
+ */
+export function byteText(bytes: Uint8Array): string {
+  const { length } = bytes;
+  if (length > SMALL_ARRAY_BYTES && typeof Buffer !== "undefined") {
+    return Buffer.from(bytes.buffer, bytes.byteOffset, length).toString("latin1");
   }
+  if (length <= CHUNK) return String.fromCharCode.apply(null, bytes as unknown as number[]);
+  let text = "";
+  for (let at = 0; at < length; at += CHUNK) text += byteText(bytes.subarray(at, at + CHUNK));
   return text;
 }
 

@@ -1,5 +1,5 @@
 /** Gives results a JSON form. `JSON.stringify` throws on a bigint, and lists bytes one by one. */
-import { bytesToKeyText } from "../base/text.ts";
+import { byteText } from "../base/text.ts";
 
 const STRICT_DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 /** Not enumerable, so that spreading and comparing a result see only its data. */
@@ -34,7 +34,7 @@ export function jsonBytes(bytes: Uint8Array): JsonBytes {
   try {
     return STRICT_DECODER.decode(bytes);
   } catch {
-    return { base64: btoa(bytesToKeyText(bytes)) };
+    return { base64: btoa(byteText(bytes)) };
   }
 }
 

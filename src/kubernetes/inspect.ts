@@ -3,6 +3,7 @@
 // Invariant: a value is "damaged" only if it is meant for an API server, and that cannot serve it.
 // A rescue may leave such a value out, so every doubt yields "unknown".
 
+import { byteText } from "../base/text.ts";
 import { FRAME_MAGIC, unframe } from "./compression.ts";
 import { KINDS } from "./gen/schemas.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "./keys.ts";
@@ -284,7 +285,7 @@ function isOtherText(text: string): boolean {
 }
 
 function headOf(value: Uint8Array): string {
-  return String.fromCharCode(...value.subarray(0, HEAD_BYTES));
+  return byteText(value.subarray(0, HEAD_BYTES));
 }
 
 function inspectUncompressed(

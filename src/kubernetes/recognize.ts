@@ -1,6 +1,6 @@
 // Recognizes the values that a Kubernetes API server stores. It needs no schemas.
 
-import { bytesToKeyText } from "../base/text.ts";
+import { byteText } from "../base/text.ts";
 import type { Bytes } from "../remote-store/store.ts";
 import { FRAME_MAGIC, unframe } from "./compression.ts";
 
@@ -112,7 +112,7 @@ function fromJson(body: Bytes): KubernetesObject | null {
 function uncompressed(stored: Bytes): Bytes | null {
   if (!stored.startsWith(FRAME_MAGIC)) return stored;
   const content = unframe(Uint8Array.from(stored, (byte) => byte.charCodeAt(0)));
-  return typeof content === "string" ? null : bytesToKeyText(content);
+  return typeof content === "string" ? null : byteText(content);
 }
 
 /**

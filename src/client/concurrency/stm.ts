@@ -1,4 +1,4 @@
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import { EtcdError } from "../errors.ts";
 import { jsonText, oneOf, toBytes, valueBytes } from "../arguments.ts";
 import { parseJson, parseNumber, toText } from "../key-value.ts";
@@ -136,7 +136,7 @@ function snapshot(
 }
 
 function idOf(key: Bytes): string {
-  return bytesToKeyText(toBytes(key));
+  return byteText(toBytes(key));
 }
 
 /**

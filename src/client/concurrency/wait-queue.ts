@@ -1,4 +1,4 @@
-import { bytesToKeyText, compareBytes } from "../../base/text.ts";
+import { byteText, compareBytes } from "../../base/text.ts";
 import { prefixEnd, toBytes } from "../keys.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition } from "../ops.ts";
@@ -66,7 +66,7 @@ export class WaitQueue {
     this.#session = session;
     this.#prefix = `${name}/`;
     this.#key = this.#prefix + session.id.toString(HEX);
-    this.#mutexKey = bytesToKeyText(client.prefix) + bytesToKeyText(toBytes(this.#key));
+    this.#mutexKey = byteText(client.prefix) + byteText(toBytes(this.#key));
   }
 
   /** Resolves when the session is the owner. On failure, the session's key is deleted. */

@@ -2,7 +2,7 @@ import { pause } from "../transport/pause.ts";
 import { within } from "../transport/within.ts";
 import type { ClientView } from "../view.ts";
 import { follow, type Keys, type Snapshot, type Source } from "./follow.ts";
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 
 /** Pause after the server refused a read or watch, in ms. An administrator may repair that. */
 const REFUSED_PAUSE_MS = 1000;
@@ -23,7 +23,7 @@ export function reporter(
   { recipe, key }: { readonly recipe: string; readonly key: string },
   options: BackgroundOptions,
 ): (error: unknown) => Error {
-  const subject = `${recipe} ${JSON.stringify(bytesToKeyText(prefix) + key)}`;
+  const subject = `${recipe} ${JSON.stringify(byteText(prefix) + key)}`;
   let lastMessage = "";
   return (error) => {
     const reason = error instanceof Error ? error : new Error(String(error));

@@ -1,6 +1,8 @@
 // The answer by which a peer tells this member that it was removed. It stops the member, and an
 // only voter for good. Any server may listen at a peer's URL, so a status alone proves nothing.
 
+import { byteText } from "../../base/text.ts";
+
 /**
  * The texts in the answers to a removed member: 403 for a message, and 410 for a stream. etcd 3.5
  * to 3.7 send only the second. Their code prepares the first, but they answer a message with 500.
@@ -38,7 +40,7 @@ export class PeerAnswer {
 
   addBody(bytes: Uint8Array, start = 0, end = bytes.length): this {
     const last = Math.min(end, start + TEXT_BYTES_MAX - this.#text.length);
-    this.#text += String.fromCharCode(...bytes.subarray(start, last));
+    this.#text += byteText(bytes.subarray(start, last));
     return this;
   }
 

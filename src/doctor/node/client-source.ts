@@ -1,8 +1,9 @@
 // The survey's way to a member through the client library.
 
 import { setTimeout as sleep } from "node:timers/promises";
+import { byteText } from "../../base/text.ts";
 import { type Client, EtcdError, type KeyValue, ops } from "../../client/index.ts";
-import type { Bytes, KeyRange } from "../../remote-store/store.ts";
+import type { KeyRange } from "../../remote-store/store.ts";
 import { ALL_KEYS, type Change, onlyKey, type Source, type Version } from "../space/source.ts";
 
 /** Only a progress report ends a watch whose last revisions have no event for it. */
@@ -12,18 +13,14 @@ const BATCH_BYTES_MAX = 80 * 2 ** 20;
 
 type Stored = Pick<KeyValue, "key" | "value" | "createRevision" | "modRevision" | "version">;
 
-function textOf(bytes: Uint8Array): Bytes {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-}
-
 function versionOf({ key, value, createRevision, modRevision, version }: Stored): Version {
   const bytes = key.length + value.length;
-  return { key: textOf(key), bytes, createRevision, modRevision, version };
+  return { key: byteText(key), bytes, createRevision, modRevision, version };
 }
 
 /** The change that has stored `kv`. */
 export function changeOf(kv: Stored): Change {
-  return Object.assign(versionOf(kv), { value: () => textOf(kv.value) });
+  return Object.assign(versionOf(kv), { value: () => byteText(kv.value) });
 }
 
 /** In the API, a zero byte stands for the start and for the end of the key space. */
@@ -97,8 +94,8 @@ export async function readableRanges(
   const ranges: KeyRange[] = [];
   for (const role of user === undefined ? [] : (await auth.userGet(user, { timeoutMs })).roles) {
     for (const { type, key, rangeEnd } of (await auth.roleGet(role, { timeoutMs })).permissions) {
-      const start = textOf(key);
-      const end = textOf(rangeEnd);
+      const start = byteText(key);
+      const end = byteText(rangeEnd);
       if (type === "write") continue;
       ranges.push(end === "" ? onlyKey(start) : { start, end: end === "\0" ? "" : end });
     }

@@ -3,6 +3,7 @@
 
 import { newSpan } from "../../base/span.ts";
 import type { ProgressBar } from "../../base/terminal/progress.ts";
+import { byteText } from "../../base/text.ts";
 import { MAINTAIN_BYTES } from "../../state/apply/committer.ts";
 import { OfflineState } from "../../state/apply/offline-state.ts";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
@@ -11,7 +12,7 @@ import { PLAIN_BUCKETS } from "../../storage/backend/backend.ts";
 import { BlockingDisk } from "../../storage/restore/blocking-disk.ts";
 import { readBuckets, unlessMalformed } from "../../storage/salvage/bucket-lists.ts";
 import { DatabaseWriter } from "../../storage/salvage/database-writer.ts";
-import { byteText, type PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
+import { type PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
 import { isAuthEnabled } from "../../storage/schema/auth.ts";
 import { deleteEntry, writeEntry } from "../../storage/schema/entry.ts";
 import { writeLease } from "../../storage/schema/leases.ts";

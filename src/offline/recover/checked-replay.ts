@@ -1,5 +1,6 @@
 // Applies the entries after a base with the member's state machine, and checks each step.
 
+import { byteText } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { FEDERATION } from "../../proto/features.ts";
 import {
@@ -15,7 +16,6 @@ import { ROOT } from "../../state/auth/auth-store.ts";
 import { readsEntry } from "../../state/kv/txn/compare.ts";
 import { type BucketList, isDated } from "../../storage/salvage/bucket-lists.ts";
 import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
-import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import type { LeaseRecord } from "../../storage/schema/leases.ts";
 import { isWithin } from "./base.ts";
 import type { UncheckedValues } from "./copy-base.ts";

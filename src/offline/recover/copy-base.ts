@@ -1,10 +1,10 @@
 // Copies the changes of a base into the new database, and compares each with its other copies.
 
+import { byteText } from "../../base/text.ts";
 import { inspectValue } from "../../kubernetes/inspect.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import type { Revision, SalvagedChange } from "../../storage/salvage/leaves.ts";
 import { copiesOf, type Copy } from "../../storage/salvage/merge.ts";
-import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import { leavesIn } from "../../storage/salvage/stitch.ts";
 import type { Base } from "./base.ts";
 import type { Evidence } from "./evidence.ts";

@@ -1,5 +1,5 @@
+import { byteText } from "../../base/text.ts";
 import type { OfflineState } from "../../state/apply/offline-state.ts";
-import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import type { Base } from "./base.ts";
 import type { Evidence } from "./evidence.ts";
 import {

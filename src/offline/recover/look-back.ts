@@ -3,6 +3,7 @@
 // has it, and each later entry that names the key must have had no effect on it.
 
 import { newSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import type { DeleteRangeRequest, PutRequest } from "../../proto/gen/etcdserverpb.ts";
 import { decodeKeyValue, type KeyValue } from "../../proto/gen/mvccpb.ts";
 import type { OfflineState } from "../../state/apply/offline-state.ts";
@@ -11,7 +12,6 @@ import { Comparer } from "../../state/kv/txn/compare.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { newKeyState } from "../../state/mvcc/types.ts";
 import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
-import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../snapshot-reader.ts";
 import type { Base } from "./base.ts";
 import type { Findings, Trial } from "./findings.ts";

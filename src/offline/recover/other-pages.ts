@@ -2,10 +2,10 @@
 // shows changes that were made, and its gaps show changes that a compaction has removed.
 
 import { newSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import { byRevision, type Revision, type SalvagedChange } from "../../storage/salvage/leaves.ts";
-import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import { leavesIn } from "../../storage/salvage/stitch.ts";
 import type { KeyPage } from "../../storage/salvage/survey.ts";
 import { storedChanges } from "../snapshot-reader.ts";

@@ -1,5 +1,6 @@
 // The base of a partial result: all intact changes, as `--allow-damaged` finds them.
 
+import { byteText } from "../../base/text.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import { KEY_BUCKET } from "../../storage/bolt/pages/revision-key.ts";
 import type { BucketList } from "../../storage/salvage/bucket-lists.ts";
@@ -8,7 +9,6 @@ import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
 import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import type { Copy } from "../../storage/salvage/merge.ts";
 import type { KeyPage } from "../../storage/salvage/survey.ts";
-import { byteText } from "../../storage/salvage/plain-buckets.ts";
 import type { Root } from "../../storage/salvage/walk.ts";
 import type { Base } from "./base.ts";
 import { emptyRun, endOf } from "./bases.ts";

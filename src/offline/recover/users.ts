@@ -1,6 +1,7 @@
 // Finds users and roles whose place in the log is known. Their changes cannot be undone, so they
 // may be from a later index than the keys of the base.
 
+import { byteText } from "../../base/text.ts";
 import { encodeRoleToBytes } from "../../proto/gen/authpb.ts";
 import { applyAuth, isAuthRequest, isPlainText } from "../../state/apply/auth-entries.ts";
 import { AuthStore } from "../../state/auth/auth-store.ts";
@@ -13,7 +14,7 @@ import {
   unlessMalformed,
 } from "../../storage/salvage/bucket-lists.ts";
 import { pairsOf } from "../../storage/salvage/leaves.ts";
-import { byteText, PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
+import { PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
 import {
   checkAuthBuckets,
   isAuthEnabled,

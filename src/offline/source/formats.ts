@@ -1,5 +1,7 @@
 // Recognizes by its first bytes how a file is packed. A database begins with eight zero bytes.
 
+import { byteText } from "../../base/text.ts";
+
 /** How many bytes `formatOf` needs. */
 export const SIGNATURE_BYTES = 512;
 
@@ -26,6 +28,6 @@ const FORMATS: readonly (Format & { readonly signature: string; readonly at?: nu
 
 /** The format of a file that begins with `head`; undefined if it is not packed. */
 export function formatOf(head: Uint8Array): Format | undefined {
-  const text = Buffer.from(head.subarray(0, SIGNATURE_BYTES)).toString("latin1");
+  const text = byteText(head.subarray(0, SIGNATURE_BYTES));
   return FORMATS.find(({ signature, at }) => text.startsWith(signature, at));
 }

@@ -1,6 +1,7 @@
 // The backend `etcdv3`: the keys of a Skein or etcd cluster.
 
 import { fromByteString } from "../../base/go/go-text.ts";
+import { byteText } from "../../base/text.ts";
 import { type ClientView, EtcdError } from "../../client/index.ts";
 import { changes } from "../../client/recipes/follow.ts";
 import { type Backend, BackendError, firstOf, isWithin, type Reading } from "./backend.ts";
@@ -36,8 +37,8 @@ export class V3Backend implements Backend {
       const { header, kvs } = await this.#client.kv.range(fromByteString(path), options);
       revision ||= header.revision;
       for (const kv of kvs) {
-        const key = byteString(kv.key);
-        if (isWithin(key, path)) values.set(key, byteString(kv.value));
+        const key = byteText(kv.key);
+        if (isWithin(key, path)) values.set(key, byteText(kv.value));
       }
     }
     const waits = paths.map((path) => (own: AbortSignal) => this.#watch(path, revision, own));
@@ -49,13 +50,9 @@ export class V3Backend implements Backend {
   /** Also ends if a compaction has removed the history after `revision`. */
   async #watch(path: string, revision: number, signal: AbortSignal): Promise<void> {
     for await (const events of changes(this.#client, fromByteString(path), revision, signal)) {
-      if (events.some(({ kv }) => isWithin(byteString(kv.key), path))) return;
+      if (events.some(({ kv }) => isWithin(byteText(kv.key), path))) return;
     }
   }
-}
-
-function byteString(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 
 function translate(error: unknown, paths: readonly string[]): unknown {

@@ -1,4 +1,4 @@
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import type { Reply, Responder, Upstream } from "./upstream.ts";
 import { Code } from "../../rpc/rpc.ts";
@@ -30,7 +30,7 @@ export function coalesce(upstream: Upstream, respond: Responder, onShared: () =>
     // A token has no line break, and the length tells an empty token from none.
     const { token, needsLeader, takesRedirects } = metadata;
     const options = `${needsLeader} ${takesRedirects}`;
-    const key = `${options} ${token?.length} ${token}\n${bytesToKeyText(request)}`;
+    const key = `${options} ${token?.length} ${token}\n${byteText(request)}`;
     const before = latest.get(key);
     const isJoining = before !== undefined && before.cancel === null;
     const round: Round = isJoining

@@ -7,7 +7,7 @@
 // Invariant: a hit is the response that this member would have given this caller at the check.
 
 import { joinBytes } from "../../base/span.ts";
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
@@ -85,7 +85,7 @@ export class RangeCache {
   }
 
   readonly #lookUp: Responder = (request, metadata, done) => {
-    const key = bytesToKeyText(request);
+    const key = byteText(request);
     const entry = this.#entries.get(key);
     let cancel: () => void;
     const miss = (): void => {

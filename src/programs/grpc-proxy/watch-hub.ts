@@ -17,7 +17,7 @@
 // Invariant: a slow member ends no lasting subscription, and its subscriber notices no move.
 
 import { joinBytes } from "../../base/span.ts";
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import { encodeWatchCreation } from "../../client/transport/watch-messages.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
@@ -232,7 +232,7 @@ class Feed implements UpstreamHandler {
     const startRevision = start.overlaps ? start.revision - 1 : start.revision;
     // NOPUT and NODELETE. Members ignore other numbers.
     const filters = [0, 1].filter((filter) => spec.filters.includes(filter));
-    const range = bytesToKeyText(key) + bytesToKeyText(rangeEnd);
+    const range = byteText(key) + byteText(rangeEnd);
     this.#key = `${caller.needsLeader} ${prevKv} ${filters.join()} ${key.length} ${range}`;
     this.#hub = hub;
     this.#spec = { key, rangeEnd, prevKv, filters };

@@ -1,3 +1,4 @@
+import { byteText } from "../../base/text.ts";
 import { mayBeRebound, type PagePolicy } from "../../edge/http/origin.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import { requestOf } from "../../wire/http1/head.ts";
@@ -41,7 +42,7 @@ export class PageFilter {
   /** Reads the client's next bytes. False if they complete a request head that is refused. */
   passes(chunk: Uint8Array): boolean {
     if (!this.#hasBegun) {
-      const start = Buffer.from(chunk.subarray(0, REQUEST_LINE_BYTES_MAX)).toString("latin1");
+      const start = byteText(chunk.subarray(0, REQUEST_LINE_BYTES_MAX));
       if (!/^[!-~]+ \//.test(start)) this.#verdict = "passed";
       this.#hasBegun = true;
     }

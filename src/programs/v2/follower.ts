@@ -1,5 +1,6 @@
 // Follows the tree with one v3 watch, and feeds the history and the expirer.
 
+import { byteText } from "../../base/text.ts";
 import { type Client, EtcdError, type WatchEvent } from "../../client/index.ts";
 import { WatchCompactedError } from "../../client/index.ts";
 import type { Logger } from "../../platform/logger.ts";
@@ -10,7 +11,7 @@ import { FollowLink } from "../common/follow/link.ts";
 import { FollowLoop } from "../common/follow/loop.ts";
 import type { Expirer } from "./expirer.ts";
 import type { EventHistory } from "./history.ts";
-import { decodeNode, parentOf, REMOVAL_KEY, RESERVED_PREFIX, ROOT, textOf } from "./layout.ts";
+import { decodeNode, parentOf, REMOVAL_KEY, RESERVED_PREFIX, ROOT } from "./layout.ts";
 import { hasCode, Snapshot } from "./snapshot.ts";
 
 /**
@@ -166,8 +167,8 @@ export class TreeFollower {
     if (events.some(({ kv, prevKv }) => prevKv === undefined && kv.version !== 1)) {
       throw new WatchCompactedError(index);
     }
-    const marker = events.find(({ kv }) => textOf(kv.key) === REMOVAL_KEY)?.kv.value;
-    const named = marker === undefined ? "" : textOf(marker);
+    const marker = events.find(({ kv }) => byteText(kv.key) === REMOVAL_KEY)?.kv.value;
+    const named = marker === undefined ? "" : byteText(marker);
     const removal = named === "expire" || named === "compareAndDelete" ? named : "delete";
     const changes = events.flatMap(({ type, kv, prevKv }) => {
       const node = type === "put" ? decodeNode(kv) : null;

@@ -2,9 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { latin1 } from "../../base/testing/bytes.ts";
 import { stub } from "../../base/testing/stub.ts";
+import { byteText } from "../../base/text.ts";
 import { createPutRequest } from "../../proto/gen/etcdserverpb.ts";
 import { v2ExpiryOf } from "../../state/auth/v2-expiry.ts";
-import { decodeNode, descendantsOf, encodeNode, keyOf, modifiedIndexOf, textOf } from "./layout.ts";
+import { decodeNode, descendantsOf, encodeNode, keyOf, modifiedIndexOf } from "./layout.ts";
 
 const KEYS = "/skein/v2/keys";
 const decode = (key: string, value: string) =>
@@ -23,8 +24,8 @@ test("a node has a fixed format, which keeps every byte of its path and value", 
     expiresMs: 1767225600000,
     action: "compareAndSwap",
   });
-  assert.deepEqual(textOf(keyOf(node.path)), key);
-  assert.deepEqual(textOf(encodeNode(node)), value);
+  assert.deepEqual(byteText(keyOf(node.path)), key);
+  assert.deepEqual(byteText(encodeNode(node)), value);
 });
 
 test("a directory keeps its first index, and the root never expires", () => {
@@ -53,12 +54,12 @@ test("keys and values of any other form are not nodes", () => {
 });
 
 test("delete denials see exactly the deletion that a node's TTL schedules", () => {
-  const subtreeEnd = textOf(descendantsOf("/a").rangeEnd);
+  const subtreeEnd = byteText(descendantsOf("/a").rangeEnd);
   for (const isDirectory of [true, false]) {
     for (const expiresMs of [null, 10, 19]) {
       const value = encodeNode({ path: "/a", isDirectory, expiresMs, value: "1\n", action: null });
       const range = v2ExpiryOf({ ...createPutRequest(), key: keyOf("/a"), value });
-      assert.equal(range && textOf(range.rangeEnd), expiresMs && (isDirectory ? subtreeEnd : ""));
+      assert.equal(range && byteText(range.rangeEnd), expiresMs && (isDirectory ? subtreeEnd : ""));
     }
   }
 });

@@ -9,6 +9,7 @@
 // Invariant: every ancestor of a node is a directory. The root needs no key.
 // Invariant: one v2 write is one transaction, and its revision is the v2 index.
 
+import { byteText } from "../../base/text.ts";
 import { compare, type Condition, type KeyValue, prefixEnd } from "../../client/index.ts";
 
 const KEYS = "/skein/v2/keys";
@@ -56,11 +57,6 @@ export interface TreeEvent {
   readonly path: string;
 }
 
-/** The byte string of `bytes`. */
-export function textOf(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-}
-
 /** The key of a node, which is also the prefix of exactly its subtree. */
 export function keyOf(path: string): Uint8Array {
   return Buffer.from(`${KEYS}${path}/`, "latin1");
@@ -101,9 +97,9 @@ export function encodeNode(node: NewNode): Uint8Array {
 
 /** Null for a key that is not a node. Only a v3 client can write such a key. */
 export function decodeNode(kv: KeyValue): TreeNode | null {
-  const key = textOf(kv.key);
+  const key = byteText(kv.key);
   // The parts of a match keep its whole input in memory, so that must not include the value.
-  const header = HEADER.exec(textOf(kv.value.subarray(0, HEADER_BYTES_MAX)));
+  const header = HEADER.exec(byteText(kv.value.subarray(0, HEADER_BYTES_MAX)));
   if (header === null || !isBelow(key, KEYS) || !key.endsWith("/") || key.includes("//")) {
     return null;
   }
@@ -113,7 +109,7 @@ export function decodeNode(kv: KeyValue): TreeNode | null {
   return {
     path,
     isDirectory: kind === "dir",
-    value: textOf(kv.value.subarray(line.length)),
+    value: byteText(kv.value.subarray(line.length)),
     createdIndex: created === "-" ? kv.modRevision : Number(created),
     revision: kv.modRevision,
     expiresMs: expires === "-" || path === ROOT ? null : Number(expires),

@@ -3,7 +3,7 @@
 // Invariant: only a key is copied from a request, never a value or a password.
 
 import { hostOf } from "../../base/address.ts";
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { TxnRequest } from "../../proto/gen/etcdserverpb.ts";
@@ -137,7 +137,7 @@ export class TrafficSampler implements Interceptor {
     period.requests += sample.weight;
     period.clients.add(client, sample);
     if (key === undefined || key.length === 0) return;
-    const text = bytesToKeyText(key.subarray(0, KEY_BYTES_MAX));
+    const text = byteText(key.subarray(0, KEY_BYTES_MAX));
     period.keys.add(text, sample);
     period.keyPairs.add(text + PAIR_SEPARATOR + client, sample);
     const prefix = PREFIX.exec(text)?.[0];

@@ -1,5 +1,5 @@
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import { LongTxn } from "../../state/kv/txn/long-txn.ts";
 import { StepCounter } from "../../state/kv/txn/step-counter.ts";
 import type { RequestOp } from "../../proto/gen/etcdserverpb.ts";
@@ -124,11 +124,11 @@ function* lowestOpenDelete(
   for (const { request } of ops) {
     if (request?.case === "requestDeleteRange") {
       const { key, rangeEnd } = request.value;
-      const from = rangeEnd.length === 1 && rangeEnd[0] === 0 ? bytesToKeyText(key) : lowest;
+      const from = rangeEnd.length === 1 && rangeEnd[0] === 0 ? byteText(key) : lowest;
       if (from < lowest) lowest = from;
     } else if (request?.case === "requestPut") {
       const { key, ignoreValue, ignoreLease } = request.value;
-      if ((ignoreValue || ignoreLease) && bytesToKeyText(key) >= lowest) return null;
+      if ((ignoreValue || ignoreLease) && byteText(key) >= lowest) return null;
     } else if (request?.case === "requestTxn") {
       const nested = request.value;
       if (nested instanceof LongTxn) yield* nested.open();
@@ -174,9 +174,9 @@ function* touchedKeys(ops: readonly RequestOp[], counter: StepCounter): Sliced<T
   const touched: Touched = { puts: new Set(), deletes: new DeletedKeys() };
   for (const { request } of ops) {
     if (request?.case !== "requestDeleteRange") continue;
-    const key = bytesToKeyText(request.value.key);
+    const key = byteText(request.value.key);
     const { rangeEnd } = request.value;
-    touched.deletes.add(key, rangeEnd.length === 0 ? `${key}\0` : bytesToKeyText(rangeEnd));
+    touched.deletes.add(key, rangeEnd.length === 0 ? `${key}\0` : byteText(rangeEnd));
     if (counter.isDue()) yield;
   }
   for (const { request } of ops) {
@@ -193,7 +193,7 @@ function* touchedKeys(ops: readonly RequestOp[], counter: StepCounter): Sliced<T
   }
   for (const { request } of ops) {
     if (request?.case !== "requestPut") continue;
-    if (!addPut(touched, bytesToKeyText(request.value.key))) return null;
+    if (!addPut(touched, byteText(request.value.key))) return null;
     if (counter.isDue()) yield;
   }
   return touched;

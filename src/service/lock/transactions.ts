@@ -1,4 +1,4 @@
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import {
   type Compare,
   createCompare,
@@ -26,7 +26,7 @@ export interface OwnedKey {
 
 /** A text that names a key with its create revision. */
 export function idOf({ key, createRevision }: OwnedKey): string {
-  return `${createRevision} ${bytesToKeyText(key)}`;
+  return `${createRevision} ${byteText(key)}`;
 }
 
 /** The fields of a put, other than its key. */

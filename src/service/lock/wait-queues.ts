@@ -1,4 +1,4 @@
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import {
   type OldestKeyQuery,
@@ -90,7 +90,7 @@ export class WaitQueues implements Task {
   }
 
   #queueFor(prefix: Uint8Array): WaitQueue {
-    const text = bytesToKeyText(prefix);
+    const text = byteText(prefix);
     let queue = this.#queues.get(text);
     if (queue === undefined) {
       queue = new WaitQueue(this.#context, prefix);
@@ -102,7 +102,7 @@ export class WaitQueues implements Task {
   #drop(queue: WaitQueue): void {
     queue.close();
     this.#busy.delete(queue);
-    this.#queues.delete(bytesToKeyText(queue.prefix));
+    this.#queues.delete(byteText(queue.prefix));
   }
 
   #wake(queue: WaitQueue): void {

@@ -1,3 +1,4 @@
+import { byteText } from "../../base/text.ts";
 import type { DiskReads } from "../../platform/disk-reads.ts";
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { ByteSpan } from "../../base/span.ts";
@@ -177,5 +178,5 @@ class BackendHash implements Task {
 }
 
 function textOf({ bytes, start, end }: ByteSpan): string {
-  return new TextDecoder("latin1").decode(bytes.subarray(start, end));
+  return byteText(bytes.subarray(start, end));
 }

@@ -2,7 +2,7 @@
 
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { type ByteSpan, joinBytes } from "../../base/span.ts";
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import {
   type Compare,
   createCompare,
@@ -94,7 +94,7 @@ export class CutReader {
     }));
     const found = yield* this.#probe([...compares, ...probes]);
     const existing = new Set(needed.filter((_, at) => found.get(probes[at]!)!.exists));
-    const names = new Set([...existing].filter(isPut).map(({ key }) => bytesToKeyText(key)));
+    const names = new Set([...existing].filter(isPut).map(({ key }) => byteText(key)));
     const comparer = {
       // oxlint-disable-next-line require-yield
       *holdAllInSteps(all: readonly Compare[]): Sliced<boolean> {
@@ -105,7 +105,7 @@ export class CutReader {
     const store = {
       currentRevision: this.revision,
       compactRevision: this.compactRevision,
-      find: ({ bytes }: ByteSpan) => names.has(bytesToKeyText(bytes)),
+      find: ({ bytes }: ByteSpan) => names.has(byteText(bytes)),
     };
     const error = new PlanChecker(store, leases).check(plan);
     if (error !== null) throw new Failure(error);

@@ -1,4 +1,4 @@
-import { bytesToKeyText, compareBytes } from "../../base/text.ts";
+import { byteText, compareBytes } from "../../base/text.ts";
 import {
   type Permission,
   PermissionType,
@@ -248,7 +248,7 @@ export class AuthStore {
     const account = {
       name,
       hasPassword: user.options?.noPassword !== true,
-      passwordHash: bytesToKeyText(user.password),
+      passwordHash: byteText(user.password),
       roles: user.roles,
       isRoot,
       read: keysWith(PermissionType.READ),

@@ -1,5 +1,6 @@
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { ByteSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { readBuckets } from "../bolt/tree/bucket-trees.ts";
@@ -73,7 +74,7 @@ function countKey(pages: PageFile, tree: TreeCursor, keys: LiveKeys): number {
 }
 
 function textOf({ bytes, start, end }: ByteSpan): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString("latin1");
+  return byteText(bytes.subarray(start, end));
 }
 
 /** One Set holds at most 2^24 values; this many Sets are enough for all keys that fit on a disk. */

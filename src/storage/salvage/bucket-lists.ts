@@ -2,6 +2,7 @@
 // of the last applied entry. An old list in a free page therefore describes one point of the log.
 
 import { newSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import type { PlainBucket } from "../backend/backend.ts";
 import { PageFlag, pageFlags } from "../bolt/pages/format.ts";
 import { readRevisionKey } from "../bolt/pages/revision-key.ts";
@@ -10,7 +11,7 @@ import { readEntry } from "../schema/entry.ts";
 import { SchemaError } from "../schema/error.ts";
 import type { DamagedPages } from "./damaged-pages.ts";
 import { type Leaf, pairsOf } from "./leaves.ts";
-import { byteText, PlainBuckets } from "./plain-buckets.ts";
+import { PlainBuckets } from "./plain-buckets.ts";
 import type { Survey } from "./survey.ts";
 import { branchKey, bucketsOf, leavesOf, type Root } from "./walk.ts";
 

@@ -2,6 +2,7 @@
 // pages whose first bytes make them candidates, so that a start can afford it.
 
 import type { Sliced } from "../../base/sliced.ts";
+import { byteText } from "../../base/text.ts";
 import {
   ELEMENT_BYTES,
   elementAt,
@@ -19,7 +20,6 @@ import { FIRST_BUCKET, listAt } from "./bucket-lists.ts";
 import { type DamagedPages, isPageAt } from "./damaged-pages.ts";
 import { changesOf, type Revision, type SalvagedChange } from "./leaves.ts";
 import type { LogPoint } from "./log-point.ts";
-import { byteText } from "./plain-buckets.ts";
 import { branchKey } from "./walk.ts";
 
 /** The pages of one read, and of one step: with 4 KiB each, a fraction of a millisecond. */

@@ -3,12 +3,12 @@ import { test } from "node:test";
 import { Prng } from "../../base/prng.ts";
 import { inOneGo } from "../../base/sliced.ts";
 import { sized } from "../../base/testing/tier.ts";
+import { byteText } from "../../base/text.ts";
 import { Layout, PAGE_BYTES, zeroed } from "../../offline/recover/testing/pages.ts";
 import { fill, Recording } from "../../offline/recover/testing/recording.ts";
 import { compact, del, grant, put, txn } from "../../offline/recover/testing/requests.ts";
 import { scheduleBump } from "../restore/restore.ts";
 import { findingLostTree } from "./lost-tree.ts";
-import { byteText } from "./plain-buckets.ts";
 
 const SEEDS = sized({ quick: 3, full: 20 });
 

@@ -17,6 +17,7 @@
 // sign in the pages that a meta page leads to, which no client can write.
 
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
+import { byteText } from "../../base/text.ts";
 import type { Meta } from "../bolt/pages/meta.ts";
 import { KEY_BUCKET } from "../bolt/pages/revision-key.ts";
 import { type BucketList, listAt } from "./bucket-lists.ts";
@@ -25,7 +26,6 @@ import type { DamagedPages } from "./damaged-pages.ts";
 import { findingLaterPages, type LaterLeaf, type LaterPages } from "./later-pages.ts";
 import { changesOf, type SalvagedChange } from "./leaves.ts";
 import { hasMoreRevisionsThanEntries } from "./log-point.ts";
-import { byteText } from "./plain-buckets.ts";
 import { Stitcher } from "./stitch.ts";
 import type { Survey } from "./survey.ts";
 import { lastLeafOf, leavesOf } from "./walk.ts";

@@ -1,11 +1,7 @@
 import { type ByteSpan, newSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import type { BucketCursor, ChangeCursor, PlainBackend, PlainBucket } from "../backend/backend.ts";
 import type { Pair } from "./leaves.ts";
-
-/** Bytes as a string with one character each, which sorts as they do and can key a map. */
-export function byteText(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-}
 
 /** Plain buckets in memory, so that `storage/schema` can read and change salvaged pairs. */
 export class PlainBuckets implements PlainBackend {

@@ -2,6 +2,7 @@
 // ordinary readers need not know about damage. The copy has gaps, and no member may start from it.
 
 import { newSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import type { FileId } from "../../platform/disk.ts";
 import {
   KEY_BUCKET,
@@ -50,7 +51,7 @@ function readBucket(pages: DamagedPages, root: Root | undefined): Bucket {
 }
 
 function isMark({ key }: Pair): boolean {
-  return COMPACTION_MARKS.includes(Buffer.from(key).toString("latin1"));
+  return COMPACTION_MARKS.includes(byteText(key));
 }
 
 /** −1 if there was no compaction, and Infinity if its revision is lost. */

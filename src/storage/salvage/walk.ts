@@ -1,5 +1,6 @@
 // Follows the trees of a damaged file as far as they lead.
 
+import { byteText } from "../../base/text.ts";
 import {
   branchChild,
   branchKeyBytes,
@@ -71,7 +72,7 @@ export function bucketsOf(leaf: Leaf): [string, Root][] {
   const buckets = pairsOf(leaf).filter(({ isBucket }) => isBucket);
   return buckets.map(({ key, value }) => {
     const inline = { ...leaf, start: value.byteOffset + BUCKET_HEADER_BYTES };
-    return [Buffer.from(key).toString("latin1"), pageId(value, 0) || inline];
+    return [byteText(key), pageId(value, 0) || inline];
   });
 }
 

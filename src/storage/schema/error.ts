@@ -1,3 +1,4 @@
+import { byteText } from "../../base/text.ts";
 import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import type { PlainBucket } from "../backend/backend.ts";
 
@@ -39,7 +40,7 @@ function shownKey(key: Uint8Array | string): string {
   const shown = bytes.subarray(0, KEY_SHOWN_BYTES);
   const isText = shown.every((byte) => byte >= 0x20 && byte < 0x7f);
   const text = isText
-    ? String.fromCharCode(...shown)
+    ? byteText(shown)
     : `0x${Array.from(shown, (byte) => byte.toString(16).padStart(2, "0")).join("")}`;
   return shown.length < bytes.length ? `${text}…` : text;
 }

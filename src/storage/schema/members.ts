@@ -1,6 +1,6 @@
 import { assert } from "../../base/assert.ts";
 import { copyOfSpan } from "../../base/span.ts";
-import { bytesToKeyText } from "../../base/text.ts";
+import { byteText } from "../../base/text.ts";
 import type { Backend, BackendReader } from "../backend/backend.ts";
 import { deleteEntry, keysOf, readEntry, writeEntry } from "./entry.ts";
 import { SchemaError } from "./error.ts";
@@ -61,7 +61,7 @@ export function readRemovedMembers(reader: BackendReader): bigint[] {
 export function readForceRemovedMembers(reader: BackendReader): ReadonlySet<bigint> {
   const isForceRemoved = (id: bigint): boolean => {
     const value = readEntry(reader, { bucket: "members_removed", key: keyOfId(id) });
-    return value !== null && bytesToKeyText(value) === FORCE_REMOVED;
+    return value !== null && byteText(value) === FORCE_REMOVED;
   };
   return new Set(readRemovedMembers(reader).filter(isForceRemoved));
 }
@@ -160,7 +160,7 @@ function keyOfId(id: bigint): string {
  * The id in a key. Only the text that etcd writes is accepted, or a member could be stored twice.
  */
 function idOfKey(bucket: "members" | "members_removed", key: Uint8Array): bigint {
-  const text = key.length <= 16 ? String.fromCharCode(...key) : "";
+  const text = key.length <= 16 ? byteText(key) : "";
   if (ID_KEY.test(text)) return BigInt(`0x${text}`);
   throw new SchemaError({ bucket, key }, "the key is not the id of a member");
 }

@@ -1,3 +1,4 @@
+import { byteText } from "../../base/text.ts";
 import type { BackendReader } from "../backend/backend.ts";
 import { readConsistentIndex } from "./consistent-index.ts";
 import { readEntry } from "./entry.ts";
@@ -38,7 +39,7 @@ export type VersionPath =
 export function readStorageVersion(reader: BackendReader): StorageVersion {
   const value = readEntry(reader, STORAGE_VERSION);
   // Latin-1 decoding cannot fail, and `parseVersion` rejects anything but ASCII.
-  const version = value === null ? null : parseVersion(new TextDecoder("latin1").decode(value));
+  const version = value === null ? null : parseVersion(byteText(value));
   if (version !== null) return { version, isWritten: true };
   const { term } = readConsistentIndex(reader);
   return { version: term > 0 ? UNWRITTEN : null, isWritten: false };

@@ -1,3 +1,4 @@
+import { byteText } from "../../base/text.ts";
 import { FIELD_LINE, type Head, parseHead } from "./head.ts";
 
 /** Longest head, bytes. Go's servers allow a megabyte; members send some hundred bytes. */
@@ -103,7 +104,7 @@ export class Http1Reader {
       if (bytes[at] !== LINE_FEED) continue;
       if (at < start + 2 || bytes[at - 1] !== CARRIAGE_RETURN) break;
       if (!isLineEnd(bytes, at + 1)) continue;
-      this.#head = latin1(bytes, start, at - 1);
+      this.#head = byteText(bytes.subarray(start, at - 1));
       this.#begin();
       return at + 3;
     }
@@ -156,7 +157,7 @@ export class Http1Reader {
       this.#refuse(HEAD_TOO_LONG);
       return end;
     }
-    this.#line += latin1(bytes, at, end);
+    this.#line += byteText(bytes.subarray(at, end));
     this.#pieceCount += 1;
     if (feed < 0) return end;
     // A proxy may take a bare CR or LF for part of the line, which would allow request smuggling.
@@ -232,10 +233,6 @@ export class Http1Reader {
     this.#state = "over";
     this.#handler.onMalformed(reason);
   }
-}
-
-function latin1(bytes: Uint8Array, start: number, end: number): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString("latin1");
 }
 
 /** True if a complete CRLF begins at `at`. */

@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import { encodeResult, PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
 import type {
   AuthResult,
@@ -12,7 +13,6 @@ import type { Invocation } from "../io.ts";
 import { FieldsPrinter } from "../print/fields.ts";
 import { bool, bytes, header, list, number, object, quoted } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 
 /** One response in every output format. */
 interface Formats {

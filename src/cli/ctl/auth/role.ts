@@ -1,10 +1,10 @@
+import { byteText } from "../../../base/text.ts";
 import { PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
 import { rawBytes } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
-import { byteText } from "../print/simple.ts";
 import { keysText, rangeText } from "./auth-print.ts";
 import { AUTH_GROUP, requireArgs, withAuth } from "./auth.ts";
 import { withSettings } from "../maintenance/feature.ts";

@@ -1,13 +1,13 @@
 // Prints the changes that `changes` has selected, and counts those that it folds.
 
 import { toByteString } from "../../../base/go/go-text.ts";
+import { byteText } from "../../../base/text.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { word } from "../explore/scan.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";
 import type { Io } from "../io.ts";
 import { keyValue, object, quoted } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 import type { Change } from "./from-backup.ts";
 import { cutLine, cutLines } from "./long-lines.ts";
 import { EXPIRY, mayBeExpiry, type Origin, Origins, type Routine } from "./routine.ts";

@@ -3,12 +3,12 @@
 // Invariant: a change is routine only with evidence that a program made it. The kind of an object
 // is no evidence, because a person can edit a status, a lease or an event too.
 
+import { byteText } from "../../../base/text.ts";
 import {
   hasKubernetesMagic,
   isEncrypted,
   kubernetesObject,
 } from "../../../kubernetes/recognize.ts";
-import { byteText } from "../print/simple.ts";
 import { FieldManagers } from "./field-managers.ts";
 import type { Change } from "./from-backup.ts";
 import { changedFields, differingNames, type ObjectVersion } from "./object-change.ts";

@@ -1,11 +1,11 @@
 // Which changes the arguments of `changes` select.
 
+import { byteText } from "../../../base/text.ts";
 import { isInNamespace, REGISTRY_PREFIX, registryPrefix } from "../../../kubernetes/keys.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import type { Span } from "../../../offline/backup/span.ts";
 import { boundedFlag } from "../command/key-args.ts";
-import { byteText } from "../print/simple.ts";
 import { lacksDate, parsePeriod, type Period } from "./times.ts";
 
 function text(name: string, usage: string, fallback = ""): FlagSpec {

@@ -1,5 +1,6 @@
 // `skeinctl doctor --snapshot FILE`. A file is read completely, so nothing is estimated.
 
+import { byteText } from "../../../base/text.ts";
 import { diagnoseFile, type Diagnosis, type ExaminedFile } from "../../../doctor/diagnosis.ts";
 import { changeOf } from "../../../doctor/node/client-source.ts";
 import { KeySums } from "../../../doctor/space/key-sums.ts";
@@ -9,7 +10,7 @@ import { critical } from "../../../doctor/texts.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
 import type { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import type { Io } from "../io.ts";
-import { ALARM_NAMES, byteText } from "../print/simple.ts";
+import { ALARM_NAMES } from "../print/simple.ts";
 
 /** Warnings about space are left out for a damaged file, because they would judge only a part. */
 function withDamage(diagnosis: Diagnosis, { damage }: SnapshotFile): Diagnosis {

@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import type { Client, KeyValue } from "../../../client/index.ts";
 import { join } from "../../../remote-store/scan.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
@@ -14,7 +15,6 @@ import {
 import type { Command, Invocation } from "../io.ts";
 import { keyValue, object } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 import { type KeySet, pinKeys, RESPONSE_BYTES_MAX, scan, word } from "./scan.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "./values.ts";

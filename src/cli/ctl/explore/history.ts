@@ -1,4 +1,5 @@
 // `history` replays a watch, the only API that also reports deletions and a key's earlier lives.
+import { byteText } from "../../../base/text.ts";
 import { type Client, WatchCompactedError } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
@@ -11,7 +12,6 @@ import { type Session, withErrorTexts, withSession } from "../command/session.ts
 import type { Command, Invocation, Io } from "../io.ts";
 import { keyValue, object } from "../print/json.ts";
 import { wantsJson } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "./values.ts";
 import { SNAPSHOT_FLAGS } from "../snapshot/flags.ts";
 

@@ -1,4 +1,4 @@
-import { byteText } from "../print/simple.ts";
+import { byteText } from "../../../base/text.ts";
 
 /** The estimated memory of a node, apart from its name. */
 const NODE_BYTES = 200;

@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import { encodeResult } from "../../../client/index.ts";
 import type {
   LeaseListResult,
@@ -11,7 +12,6 @@ import type { Invocation } from "../io.ts";
 import { leaseHex } from "../print/fields.ts";
 import { header, headerFields, object } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 
 /** Prints responses about leases, in the format of `--write-out`. */
 export interface LeasePrinter {

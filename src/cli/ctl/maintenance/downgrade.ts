@@ -1,10 +1,10 @@
+import { byteText } from "../../../base/text.ts";
 import { type DowngradeAction, type DowngradeResult, encodeResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { header, object, quoted } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 
 function formatResult(format: string, action: DowngradeAction, result: DowngradeResult): string {
   if (format === "simple")

@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import type { CallOptions, Federation, FederationStatus } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
@@ -234,7 +235,7 @@ function runDivergence(invocation: Invocation): Promise<number> {
       throw new ToolError(Exit.error, text);
     }
     for await (const part of newest.federation.divergence(newest.epoch, limit)) {
-      invocation.io.out(Buffer.from(part).toString("latin1"));
+      invocation.io.out(byteText(part));
     }
   });
 }

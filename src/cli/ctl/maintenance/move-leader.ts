@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import { encodeResult } from "../../../client/index.ts";
 import type { Client, MoveLeaderResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
@@ -7,7 +8,6 @@ import type { Command, Invocation } from "../io.ts";
 import { resolveMember } from "../member/names.ts";
 import { header, object } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 
 /** A client for the leader only. @throws ToolError when none of the endpoints is the leader. */
 async function leaderOf(session: Session): Promise<{ client: Client; id: bigint }> {

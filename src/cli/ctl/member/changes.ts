@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import { encodeResult, EtcdError } from "../../../client/index.ts";
 import type { Client, MemberAddResult, MemberListResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
@@ -7,7 +8,6 @@ import { fromByteString, goQuote, toByteString } from "../../../base/go/go-text.
 import type { Command, Invocation } from "../io.ts";
 import { memberAnswer } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 import { errorText, isUnknownMethod, withSession } from "../command/session.ts";
 import { resolveMember } from "./names.ts";
 

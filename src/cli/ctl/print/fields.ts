@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import type {
   AlarmResult,
   DeleteResult,
@@ -10,7 +11,7 @@ import type {
 } from "../../../client/index.ts";
 import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import type { Io } from "../io.ts";
-import { ALARM_NAMES, byteText } from "./simple.ts";
+import { ALARM_NAMES } from "./simple.ts";
 import type {
   EndpointHash,
   EndpointHealth,

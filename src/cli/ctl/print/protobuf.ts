@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import { encodeResult } from "../../../client/index.ts";
 import type {
   AlarmResult,
@@ -10,7 +11,6 @@ import type {
 import type { Io } from "../io.ts";
 import { unsupported } from "./printer.ts";
 import type { Printer, WatchAnswer } from "./printer.ts";
-import { byteText } from "./simple.ts";
 
 /** Writes responses as protobuf messages, without a newline. */
 export class ProtobufPrinter implements Printer {

@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import type {
   AlarmResult,
   DeleteResult,
@@ -22,11 +23,6 @@ import type {
 
 /** Names of alarms by number; other alarms are shown as their number. */
 export const ALARM_NAMES: readonly string[] = ["NONE", "NOSPACE", "CORRUPT"];
-
-/** Bytes as a byte string (see go-text.ts). */
-export function byteText(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-}
 
 /** Prints responses in a form that people can read, and shells can split. */
 export class SimplePrinter implements Printer {

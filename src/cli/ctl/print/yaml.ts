@@ -1,11 +1,11 @@
 import { isUtf8 } from "node:buffer";
 import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { byteText } from "../../../base/text.ts";
 import type { KeyValue } from "../../../client/index.ts";
 import { shownYaml, yamlText } from "../../../kubernetes/yaml.ts";
 import { holdsSecret } from "../../../kubernetes/recognize.ts";
 import { word } from "../explore/scan.ts";
 import type { Invocation } from "../io.ts";
-import { byteText } from "./simple.ts";
 
 /** The library fails to escape these characters, and loses the spaces of an all-blank text. */
 const UNWRITABLE = /[\x7f-\x9f\u2028\u2029\ufffe\uffff]|^(?=\s*$)(?=\s*\n)\s* /;

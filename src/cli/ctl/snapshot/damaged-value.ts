@@ -1,8 +1,8 @@
 import { isUtf8 } from "node:buffer";
+import { byteText } from "../../../base/text.ts";
 import { FRAME_MAGIC, unframe } from "../../../kubernetes/compression.ts";
 import { decodeObject } from "../../../kubernetes/decode.ts";
 import { kubernetesObject } from "../../../kubernetes/recognize.ts";
-import { byteText } from "../print/simple.ts";
 
 /** An API server writes the keys of a custom resource in alphabetical order. */
 const JSON_START = '{"apiVersion":';

@@ -2,7 +2,7 @@
 
 import { printable } from "../../../base/terminal/escape.ts";
 import { refusalsOf } from "../print/rows.ts";
-import { bytesToKeyText } from "../../../base/text.ts";
+import { byteText } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import type { StatusResult } from "../../../client/index.ts";
 import type { ActivityResponse } from "../../../client/admin/insight.ts";
@@ -168,7 +168,7 @@ function trafficPanel(
     b.reads + b.writes - a.reads - a.writes;
   const isClients = list === "clients";
   const groups = Map.groupBy(rates.sort(byRate), ({ key, client }) =>
-    isClients ? client : bytesToKeyText(key),
+    isClients ? client : byteText(key),
   );
   const sums = [...groups.values()].map((group) =>
     group.reduce((a, b) => ({ ...a, reads: a.reads + b.reads, writes: a.writes + b.writes })),

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
+import { byteText } from "../../../base/text.ts";
 import {
   type Client,
   compare,
@@ -9,7 +10,6 @@ import {
 import type { KeyEvent, KeyRange, Kv, Store, Write } from "../../../remote-store/store.ts";
 import { rawBytes } from "../command/key-args.ts";
 import { PAGE_BYTES } from "../explore/scan.ts";
-import { byteText } from "../print/simple.ts";
 
 /** A member ignores a progress request while the watch is behind, so the request is repeated. */
 const PROGRESS_INTERVAL_MS = 20;

@@ -1,5 +1,6 @@
 // Selects the keys of an undo that names a key, a prefix or a range.
 
+import { byteText } from "../../../base/text.ts";
 import { prefixEnd } from "../../../client/index.ts";
 import { isStoredObject } from "../../../kubernetes/recognize.ts";
 import { atRevision, beforeDeletions, deletedObjects, type Past } from "../../../undo/past.ts";
@@ -10,7 +11,6 @@ import { type Selection, UndoError } from "../../../undo/undo-types.ts";
 import { checkRangeFlags, keyBytes } from "../command/key-args.ts";
 import { word } from "../explore/scan.ts";
 import type { Invocation } from "../io.ts";
-import { byteText } from "../print/simple.ts";
 import { isFile } from "../snapshot/flags.ts";
 import { currentOf, prefixOf, refuse, type Selector, stateText } from "./selector.ts";
 import {

@@ -1,3 +1,4 @@
+import { byteText } from "../../../base/text.ts";
 import {
   CODE_NAMES,
   GrpcCode,
@@ -10,7 +11,6 @@ import { goQuote, toByteString } from "../../../base/go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import type { Printer, WatchAnswer } from "../print/printer.ts";
-import { byteText } from "../print/simple.ts";
 import { readWatchCommands } from "./interactive.ts";
 import { WATCH_FLAGS, watchSpec, watchWords } from "./watch-args.ts";
 import type { WatchSpec } from "./watch-args.ts";

@@ -1,6 +1,6 @@
 // Decides whether the best proven result may be written unasked, although another leads further.
 
-import { byteText } from "../../../storage/salvage/plain-buckets.ts";
+import { byteText } from "../../../base/text.ts";
 import type { Workplace } from "../attempt.ts";
 import type { Evidence } from "../evidence.ts";
 import { isMerelyUnchecked } from "../properties.ts";

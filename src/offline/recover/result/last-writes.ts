@@ -1,11 +1,11 @@
 // What the log last said about each key, across all of its holes, and whether that took effect.
 // The log has requests and no results, so a request alone shows no write.
 
+import { byteText } from "../../../base/text.ts";
 import type { DeleteRangeRequest, PutRequest } from "../../../proto/gen/etcdserverpb.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import { ROOT } from "../../../state/auth/auth-store.ts";
 import { hasMoreRevisionsThanEntries, type LogPoint } from "../../../storage/salvage/log-point.ts";
-import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import type { Evidence } from "../evidence.ts";
 import { covers, expectedRevision, isSame, requestOf, writesOf } from "../requests.ts";
 import type { Guard, LoggedRequest } from "../requests.ts";

@@ -1,8 +1,8 @@
 // Compares a result with what the files tell about later writes, and names the keys that differ.
 
+import { byteText } from "../../../base/text.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import { copiesOf } from "../../../storage/salvage/merge.ts";
-import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import { isClean } from "../copy-base.ts";
 import type { Trial } from "../findings.ts";
 import { keyAt } from "../look-back.ts";

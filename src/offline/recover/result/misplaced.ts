@@ -1,9 +1,9 @@
 // Finds the objects whose key has a damaged byte. An API server stores an object at
 // `FOLDER/NAMESPACE/NAME`, and all objects of one type in one folder, whatever its prefix is.
 
+import { byteText } from "../../../base/text.ts";
 import { builtInFolderOf, type InspectedObject } from "../../../kubernetes/inspect.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
-import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../../snapshot-reader.ts";
 import { LISTED_MAX } from "../report.ts";
 

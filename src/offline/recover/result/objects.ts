@@ -2,12 +2,12 @@
 // flipped bit inside a string still decodes.
 
 import { printable } from "../../../base/terminal/escape.ts";
+import { byteText } from "../../../base/text.ts";
 import { builtInKindAt, type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
 import { hasKubernetesMagic, isEncrypted, isOpaque } from "../../../kubernetes/recognize.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
-import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import { storedRange } from "../../snapshot-reader.ts";
 import { keyAt } from "../look-back.ts";
 import { type DanglingReference, LISTED_MAX } from "../report.ts";

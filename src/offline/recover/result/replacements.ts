@@ -1,7 +1,7 @@
 // Finds what can stand in for a live value that does not decode.
 
+import { byteText } from "../../../base/text.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
-import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import type { Survey } from "../../../storage/salvage/survey.ts";
 import { hasSameShape, isClean } from "../copy-base.ts";
 import type { Evidence } from "../evidence.ts";

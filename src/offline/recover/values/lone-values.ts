@@ -3,9 +3,9 @@
 // beginning of a change, or the zeros after the last one. This file looks for all three.
 
 import { crc32 } from "node:zlib";
+import { byteText } from "../../../base/text.ts";
 import { REVISION_BYTES } from "../../../storage/bolt/pages/revision-key.ts";
 import type { SalvagedChange } from "../../../storage/salvage/leaves.ts";
-import { byteText } from "../../../storage/salvage/plain-buckets.ts";
 import type { Survey } from "../../../storage/salvage/survey.ts";
 import { u32 } from "../../../storage/wal/record-reader.ts";
 import { requestOf, writesOf } from "../requests.ts";

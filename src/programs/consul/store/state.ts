@@ -1,5 +1,6 @@
 // All records in memory, and the indexes of blocking queries.
 
+import { byteText } from "../../../base/text.ts";
 import type { KeyValue } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { type HandoverRecord, OWN_SERVICE } from "./records.ts";
@@ -91,7 +92,7 @@ export function decodeEntry(key: string, kv: KeyValue, seenMs: number): Stored {
 }
 
 function decodeRecord(table: Table, key: string, kv: KeyValue): unknown {
-  if (table === VALUES) return Buffer.from(kv.value).toString("latin1");
+  if (table === VALUES) return byteText(kv.value);
   if (kv.value.length > RECORD_BYTES_MAX || (table === AGENTS && kv.lease === 0n)) return undefined;
   try {
     const record = decodeJson(table.decode, kv.text());

@@ -2,6 +2,7 @@
 // Keys are byte strings (one character per byte), relative to the program's prefix.
 
 import { toByteString } from "../../../base/go/go-text.ts";
+import { byteText } from "../../../base/text.ts";
 import { AGENT, CHECK, checksOfSession, FAILING, KEY_META, LISTED } from "./records.ts";
 import { DEADLINE, HANDOVER_PAGE, NODE, SERVICE, SESSION } from "./records.ts";
 import { type Decoder, integer, struct, text } from "./schema.ts";
@@ -207,7 +208,7 @@ export function clusterKey({ own, registry }: Prefixes, key: string): Buffer {
 
 /** The reverse of `clusterKey`. Null for a key that belongs to no table. */
 export function relativeKey({ own, registry }: Prefixes, bytes: Uint8Array): string | null {
-  const full = Buffer.from(bytes).toString("latin1");
+  const full = byteText(bytes);
   if (!full.startsWith(own)) return REGISTRY.dir + full.slice(registry.length);
   const key = full.slice(own.length);
   return key.startsWith(REGISTRY.dir) || tableOf(key) === undefined ? null : key;

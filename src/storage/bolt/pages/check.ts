@@ -1,5 +1,6 @@
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
 import type { ByteSpan } from "../../../base/span.ts";
+import { byteText } from "../../../base/text.ts";
 import { BoltError, unlessDamaged } from "./error.ts";
 import {
   branchChild,
@@ -266,7 +267,7 @@ class Check {
 
   #isWanted(bytes: Uint8Array, start: number, end: number): boolean {
     if (this.#visitor === null) return false;
-    return String.fromCharCode(...bytes.subarray(start, end)) === this.#visitor.bucket;
+    return byteText(bytes.subarray(start, end)) === this.#visitor.bucket;
   }
 
   #leafBounds(id: number, bytes: Uint8Array, start: number, bounds: Bounds): void {

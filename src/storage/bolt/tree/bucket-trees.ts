@@ -1,4 +1,5 @@
 import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
+import { byteText } from "../../../base/text.ts";
 import type {
   BackendReader,
   BucketCursor,
@@ -32,7 +33,7 @@ export function readBuckets(source: PageSource, root: number): Map<string, TreeR
   while (cursor.next()) {
     if (!cursor.isBucket) throw source.damaged(cursor.page, "a pair among the buckets");
     const { bytes, start, end } = cursor.key;
-    found.set(String.fromCharCode(...bytes.subarray(start, end)), rootOfBucket(cursor.value));
+    found.set(byteText(bytes.subarray(start, end)), rootOfBucket(cursor.value));
   }
   // Missing and unknown buckets are both legal. But an unknown name one byte away from a missing
   // one indicates corruption, and the real bucket would silently read as empty.

@@ -1,5 +1,6 @@
 import { copyOf } from "../../../base/span.ts";
 import type { ByteSpan } from "../../../base/span.ts";
+import { byteText } from "../../../base/text.ts";
 import { ELEMENT_BYTES, ElementFlag } from "../pages/format.ts";
 import type { TreeChange, TreeChanges } from "./tree-writer.ts";
 
@@ -41,7 +42,7 @@ export class PlainOverlay implements TreeChanges {
    * batch does not change the key.
    */
   get(key: Uint8Array, out: ByteSpan): "present" | "deleted" | "absent" {
-    const entry = this.#entries.size === 0 ? undefined : this.#entries.get(textOf(key));
+    const entry = this.#entries.size === 0 ? undefined : this.#entries.get(byteText(key));
     if (entry === undefined) return "absent";
     if (entry.isDelete) return "deleted";
     out.bytes = entry.bytes;
@@ -56,7 +57,7 @@ export class PlainOverlay implements TreeChanges {
    */
   seek(key: Uint8Array, isAbove: boolean): number {
     const order = this.#sorted();
-    const wanted = textOf(key);
+    const wanted = byteText(key);
     let low = 0;
     let high = order.length;
     while (low < high) {
@@ -89,7 +90,7 @@ export class PlainOverlay implements TreeChanges {
   }
 
   #set(key: Uint8Array, entry: Entry): void {
-    const text = textOf(key);
+    const text = byteText(key);
     const before = this.#entries.get(text);
     if (before === undefined) this.#order = null;
     this.liveBytes += sizeOf(entry) - (before === undefined ? 0 : sizeOf(before));
@@ -103,10 +104,4 @@ export class PlainOverlay implements TreeChanges {
 
 function sizeOf(entry: Entry): number {
   return entry.isDelete ? 0 : ELEMENT_BYTES + entry.bytes.length;
-}
-
-function textOf(key: Uint8Array): string {
-  let text = "";
-  for (const byte of key) text += String.fromCharCode(byte);
-  return text;
 }

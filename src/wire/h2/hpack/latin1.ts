@@ -1,3 +1,5 @@
+import { byteText } from "../../../base/text.ts";
+
 const TEXT = String.fromCharCode;
 
 /** The type of `Buffer.prototype.latin1Slice`, which works for any byte array. */
@@ -6,13 +8,13 @@ type Slice = (this: Uint8Array, start: number, end: number) => string;
 const LATIN1_SLICE: Slice =
   (Buffer.prototype as unknown as { latin1Slice?: Slice }).latin1Slice ??
   function (start, end) {
-    return Buffer.from(this.buffer, this.byteOffset + start, end - start).toString("latin1");
+    return byteText(this.subarray(start, end));
   };
 
 /**
- * `bytes[start, end)` as a text with one character for each byte. Short ones are made without
- * calling into C++, as that call takes longer than the rest (measured for 8 bytes: 91 against 32
- * ns).
+ * The `byteText` of `bytes[start, end)`, tuned for the header fields of each request. It makes no
+ * view. Short texts are made without calling into C++, as that call takes longer than the rest
+ * (measured for 8 bytes: 91 against 32 ns).
  */
 export function latin1Text(bytes: Uint8Array, start: number, end: number): string {
   const b = bytes;
