@@ -35,6 +35,8 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
     { "src/service/a.ts": 'import "../base/node/b.ts";', "src/base/node/b.ts": "" },
   ],
   ["a WebSocket", "dialing", { "src/cli/a.ts": "new globalThis.WebSocket(url);" }],
+  ["a native comparison", "fast-calls", { "src/cli/a.ts": "keys.sort(Buffer.compare);" }],
+  ["zlib's checksum", "fast-calls", { "src/cli/a.ts": 'import { crc32 as a } from "node:zlib";' }],
   ["an import of https", "dialing", { "src/programs/a.ts": 'import "node:https";' }],
   ["a late import of tls", "dialing", { "src/cli/a.ts": 'load("node:tls");' }],
   ["a second tls.connect", "dialing", { "src/client/tls.ts": "nodeTls().connect(options);" }],

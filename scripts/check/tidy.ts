@@ -10,6 +10,7 @@ import { checkDependencies } from "./tidy/dependencies.ts";
 import { checkDialing } from "./tidy/dialing.ts";
 import { checkExports } from "./tidy/exports.ts";
 import { checkFigures } from "./tidy/figures.ts";
+import { checkFastCalls } from "./tidy/fast-calls.ts";
 import { checkFolding } from "./tidy/folding.ts";
 import { checkImports } from "./tidy/imports.ts";
 import { checkCitations, checkMarkdown } from "./tidy/markdown.ts";
@@ -28,6 +29,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
     ...checkImports(project),
     ...checkDependencies(project),
     ...checkDialing(project),
+    ...checkFastCalls(project),
     ...checkSizes(project),
     ...checkWiring(project),
     ...checkFolding(project),

@@ -23,7 +23,10 @@ export function byteText(bytes: Uint8Array): string {
   return text;
 }
 
-/** Unsigned bytewise order of two byte strings: negative, 0 or positive. */
+/**
+ * Unsigned bytewise order of two byte strings: negative, 0 or positive. Use it instead of
+ * `Buffer.compare`, in which V8 can abort the process if an array is short (ADR 0096).
+ */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const shorter = a.length < b.length ? a.length : b.length;
   for (let i = 0; i < shorter; i += 1) {

@@ -1,5 +1,6 @@
 // Makes a database file from one backup: its snapshot, and then its changes up to a goal.
 
+import { compareBytes } from "../../base/text.ts";
 import { REVISION_BUMP } from "../../federation/state.ts";
 import { type Backup, changesFiles, snapshotFiles } from "../../programs/backup/catalog.ts";
 import type { ChangeTime } from "../../programs/backup/change-time.ts";
@@ -93,7 +94,7 @@ async function download({ world, progress, repository, backup, path }: Rebuild):
   } finally {
     disk.closeSync(file);
   }
-  if (Buffer.compare(digest.finish(), trailer) !== 0) {
+  if (compareBytes(digest.finish(), trailer) !== 0) {
     throw new BackupError(`the snapshot of ${backup.id} does not match its SHA-256`);
   }
 }

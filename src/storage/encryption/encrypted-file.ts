@@ -8,6 +8,7 @@
 // block complete under either size. So an append never makes synced bytes unreadable, although it
 // encrypts their block again.
 
+import { compareBytes } from "../../base/text.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskOp, FileId } from "../../platform/disk.ts";
 import { BLOCK_BYTES, BlockCipher, blockEnd, blockStart } from "./block-cipher.ts";
@@ -240,7 +241,7 @@ export class EncryptedFile {
     this.#disk.readSync(this.#file, found, offset);
     this.#encodeEnd(writer, writer.dataEnd, clean);
     this.#disk.writeSync(this.#file, clean, offset);
-    if (Buffer.compare(found, clean) !== 0) this.#disk.syncSync(this.#file);
+    if (compareBytes(found, clean) !== 0) this.#disk.syncSync(this.#file);
   }
 
   /**

@@ -1,3 +1,4 @@
+import { compareBytes } from "../../base/text.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
 import {
   BUCKET_HEADER_BYTES,
@@ -51,7 +52,7 @@ export class DatabaseWriter {
   finish(buckets: readonly (readonly [string, readonly Pair[]])[]): void {
     const list = [bucketPair(KEY_BUCKET, this.#changes.finish())];
     for (const [name, pairs] of buckets) list.push(bucketPair(name, this.#writeTree(pairs)));
-    const rootPage = this.#writeTree(list.sort((a, b) => Buffer.compare(a.key, b.key)));
+    const rootPage = this.#writeTree(list.sort((a, b) => compareBytes(a.key, b.key)));
     this.#output.flush();
     const { pageBytes, endPage } = this.#output;
     for (let id = 0; id < META_PAGES; id++) {

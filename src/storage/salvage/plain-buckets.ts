@@ -1,5 +1,5 @@
 import { type ByteSpan, newSpan } from "../../base/span.ts";
-import { byteText } from "../../base/text.ts";
+import { byteText, compareBytes } from "../../base/text.ts";
 import type { BucketCursor, ChangeCursor, PlainBackend, PlainBucket } from "../backend/backend.ts";
 import type { Pair } from "./leaves.ts";
 
@@ -15,7 +15,7 @@ export class PlainBuckets implements PlainBackend {
   /** The contents of a bucket, in key order. */
   pairs(bucket: PlainBucket): Pair[] {
     return [...(this.#buckets.get(bucket)?.values() ?? [])].sort((a, b) =>
-      Buffer.compare(a.key, b.key),
+      compareBytes(a.key, b.key),
     );
   }
 
@@ -42,7 +42,7 @@ export class PlainBuckets implements PlainBackend {
       key: newSpan(),
       value: newSpan(),
       seek(key: Uint8Array): void {
-        at = pairs.findLastIndex((pair) => Buffer.compare(pair.key, key) < 0) + 1;
+        at = pairs.findLastIndex((pair) => compareBytes(pair.key, key) < 0) + 1;
       },
       next(): boolean {
         const pair = pairs[at++];

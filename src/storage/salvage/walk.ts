@@ -1,6 +1,6 @@
 // Follows the trees of a damaged file as far as they lead.
 
-import { byteText } from "../../base/text.ts";
+import { byteText, compareBytes } from "../../base/text.ts";
 import {
   branchChild,
   branchKeyBytes,
@@ -84,12 +84,12 @@ export function branchKey(page: Uint8Array, index: number): Uint8Array {
 }
 
 function isWithin(key: Uint8Array, { low, high }: Bounds): boolean {
-  if (low !== null && Buffer.compare(key, low) < 0) return false;
-  return high === null || Buffer.compare(key, high) < 0;
+  if (low !== null && compareBytes(key, low) < 0) return false;
+  return high === null || compareBytes(key, high) < 0;
 }
 
 function narrowed(outer: Bounds, low: Uint8Array, high: Uint8Array | null): Bounds {
-  const keepsLow = outer.low !== null && Buffer.compare(outer.low, low) > 0;
-  const keepsHigh = high === null || (outer.high !== null && Buffer.compare(outer.high, high) < 0);
+  const keepsLow = outer.low !== null && compareBytes(outer.low, low) > 0;
+  const keepsHigh = high === null || (outer.high !== null && compareBytes(outer.high, high) < 0);
   return { low: keepsLow ? outer.low : low, high: keepsHigh ? outer.high : high };
 }

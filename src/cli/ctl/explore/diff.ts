@@ -1,4 +1,4 @@
-import { byteText } from "../../../base/text.ts";
+import { byteText, compareBytes } from "../../../base/text.ts";
 import type { Client, KeyValue } from "../../../client/index.ts";
 import { join } from "../../../remote-store/scan.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
@@ -28,7 +28,7 @@ type Pair = readonly [source: KeyValue | undefined, dest: KeyValue | undefined];
 /** Joins two scans by the part of the key after the prefix. */
 function pairs(source: KeySet, dest: KeySet): AsyncGenerator<Pair> {
   return join(scan(source), scan(dest), (a, b) =>
-    Buffer.compare(a.key.subarray(source.prefix.length), b.key.subarray(dest.prefix.length)),
+    compareBytes(a.key.subarray(source.prefix.length), b.key.subarray(dest.prefix.length)),
   );
 }
 
@@ -83,7 +83,7 @@ async function printDiff(invocation: Invocation, session: Session, other: Client
       const isInBoth = a !== undefined && b !== undefined;
       read += isInBoth ? 2 : 1;
       progress.show("comparing keys", read, source.count + dest.count);
-      if (isInBoth && Buffer.compare(a.value, b.value) === 0) continue;
+      if (isInBoth && compareBytes(a.value, b.value) === 0) continue;
       isDifferent = true;
       progress.end();
       io.out(textOf(pair, flags));

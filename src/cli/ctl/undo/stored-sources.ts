@@ -1,5 +1,6 @@
 // The sources of `undo --from`. Only that flag loads this module, and with it the state machine.
 
+import { compareBytes } from "../../../base/text.ts";
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { timeText } from "../../../offline/backup/times.ts";
 import { type Deletion, namespaceGoal, type Version } from "../../../undo/namespace/deletion.ts";
@@ -156,7 +157,7 @@ export async function fileSource(context: UndoContext): Promise<UndoSource> {
       const wanted = rawBytes(key);
       const versions: Version[] = [];
       for (const { kv } of file.changes()) {
-        if (Buffer.compare(kv.key, wanted) === 0) versions.push(kvOf(kv));
+        if (compareBytes(kv.key, wanted) === 0) versions.push(kvOf(kv));
       }
       // Without a deletion, a file stands for its last revision, also if the namespace exists.
       return namespaceGoal(versions, current) ?? namespaceGoal(versions);

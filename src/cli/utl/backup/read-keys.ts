@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
+import { compareBytes } from "../../../base/text.ts";
 import { choose, recordsRevision } from "../../../offline/backup/restore.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
 import { parseTime } from "../../../offline/backup/times.ts";
@@ -109,7 +110,7 @@ export async function* versionsInBackups(
       repository,
       backup,
       tempDir: textFlag(flags, "temp-dir"),
-      wants: (each) => Buffer.compare(each, key) === 0,
+      wants: (each) => compareBytes(each, key) === 0,
       fromRevision: 0,
       toRevision: Infinity,
       onChange: ({ kv }) => void versions.push(kv),

@@ -6,6 +6,7 @@
 // Invariant: a record is contiguous. One that does not fit at the end follows a wrap marker.
 
 import { assert } from "../../../base/assert.ts";
+import { copyBytes } from "../../../base/byte-writer.ts";
 
 /** The indexes of the control words. Each has a cache line of its own. */
 const HEAD = 0;
@@ -163,7 +164,7 @@ export class RingReader implements RingRecord {
   }
 
   copyTo(target: Uint8Array): Uint8Array {
-    this.#bytes.copy(target, 0, this.#start, this.#start + this.length);
+    copyBytes(this.#bytes, this.#start, this.#start + this.length, target, 0);
     return target;
   }
 }

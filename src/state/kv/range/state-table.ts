@@ -1,5 +1,5 @@
 import type { Sliced } from "../../../base/sliced.ts";
-import { newSpan } from "../../../base/span.ts";
+import { compareSpans, newSpan, SMALL_ARRAY_BYTES } from "../../../base/span.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../mvcc/types.ts";
 import { type RangePlan, SortOrder, SortTarget } from "./range-plan.ts";
@@ -214,6 +214,8 @@ export class StateTable {
     store.readKeyValue(this.#b, this.#valueB);
     const b = valueOf(this.#valueB);
     this.#comparedBytes += a.end - a.start + b.end - b.start;
+    // An array on V8's heap must not reach the native comparison (ADR 0096).
+    if (Math.min(a.bytes.length, b.bytes.length) <= SMALL_ARRAY_BYTES) return compareSpans(a, b);
     return compare.call(a.bytes, b.bytes, b.start, b.end, a.start, a.end);
   }
 }
