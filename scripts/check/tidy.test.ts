@@ -158,6 +158,14 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
   ],
   ["an unused package", "dependencies", { "package.json": '{"devDependencies":{"a":"1"}}' }],
   [
+    "a package in both lists",
+    "dependencies",
+    {
+      "package.json": '{"dependencies":{"a":"1"},"devDependencies":{"a":"1"}}',
+      "src/cli/a.ts": 'import "a";',
+    },
+  ],
+  [
     "a runtime package that only tests use",
     "dependencies",
     { "package.json": '{"dependencies":{"a":"1"}}', "src/cli/a.test.ts": 'import "a";' },

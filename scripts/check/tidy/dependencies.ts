@@ -11,7 +11,10 @@ const LOADED_BY: Readonly<Record<string, string>> = {
 
 type Manifest = Readonly<Record<string, Readonly<Record<string, string>> | undefined>>;
 
-/** Finds packages in package.json that nothing uses. Only product code justifies a runtime one. */
+/**
+ * Finds packages in package.json that nothing uses, or that it lists twice. Only product code
+ * justifies a runtime package.
+ */
 export function checkDependencies(project: Project): readonly Finding[] {
   const manifest = JSON.parse(project.texts.get("package.json") ?? "{}") as Manifest;
   const product = project.sources.filter(({ path }) => path.startsWith("src/") && !isTest(path));
@@ -29,12 +32,12 @@ export function checkDependencies(project: Project): readonly Finding[] {
         !isNamedIn(everything, LOADED_BY[name] ?? name.replace(/^@types\//, "")),
     ),
   ];
-  return unused.map((name) => ({
-    path: "package.json",
-    line: 1,
-    rule: "dependencies",
-    message: `${name} is not used`,
-  }));
+  // npm takes such a package for a development one, and `--omit=dev` leaves it out.
+  const doubled = namesIn("devDependencies").filter((name) => runtime.includes(name));
+  return [
+    ...unused.map((name) => `${name} is not used`),
+    ...doubled.map((name) => `${name} is a runtime package: remove it from devDependencies`),
+  ].map((message) => ({ path: "package.json", line: 1, rule: "dependencies", message }));
 }
 
 /** Matches string literals, because packages are also loaded by `require` and run as commands. */
