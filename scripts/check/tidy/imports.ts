@@ -39,7 +39,7 @@ const BELOW_OFFLINE = [
   "programs/backup",
 ];
 
-/** The table of ARCHITECTURE.md, "Who may import whom". Own folder always. */
+/** The table "Layers" of src/README.md. A folder may always import its own files. */
 const ALLOWED: Readonly<Record<string, Allowance>> = {
   base: { values: [] },
   proto: { values: ["base"] },
