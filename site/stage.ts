@@ -7,8 +7,8 @@ import { INDEXES, lacksTranslation, ROOT, routeFrom, routeOf, sidebarOf } from "
 
 /** Each home page goes on with a README, so that both say the same. */
 const HOME_PAGES = { "docs/index.md": "README.md", "docs/zh/index.md": "README.zh-CN.md" };
-/** What precedes the first picture of a README. A home page has its own introduction. */
-const INTRODUCTION = /^[^]*?\n(?=!\[)/;
+/** The title of a README, and its line of languages. A home page has its own. */
+const TITLE = /^# .*\n\n.*\n/;
 /** Comments hold the hidden steps of tested pages, which the search must not find. */
 const COMMENT = /^ *<!--[^]*?-->\n/gm;
 /** The words after a fence's language are for the tests too. */
@@ -52,7 +52,7 @@ export async function stagePages(dir: string): Promise<void> {
     write(path.join(dir, route), await drawDiagrams(text, dir));
   };
   for (const [home, readme] of Object.entries(HOME_PAGES)) {
-    await stage(readme, routeOf(home), read(home) + read(readme).replace(INTRODUCTION, ""));
+    await stage(readme, routeOf(home), read(home) + read(readme).replace(TITLE, ""));
   }
   for (const page of pages) {
     const route = routeOf(page);

@@ -1,4 +1,4 @@
-/** The rows of the front page's table. */
+/** The rows of the summary. The front page shows seven of them; see pages.test.ts. */
 import { EIGHT_CORES } from "../everyday/eight-cores.ts";
 import { duration } from "../outage/figures.ts";
 import type { Request } from "../outage/load.ts";
@@ -35,7 +35,11 @@ const FIGURES = {
   getRate: { label: "Gets at full load", format: withUnit("a second") },
   updateCpuUs: { label: "CPU per update of 20 KB, single member", format: withUnit("µs") },
   lightCpuPercent: { label: "Light load, after 10 min: CPU per member", format: cpu },
-  lightMemoryMib: { label: "Light load, after 10 min: RSS (anonymous) per member", format: memory },
+  lightAnonymousMib: {
+    label: "Light load, after 10 min: memory per member, without mapped files",
+    format: mib,
+  },
+  lightRssMib: { label: "Light load, after 10 min: RSS per member", format: mib },
   lightEightCores: {
     label: `Light load ${EIGHT_CORES}: CPU; RSS (anonymous)`,
     format: (percent, rss, anonymous) => `${cpu(percent)}; ${memory(rss, anonymous)}`,

@@ -41,5 +41,5 @@ console.log(`\n${aligned([headings, ...lines])}`);
 if (record) {
   const caption = `${captionOf(rounds)}\n${origin}`;
   writeSection("Summary", [markdownTable(headings, lines), caption, ABOUT].join("\n\n"));
-  console.log("\nwritten: bench/RESULTS.md. Copy its first three columns into both READMEs.");
+  console.log("\nwritten: bench/RESULTS.md. Copy the new figures into both READMEs.");
 }

@@ -93,9 +93,11 @@ async function measureLight(server: StartOptions, scale: number): Promise<Sample
     onCluster(server, perMember),
     onCluster(seeingEightCores(server), perMember),
   ]);
+  const [lightRssMib, lightAnonymousMib] = own.memoryMib;
   return {
     lightCpuPercent: own.cpuPercent,
-    lightMemoryMib: own.memoryMib,
+    lightAnonymousMib,
+    lightRssMib,
     lightEightCores: [larger.cpuPercent, ...larger.memoryMib],
   };
 }
@@ -133,6 +135,6 @@ the machine and its disk with the load generator. All gets are linearizable.
 - **Updates** are Kubernetes' transaction on each object of 600 MB, 32 at a time, with three
   watchers that also get the previous value.
 - **Light load** is 100 puts of 1 KiB and 100 gets a second, for ten minutes. CPU is measured in
-  the last two, and memory at the end. Anonymous memory is the part of the RSS that no file backs;
-  the rest is the program, and etcd's mapped database. Each server has a second cluster, whose
+  the last two, and memory at the end. Anonymous memory is the RSS without mapped files, which
+  are the program, and etcd's database. Each server has a second cluster, whose
   members are told that they have eight cores. All four clusters run at once.`;

@@ -15,9 +15,12 @@ function tableOf(readme: string): string[][] {
   return mediansOf(sections.find(({ rows }) => rows[0]?.headings[1] === "Skein")!);
 }
 
-test("both READMEs show every row of the recorded summary", () => {
-  const recorded = mediansOf(sectionsOf(results)[0]!);
-  assert.equal(recorded.length, 11);
+/** The rows of the front page. They are fixed, whether Skein wins or loses them (ADR 0060). */
+const FRONT_PAGE = /^The leader|disk hangs|^All disks|^Puts|CPU per member|memory per member/;
+
+test("both READMEs show the same seven rows of the recorded summary", () => {
+  const recorded = mediansOf(sectionsOf(results)[0]!).filter(([label]) => FRONT_PAGE.test(label!));
+  assert.equal(recorded.length, 7);
   assert.deepEqual(tableOf("README.md"), recorded);
   const figuresOf = (line: string[]) => line.join(" ").match(/\d[\d,.]*( [mµ]?s\b| MiB)?/g);
   assert.deepEqual(tableOf("README.zh-CN.md").map(figuresOf), recorded.map(figuresOf));
