@@ -18,6 +18,13 @@ const JUDGED_PATIENCE_MS = 8000;
 const ANSWERS: readonly number[] = [Code.outOfRange, Code.notFound];
 /** The right answer to a grant that the client repeats although its outcome was unknown. */
 const LEASE_EXISTS = "etcdserver: lease already exists";
+/** After these errors a write may still take effect. A redirect promises that it never will. */
+const UNKNOWN_OUTCOMES: readonly string[] = [
+  "etcdserver: request timed out",
+  "etcdserver: request timed out, possibly due to previous leader failure",
+  "etcdserver: request timed out, possibly due to connection lost",
+  "etcdserver: server stopped",
+];
 
 /** Judges the availability of the members that have no fault. */
 export interface AvailabilityJudge {
@@ -48,8 +55,8 @@ export interface Stream {
 }
 
 interface Attempt {
-  /** The first attempt of a call has the number 1. */
-  readonly number: number;
+  /** The outcomes of the call's earlier attempts; null is no answer. */
+  readonly earlier: readonly (Outcome | null)[];
   readonly method: string;
   readonly request: Uint8Array;
   /** The deadline for all attempts together, in monotonic ms. */
@@ -134,16 +141,18 @@ export class Calls {
     const { onEnd } = this;
     const untilMs = clock.monotonicMs() + (onEnd === null ? deadlineMs : Math.max(...DEADLINES_MS));
     const attempts: Visit[] = [];
+    const earlier: (Outcome | null)[] = [];
     const end = (outcome: Outcome | null): void => {
-      onEnd?.({ method, attempts, error: errorOf(outcome, attempts.length) });
+      onEnd?.({ method, attempts, error: errorOf(method, outcome, earlier) });
       done(outcome);
     };
     const attempt = (number: number, machine: Machine | null): void => {
       attempts.push({ machine, replica: machine?.member?.replica, atMs: clock.monotonicMs() });
-      this.#attempt({ method, request, untilMs, number }, machine, (outcome) => {
+      this.#attempt({ method, request, untilMs, earlier }, machine, (outcome) => {
         const isOver = number === ATTEMPTS_MAX || clock.monotonicMs() >= untilMs;
         if (isOver || machine === null || !isRepeated(method, outcome)) return end(outcome);
         this.repeated += 1;
+        earlier.push(outcome);
         clock.startTimer(pauseMs(number, machines.length), () => {
           attempt(number + 1, this.#anyone(machines.indexOf(machine) + 1));
         });
@@ -153,7 +162,7 @@ export class Calls {
   }
 
   #attempt(
-    { method, request, untilMs, number }: Attempt,
+    { method, request, untilMs, earlier }: Attempt,
     machine: Machine | null,
     done: (outcome: Outcome | null) => void,
   ): void {
@@ -165,7 +174,7 @@ export class Calls {
     const end = (outcome: Outcome | null): void => {
       if (isOver) return;
       isOver = true;
-      if (errorOf(outcome, number) !== null) judge(outcome);
+      if (errorOf(method, outcome, earlier) !== null) judge(outcome);
       if (outcome === null) this.inDoubt += 1;
       else if (!outcome.ok) this.refused += 1;
       else if (method === "Range" && member!.replica.service.cluster.isLearner)
@@ -242,9 +251,22 @@ export class Calls {
   }
 }
 
-/** The error of attempt `number`, or null if it has answered the request. */
-function errorOf(outcome: Outcome | null, number: number): string | null {
+/**
+ * The error of an attempt, or null if it has answered the request. `earlier` has the outcomes of
+ * the call's earlier attempts.
+ */
+export function errorOf(
+  method: string,
+  outcome: Outcome | null,
+  earlier: readonly (Outcome | null)[],
+): string | null {
   if (outcome === null) return "no answer";
   if (outcome.ok || ANSWERS.includes(outcome.code)) return null;
-  return number > 1 && outcome.text === LEASE_EXISTS ? null : outcome.text;
+  const mayBeGranted = method === "Lease/LeaseGrant" && earlier.some(isUnknown);
+  const isLeaseFound = outcome.code === Code.failedPrecondition && outcome.text === LEASE_EXISTS;
+  return mayBeGranted && isLeaseFound ? null : outcome.text;
+}
+
+function isUnknown(outcome: Outcome | null): boolean {
+  return outcome === null || (!outcome.ok && UNKNOWN_OUTCOMES.includes(outcome.text));
 }
