@@ -15,6 +15,7 @@ import {
 } from "./kept-seeds.ts";
 import { SUITES } from "./suites.ts";
 import { sweep } from "./sweep.ts";
+import { findTests, isInCi } from "./test-files.ts";
 
 const STUCK = failureLine(7, { wrong: "liveness", atMs: 1500, message: "no leader in term 3" });
 const SUMMARY = "a-sim: 9 seeds from 1, 5 s: kill 3";
@@ -27,7 +28,8 @@ function jobOf(exitCode: number | null, lines: string[], wallSeconds = 10): JobR
 
 const ONE_FAILURE = jobOf(4, [STUCK, SUMMARY, "8 passed, 1 failed"]);
 
-test("each kept seed has a suite and a reason, and each fixed one a directed test", () => {
+test("each kept seed has a suite and a reason, and each fixed one a directed test in CI", () => {
+  const testFiles = findTests([], true);
   for (const kept of readSeeds(ROOT)) {
     const where = `${kept.run} in ${SEEDS_FILE}`;
     const suite = kept.run.split(" ")[0]!;
@@ -37,6 +39,8 @@ test("each kept seed has a suite and a reason, and each fixed one a directed tes
     if (kept.state === "open") continue;
     assert.equal(kept.state, "fixed", where);
     assert.ok(kept.test && existsSync(path.join(ROOT, kept.test)), `${where} needs a test`);
+    const isRun = testFiles.includes(kept.test) && isInCi(kept.test);
+    assert.ok(isRun, `CI does not run ${kept.test}: move the test to a file that it runs`);
   }
 });
 

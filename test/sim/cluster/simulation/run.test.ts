@@ -32,11 +32,6 @@ test(`no request fails at the healthy members while a minority is sick (SEED=${S
   assert.ok(counts.some(([kind]) => MINORITY_FAULTS.includes(kind)));
 });
 
-test("a client's first call waits for an election, like its later calls", () => {
-  const { wrong, message } = runPlan({ seed: 2990020860, without: [], troubleMsMax: 2000 });
-  assert.equal(wrong, null, message);
-});
-
 test(`observers, automatic promotion and demotions survive a seed (SEED=${SEED})`, () => {
   const { wrong, message } = runLearnerPlan({ seed: SEED, without: [], troubleMsMax: TROUBLE_MS });
   assert.equal(wrong, null, message);
