@@ -20,6 +20,14 @@ const ATTEMPTS_MAX = 20;
 /** The time in which a member counts a watcher that has begun or ended. */
 const SETTLE_MS = 1000;
 
+/**
+ * True for a row of kubectl that shows neither an event nor an error. If a member ends the watch,
+ * as etcd does without a leader, kubectl prints the API server's error as its last row.
+ */
+export function isBlankRow(row: string): boolean {
+  return !row.includes(REASON) && !row.startsWith("Failure ");
+}
+
 /** One run of kubectl, in a namespace of its own. */
 export class EventRows implements Disposable {
   readonly #harness: Harness;
@@ -34,9 +42,9 @@ export class EventRows implements Disposable {
     this.#bin = bin;
   }
 
-  /** The rows so far that show no event. */
+  /** The rows so far that show neither an event nor an error. */
   get blankRows(): number {
-    return this.#rows.filter((row) => !row.includes(REASON)).length;
+    return this.#rows.filter(isBlankRow).length;
   }
 
   /** Starts kubectl, as often as it takes until its watch is on `sick`. */

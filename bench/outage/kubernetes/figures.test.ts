@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { isBlankRow } from "./event-rows.ts";
 import { cellsOf } from "./figures.ts";
 
 test("a create is failed or slow, and a watch delay counts from the answer", () => {
@@ -12,4 +13,13 @@ test("a create is failed or slow, and a watch delay counts from the answer", () 
   ];
   const cells = cellsOf({ faultMs: 30_000, requests, deposed: ["kube-scheduler"], blankRows: 2 });
   assert.deepEqual(cells, ["30 s", "1 of 3", "1", "0", "9 s", "1.5 s", "1", "2"]);
+});
+
+test("the error that ends a watch is no blank row", () => {
+  assert.ok(!isBlankRow("<unknown>         Benchmark   pod/web   "));
+  assert.ok(
+    !isBlankRow("Failure     InternalError   Internal error occurred: etcdserver: no leader"),
+  );
+  assert.ok(isBlankRow("<unknown>                               "));
+  assert.ok(isBlankRow(""));
 });

@@ -9,7 +9,7 @@ export interface KubernetesOutcome {
   readonly requests: readonly Request[];
   /** The components that have lost their leader election. */
   readonly deposed: readonly string[];
-  /** The rows of `kubectl get events -w` that show no event. */
+  /** The rows of `kubectl get events -w` that show neither an event nor an error. */
   readonly blankRows: number;
 }
 
