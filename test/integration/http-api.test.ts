@@ -137,6 +137,9 @@ test("on an HTTPS-only port, a token is an identity and a certificate is not", a
     const more = [`--http${version}`, "-w", " %{http_code} %{http_version}"];
     assert.match(curl(named, put, ...more), /^CommonName of client .*\n 400 /);
     assert.match(curl(unnamed, put, ...more), /user name is empty"\} 400 /);
+    // Without `Accept`, etcd 3.7.4 serves the request as the user of its own certificate.
+    assert.match(curl(named, put, ...more, "-H", "Accept:"), /^CommonName of client .*\n 400 /);
+    assert.match(curl(unnamed, put, ...more, "-H", "Accept:"), /user name is empty"\} 400 /);
     assert.ok(
       curl(unnamed, put, ...more, "-H", `Authorization: ${token}`).endsWith(` 200 ${version}`),
     );

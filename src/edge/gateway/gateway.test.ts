@@ -302,3 +302,15 @@ test("a valid token gives a connection its user's share before the body has arri
     [["client:1", "ann"]],
   );
 });
+
+// The gateway of etcd 3.7.4 lends its certificate to a request that has no `Accept` header.
+test("a certificate is never the identity of a call, with or without Accept", () => {
+  const { service, connect } = setUp();
+  const headers = ["", "Accept: \r\n", "Accept: */*\r\n"];
+  for (const header of headers) {
+    connect(post("kv/put", "{}", header));
+    connect(post("watch", "{}", header));
+  }
+  assert.equal(service.callIds.length, 2 * headers.length);
+  for (const callId of service.callIds) assert.equal(service.sink.caller(callId).tlsIdentity, null);
+});

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ByteWriter } from "../../../src/base/byte-writer.ts";
-import { AuthWorld, EMPTY } from "./world.ts";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { AuthWorld, DENIED, EMPTY, rangeBytes, received } from "./world.ts";
 
 const hex = (text: string): Buffer => Buffer.from(text, "hex");
 
@@ -61,4 +62,45 @@ test("at every cluster version, entries have no encoding that older etcd misread
       }
     }
   }
+});
+
+// etcd has checked the permission for one key, and then served all keys from it on (its PR 23024).
+test("an empty range_end that is on the wire reaches only the key that was checked", () => {
+  const world = new AuthWorld(1, 1);
+  const ann = world.newUser("ann");
+  const inTxn = (tag: number, op: Uint8Array) => field(0x12, field(tag, op));
+  const withPrevious = (range: Uint8Array) => Buffer.concat([range, hex("1801")]);
+  // The key "a" and an empty range_end, which may replace an open one. The last field counts.
+  for (const range of [hex("0a01611200"), hex("0a01611201001200")]) {
+    const watcher = ann.start("Watch", field(0x0a, range));
+    for (const [method, request] of [
+      ["Range", range],
+      ["RangeStream", range],
+      ["DeleteRange", withPrevious(range)],
+      ["Txn", inTxn(0x0a, range)],
+      ["Txn", inTxn(0x1a, withPrevious(range))],
+    ] as const) {
+      for (const key of ["a", "secret"]) assert.equal(world.root.put(key), "ok");
+      const call = ann.start(method, request);
+      assert.equal(world.settle(call), "ok", method);
+      assert.match(received(call), /<a>/, method);
+      assert.doesNotMatch(received(call), /secret/, method);
+      assert.match(
+        Buffer.from(world.root.must("Range", rangeBytes("secret"))).toString(),
+        /<secret>/,
+      );
+    }
+    assert.match(received(watcher), /<a>/);
+    assert.doesNotMatch(received(watcher), /secret/);
+  }
+  // The compare `value("a") = "<a>"` would fail if it also met the secret.
+  assert.equal(world.root.put("a"), "ok");
+  const compare = Buffer.concat([
+    hex("10031a0161"),
+    field(0x3a, Buffer.from("<a>")),
+    hex("820400"),
+  ]);
+  const response = ann.must("Txn", field(0x0a, compare));
+  assert.ok(pb.decodeTxnResponse(response, 0, response.length).succeeded);
+  assert.equal(ann.call("Range", hex("0a01611200120100")), DENIED);
 });
