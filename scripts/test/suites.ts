@@ -821,7 +821,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     options: "--sizes N,MIN-MAX",
     needs: ["oracles"],
     ci: "never",
-    release: { size: "full", lane: "shared", minutes: 19 },
+    release: { size: "full", lane: "shared", minutes: 27 },
   },
   "raft-model": {
     proves: "model check of the Raft core: every state of small, bounded clusters",

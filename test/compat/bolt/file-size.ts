@@ -1,6 +1,7 @@
 // Sends the same requests to etcd and to Skein, and compares the sizes that their quotas count.
 import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
+import { median } from "../../../bench/proc.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, ops } from "../../../src/client/index.ts";
@@ -25,6 +26,11 @@ const TXN_BYTES_MAX = 1_400_000;
 const TXN_PUTS_MAX = 128;
 /** Both servers have committed after this time without a write. */
 const COMMIT_WAIT_MS = 250;
+/**
+ * With random updates of values of about a page, the size of each server varies between runs by
+ * more than the limit. Such a case always has this many runs, whatever their results are.
+ */
+const NOISY_RUNS = 5;
 
 interface Case {
   /** The sizes of the values are spread between these two, evenly in their logarithm. */
@@ -116,15 +122,31 @@ async function measure(program: ServerProgram, load: Case, seed: number): Promis
   }
 }
 
+/** The number of runs of each server. Five for all cases would take an hour and a half. */
+function runsOf({ order, bytesMax }: Case): number {
+  const isAboutOnePage = bytesMax >= PAGE_BYTES / 2 && bytesMax <= 2 * PAGE_BYTES;
+  return order === "random" && isAboutOnePage ? NOISY_RUNS : 1;
+}
+
+/** For each of the sizes that `measure` returns, its median over `runs`. */
+function mediansOf(runs: readonly (readonly number[])[]): number[] {
+  return runs[0].map((_, at) => median(runs.map((sizes) => sizes[at])));
+}
+
 /** Prints the ratios of one case. Returns true if both are within the limit. */
 async function compare(name: string, load: Case, seed: number): Promise<boolean> {
   const [etcd, skein] = programs("3.7");
-  const theirs = await measure(etcd, load, seed);
-  const ours = await measure(skein, load, seed);
-  const [fresh, ...rounds] = ours.map((bytes, at) => bytes / theirs[at]);
+  const theirRuns: number[][] = [];
+  const ourRuns: number[][] = [];
+  while (ourRuns.length < runsOf(load)) {
+    theirRuns.push(await measure(etcd, load, seed));
+    ourRuns.push(await measure(skein, load, seed));
+  }
+  const theirs = mediansOf(theirRuns);
+  const [fresh, ...rounds] = mediansOf(ourRuns).map((bytes, at) => bytes / theirs[at]);
   const steady = Math.max(...rounds);
   const isOk = Math.max(fresh, steady) <= RATIO_MAX;
-  const ratios = `fresh ${fresh.toFixed(3)}, steady ${steady.toFixed(3)}`;
+  const ratios = `fresh ${fresh.toFixed(3)}, steady ${steady.toFixed(3)}, runs ${ourRuns.length}`;
   console.log(`${isOk ? "ok" : "FAILED"} ${name} B, ${load.requests}, ${load.order}: ${ratios}`);
   return isOk;
 }
