@@ -772,7 +772,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     release: { size: "full", lane: "alone", minutes: 55 },
     variants: {
       "--mutants": {
-        proves: "the tests notice if one property of a verdict is no longer checked",
+        proves: "the tests notice if a verdict on damaged files omits one of its checks",
         module: "test/compat/recover/mutation.ts",
         options: "--only PATTERN",
         ci: "never",

@@ -17,7 +17,7 @@ for (const [dir, least] of [
   ["sim/shards/mutants", 6],
   ["sim/shards/policy/mutants", 5],
   ["sim/zookeeper/mutants", 5],
-  ["compat/recover/mutants", 12],
+  ["compat/recover/mutants", 17],
   ["compat/antithesis/mutants", 1],
   ["integration/large-values/mutants", 2],
 ] as const) {

@@ -1,4 +1,4 @@
-/** Ignores the doubts about each property of a recovery, which a test must notice. */
+/** Plants bugs in the judges of damaged files: recovery, salvage and the proof of lost writes. */
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { testMutants } from "../../mutation/kills.ts";
