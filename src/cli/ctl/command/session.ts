@@ -106,8 +106,10 @@ function messageLimitsOf(flags: Invocation["flags"], defaultReceiveBytes = 0) {
   };
 }
 
-function warnOfRetry(io: Io, notice: RetryNotice): void {
+/** A script gets a line for each attempt, as from etcdctl. A person gets each reason only once. */
+function warnOfRetry(io: Io, notice: RetryNotice, lastFailure: string | null): void {
   const { method, attempt, error } = notice;
+  if (io.isReadByPerson === true && error.message === lastFailure) return;
   log(io, "warn", "attempt failed, trying again", { method, attempt, error: error.message });
 }
 
@@ -167,8 +169,8 @@ export async function withSession(
   let hasConnected = false;
   let lastFailure: string | null = null;
   const onRetry = (notice: RetryNotice): void => {
+    warnOfRetry(io, notice, lastFailure);
     lastFailure = notice.error.message;
-    warnOfRetry(io, notice);
   };
   const stops: (() => void)[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
