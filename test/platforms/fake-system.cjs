@@ -60,7 +60,8 @@ function fakeAlpine() {
   changeArguments(fs, "existsSync", (file) => [file === "/etc/alpine-release" ? "/" : file]);
 }
 
-if (system === "macos") fakeMacOs();
+// Node 20 lacks `getCallSites`. It only runs npm and the setup, which must install for Linux.
+if (system === "macos" && getCallSites !== undefined) fakeMacOs();
 if (system === "alpine") fakeAlpine();
 if (option === "no-ffi") {
   changeArguments(process, "getBuiltinModule", (id) => [id === "node:ffi" ? "node:none" : id]);

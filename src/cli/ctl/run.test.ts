@@ -155,9 +155,14 @@ test("a plaintext get loads neither TLS nor what other commands need", () => {
     import { runCtl } from ${JSON.stringify(import.meta.resolve("./run.ts"))};
     await runCtl(${argv}, { env: {}, err() {}, wallMs: Date.now }, "");
     console.log(process.moduleLoadList.join());`;
-  const loaded = String(execFileSync(process.execPath, ["--input-type=module", "-e", program]));
+  const loadedBy = (code: string): string =>
+    String(execFileSync(process.execPath, ["--input-type=module", "-e", code]));
+  const heavy = /NativeModule (tls|child_process|readline|https?),/g;
+  const loaded = loadedBy(program);
   assert.match(loaded, /NativeModule net,/);
-  assert.doesNotMatch(loaded, /NativeModule (tls|child_process|readline|https?),/);
+  // An empty program loads none of them either, unless NODE_OPTIONS preloads a module that does.
+  const preloaded = loadedBy("console.log(process.moduleLoadList.join())");
+  assert.deepEqual(loaded.match(heavy), preloaded.match(heavy));
 });
 
 test("commands that etcdctl lacks do not take its abbreviations", async () => {
