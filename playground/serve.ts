@@ -5,23 +5,34 @@ import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import path from "node:path";
 import { parseArgs } from "node:util";
+import { marked, Renderer } from "marked";
+import { anchorOf } from "../scripts/check/tidy/markdown.ts";
 import { buildPlayground } from "./build.ts";
 
 /** A fixed port keeps links valid from one start to the next. */
 const DEFAULT_PORT = "2390";
 const BASE = "/playground/";
 const TYPES: Readonly<Record<string, string>> = {
-  ".html": "text/html",
   ".js": "text/javascript",
   ".css": "text/css",
   ".svg": "image/svg+xml",
 };
 
-/** The lessons link to pages of the site. Without the site, their Markdown has to do. */
+const DOCS_STYLE =
+  ":root { color-scheme: light dark; font: 16px/1.6 system-ui; max-width: 48em; margin: auto } " +
+  "pre { overflow: auto } th, td { padding: 4px 8px; border-bottom: 1px solid #8884 }";
+
+/** The lessons link to pages of the site. Without the site, a plain rendering has to do. */
 function docsPage(route: string): string | undefined {
-  const name = /^((\/zh)?\/concepts\/[a-z-]+)\.html$/.exec(route)?.[1];
+  const name = /^((\/zh)?\/[a-z]+\/[a-z\d-]+)\.(html|md)$/.exec(route)?.[1];
   const file = path.join(import.meta.dirname, "../docs", `${name}.md`);
-  return name !== undefined && existsSync(file) ? readFileSync(file, "utf8") : undefined;
+  if (name === undefined || !existsSync(file)) return undefined;
+  const renderer = new Renderer();
+  renderer.heading = (text, level, raw) => `<h${level} id="${anchorOf(raw)}">${text}</h${level}>`;
+  const withoutDiagrams = readFileSync(file, "utf8").replaceAll(/^```mermaid\n[^]*?^```$/gm, "");
+  return `<!doctype html><title>Skein</title><style>${DOCS_STYLE}</style>
+<p><i>This page lacks its diagrams. The site that <code>npm run docs</code> builds has them.</i></p>
+${marked(withoutDiagrams, { renderer })}`;
 }
 
 /** Serves the files of `buildPlayground`. Port 0 stands for any free one. */
@@ -35,7 +46,7 @@ export async function servePlayground(
       return response.writeHead(302, { location: BASE }).end();
     const name = route.startsWith(BASE) ? route.slice(BASE.length) || "index.html" : "";
     const body = files.get(name) ?? docsPage(route);
-    const type = `${TYPES[path.extname(name)] ?? "text/plain"}; charset=utf-8`;
+    const type = `${TYPES[path.extname(name)] ?? "text/html"}; charset=utf-8`;
     return response
       .writeHead(body ? 200 : 404, { "content-type": type })
       .end(body ?? "Not found\n");

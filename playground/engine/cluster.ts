@@ -81,10 +81,16 @@ export class Cluster {
     this.#discard(server);
   }
 
-  /** The file of `snapshot save`, from the leader if there is one. @throws EtcdError */
+  /**
+   * The file of `snapshot save`, with every write that was acknowledged before.
+   * @throws EtcdError, also if the cluster has no quorum.
+   */
   snapshot(): Promise<Uint8Array<ArrayBuffer>[]> {
-    const leader = leaderOf(this.members());
-    return this.#withClient(leader ? [leader.name] : MEMBER_NAMES, async ({ maintenance }) => {
+    const members = this.members();
+    const source = leaderOf(members) ?? members.find(({ process }) => process === "running");
+    return this.#withClient([source?.name ?? MEMBER_NAMES[0]], async ({ kv, maintenance }) => {
+      // Any member would send its database. After a linearizable read, that is not stale.
+      await kv.get("any", CALL);
       const pieces = [];
       for await (const { blob } of maintenance.snapshot(CALL)) pieces.push(new Uint8Array(blob));
       return pieces;

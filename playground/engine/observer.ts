@@ -46,15 +46,17 @@ export class Observer {
   }
 
   view(replica: Replica): RaftView {
-    const { group, store } = replica;
+    const { group, membership, store } = replica;
     const { term, commitIndex, appliedIndex } = group;
     return {
       role: this.#roleOf(replica),
       term,
       hasLeader: group.leader !== NONE,
+      voters: membership.confState().voters.length,
       commitIndex,
       appliedIndex,
       keyCount: store.keyCount,
+      revision: store.currentRevision,
       log: endOfLog(replica),
     };
   }
@@ -72,7 +74,8 @@ function endOfLog({ group }: Replica): EntryView[] {
   const log: EntryView[] = [];
   for (let index = Math.max(1, lastIndex - ENTRIES_SHOWN + 1); index <= lastIndex; index++) {
     const entry = group.recent.entry(index);
-    const state = index <= appliedIndex ? "applied" : index <= commitIndex ? "committed" : "stored";
+    const state =
+      index <= appliedIndex ? "applied" : index <= commitIndex ? "committed" : "uncommitted";
     log.push({ index, state, label: entry === null ? "" : labelOf(entry) });
   }
   return log;

@@ -120,7 +120,7 @@ export class Run {
   async #perform(action: Action): Promise<void> {
     if (this.#actions.length <= ACTIONS_MAX) this.#actions.push([this.world.nowMs, ...action]);
     this.world.note(action.join(" "));
-    if (this.#task?.error) this.#task = null;
+    if (this.#task?.error !== null) this.#task = null;
     this.#dispatch(action);
     await this.#settle();
     await this.world.runUntil(this.world.nowMs, this.#settle);
@@ -165,7 +165,7 @@ export class Run {
       this.#task = null;
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      this.#task = { kind, error: error.message };
+      this.#task = { kind, error: error.isEtcd ? error.message : "" };
     }
   }
 }

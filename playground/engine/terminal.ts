@@ -129,7 +129,7 @@ export class Terminal {
     };
     return {
       out: printer("output"),
-      err: printer("error"),
+      err: (bytes) => (advisesWhatIsLeftOut(bytes) ? undefined : printer("error")(bytes)),
       isTerminal: false,
       isReadByPerson: true,
       env: {},
@@ -160,13 +160,22 @@ export class Terminal {
   }
 }
 
-/** True for a command that only the installed skeinctl has. Its advice may name one. */
+/** True for a command that only the installed skeinctl has. */
 function isLeftOut(word: string | undefined): boolean {
   const { children = [] } = rootCommand(NO_VERSION);
   return children.some(({ name }) => name === word && !COMMANDS.includes(name));
 }
 
+/** True for a remedy that tells the visitor to start a server, or to run a missing command. */
+function advisesWhatIsLeftOut(text: string): boolean {
+  return (
+    /^Start a server|--enable-v2/.test(text) || isLeftOut(/^Run 'skeinctl (\w+)/.exec(text)?.[1])
+  );
+}
+
 function argvOf(words: readonly string[], members: readonly string[]): readonly string[] {
-  if (words.some((word) => word.startsWith("--endpoints"))) return words;
-  return [`--endpoints=${members.map((name) => `${name}:${CLIENT_PORT}`).join(",")}`, ...words];
+  // No file can be piped into a transaction here, so it always prompts for its lines.
+  const all = words[0] === "txn" ? [...words, "--interactive"] : words;
+  if (words.some((word) => word.startsWith("--endpoints"))) return all;
+  return [`--endpoints=${members.map((name) => `${name}:${CLIENT_PORT}`).join(",")}`, ...all];
 }

@@ -20,6 +20,8 @@ export interface Write {
  */
 export class WriteCheck {
   readonly verdicts: Verdicts = { found: 0, missing: 0, changed: 0, unknown: 0 };
+  /** True if the latest round could not read. */
+  isBlocked = false;
   /** The writes of the next round, oldest first, and whether each was found before. */
   readonly #writes = new Map<Write, boolean>();
   readonly #kv: Client["kv"];
@@ -57,8 +59,10 @@ export class WriteCheck {
         if (isKept) this.#writes.set(write, true);
         else this.#writes.delete(write);
       }
+      this.isBlocked = false;
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
+      this.isBlocked = true;
     }
   }
 

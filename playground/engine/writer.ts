@@ -54,6 +54,7 @@ export class Writer {
     return {
       ...this.#check.verdicts,
       isOn: this.#timer !== null,
+      isCheckBlocked: this.#check.isBlocked,
       acknowledged: succeeded,
       failed,
       bars: Array.from({ length: BARS }, (_, at) => this.#bar(first + at)),

@@ -38,8 +38,16 @@ const clockText = computed(() => {
 });
 const summary = computed(() => {
   const leader = leaderOf(members.value);
-  if (leader === undefined) return t("No leader. Writes wait until a majority elects one.");
-  return t("{name} leads. It needs a majority to commit a write.", { name: leader.name });
+  const states = members.value.flatMap(({ raft }) => raft ?? []);
+  const voters = states.toSorted((a, b) => b.appliedIndex - a.appliedIndex).at(0)?.voters ?? 0;
+  if (voters === 0) return t("No member is running.");
+  const counts = { majority: Math.floor(voters / 2) + 1, voters };
+  if (leader === undefined)
+    return t("No leader. An election needs {majority} of {voters} votes.", counts);
+  return t("{name} leads. A write needs {majority} of {voters} members.", {
+    name: leader.name,
+    ...counts,
+  });
 });
 
 function Time() {
@@ -98,9 +106,10 @@ function Faults() {
           {error}
         </Notice>
       )}
-      {task.value?.error && (
+      {task.value !== null && task.value.error !== null && (
         <Notice tone="warn" title={t(TASK_FAILURES[task.value.kind])}>
-          {task.value.error}. {t("Heal all members, wait a few seconds, and try again.")}
+          {task.value.error || t("No majority has answered")}.{" "}
+          {t("Heal all members, wait a few seconds, and try again.")}
         </Notice>
       )}
     </>

@@ -25,8 +25,12 @@ export const view = signal<View | null>(null);
 /** Virtual ms for each real ms. */
 export const speed = signal(1);
 export const isPaused = signal(false);
+/** Counts the runs, so that a note about one can end with it. */
+export const runNumber = signal(0);
 /** An exception in the worker, after which nothing runs. */
 export const failure = signal<string | null>(null);
+/** True once the visitor has done something to this run, other than through a lesson. */
+export const hasVisitorActed = signal(false);
 export const isReady = computed(() => view.value !== null);
 export const isOver = computed(() => (view.value?.nowMs ?? 0) >= RUN_MS_MAX);
 
@@ -77,12 +81,21 @@ function show({ changes, snapshot }: Reply): void {
 /** Replaces the run with a new one, or with the replay of a recording. */
 export async function start(run: Setup | Recording): Promise<void> {
   wantsSnapshot = false;
+  hasVisitorActed.value = false;
+  runNumber.value += 1;
   play(1);
   await ask({ kind: "start", run });
 }
 
-export async function act(...action: Action): Promise<void> {
+/** Performs an action for the page or for a lesson. */
+export async function perform(...action: Action): Promise<void> {
   await ask({ kind: "act", action });
+}
+
+/** Performs an action that the visitor has chosen. */
+export function act(...action: Action): Promise<void> {
+  hasVisitorActed.value = true;
+  return perform(...action);
 }
 
 /** Lets time run at this speed, and pauses after `forMs` of virtual time. */
@@ -105,7 +118,7 @@ export async function record(): Promise<Recording> {
 export function saveSnapshot(): void {
   wantsSnapshot = true;
   play();
-  void act("save");
+  void perform("save");
 }
 
 const isHidden = signal(document.hidden);

@@ -4,10 +4,18 @@ import { useEffect, useRef } from "preact/hooks";
 import { fill, language } from "../../console/src/lib/i18n.ts";
 import { Card } from "../../console/src/ui/basics.tsx";
 import { Icon } from "../../console/src/ui/icon.tsx";
-import { type Cast, castOf, LESSON_SETUP, type LessonName, LESSONS } from "../shared/lessons.ts";
-import { act, isPaused, play, start, view } from "./driver.ts";
+import {
+  type Cast,
+  castOf,
+  LESSON_SETUP,
+  type LessonName,
+  LESSONS,
+  SLOW_MOTION,
+} from "../shared/lessons.ts";
+import { hasVisitorActed, isPaused, perform, play, speed, start, view } from "./driver.ts";
 import TEXTS from "./lessons.json" with { type: "json" };
 import { chosenName } from "./picture.tsx";
+import { targets } from "./terminal.tsx";
 import { t } from "./text.ts";
 
 const NAMES = Object.keys(LESSONS) as LessonName[];
@@ -17,8 +25,11 @@ interface Progress {
   readonly cast: Cast;
   /** The number of steps that are done. */
   readonly done: number;
-  /** The state of the next step. It is `waiting` once its actions have happened. */
-  readonly next: "offered" | "acting" | "waiting";
+  /**
+   * The state of the next step. It is `waiting` once its actions have happened, and `slowed` in
+   * slow motion. It is `abandoned` after an action of the visitor, which could make its text false.
+   */
+  readonly next: "offered" | "acting" | "waiting" | "slowed" | "abandoned";
 }
 
 /** Null while no lesson is open. */
@@ -30,32 +41,54 @@ function textsOf(name: LessonName) {
 
 async function open(name: LessonName): Promise<void> {
   history.replaceState(null, "", location.pathname);
-  await start(LESSON_SETUP);
+  const started = start(LESSON_SETUP);
+  if (progress.value !== null) progress.value = { ...progress.value, next: "acting" };
+  await started;
   const cast = castOf(view.value!);
   chosenName.value = cast.leader;
+  targets.value = {};
   progress.value = { name, cast, done: 0, next: "offered" };
 }
 
 async function doStep(now: Progress): Promise<void> {
   if (now.next !== "offered") return;
-  const { actions, speed = 1, pauseAfterMs } = LESSONS[now.name](now.cast)[now.done];
+  const step = LESSONS[now.name](now.cast)[now.done];
   const acting = (progress.value = { ...now, next: "acting" });
   isPaused.value = true;
-  for (const action of actions) {
+  // On a phone, the picture may be out of sight.
+  document.querySelector(".picture")!.scrollIntoView({ block: "nearest" });
+  for (const action of step.actions) {
     if (action[0] === "isolate") chosenName.value = action[1];
-    await act(...action);
+    if (action[0] === "type") targets.value = { ...targets.value, [action[1]]: action[2] };
+    await perform(...action);
   }
   if (progress.value !== acting) return;
-  play(speed, pauseAfterMs);
+  play(step.speed ?? 1, step.pauseAfterMs);
   progress.value = { ...now, next: "waiting" };
+}
+
+function close(): void {
+  targets.value = {};
+  progress.value = null;
+  play(1);
 }
 
 effect(() => {
   const now = progress.value;
-  if (now?.next !== "waiting") return;
-  const { isDone, pauseAfterMs } = LESSONS[now.name](now.cast)[now.done];
-  if (!isDone(view.value!) || (pauseAfterMs !== undefined && !isPaused.value)) return;
-  progress.value = { ...now, done: now.done + 1, next: "offered" };
+  const step = now && LESSONS[now.name](now.cast).at(now.done);
+  if (!step || now.next === "abandoned") return;
+  if (hasVisitorActed.value) {
+    progress.value = { ...now, next: "abandoned" };
+    return play(1);
+  }
+  if (now.next !== "waiting" && now.next !== "slowed") return;
+  if (step.isDone(view.value!) && (step.pauseAfterMs === undefined || isPaused.value)) {
+    progress.value = { ...now, done: now.done + 1, next: "offered" };
+    if (step.pauseAfterMs === undefined) speed.value = 1;
+  } else if (now.next === "waiting" && step.slowsDownAt?.(view.value!)) {
+    progress.value = { ...now, next: "slowed" };
+    speed.value = SLOW_MOTION;
+  }
 });
 
 function Lesson({ now }: { now: Progress }) {
@@ -64,16 +97,18 @@ function Lesson({ now }: { now: Progress }) {
   const number = NAMES.indexOf(name) + 1;
   const following = NAMES.at(number);
   const step = steps.at(done);
+  const isBusy = next !== "offered" && next !== "abandoned";
   // One button leads through the whole lesson, so the keyboard's focus can stay on it.
   const button = useRef<HTMLButtonElement>(null);
   useEffect(() => button.current!.focus({ preventScroll: true }), [name]);
   const goOn = (): void => {
-    if (step !== undefined) void doStep(now);
+    if (next === "abandoned") void open(name);
+    else if (step !== undefined) void doStep(now);
     else if (following !== undefined) void open(following);
-    else progress.value = null;
+    else close();
   };
   const back = (
-    <button class="quiet" onClick={() => (progress.value = null)}>
+    <button class="quiet" onClick={close}>
       {t("All lessons")}
     </button>
   );
@@ -89,12 +124,15 @@ function Lesson({ now }: { now: Progress }) {
         ))}
       </div>
       <p class="story" aria-live="polite">
-        {fill(done === 0 ? intro : steps[done - 1].see, cast)}
+        {next === "abandoned"
+          ? t("You have taken over, so the lesson has stopped. Try what you like.")
+          : fill(done === 0 ? intro : steps[done - 1].see, cast)}
       </p>
-      <button ref={button} class="primary go" aria-disabled={next !== "offered"} onClick={goOn}>
-        {next !== "offered" && t("Watch the cluster…")}
+      <button ref={button} class="primary go" aria-disabled={isBusy} onClick={goOn}>
+        {isBusy && t("Watch the cluster…")}
+        {next === "abandoned" && t("Start the lesson again")}
         {next === "offered" && step && fill(step.do, cast)}
-        {!step && (following ? t("Next lesson") : t("Now break it yourself"))}
+        {next === "offered" && !step && (following ? t("Next lesson") : t("Now break it yourself"))}
       </button>
       <div class="tools lesson-tools">
         <a class="grow" href={`../${page}`} target="_blank">
@@ -114,8 +152,8 @@ export function Lessons() {
   return (
     <Card title={t("Start here")}>
       <p>
-        {t("Each box is a server, or member, with a copy of the same data.")}{" "}
-        {t("Click one and break it, or take a one-minute lesson.")}
+        {t("Each box is a server, called a member. All store the same keys and values.")}{" "}
+        {t("Click a member or a link to break it, or take a one-minute lesson.")}
       </p>
       <div class="lessons">
         {NAMES.map((name, at) => (

@@ -5,12 +5,13 @@ import { Brand, Card, Notice, Preferences } from "../../console/src/ui/basics.ts
 import { fragmentOf, parseFragment, type Setup } from "../shared/link.ts";
 import { ClusterCard } from "./cluster.tsx";
 import {
-  act,
   failure,
   isOver,
   isReady,
   part,
+  perform,
   record,
+  runNumber,
   saveSnapshot,
   start,
   VERSION,
@@ -40,14 +41,14 @@ async function startFresh(size: Setup["size"]): Promise<void> {
   history.replaceState(null, "", location.pathname);
   progress.value = null;
   await start({ seed: crypto.getRandomValues(new Uint32Array(1))[0], size });
-  await act("writer");
+  await perform("writer");
 }
 
 function startFromAddress(): void {
   const run = location.hash.length > 1 ? parseFragment(location.hash.slice(1), VERSION) : null;
   progress.value = null;
-  linkNote.value = typeof run === "string" ? { text: LINK_PROBLEMS[run] } : null;
   void (run === null || typeof run === "string" ? startFresh(3) : start(run));
+  if (typeof run === "string") linkNote.value = { text: LINK_PROBLEMS[run] };
 }
 
 async function share(): Promise<void> {
@@ -55,7 +56,7 @@ async function share(): Promise<void> {
   const url = new URL(`#${fragment}`, location.href).href;
   linkNote.value =
     fragment === null
-      ? { text: "This run is too long for a link. Start a new cluster to share one." }
+      ? { text: "This run is too long or too busy for a link. Start a new cluster to share one." }
       : { text: "This link replays your run up to now, exactly:", url };
 }
 
@@ -172,6 +173,7 @@ function App() {
 }
 
 effect(() => void (document.title = `${t("Playground")} · Skein`));
+runNumber.subscribe(() => (linkNote.value = null));
 addEventListener("hashchange", startFromAddress);
 startFromAddress();
 render(<App />, document.body);

@@ -78,7 +78,12 @@ function Log({ raft }: { raft: RaftView }) {
           applied: raft.appliedIndex,
         })}
       </span>
-      <span class="last mono">{raft.log.at(-1)?.label || t("(housekeeping)")}</span>
+      <span class="foot">
+        <span title={t("The revision counts the changes of keys.")}>
+          {t("rev {revision}", { revision: raft.revision })}
+        </span>
+        <span class="last mono">{raft.log.at(-1)?.label || t("(housekeeping)")}</span>
+      </span>
     </>
   );
 }
@@ -176,11 +181,12 @@ export function Picture() {
 
 export function Legend() {
   const kinds = ["entry", "confirmation", "vote", "heartbeat"] as const;
-  const states = ["stored", "committed", "applied"] as const;
+  const states = ["uncommitted", "committed", "applied"] as const;
   return (
     <div class="legend muted">
       <p>
         <strong>{t("Messages")}</strong>
+        <span class="without-motion">{t("are shown while the time is paused")}</span>
         {isResting.value && t("are hidden to save power, until you move the pointer")}
         {!isResting.value &&
           kinds.map((kind) => (

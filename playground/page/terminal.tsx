@@ -1,6 +1,6 @@
 /** The two command lines. */
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { computed } from "@preact/signals";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { computed, signal } from "@preact/signals";
 import { LINE_CHARS_MAX } from "../shared/actions.ts";
 import type { TerminalView } from "../shared/view.ts";
 import { act, isPaused, part } from "./driver.ts";
@@ -9,6 +9,9 @@ import { t } from "./text.ts";
 /** The arrow keys reach this many earlier lines. */
 const HISTORY_MAX = 50;
 const EXAMPLES: Readonly<Record<string, string>> = { A: "put color blue", B: "watch color" };
+
+/** For each terminal, the member that gets its commands. Any member does if there is none. */
+export const targets = signal<Readonly<Partial<Record<string, string>>>>({});
 
 const terminals = part("terminals");
 const members = part("members");
@@ -21,12 +24,18 @@ function placeholderOf({ name, state }: TerminalView): string {
   return isPaused.value ? t("The time is paused.") : t("The command runs. Ctrl-C ends it.");
 }
 
+/** The browser then shows the reason, and does not submit the form. */
+function refuseLongLine(input: HTMLInputElement): void {
+  const reason = t("A line may have up to {count} characters.", { count: LINE_CHARS_MAX });
+  input.setCustomValidity(input.value.length > LINE_CHARS_MAX ? reason : "");
+}
+
 function Input({ terminal, member }: { terminal: TerminalView; member: string }) {
   const history = useRef({ lines: [] as string[], at: 0 }).current;
   const field = useRef<HTMLInputElement>(null);
   const onSubmit = (event: Event): void => {
     event.preventDefault();
-    const line = field.current!.value.slice(0, LINE_CHARS_MAX);
+    const line = field.current!.value;
     if (line !== "") history.lines = [...history.lines, line].slice(-HISTORY_MAX);
     history.at = history.lines.length;
     field.current!.value = "";
@@ -41,6 +50,7 @@ function Input({ terminal, member }: { terminal: TerminalView; member: string })
     event.preventDefault();
     history.at = Math.min(Math.max(history.at + move, 0), history.lines.length);
     input.value = history.lines[history.at] ?? "";
+    refuseLongLine(input);
   };
   return (
     <form onSubmit={onSubmit}>
@@ -49,7 +59,7 @@ function Input({ terminal, member }: { terminal: TerminalView; member: string })
         class="mono"
         aria-label={t("Command in terminal {name}", { name: terminal.name })}
         placeholder={placeholderOf(terminal)}
-        maxLength={LINE_CHARS_MAX}
+        onInput={(event) => refuseLongLine(event.currentTarget)}
         autocomplete="off"
         autocapitalize="off"
         spellcheck={false}
@@ -61,11 +71,19 @@ function Input({ terminal, member }: { terminal: TerminalView; member: string })
 
 function Terminal({ terminal }: { terminal: TerminalView }) {
   const { name, state, lines } = terminal;
-  const [wanted, setWanted] = useState("");
+  const wanted = targets.value[name] ?? "";
   const names = memberNames.value.split(" ");
   const member = names.includes(wanted) ? wanted : "";
   const screen = useRef<HTMLDivElement>(null);
-  useLayoutEffect(() => screen.current!.scrollTo(0, screen.current!.scrollHeight), [lines]);
+  // The output of a finished command is read from its beginning, and that of a watch at its end.
+  useLayoutEffect(() => {
+    const command = [...screen.current!.querySelectorAll<HTMLElement>(".input")].at(-1);
+    const top = state === "idle" && command ? command.offsetTop : screen.current!.scrollHeight;
+    screen.current!.scrollTo(0, top);
+  }, [lines, state]);
+  const focusInput = (): void => {
+    if (getSelection()?.isCollapsed) screen.current!.parentElement!.querySelector("input")!.focus();
+  };
   const title = t("Terminal {name}", { name });
   return (
     <section class="card terminal">
@@ -75,7 +93,9 @@ function Terminal({ terminal }: { terminal: TerminalView }) {
           <select
             aria-label={t("Member for terminal {name}", { name })}
             value={member}
-            onChange={(event) => setWanted(event.currentTarget.value)}
+            onChange={(event) =>
+              (targets.value = { ...targets.value, [name]: event.currentTarget.value })
+            }
           >
             <option value="">{t("to any member")}</option>
             {names.map((each) => (
@@ -89,7 +109,14 @@ function Terminal({ terminal }: { terminal: TerminalView }) {
           </div>
         )}
       </header>
-      <div class="screen mono" ref={screen} role="log" aria-label={title} tabIndex={0}>
+      <div
+        class="screen mono"
+        ref={screen}
+        role="log"
+        aria-label={title}
+        tabIndex={0}
+        onClick={focusInput}
+      >
         {lines.map(({ kind, text }) => (
           <div class={kind}>{text}</div>
         ))}

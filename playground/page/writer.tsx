@@ -46,7 +46,8 @@ function Chart({ bars }: Pick<WriterView, "bars">) {
 }
 
 export function WriterCard() {
-  const { isOn, bars, acknowledged, failed, found, missing, changed, unknown } = writer.value;
+  const { isOn, isCheckBlocked, bars, acknowledged, failed } = writer.value;
+  const { found, missing, changed, unknown } = writer.value;
   const toggle = (
     <button onClick={() => void act("writer")}>
       {isOn ? t("Stop writing") : t("Start writing")}
@@ -63,14 +64,19 @@ export function WriterCard() {
   }
   return (
     <Card title={t("A steady writer")} tools={toggle}>
-      <small class="muted">{t("How long writes wait. ▲ marks a fault.")}</small>
+      <small class="muted">
+        {t("How long writes wait. Red ones have failed, and ▲ marks a fault.")}
+      </small>
       <Chart bars={bars} />
       <div class="verdict">
         <p role="status">
           {missing > 0 && (
             <Badge tone="bad">{t("Acknowledged writes missing: {missing}", { missing })}</Badge>
           )}
-          {missing === 0 && found > 0 && (
+          {missing === 0 && isCheckBlocked && (
+            <Badge tone="plain">{t("The writes cannot be read back now")}</Badge>
+          )}
+          {missing === 0 && !isCheckBlocked && found > 0 && (
             <Badge tone="good">{t("No acknowledged write is missing")}</Badge>
           )}
         </p>

@@ -8,6 +8,9 @@ export type Cast = { readonly leader: string; readonly follower: string };
 /** Every visitor gets the same cluster for a lesson. */
 export const LESSON_SETUP = { seed: 1, size: 3 } as const;
 
+/** The speed at which a message takes a second from one member to the next. */
+export const SLOW_MOTION = 0.04;
+
 /** The cast of a cluster that has just booted. */
 export function castOf({ members }: View): Cast {
   const leader = leaderOf(members)!.name;
@@ -18,6 +21,8 @@ export interface Step {
   readonly actions: readonly Action[];
   /** The speed of time during the step. Default: 1. */
   readonly speed?: number;
+  /** Once this is true, the rest of the step runs in slow motion. */
+  readonly slowsDownAt?: (view: View) => boolean;
   /** Time stops this long after the actions. */
   readonly pauseAfterMs?: number;
   /** True once the members show what the step's text claims. */
@@ -57,17 +62,21 @@ export const LESSONS = {
   replication: ({ leader, follower }: Cast): Step[] => [
     {
       actions: [["type", "A", leader, "put color blue"]],
-      speed: 0.04,
+      speed: SLOW_MOTION,
       pauseAfterMs: 32,
       isDone: (view) =>
         raftOf(view, leader)?.log.some(({ label }) => label === "put color blue") === true,
     },
-    { actions: [], speed: 0.04, isDone: (view) => allHaveApplied(view, "put color blue") },
+    { actions: [], speed: SLOW_MOTION, isDone: (view) => allHaveApplied(view, "put color blue") },
     { actions: [["type", "B", follower, "get color"]], isDone: prints("B", /blue/) },
   ],
   election: ({ leader }: Cast): Step[] => [
     { actions: [["writer"]], isDone: ({ writer }) => writer.found >= 8 },
-    { actions: [["unplug", leader]], isDone: (view) => hasLeaderOtherThan(view, leader) },
+    {
+      actions: [["unplug", leader]],
+      slowsDownAt: ({ members }) => members.some(({ raft }) => raft?.role === "candidate"),
+      isDone: (view) => hasLeaderOtherThan(view, leader),
+    },
     {
       actions: [["restart", leader]],
       isDone: (view) => {

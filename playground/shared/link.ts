@@ -5,6 +5,11 @@ import { isAction, type TimedAction } from "./actions.ts";
 export const RUN_MS_MAX = 3 * 3_600_000;
 /** A longer run goes on, but has no link. This is an action a second for over half an hour. */
 export const ACTIONS_MAX = 2000;
+/**
+ * A link may have this many actions in a minute of its run. A restart takes some 25 ms of work, and
+ * holds half a MB until its timers are due, so a burst of them could swamp the tab.
+ */
+export const ACTIONS_PER_MINUTE_MAX = 150;
 /** Every browser accepts an address of this length. */
 const FRAGMENT_CHARS_MAX = 60_000;
 
@@ -21,12 +26,13 @@ export interface Recording extends Setup {
   readonly logHash: string;
 }
 
-/** The fragment for a recording, without `#`. Null if the recording is too long for a link. */
+/** The fragment for a recording, without `#`. Null if the recording is beyond a link's limits. */
 export function fragmentOf(recording: Recording, version: string): string | null {
   const bytes = new TextEncoder().encode(JSON.stringify(recording));
   const text = Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
   const fragment = `${version}/${btoa(text)}`;
-  const fits = fragment.length <= FRAGMENT_CHARS_MAX && recording.actions.length <= ACTIONS_MAX;
+  const fits =
+    fragment.length <= FRAGMENT_CHARS_MAX && areActions(recording.actions, recording.endMs);
   return fits ? fragment : null;
 }
 
@@ -60,12 +66,13 @@ function isWhole(value: unknown, min: number, max: number): value is number {
 
 function areActions(list: unknown, endMs: number): list is TimedAction[] {
   if (!Array.isArray(list) || list.length > ACTIONS_MAX) return false;
-  let earliestMs = 0;
+  const times: number[] = [];
   for (const item of list) {
     if (!Array.isArray(item)) return false;
     const [atMs, ...action] = item as unknown[];
-    if (!isWhole(atMs, earliestMs, endMs) || !isAction(action)) return false;
-    earliestMs = atMs;
+    if (!isWhole(atMs, times.at(-1) ?? 0, endMs) || !isAction(action)) return false;
+    if (atMs - (times.at(-ACTIONS_PER_MINUTE_MAX) ?? -Infinity) < 60_000) return false;
+    times.push(atMs);
   }
   return true;
 }

@@ -10,7 +10,7 @@ export const MESSAGE_KEPT_MS = 400;
 /** One entry at the end of a member's log. */
 export interface EntryView {
   readonly index: number;
-  readonly state: "stored" | "committed" | "applied";
+  readonly state: "uncommitted" | "committed" | "applied";
   /** The request, such as `put color`. Empty for an entry that changes no keys. */
   readonly label: string;
 }
@@ -20,9 +20,12 @@ export interface RaftView {
   readonly role: "leader" | "follower" | "candidate" | "learner";
   readonly term: number;
   readonly hasLeader: boolean;
+  /** The number of voters, also those that a command has added and that have no machine. */
+  readonly voters: number;
   readonly commitIndex: number;
   readonly appliedIndex: number;
   readonly keyCount: number;
+  readonly revision: number;
   readonly log: readonly EntryView[];
 }
 
@@ -72,6 +75,8 @@ export interface Verdicts {
 
 export interface WriterView extends Readonly<Verdicts> {
   readonly isOn: boolean;
+  /** True if the latest attempt to read the writes back has failed. */
+  readonly isCheckBlocked: boolean;
   readonly acknowledged: number;
   readonly failed: number;
   readonly bars: readonly BarView[];
@@ -80,7 +85,7 @@ export interface WriterView extends Readonly<Verdicts> {
 /** The latest change of members or snapshot, while it runs and after it has failed. */
 export interface TaskView {
   readonly kind: "add" | "remove" | "save";
-  /** Null while the task runs. */
+  /** Null while the task runs. Then it has the cluster's refusal, or is empty if none came. */
   readonly error: string | null;
 }
 

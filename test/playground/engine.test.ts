@@ -85,10 +85,12 @@ test("the check finds the writes that older copies of all disks lack", async () 
   for (const { name } of machines) await run.act(["unplug", name]);
   // The writer goes through all its keys meanwhile, which must not make the check forget.
   await run.advance(20_000);
+  assert.ok(run.view().writer.isCheckBlocked, "the check says that it cannot read");
   for (const [at, machine] of machines.entries()) machine.replaceDisk(copies[at]);
   await run.act(["heal-all"]);
   await run.advance(20_000);
-  const { missing } = run.view().writer;
+  const { missing, isCheckBlocked } = run.view().writer;
+  assert.equal(isCheckBlocked, false);
   assert.ok(Math.abs(missing - lost) <= 1 && missing > 0, `${missing} missing, ${lost} lost`);
 });
 
@@ -131,4 +133,36 @@ test("a new member becomes a voter, and a removed leader leaves the picture", as
   await run.advance(10_000);
   assert.ok(!run.cluster.names.includes(name));
   assert.doesNotMatch(await type(run, "member list"), new RegExp(name));
+});
+
+test("a member that lacks acknowledged writes gives no snapshot", async () => {
+  const run = await Run.start({ seed: SEED, size: 3 }, settle);
+  await run.act(["isolate", "m1"]);
+  await run.advance(5000);
+  await run.act(["type", "A", "m2", "put color blue"]);
+  assert.match(await type(run), /OK/);
+  await run.act(["kill", "m2"]);
+  await run.act(["kill", "m3"]);
+  await run.act(["save"]);
+  await run.advance(6000);
+  assert.equal(run.takeSnapshot(), undefined);
+  assert.deepEqual(run.view().task, { kind: "save", error: "" });
+  await run.act(["heal-all"]);
+  await run.advance(10_000);
+  await run.act(["save"]);
+  await run.advance(1000);
+  assert.ok(Buffer.concat(run.takeSnapshot()!).includes("blue"));
+});
+
+test("an error gives each reason once, and no advice that a visitor cannot follow", async () => {
+  for (const fault of ["isolate", "kill"] as const) {
+    const run = await Run.start({ seed: SEED, size: 3 }, settle);
+    await run.act([fault, "m1"]);
+    await run.advance(5000);
+    await run.act(["type", "A", "m1", "put color red"]);
+    await run.advance(6000);
+    const screen = await type(run);
+    assert.match(screen, /^Error: /m);
+    assert.doesNotMatch(screen, /doctor|Start a server|trying again.*trying again/s);
+  }
 });

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { LINE_CHARS_MAX } from "../../playground/shared/actions.ts";
 import {
   ACTIONS_MAX,
+  ACTIONS_PER_MINUTE_MAX,
   fragmentOf,
   parseFragment,
   type Recording,
@@ -17,14 +18,21 @@ const GOOD: Recording = {
   logHash: "1-2",
 };
 
+function withActions(count: number, intervalMs: number): Recording {
+  const actions = Array.from({ length: count }, (_, at) => [at * intervalMs, "heal-all"] as const);
+  return { ...GOOD, actions, endMs: count * intervalMs };
+}
+
 test("a link keeps its recording, but only for the same build", () => {
   assert.deepEqual(parseFragment(fragmentOf(GOOD, "1-a")!, "1-a"), GOOD);
   assert.equal(parseFragment(fragmentOf(GOOD, "1-a")!, "1-b"), "other-version");
 });
 
 test("a run with too many actions has no link", () => {
-  const actions = Array.from({ length: ACTIONS_MAX + 1 }, () => [0, "add"] as const);
-  assert.equal(fragmentOf({ ...GOOD, actions }, "1"), null);
+  assert.notEqual(fragmentOf(withActions(ACTIONS_MAX, 1000), "1"), null);
+  assert.equal(fragmentOf(withActions(ACTIONS_MAX + 1, 1000), "1"), null);
+  assert.notEqual(fragmentOf(withActions(ACTIONS_PER_MINUTE_MAX, 0), "1"), null);
+  assert.equal(fragmentOf(withActions(ACTIONS_PER_MINUTE_MAX + 1, 0), "1"), null);
 });
 
 test("a link beyond any limit is invalid", () => {
@@ -47,7 +55,8 @@ test("a link beyond any limit is invalid", () => {
     { actions: [[0, "kill", "m6"]] },
     { actions: [[0, "kill", ["m1"]]] },
     { actions: [[0, "type", "A", "", "x".repeat(LINE_CHARS_MAX + 1)]] },
-    { actions: Array.from({ length: ACTIONS_MAX + 1 }, () => [0, "add"]) },
+    withActions(ACTIONS_MAX + 1, 1000),
+    withActions(ACTIONS_PER_MINUTE_MAX + 1, 300),
     { logHash: "x".repeat(100_000) },
   ];
   for (const change of hostile) {

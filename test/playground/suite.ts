@@ -68,7 +68,9 @@ async function doStep(page: Page): Promise<void> {
 async function openLesson(page: Page, title: string, steps: number): Promise<void> {
   await page.getByRole("button", { name: title }).click();
   const href = await page.getByRole("link", { name: "Read more" }).getAttribute("href");
-  assert.ok((await fetch(new URL(href!, page.url()))).ok, `${href} exists`);
+  const [, anchor] = href!.split("#");
+  const html = await (await fetch(new URL(href!, page.url()))).text();
+  assert.ok(html.includes(anchor ? ` id="${anchor}"` : "<h1"), `${href} exists`);
   for (let step = 0; step < steps; step++) await doStep(page);
 }
 
@@ -111,7 +113,7 @@ async function replication({ page, look }: Visit): Promise<void> {
   await openLesson(page, "A write is replicated", 1);
   const holders = (await cards(page)).filter(({ last }) => last === "put color blue");
   assert.deepEqual(holders, [await leader(page)], "only the leader has the write");
-  assert.equal(await page.locator(".member .stored").count(), 1, "it is not committed");
+  assert.equal(await page.locator(".member .uncommitted").count(), 1, "it is not committed");
   assert.equal(await page.locator(".messages .entry").count(), 2, "two copies are on their way");
   assert.equal(await output(page, "A"), "");
   await look("1-replication");
@@ -120,6 +122,15 @@ async function replication({ page, look }: Visit): Promise<void> {
   for (const { commit } of await cards(page)) assert.equal(commit, holders[0].commit + 1);
   await doStep(page);
   assert.equal(await output(page, "B"), "color\nblue");
+  // A lesson stops at any action of the visitor, and does not leave the time paused.
+  await press(page, "Start over");
+  await see(page, "Write color = blue");
+  await doStep(page);
+  await type(page, "B", "watch color");
+  await see(page, "You have taken over");
+  await eventually(async () => assert.equal(await output(page, "A"), "OK"));
+  await press(page, "Start the lesson again");
+  await see(page, "Write color = blue");
 }
 
 async function election({ page, look }: Visit): Promise<void> {
@@ -147,12 +158,16 @@ async function minority({ page, look }: Visit): Promise<void> {
   await doStep(page);
   assert.equal(await output(page, "B"), "color\nblue");
   await look("3-minority");
+  const input = (await page.getByLabel("Command in terminal B").boundingBox())!;
+  assert.ok(input.y + input.height <= page.viewportSize()!.height, "the terminals are in sight");
   await doStep(page);
-  assert.equal(await output(page, "B"), "color\ngreen");
+  // If the read arrives before the leader's next heartbeat, a warning of its retry comes first.
+  assert.match(await output(page, "B"), /^(Warning: .*\n)?color\ngreen$/);
 }
 
 async function watch({ page, look }: Visit): Promise<void> {
   await openLesson(page, "A watch replays history", 2);
+  await see(page, "rev 3");
   assert.equal(await output(page, "B"), "PUT\ncolor\nblue\nPUT\ncolor\ngreen");
   await doStep(page);
   assert.match(await output(page, "B"), /green\nDELETE\ncolor/);
@@ -202,6 +217,8 @@ async function snapshot({ page }: Visit): Promise<void> {
   await expectOutput(page, "put taken along-from-the-tab", /OK/);
   await expectOutput(page, "get a --snapshot=x", /the playground lacks/);
   await expectOutput(page, "get a --cacert=x", /no TLS/);
+  await type(page, "A", `put long ${"x".repeat(600)}`);
+  await expectOutput(page, "get long --count-only -w fields", /"Count" : 0/);
   const [file] = await Promise.all([page.waitForEvent("download"), press(page, "Save a snapshot")]);
   using dir = mkdtempDisposableSync(path.join(tmpdir(), "playground-"));
   const restore = ["snapshot", "restore", await file.path(), "--data-dir", `${dir.path}/data`];
@@ -289,10 +306,12 @@ async function randomClicks({ page, options: { seed, size } }: Visit): Promise<v
 }
 
 const NARROW = { viewport: { width: 1024, height: 768 } };
+/** What a browser leaves of a screen of 1366 × 768. */
+const LAPTOP = { viewport: { width: 1366, height: 657 } };
 const SCENARIOS: readonly Scenario[] = [
   { name: "lesson: replication", run: replication },
   { name: "lesson: election", run: election, screen: { colorScheme: "dark" } },
-  { name: "lesson: minority", run: minority },
+  { name: "lesson: minority", run: minority, screen: LAPTOP },
   { name: "lesson: watch", run: watch, screen: NARROW },
   { name: "lesson: lease", run: lease, screen: { colorScheme: "dark", reducedMotion: "reduce" } },
   { name: "a link repeats its run at any speed", run: link },
