@@ -1,6 +1,6 @@
 // Turns steps into lines that can be pasted into the shell in which the doctor ran.
 
-import { quoted } from "../base/terminal/shell.ts";
+import { commandLine, quoted } from "../base/terminal/shell.ts";
 import type { Step } from "./texts.ts";
 
 /** How the user has connected. It has no password and no token. */
@@ -21,8 +21,8 @@ function isDiscovery(flag: string): boolean {
 }
 
 function lineOf({ program, words, flags }: Step, connection: ConnectionFlags): string {
-  if (program !== undefined) return [program, ...words].map(quoted).join(" ");
-  const line = ["skeinctl", ...words.map(quoted)];
+  if (program !== undefined) return commandLine([program, ...words]);
+  const line = [commandLine(["skeinctl", ...words])];
   for (const [name, value] of Object.entries({ ...connection.flags, ...flags })) {
     if (flags?.["endpoints"] !== undefined && isDiscovery(name)) continue;
     if (connection.inEnvironment.includes(name)) line.unshift(assignment(name, value));

@@ -11,8 +11,9 @@ export class DiskError extends Error {
   /** The path of the failed operation. For an open file, the path it was opened with. */
   readonly path: string;
 
-  constructor(code: string, path: string, operation: string) {
-    super(`${operation} ${path}: ${code}`);
+  /** `detail` says more than the code, if the cause is not an error of the system. */
+  constructor(code: string, path: string, operation: string, detail?: string) {
+    super(`${operation} ${path}: ${code}${detail === undefined ? "" : ` (${detail})`}`);
     this.code = code;
     this.path = path;
   }

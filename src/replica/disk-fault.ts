@@ -55,7 +55,8 @@ const FAULTS: Readonly<Record<string, DiskFault>> = {
     kind: "other",
     remedy:
       "The file cannot be locked against a second server. Choose a local file system with " +
-      "--data-dir, or start the lock service of NFS. On a local one, install util-linux or perl.",
+      "--data-dir, or start the lock service of NFS. On a local one, install the npm package " +
+      "fs-native-extensions, or on Linux either util-linux or perl.",
   },
   ENOTSUP: {
     kind: "other",

@@ -99,7 +99,7 @@ const SCENARIOS: Readonly<Record<string, (machine: WineMachine) => Promise<void>
   },
 
   async "recover and restore rescue a damaged directory of etcd"(machine) {
-    const damaged = await place(machine, "damaged");
+    const damaged = await place(machine, "damaged data");
     await damaged.withEtcd(() => {
       for (let at = 0; at < 20; at += 1) damaged.etcdctl("put", `key-${at}`, `value-${at}`);
     });
@@ -109,11 +109,11 @@ const SCENARIOS: Readonly<Record<string, (machine: WineMachine) => Promise<void>
     const recover = `run skeinutl -- recover --data-dir "${windowsPath(damaged.dataDir)}"`;
     const inside = machine.npm(`${recover} "${windowsPath(damaged.dataDir)}\\recovered.db"`);
     await inside.saw(/is inside/);
-    assert.match(await machine.succeeds(`${recover} "${result}"`), /file modes.*consistent/is);
-    const restored = await place(machine, "restored");
-    const target = windowsPath(restored.dataDir);
-    await machine.succeeds(`run skeinutl -- snapshot restore "${result}" --data-dir "${target}"`);
-    await restored.withEtcd(() => assert.equal(restored.get("key-19"), "value-19"));
+    const report = await machine.succeeds(`${recover} "${result}"`);
+    assert.match(report, /file modes.*consistent/is);
+    const [, printed] = /^ {2}npm (run -s skeinutl -- snapshot restore .*?)\r?$/m.exec(report)!;
+    await machine.succeeds(printed!);
+    await damaged.withEtcd(() => assert.equal(damaged.get("key-19"), "value-19"));
   },
 
   async "npm run cluster has TLS, and its members and files end with it"(machine) {

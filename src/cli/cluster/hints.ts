@@ -1,3 +1,5 @@
+import { commandLine } from "../../base/terminal/shell.ts";
+import { USER_SHELL } from "../../platform/node/system.ts";
 import type { Member } from "./controls.ts";
 import { endpointsOf } from "./layout.ts";
 import type { Security } from "./security.ts";
@@ -18,8 +20,10 @@ export function commandHints(members: readonly Member[], options: HintOptions): 
   const healthy = members.filter(({ fault }) => fault === null).map(({ ports }) => ports);
   const endpoints = endpointsOf(healthy, false);
   const standbys = endpointsOf(healthy, true);
-  const command = (at: readonly string[], words: string): string =>
-    `  ${[tool, `--endpoints=${at.join(",")}`, ...security.clientFlags, words].join(" ")}`;
+  const command = (at: readonly string[], words: string): string => {
+    const flags = [`--endpoints=${at.join(",")}`, ...security.clientFlags];
+    return `  ${tool} ${commandLine(flags, USER_SHELL)} ${words}`;
+  };
   const size = members.filter(({ ports }) => ports.isStandby !== true).length;
   if (endpoints.length <= size / 2) {
     const lost = "The cluster has lost its majority, so requests fail until you heal it.";

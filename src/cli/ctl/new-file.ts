@@ -1,7 +1,7 @@
-import { closeSync, fsyncSync, openSync, renameSync, rmSync, writeSync } from "node:fs";
+import { closeSync, fsyncSync, openSync, rmSync, writeSync } from "node:fs";
 import { getSystemErrorMap } from "node:util";
 import type { NewFile } from "./io.ts";
-import { posixCode } from "../../platform/node/disk/posix.ts";
+import { posixCode, rename } from "../../platform/node/disk/posix.ts";
 
 /** Only the owner can read the file. */
 const MODE = 0o600;
@@ -35,7 +35,7 @@ export function newFile(path: string): NewFile {
       closeSync(file!);
       file = null;
       try {
-        renameSync(part, path);
+        rename(part, path);
       } catch (error) {
         throw new Error(`could not rename ${part} to ${path} (${textOf(error)})`);
       }

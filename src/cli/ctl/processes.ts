@@ -1,4 +1,5 @@
 import { getSystemErrorMessage } from "node:util";
+import { USER_SHELL } from "../../platform/node/system.ts";
 import { fromByteString, goQuote, toByteString } from "../../base/go/go-text.ts";
 import type { ProgramEnd } from "./io.ts";
 
@@ -31,6 +32,9 @@ const SIGNAL_TEXTS: Readonly<Record<string, string>> = {
  */
 const DUPLICATE_SIGNAL_MS = 500;
 
+/** Node starts no batch file by itself, because cmd.exe would interpret its arguments. */
+const BATCH_FILE_HINT = "; to run npm or another .cmd file, put cmd /c before it";
+
 function startFailure(name: string, error: NodeJS.ErrnoException): ProgramEnd {
   const { code, errno } = error;
   if (code === "ENOENT" && !name.includes("/")) {
@@ -58,8 +62,10 @@ export async function runProgram(
   const [name = "", ...args] = words;
   const settings = Object.entries(env).map(([key, value]) => [key, fromByteString(value)]);
   return new Promise((resolve) => {
-    const fail = (error: unknown): void =>
-      resolve(startFailure(name, error as NodeJS.ErrnoException));
+    const fail = (error: unknown): void => {
+      const end = startFailure(name, error as NodeJS.ErrnoException);
+      resolve(USER_SHELL === "cmd" ? { ...end, error: end.error + BATCH_FILE_HINT } : end);
+    };
     try {
       const child = spawn(fromByteString(name), args.map(fromByteString), {
         env: { ...process.env, ...(Object.fromEntries(settings) as Record<string, string>) },

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
-import { absolutePath } from "../../platform/node/system.ts";
-import { quoted } from "../../base/terminal/shell.ts";
+import { absolutePath, USER_SHELL } from "../../platform/node/system.ts";
+import { commandLine } from "../../base/terminal/shell.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { diskFault } from "../../replica/disk-fault.ts";
 import { StartError } from "../../replica/start-error.ts";
@@ -53,7 +53,7 @@ function lastResortOf(config: MemberConfig): string {
     words.push("--encryption-key-file", absolutePath(encryptionKey.file));
   // The command that prints the key may have a secret in it, and this text goes to the log.
   if (encryptionKey.command !== "") words.push("--encryption-key-command", "COMMAND");
-  const command = [...words, "recovered.db"].map(quoted).join(" ");
+  const command = commandLine([...words, "recovered.db"], USER_SHELL);
   const remedy = RECOVER_REMEDY.replace(RECOVER_COMMAND, () => command);
   // A name alone does not show whether a standby has ever joined.
   return federation.name === "" ? remedy : `${FEDERATION_REMEDY} Without a federation: ${remedy}`;

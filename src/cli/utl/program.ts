@@ -37,6 +37,14 @@ export function realWorld(disk = new NodeDisk()): World {
   };
 }
 
+/** Apart from the key command, an argument has a backslash only to separate folders. */
+function withSlashesInPaths(args: readonly string[]): string[] {
+  const flag = "--encryption-key-command";
+  return args.map((arg, at) =>
+    arg.startsWith(flag) || args[at - 1] === flag ? arg : withSlashes(arg),
+  );
+}
+
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
   if (process.pid === 1) return runAsChild();
@@ -44,7 +52,6 @@ export async function main(): Promise<never> {
   const { version } = ownManifest();
   const disk = new NodeDisk({ onCreate: fileModeWarner() });
   const world: World = { ...realWorld(disk), removeAfterExit };
-  // No argument of this tool has a backslash for another purpose than to separate folders.
-  const args = process.argv.slice(2).map(withSlashes);
+  const args = withSlashesInPaths(process.argv.slice(2));
   exitProcess(await runUtl(args, world, version, isReadByPerson("skeinutl")));
 }

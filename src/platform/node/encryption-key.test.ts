@@ -11,7 +11,7 @@ const FIRST = new Uint8Array(32).fill(1);
 const SECOND = new Uint8Array(32).fill(0xfb);
 const base64 = (key: Uint8Array): string => Buffer.from(key).toString("base64");
 
-function fileWith(t: TestContext, text: string): string {
+function fileWith(t: TestContext, text: string | Uint8Array): string {
   const dir = mkdtempSync(`${tmpdir()}/skein-key-`);
   t.after(() => rmSync(dir, { recursive: true }));
   writeFileSync(`${dir}/key`, text);
@@ -24,6 +24,11 @@ test("a file or a command gives the keys in order", async (t) => {
   const command = has("a POSIX shell") ? `cat ${file}` : `type "${normalize(file)}"`;
   assert.deepEqual(await loadKeys({ file: "", command }), [FIRST, SECOND]);
   assert.equal(await loadKeys({ file: "", command: "" }), null);
+});
+
+test("a key file may be in UTF-16, as PowerShell writes it", async (t) => {
+  const file = fileWith(t, Buffer.from(`\ufeff${base64(FIRST)}\r\n`, "utf16le"));
+  assert.deepEqual(await loadKeys({ file }), [FIRST]);
 });
 
 test("errors name the cause and contain no key material", needs("a POSIX shell"), async (t) => {

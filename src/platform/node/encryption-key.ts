@@ -1,5 +1,6 @@
 import { createHmac } from "node:crypto";
 import { readFile } from "node:fs/promises";
+import { decodeTextFile } from "./system.ts";
 import { clearTimeout, setTimeout } from "../../base/node/real-time.ts";
 
 /** Bytes of an AES-256 key. */
@@ -65,7 +66,7 @@ function parseKeys(text: string, origin: string): Uint8Array[] {
 
 async function readKeyFile(path: string): Promise<string> {
   try {
-    return await readFile(path, "utf8");
+    return decodeTextFile(await readFile(path));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     throw new KeyError(`cannot read the encryption key file ${path}: ${code}`, { cause: error });

@@ -1,4 +1,5 @@
 import { getCallSites } from "node:util";
+import { withSlashes } from "./system.ts";
 import pino from "pino";
 import type { LogRotation } from "../log-file.ts";
 import type { LogFields, Logger, LogLevel } from "../logger.ts";
@@ -90,7 +91,7 @@ class PinoLogger implements NodeLogger {
 /** The place that called the logger, in zap's form: `folder/file.ts:line`. */
 function caller(): string {
   const site = getCallSites(3).at(-1)!;
-  return `${site.scriptName.split("/").slice(-2).join("/")}:${site.lineNumber}`;
+  return `${withSlashes(site.scriptName).split("/").slice(-2).join("/")}:${site.lineNumber}`;
 }
 
 /** Converts bigints to decimal strings, because JSON numbers cannot hold 64 bits exactly. */

@@ -1,5 +1,6 @@
 import { existsSync, lstatSync, unlinkSync } from "node:fs";
 import net from "node:net";
+import { IS_WINDOWS } from "./system.ts";
 import { isUnspecified, joinHostPort } from "../../base/address.ts";
 import { canonicalIp } from "../../base/ip.ts";
 import { assert } from "../../base/assert.ts";
@@ -129,7 +130,9 @@ export function listenForStreams(
       copies = copiesOf(server, Math.min(max, Math.floor(maxConnections / connectionsPerCopy)));
     accept(accepted);
   });
-  const fail = (error: NodeJS.ErrnoException): void => ready(describe(error));
+  const isUnsupported = address.kind === "unix" && IS_WINDOWS;
+  const fail = (error: NodeJS.ErrnoException): void =>
+    ready(isUnsupported ? new Error("Skein has no unix sockets on Windows") : describe(error));
   server.once("error", fail);
   server.listen(listenOptions(address), () => {
     server.off("error", fail);

@@ -2,6 +2,7 @@
 // The rest of Skein asks this file for a capability, and never for the name of the system.
 
 import { isAbsolute, relative, resolve } from "node:path";
+import type { Shell } from "../../base/terminal/shell.ts";
 import type { Logger } from "../logger.ts";
 
 /** Only files of `platform/node` may ask. */
@@ -11,6 +12,8 @@ export const IS_WINDOWS = process.platform === "win32";
 export const HAS_SIGNALS = !IS_WINDOWS;
 /** Whether `/bin/sh` exists. Without it, Node kills its child processes when it ends. */
 export const HAS_SHELL = !IS_WINDOWS;
+/** The shell for which a program writes the commands that it suggests. */
+export const USER_SHELL: Shell = IS_WINDOWS ? "cmd" : "sh";
 /** Whether the mode 0600 keeps other users from reading a file. */
 export const HAS_FILE_MODES = !IS_WINDOWS;
 
@@ -40,6 +43,12 @@ export function warnOfSystem(logger: Logger): void {
  */
 export function withSlashes(path: string): string {
   return IS_WINDOWS ? path.replaceAll("\\", "/") : path;
+}
+
+/** The text of a file in UTF-8, or in UTF-16 with a byte order mark, as PowerShell writes it. */
+export function decodeTextFile(bytes: Buffer): string {
+  const mark = bytes.toString("hex", 0, 2);
+  return new TextDecoder({ fffe: "utf-16le", feff: "utf-16be" }[mark]).decode(bytes);
 }
 
 /** The absolute form of `path`, with slashes. */

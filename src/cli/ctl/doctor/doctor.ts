@@ -1,3 +1,4 @@
+import { USER_SHELL } from "../../../platform/node/system.ts";
 import { toByteString } from "../../../base/go/go-text.ts";
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { diagnose } from "../../../doctor/diagnosis.ts";
@@ -126,6 +127,9 @@ async function print(
   io.out(toByteString(isJson ? `${JSON.stringify(report)}\n` : screen.end(report)));
   if (report.findings.length > 0 && flags.changed("auth-jwt-token")) {
     io.err("The commands need your token in the variable ETCDCTL_AUTH_JWT_TOKEN.\n");
+  }
+  if (report.findings.length > 0 && io.isReadByPerson === true && USER_SHELL !== "sh") {
+    io.err("The commands are for a POSIX shell, such as Git Bash. Do not run them in cmd.exe.\n");
   }
   return EXIT_CODES[report.status];
 }

@@ -1,5 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
+import { decodeTextFile } from "../../../platform/node/system.ts";
 import { defaultRouteHost } from "../../../platform/node/host.ts";
 import type { Surroundings } from "./interpret.ts";
 
@@ -9,10 +10,7 @@ export const SURROUNDINGS: Surroundings = {
   defaultRouteHost,
   readFile(file) {
     try {
-      const bytes = readFileSync(file);
-      // YAML may be in UTF-16 with a byte order mark, which is what PowerShell writes.
-      const mark = bytes.toString("hex", 0, 2);
-      return new TextDecoder({ fffe: "utf-16le", feff: "utf-16be" }[mark]).decode(bytes);
+      return decodeTextFile(readFileSync(file));
     } catch (error) {
       const code = (error as NodeJS.ErrnoException).code ?? "";
       const text = code === "ENOENT" ? "no such file or directory" : code;

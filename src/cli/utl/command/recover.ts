@@ -1,4 +1,5 @@
 import { setFlagsFromString } from "node:v8";
+import { USER_SHELL } from "../../../platform/node/system.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { isBareDatabase } from "../../../offline/recover/inputs.ts";
 import { recover } from "../../../offline/recover/recover.ts";
@@ -86,6 +87,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const isFromNpm = world.env["npm_lifecycle_event"] === "skeinutl";
   const tool = isFromNpm ? ["npm", "run", "-s", "skeinutl", "--"] : ["skeinutl"];
   const commands = restoreCommands(report, {
+    shell: USER_SHELL,
     tool,
     dataDir: isBare ? null : dataDir,
     walDir,

@@ -1,8 +1,8 @@
 // The report of `skeinutl recover`, and the commands that follow it.
 
-import { absolutePath } from "../../../platform/node/system.ts";
+import { absolutePath, USER_SHELL } from "../../../platform/node/system.ts";
 import { maskControls } from "../../../base/terminal/escape.ts";
-import { quoted } from "../../../base/terminal/shell.ts";
+import { commandLine, quoted, type Shell } from "../../../base/terminal/shell.ts";
 import { LISTED_MAX, type RecoveryReport } from "../../../offline/recover/report.ts";
 import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
 import { affectedLines, danglingLines } from "./recovered-keys.ts";
@@ -17,6 +17,7 @@ const WAL_DIR_WARNING =
 
 /** Where the old member was. */
 export interface RestorePlace {
+  readonly shell: Shell;
   /** The words that start this tool in the user's shell. */
   readonly tool: readonly string[];
   /** Null if only a database file was given. */
@@ -52,28 +53,43 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     "--bump-revision": String(ADVISED_BUMP + report.newestRevision - report.revision),
   };
   const walDir = place.walDir === "" ? `${dataDir}/member/wal` : absolutePath(place.walDir);
-  const commands = [
-    [
-      ...place.tool,
-      "snapshot",
-      "restore",
-      absolutePath(output),
-      ...Object.entries(flags).flat(),
-      "--mark-compacted",
-      ...place.keyFlags,
-    ],
-    ["mkdir", kept],
+  const restore = [
+    ...place.tool,
+    "snapshot",
+    "restore",
+    absolutePath(output),
+    ...Object.entries(flags).flat(),
+    "--mark-compacted",
+    ...place.keyFlags,
   ];
-  if (place.hasMember) commands.push(["mv", `${dataDir}/member`, kept]);
-  commands.push(["mv", `${fresh}/member`, dataDir], ["rmdir", fresh]);
-  const lines = commands.map((words) => words.map(quoted).join(" "));
+  const { shell } = place;
+  // The built-in commands of cmd.exe take a slash for an option.
+  const path = (name: string): string =>
+    quoted(shell === "cmd" ? name.replaceAll("/", "\\") : name, shell);
+  const move = shell === "cmd" ? "move" : "mv";
+  const lines = [
+    commandLine(restore, shell),
+    `mkdir ${path(kept)}`,
+    ...(place.hasMember ? [`${move} ${path(`${dataDir}/member`)} ${path(kept)}`] : []),
+    `${move} ${path(`${fresh}/member`)} ${path(dataDir)}`,
+    `rmdir ${path(fresh)}`,
+  ];
   const usual = `${dataDir}/member/wal`;
   if (walDir === usual) return lines;
   if (walDir.startsWith(`${dataDir}/member/`))
-    return [...lines, `mv ${quoted(usual)} ${quoted(walDir)}`];
-  const moveSegments = (from: string, to: string): string =>
-    `mv ${quoted(from)}/*.wal ${quoted(to)}`;
+    return [...lines, `${move} ${path(usual)} ${path(walDir)}`];
+  const moveSegments = (from: string, to: string): string => {
+    const segments = shell === "cmd" ? path(`${from}/*.wal`) : `${path(from)}/*.wal`;
+    return `${move} ${segments} ${path(to)}`;
+  };
   return [...lines, moveSegments(walDir, kept), moveSegments(usual, walDir)];
+}
+
+/** The lines that run `commands` in turn, and stop at the first that fails. */
+function chained(commands: readonly string[], shell: Shell): string[] {
+  // cmd.exe does not continue a line that ends with "&&".
+  if (shell === "cmd") return ["In cmd.exe, run this one line:", "", `  ${commands.join(" && ")}`];
+  return commands.map((command, at) => `  ${command}${at + 1 < commands.length ? " &&" : ""}`);
 }
 
 function section(label: string, lines: readonly string[], max = SHOWN_MAX): string[] {
@@ -243,7 +259,7 @@ function restoreAdvice(report: RecoveryReport, commands: readonly string[]): str
     ...(report.hasWal ? [] : [WAL_DIR_WARNING]),
     "To keep the old files, and restore this member as a new cluster:",
     "",
-    ...commands.map((command, at) => `  ${command}${at + 1 < commands.length ? " &&" : ""}`),
+    ...chained(commands, USER_SHELL),
     "",
   ];
   if (!report.member?.name || !report.hasDirectory)

@@ -119,8 +119,10 @@ function tryLockOnWindows(fd: number, path: string): boolean {
   let native: NativeLock;
   try {
     native = loadModule("fs-native-extensions") as NativeLock;
-  } catch {
-    throw new DiskError("ENOLCK", path, "lock");
+  } catch (error) {
+    const [cause] = String(error).split("\n");
+    const detail = `the npm package fs-native-extensions must be installed: ${cause}`;
+    throw new DiskError("ENOLCK", path, "lock", detail);
   }
   try {
     return native.tryLock(fd, LOCKED_BYTE, 1);
