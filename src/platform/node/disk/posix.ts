@@ -34,6 +34,7 @@ export function withDiskErrors<T>(operation: string, path: string, call: () => T
   try {
     return call();
   } catch (error) {
+    if (error instanceof DiskError && error.path === path) throw error;
     throw new DiskError(posixCode(error), path, operation);
   }
 }
