@@ -71,6 +71,8 @@ function close(): void {
   targets.value = {};
   progress.value = null;
   play(1);
+  // The button that has the focus vanishes with the lesson.
+  requestAnimationFrame(() => document.querySelector<HTMLElement>(".lessons button")?.focus());
 }
 
 effect(() => {

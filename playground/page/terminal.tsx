@@ -103,7 +103,8 @@ function Terminal({ terminal }: { terminal: TerminalView }) {
             ))}
           </select>
         ) : (
-          <div class="tools">
+          // These buttons vanish with the command, so the focus moves on.
+          <div class="tools" onClick={focusInput}>
             <button onClick={() => void act("interrupt", name)}>Ctrl-C</button>
             <button onClick={() => void act("crash", name)}>kill -9</button>
           </div>
