@@ -27,7 +27,9 @@ function remedyFor(config: Partial<MemberConfig>): string {
 }
 
 test("the remedy for damage names the peers, and then the command for this member's files", () => {
-  assert.match(remedyFor({ dataDir: "/a $&" }), /majority.* --data-dir '.*a \$&' recovered.db$/);
+  // A POSIX shell gets single quotes, and cmd.exe double ones.
+  const command = /majority.* --data-dir (['"]).*a \$&\1 recovered.db$/;
+  assert.match(remedyFor({ dataDir: "/a $&" }), command);
   assert.match(remedyFor({ walDir: "/log" }), /--wal-dir \S*log'? recovered.db$/);
   assert.match(remedyFor({ encryptionKey: { file: "/k", command: "" } }), /--encryption-key-file/);
   const withCommand = remedyFor({ encryptionKey: { file: "", command: "echo secret" } });
