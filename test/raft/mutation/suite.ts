@@ -9,7 +9,7 @@ export function run(options: LongOptions): Promise<LongResult> {
     mutantsDir: path.join(import.meta.dirname, "mutants"),
     worker: "test/sim/raft/worker.ts",
     troubleMsMax: TROUBLE_MS_MAX,
-    seedsMax: { ci: 300, full: 10_000 },
+    seedsMax: { ci: 1000, full: 10_000 },
   };
   return runMutants(mutation, options);
 }
