@@ -46,6 +46,20 @@ test("entries wait for the disk once the lead takes half of the WAL's memory", (
   assert.equal(appliesAhead(), false);
 });
 
+test("the log notes as committed only what its own disk has", () => {
+  const { cluster, slow } = withSlowDisk(2);
+  const noted = (): number => Math.max(...slow.log.states.map((state) => state?.commit ?? 0));
+  const durableIndex = slow.group.lastIndex;
+  slow.propose(7);
+  cluster.clock.runFor(20);
+  assert.equal(slow.group.commitIndex, durableIndex + 1);
+  assert.equal(noted(), durableIndex);
+  cluster.clock.runFor(2 * SLOW_MS);
+  slow.propose(8);
+  cluster.clock.runFor(20);
+  assert.equal(noted(), durableIndex + 1);
+});
+
 test("a change of membership waits for the disk", () => {
   const { cluster, slow } = withSlowDisk(2);
   cluster.member(1).group.proposeConfChange({ type: EntryType.confChange, data: NO_DATA });
