@@ -157,7 +157,7 @@ class Lane {
 
   #stepRun(run: Run, nowMs: number): boolean {
     const { group } = run;
-    if (group.checkHistoryLost()) {
+    if (group.checkHistoryLost(nowMs)) {
       this.#evict(run);
       return true;
     }

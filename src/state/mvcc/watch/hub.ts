@@ -193,7 +193,7 @@ export class WatchHub {
   /** Sends events to live watchers for well below a millisecond; false when there are no more. */
   stepLive(nowMs: number): boolean {
     const live = this.#live;
-    if (live.checkHistoryLost()) this.#evictLive();
+    if (live.checkHistoryLost(nowMs)) this.#evictLive();
     let isBusy = false;
     if (live.isEmpty && live.isIdle) live.close();
     else isBusy = live.step(this.#store.currentRevision, nowMs);

@@ -13,6 +13,7 @@ import { WatchHub } from "./hub.ts";
 import { type Delivery, NO_END, WatchFlag, Watcher, type WatchOwner } from "./watcher.ts";
 import type { WatchSpec } from "./watcher.ts";
 
+const SEED = Number(process.env["SEED"] ?? 20_261_122);
 const RUNS = 60;
 const STEPS = 400;
 const KEYS = ["a", "b", "ba", "bb", "c", "ca", "d", "\0", "\xff"];
@@ -175,8 +176,9 @@ class World {
     store.end();
   }
 
-  watch(): void {
-    const { prng, store, hub } = this;
+  /** Adds a random watcher, which starts no earlier than the revision `oldest`. */
+  watch(oldest = 1): void {
+    const { prng, store } = this;
     const kind = prng.below(4);
     const [low, high] = [this.key(), this.key()].sort();
     let end: Uint8Array | null = null;
@@ -184,12 +186,16 @@ class World {
     else if (kind > 1 && low! < high!) end = latin1(high!);
     const spec = { key: latin1(low!), end, flags: prng.chance(0.5) ? 0 : prng.below(8) };
     const reader = this.readers[prng.below(this.readers.length)]!;
+    const { currentRevision } = store;
+    const from = prng.chance(0.5) ? currentRevision + 1 : prng.between(oldest, currentRevision + 5);
+    this.add(reader, spec, from);
+  }
+
+  add(reader: Reader, spec: WatchSpec, from: number): void {
     const watcher = new Watcher(reader, spec);
     reader.got.set(watcher, []);
-    const { currentRevision } = store;
-    const from = prng.chance(0.5) ? currentRevision + 1 : prng.between(1, currentRevision + 5);
     this.starts.set(watcher, from);
-    hub.add(watcher, from);
+    this.hub.add(watcher, from);
   }
 
   /** One of those that are left. */
@@ -247,11 +253,34 @@ class World {
       store.compact(this.model.compactable(Math.max(1, store.currentRevision - prng.below(30))));
     } else if (kind < 80) store.compactStep(prng.between(1, 50));
     else if (kind < 82) this.compactNow();
-    else if (kind < 83) {
-      this.nowMs += 40_000;
-      store.expireViews(this.nowMs);
-    } else this.work(prng.between(1, 12));
+    else if (kind < 83) this.expireViews();
+    else this.work(prng.between(1, 12));
     this.checkPosition();
+  }
+
+  /** Like `step`, but an expiry or a compaction often falls between two steps of one group. */
+  starvedStep(): void {
+    const kind = this.prng.below(100);
+    if (kind < 15) this.write();
+    else if (kind < 30) this.watch(Math.max(1, this.store.compactRevision));
+    else if (kind < 37) this.expireViews();
+    else if (kind < 44) this.compactNow();
+    else if (kind < 95) this.work(1);
+    else this.step();
+  }
+
+  /** Time passes without a step, as in a process that was paused. */
+  expireViews(): void {
+    this.nowMs += 40_000;
+    this.store.expireViews(this.nowMs);
+  }
+
+  /** Lets all readers take their remaining events, and checks what they got. */
+  finish(): void {
+    this.check(false);
+    for (const reader of this.readers) this.resume(reader, Number.POSITIVE_INFINITY);
+    this.settle();
+    this.check(true);
   }
 
   /** A progress notification sent now would be correct. */
@@ -322,15 +351,11 @@ class World {
 }
 
 test("watchers receive exactly the history, despite stalls, pauses and compactions", () => {
-  const seed = Number(process.env["SEED"] ?? 20_261_122);
   let compacted = 0;
   for (let run = 0; run < RUNS; run += 1) {
-    const world = new World(seed + run);
+    const world = new World(SEED + run);
     for (let step = 0; step < STEPS; step += 1) world.step();
-    world.check(false);
-    for (const reader of world.readers) world.resume(reader, Number.POSITIVE_INFINITY);
-    world.settle();
-    world.check(true);
+    world.finish();
     for (const reader of world.readers) compacted += reader.compactedAt.size;
     const left = [...world.starts.keys()].filter((watcher) => !world.removed.has(watcher));
     assert.equal(world.hub.watchers, left.length);
@@ -341,6 +366,49 @@ test("watchers receive exactly the history, despite stalls, pauses and compactio
   }
   assert.ok(compacted > 20, `only ${compacted} watchers met a compaction`);
 });
+
+test("watchers miss no event silently when views expire and compactions come often", () => {
+  for (let run = 0; run < RUNS; run += 1) {
+    const world = new World(SEED + run);
+    for (let step = 0; step < STEPS; step += 1) world.starvedStep();
+    world.finish();
+  }
+});
+
+/** Every sequence of `length` numbers below `limit`. */
+function sequences(length: number, limit: number): number[][] {
+  if (length === 0) return [[]];
+  return sequences(length - 1, limit).flatMap((head) =>
+    Array.from({ length: limit }, (_, last) => [...head, last]),
+  );
+}
+
+for (const losesHistory of [false, true]) {
+  const group = losesHistory ? "has lost its history" : "still has its history";
+  test(`after its view expired, a catch-up group that ${group} skips no event`, () => {
+    // Each number says how many steps the hub takes after one of the actions.
+    for (const steps of sequences(3, 4)) {
+      const world = new World(1);
+      const work = (): void => {
+        for (let left = steps.shift()!; left > 0; left -= 1) world.hub.stepOthers(world.nowMs);
+      };
+      const watchFromBehind = (): void => {
+        const from = world.store.currentRevision + 1;
+        for (let count = 0; count < 10; count += 1) world.write();
+        world.add(world.readers[0]!, { key: latin1("\0"), end: NO_END, flags: 0 }, from);
+      };
+      watchFromBehind();
+      work();
+      world.expireViews();
+      if (losesHistory) world.compactNow();
+      work();
+      watchFromBehind();
+      work();
+      world.compactNow();
+      world.finish();
+    }
+  });
+}
 
 test("a watch from the compacted revision gets only the last change of a key, as in etcd", () => {
   const world = new World(1);

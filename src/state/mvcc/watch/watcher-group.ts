@@ -56,6 +56,8 @@ export interface WatcherGroupOptions {
  * Invariant: every watcher in `#subscriptions` has received all its events up to `position`, and no
  * later ones except from the current slice.
  * Invariant: `position` never decreases while the group has watchers.
+ * Invariant: a group that has changes to send has a view. So a compaction removes those changes
+ * only after that view has expired, which `checkHistoryLost` reports.
  */
 export class WatcherGroup implements GroupHandle {
   /** All events up to this revision were sent. */
@@ -234,13 +236,16 @@ export class WatcherGroup implements GroupHandle {
   }
 
   /**
-   * If the group's view has expired, drops it and the slice being matched. Returns true if history
-   * after `position` has also been compacted; the caller must then evict the watchers.
+   * If the group's view has expired, opens a new one, and drops the slice being matched. Returns
+   * true if history after `position` has also been compacted; the caller must then evict the
+   * watchers.
    */
-  checkHistoryLost(): boolean {
+  checkHistoryLost(nowMs: number): boolean {
     if (this.#view === null || !this.#view.isCancelled || this.#state === "flushing") return false;
     this.#abandon();
     this.#view = null;
+    // Without a view, the group would not notice a compaction before its next step.
+    this.pin(nowMs);
     return this.position + 1 < this.#options.store.compactRevision;
   }
 
