@@ -54,6 +54,8 @@ export class Checker {
   #mayLose = false;
   /** The names that an operator's command has offered to another cluster. */
   readonly #offered = new Set<string>();
+  /** The names of the clusters that the operator has told to take over. */
+  readonly #promoted = new Set<string>();
   /** What a process had when it replaced its database by a seed. */
   readonly #replaced = new Map<Host["member"], readonly string[]>();
 
@@ -72,6 +74,12 @@ export class Checker {
     this.#lineage ||= stateOf(host)!.shared!.lineage;
     this.#mayLose = false;
     this.#offered.clear();
+    this.#promoted.clear();
+  }
+
+  /** Call before the operator promotes this cluster. */
+  promoting({ name }: Cluster): void {
+    this.#promoted.add(name);
   }
 
   /** Call before a command that lets another cluster take this name. */
@@ -174,14 +182,15 @@ export class Checker {
       wrong(`the name of the synchronous standby ${after.name} has passed on without a command`);
   }
 
-  /** Once synchronous mode is active at a primary, only a fail-over may suspend it. */
+  /** Once synchronous mode is active at a primary, only a fail-over or `promote` suspends it. */
   #applied({ stored, shared, epoch, isPrimary }: FederatedState): void {
     if (shared === undefined || epoch === undefined) return;
     // A successor that has missed the step down takes over as after a failure.
     if (shared.successor === stored!.id) this.#successors.set(epoch.id, shared.successor);
     const isHandedOver = epoch.lossless && this.#successors.get(epoch.previousId) === epoch.primary;
     const isActive = shared.state === SynchronousState.ACTIVE;
-    const isInherited = isHandedOver && this.#guarded.has(epoch.previousId);
+    const isSuspended = this.#promoted.has(stored!.name) && !epoch.isSynchronous;
+    const isInherited = isHandedOver && this.#guarded.has(epoch.previousId) && !isSuspended;
     if (isPrimary && (isActive || isInherited)) this.#guarded.set(epoch.id, stored!.name);
   }
 

@@ -101,8 +101,10 @@ export const EVENTS: Readonly<Record<string, Event>> = {
     const all = faultTarget.clusters.flatMap(({ hosts }) => hosts);
     const heals = faultTarget.clusters.map(({ hosts }) => block(faultTarget, hosts, all));
     faultTarget.checker.allowLoss();
-    for (const cluster of faultTarget.clusters)
+    for (const cluster of faultTarget.clusters) {
+      faultTarget.checker.promoting(cluster);
       command(faultTarget, cluster, promotion(), "promoted by hand");
+    }
     return () => heals.forEach((heal) => heal());
   },
   // The link is cut at the moment when the successor takes over.

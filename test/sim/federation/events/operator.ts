@@ -70,6 +70,7 @@ export function recover(faultTarget: EventField): void {
     world.start(cluster.hosts);
   }
   if (!isPrimary(primary) || statusOf(host)!.problem.includes("two promotions")) {
+    checker.promoting(primary);
     if (!calls.promote(host).ok && calls.promote(host, { force: true }).ok)
       tally.count("promoted by force");
   }
