@@ -147,7 +147,8 @@ export class Observer implements OldestKeyQuery, WatchOwner {
     const scan = new EventScan(store, spec, { first, firstSub, last, prevFrom: view!.revision });
     let next = scan.next();
     while (next === "paused") next = scan.next();
-    if (next === "end") {
+    // If the view has expired, a compaction may have removed the event, and left a later one.
+    if (next === "end" || scan.revision !== first || scan.sub !== firstSub) {
       this.compacted();
       return;
     }
