@@ -137,6 +137,34 @@ test("a third cluster takes over queued writes only once the synchronous standby
   assert.equal(north.shared.waitsFor, WEST);
 });
 
+test("a switch-over that begins during a read of the witness also waits for that standby", () => {
+  const { east, north, record } = withWitness();
+  const { third, byItself } = leaderOf(north, record);
+  third.read = (done) => {
+    east.put("queued");
+    east.end(NORTH);
+    north.mirror(east);
+    done(third.seen);
+  };
+  assert.match(byItself([0]), /waits for the synchronous standby west/u);
+  assert.deepEqual(third.swaps, []);
+});
+
+test("a promotion during a switch-over suspends the mode only if the standby lacks writes", () => {
+  for (const hasWitness of [false, true]) {
+    for (const lacksWrites of [false, true]) {
+      const { east, north, record } = hasWitness
+        ? withWitness()
+        : { ...synchronous(), record: null };
+      if (lacksWrites) east.put("queued");
+      east.end(NORTH);
+      north.mirror(east);
+      assert.equal(leaderOf(north, record).byHand(), "lossless 2");
+      assert.equal(north.shared.state, lacksWrites ? OFF : JOINING);
+    }
+  }
+});
+
 test("a switch-over ends the lease, and keeps the mode unless a third cluster was dropped", () => {
   for (const [name, isDropped, waitsFor] of [
     ["west", false, EAST],

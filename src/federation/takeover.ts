@@ -39,6 +39,11 @@ export interface Plan {
    * this cluster's promises to expire.
    */
   readonly isSwitchover?: boolean;
+  /**
+   * The name of the synchronous standby, if the operator completes a switch-over that waits for it.
+   * The promotion then suspends synchronous mode, as a fail-over does.
+   */
+  readonly skippedStandby?: string;
 }
 
 export interface TakeoverOptions {
@@ -127,21 +132,18 @@ export class Takeover {
       const remedy = "if that one and the primary are lost, run skeinctl federation promote here";
       return done(`another cluster is the synchronous standby of this name; ${remedy}`);
     }
-    if (isAutomatic && this.#awaitsSynchronousStandby(state.shared)) {
-      const name = nameOf(state.shared, state.shared.waitsFor);
-      const remedy = "to go on without it, run skeinctl federation promote here";
-      return done(`the switch-over waits for the synchronous standby ${name}; ${remedy}`);
-    }
+    const offer = (plan: Plan | string): void =>
+      done(typeof plan === "string" ? plan : this.#checkQueue(plan, isAutomatic));
     if (witness === null || isForced) {
       const plan = this.#planAlone(state.shared, isForced);
-      return done(isAutomatic && !plan.lossless ? "" : plan);
+      return offer(isAutomatic && !plan.lossless ? "" : plan);
     }
     witness.read((seen) => {
       this.witnessError = seen instanceof CallError ? seen.message : "";
       if (seen instanceof CallError) this.#vacant = null;
       if (seen instanceof CallError) done(seen.message);
       else if (state.isPrimary) done(isAutomatic ? "" : "this cluster is the primary");
-      else done(this.#planWith(witness, seen, isAutomatic));
+      else offer(this.#planWith(witness, seen, isAutomatic));
     });
   }
 
@@ -167,9 +169,10 @@ export class Takeover {
     const primary = state.stored!.id;
     const begin = (): void => {
       const ttl = ttlMinSeconds(config.electionTimeoutMs, config.heartbeatIntervalMs);
-      // Only a fail-over suspends synchronous mode. A third cluster that was dropped stays dropped.
+      // A switch-over keeps synchronous mode. A third cluster that was dropped stays dropped.
       const waits = shared.state !== SynchronousState.OFF || wantedStandby(shared) === primary;
-      const isSynchronous = waits && lossless && shared.successor === primary;
+      const isHandedOver = lossless && shared.successor === primary;
+      const isSynchronous = waits && isHandedOver && plan.skippedStandby === undefined;
       const id = newId(platform);
       const own = {
         id,
@@ -211,7 +214,19 @@ export class Takeover {
 
   /**
    * A new epoch acknowledges the queued writes, so the synchronous standby must have them first.
+   * Only the operator may go on without it. This check comes last, because the primary can step
+   * down while this cluster reads the witness.
    */
+  #checkQueue(plan: Plan, isAutomatic: boolean): Plan | string {
+    const shared = this.#context.state.shared!;
+    if (!this.#awaitsSynchronousStandby(shared)) return plan;
+    const name = nameOf(shared, shared.waitsFor);
+    if (!isAutomatic) return { ...plan, skippedStandby: name };
+    const remedy = "to go on without it, run skeinctl federation promote here";
+    return `the switch-over waits for the synchronous standby ${name}; ${remedy}`;
+  }
+
+  /** True if this cluster is the successor, and has queued writes that the standby may lack. */
   #awaitsSynchronousStandby(shared: Shared): boolean {
     const { stored, queue } = this.#context.state;
     const { successor, waitsFor } = shared;

@@ -265,7 +265,8 @@ export class AdminService {
     });
   }
 
-  #outlook({ epoch, lossless, removesWitness }: Plan): Omit<pb.PromoteResponse, "header"> {
+  #outlook(plan: Plan): Omit<pb.PromoteResponse, "header"> {
+    const { epoch, lossless, removesWitness, skippedStandby } = plan;
     const { state, host, now } = this.#context;
     const { links } = this.#options;
     const shared = state.shared!;
@@ -294,6 +295,8 @@ export class AdminService {
       !fenced &&
         links.current !== undefined &&
         `${primary} answered a moment ago. If it still runs, a switch-over would lose nothing.`,
+      skippedStandby !== undefined &&
+        `Writes do not wait for the synchronous standby ${skippedStandby} until it has caught up.`,
       removesWitness && shared.witness !== undefined && "The witness is removed.",
       obstacle !== "" && `Writes that add data will be refused: ${obstacle}.`,
       alarms.size > 0 &&
