@@ -54,7 +54,7 @@ export class Checker {
   #mayLose = false;
   /** The names that an operator's command has offered to another cluster. */
   readonly #offered = new Set<string>();
-  /** The names of the clusters that the operator has told to take over. */
+  /** The operator's promotions: the cluster's name and the id of its epoch at that time. */
   readonly #promoted = new Set<string>();
   /** What a process had when it replaced its database by a seed. */
   readonly #replaced = new Map<Host["member"], readonly string[]>();
@@ -78,8 +78,8 @@ export class Checker {
   }
 
   /** Call before the operator promotes this cluster. */
-  promoting({ name }: Cluster): void {
-    this.#promoted.add(name);
+  promoting({ name, hosts }: Cluster): void {
+    for (const host of hosts) this.#promoted.add(`${name} ${stateOf(host)?.epoch?.id}`);
   }
 
   /** Call before a command that lets another cluster take this name. */
@@ -189,7 +189,8 @@ export class Checker {
     if (shared.successor === stored!.id) this.#successors.set(epoch.id, shared.successor);
     const isHandedOver = epoch.lossless && this.#successors.get(epoch.previousId) === epoch.primary;
     const isActive = shared.state === SynchronousState.ACTIVE;
-    const isSuspended = this.#promoted.has(stored!.name) && !epoch.isSynchronous;
+    const isPromoted = this.#promoted.has(`${stored!.name} ${epoch.previousId}`);
+    const isSuspended = isPromoted && !epoch.isSynchronous;
     const isInherited = isHandedOver && this.#guarded.has(epoch.previousId) && !isSuspended;
     if (isPrimary && (isActive || isInherited)) this.#guarded.set(epoch.id, stored!.name);
   }
