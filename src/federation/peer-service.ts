@@ -134,6 +134,7 @@ export class PeerService {
       refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,
       isDiskShort: host.storage.quota.disk.isShort,
       site: stored?.id ?? 0,
+      sender: stored === null ? undefined : this.#context.ownSite(),
       lineage: shared?.lineage ?? 0,
       epoch,
       isPrimary,

@@ -127,12 +127,22 @@ test("a third cluster takes over queued writes only once the synchronous standby
   north.mirror(east);
   const { views, byItself } = leaderOf(north);
   const forked = { point: { ...pointOf(east.shared), timeline: 9 } };
-  for (const view of [null, {}, { claim: claimOf(west) }, { claim: forked }]) {
+  const sender = west.site;
+  const complete = claimOf(north);
+  for (const view of [
+    null,
+    { sender },
+    { sender, claim: claimOf(west) },
+    { sender, claim: forked },
+    { claim: complete },
+    { sender: north.site, claim: complete },
+    { sender: { ...sender, voters: ["99"] }, claim: complete },
+  ]) {
     views.set(WEST, view);
     assert.match(byItself(), /waits for the synchronous standby west.*promote/u);
   }
   west.mirror(east);
-  views.set(WEST, { claim: claimOf(west) });
+  views.set(WEST, { sender, claim: claimOf(west) });
   assert.equal(byItself(), "lossless 2");
   assert.equal(north.shared.waitsFor, WEST);
 });

@@ -8,7 +8,7 @@ import type { Fencing } from "./fencing.ts";
 import { contains, epochOf, isInEpoch, pointOf } from "./history.ts";
 import type { Links } from "./links.ts";
 import { CallError } from "./remote.ts";
-import { isSameCluster, nameOf, wantedStandby } from "./shared.ts";
+import { findSite, isSameCluster, nameOf, wantedStandby } from "./shared.ts";
 import type { GivenPromises } from "./witness/given-promises.ts";
 import type { CurrentWitness, Witness, WitnessRecord, WitnessState } from "./witness/witness.ts";
 
@@ -231,7 +231,11 @@ export class Takeover {
     const { stored, queue } = this.#context.state;
     const { successor, waitsFor } = shared;
     if (successor !== stored!.id || waitsFor === successor || queue.size === 0) return false;
-    const point = this.#links.viewOf(waitsFor)?.claim?.point;
+    const standby = findSite(shared, waitsFor);
+    const { sender, claim } = this.#links.viewOf(waitsFor) ?? {};
+    // Another cluster may answer at the standby's URLs, such as a member that has left it by force.
+    if (!standby || !sender || !isSameCluster(standby, sender)) return true;
+    const point = claim?.point;
     return point === undefined || !contains(shared, point) || point.sequence < shared.sequence;
   }
 

@@ -3307,6 +3307,7 @@ export interface View {
   generation: number;
   sites: Site[];
   obstacle: string;
+  sender: Site | undefined;
 }
 
 export function createView(): View {
@@ -3329,6 +3330,7 @@ export function createView(): View {
     generation: 0,
     sites: [],
     obstacle: "",
+    sender: undefined,
   };
 }
 
@@ -3418,6 +3420,13 @@ export function mergeView(m: View, c: Cursor): void {
       case 146:
         m.obstacle = readString(c);
         break;
+      case 154: {
+        const outer = enter(c, readUint(c));
+        const value = (m.sender ??= createSite());
+        mergeSite(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -3479,6 +3488,9 @@ export function sizeView(m: View): number {
   }
   if (m.obstacle.length !== 0) {
     n += 2 + delimitedSize(textSize(m.obstacle));
+  }
+  if (m.sender !== undefined) {
+    n += 2 + delimitedSize(sizeSite(m.sender));
   }
   return n;
 }
@@ -3563,6 +3575,12 @@ export function encodeView(m: View, into: Uint8Array, start: number): number {
     into[at++] = 146;
     into[at++] = 1;
     at = writeText(m.obstacle, into, at);
+  }
+  if (m.sender !== undefined) {
+    into[at++] = 154;
+    into[at++] = 1;
+    at = writeVarint(sizeSite(m.sender), into, at);
+    at = encodeSite(m.sender, into, at);
   }
   return finish(into, at);
 }

@@ -3,15 +3,16 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { Calls, decoded, putRequest } from "./calls.ts";
-import { FederationWorld, serves, statusOf } from "./world.ts";
+import { force } from "./directories.ts";
+import { FederationWorld, serves, stateOf, statusOf } from "./world.ts";
 
 /** Cuts the synchronous standby off, and begins a put and a switch-over after `delayMs`. */
-function stuckSwitchover(hasWitness: boolean, delayMs: number) {
+function stuckSwitchover(hasWitness: boolean, delayMs: number, standbySize = 1) {
   const world = new FederationWorld(1);
   world.network.latencyMs = { min: 40, max: 60 };
   const calls = new Calls(world);
   const east = world.add("east", 1);
-  const west = world.add("west", 1, east);
+  const west = world.add("west", standbySize, east);
   const north = world.add("north", 1, east);
   const witness = world.add("witness", 1);
   world.start(world.clusters.flatMap(({ hosts }) => hosts));
@@ -35,6 +36,21 @@ test("the successor waits, at whichever moment of its reads of the witness it is
     const { successor, put } = stuckSwitchover(true, delayMs);
     assert.equal(put.isAcknowledged, false, `after ${delayMs} ms`);
     assert.match(statusOf(successor)!.problem, /the switch-over waits.*federation promote/u);
+  }
+});
+
+test("the standby's return ends the wait, but a member that has left it by force does not", () => {
+  for (const isForced of [false, true]) {
+    const { world, west, successor } = stuckSwitchover(false, 0, 3);
+    const [survivor, ...majority] = west.hosts;
+    if (isForced) {
+      world.kill(majority);
+      force(world, survivor!);
+      world.start([survivor!]);
+    }
+    world.network.heal();
+    world.clock.runFor(20_000);
+    assert.equal(stateOf(successor)!.isPrimary, !isForced);
   }
 });
 
