@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Message } from "../message.ts";
+import { type Message, MessageType } from "../message.ts";
 import { Lab } from "../testing/lab.ts";
 
 const DATA = new Uint8Array([7]);
@@ -59,4 +59,26 @@ test("entries that are always lost are repeated after growing pauses, under any 
   lab.heal();
   lab.tick(10);
   assert.deepEqual(lab.testNode(3).logTerms, lab.testNode(1).logTerms);
+});
+
+test("a snapshot that always fails is repeated after growing pauses", () => {
+  const lab = new Lab(3, { pacesRepetitions: true });
+  const { node, storage } = lab.elect(1);
+  lab.isolate(3);
+  propose(lab, 3);
+  storage.createSnapshot(4, storage.initialState().confState, DATA);
+  storage.compact(4);
+  lab.isLost = ({ type }) => type === MessageType.snap;
+  const ticks: number[] = [];
+  for (let tick = 0; tick < 20; tick += 1) {
+    lab.sent.length = 0;
+    lab.tick(1);
+    if (!lab.sent.some(lab.isLost)) continue;
+    ticks.push(tick);
+    node.reportSnapshot(3n, false);
+  }
+  assert.deepEqual(ticks, [0, 1, 3, 7, 15]);
+  lab.heal();
+  lab.tick(16);
+  assert.equal(lab.testNode(3).node.status().commit, 4);
 });
