@@ -71,9 +71,10 @@ test("a small run keeps the result of the last full run, also a red one", () => 
   assert.ok(twice.endsWith(kept), twice);
 });
 
-test("a reason stays until its row is green", () => {
+test("a reason stays with its run, and excuses no later failure", () => {
   const table = add(explain(add("", A, RED), "Reason: x | y"), B, GREEN);
-  assert.match(add(table, A, "0 passed, 3 failed"), /3 failed\. Reason: x \| y \| red on abc \|/);
+  assert.match(table, /Reason: x \| y/);
+  assert.match(add(table, A, "0 passed, 3 failed"), /3 failed\. \| red on abc \|/);
   assert.doesNotMatch(add(table, A, GREEN), /Reason: x/);
 });
 

@@ -55,7 +55,7 @@ function sizeCell({ size, amount }: Run, { output }: JobResult): string {
   return `\`${`${size} ${amount}`.trim()}\`, ${seeds}`;
 }
 
-function resultCell(job: JobResult, earlier: string | undefined): string {
+function resultCell(job: JobResult): string {
   const { passed, failed } = countResults(job);
   const counts = [`${passed} passed`];
   if (failed > 0) counts.push(job.exitCode === null ? "timed out" : `${failed} failed`);
@@ -63,9 +63,7 @@ function resultCell(job: JobResult, earlier: string | undefined): string {
   const repeated = Number(/^(\d+) repeated$/m.exec(job.output)?.[1] ?? 0);
   if (repeated > 0) counts.push(`${repeated} repeated after a failure`);
   if (passed > 0 && failed === 0) return `green: ${counts.join(", ")}`;
-  return [`red: ${counts.join(", ")}.`, ...(REASON.exec(cellOf(earlier, "result")) ?? [])].join(
-    " ",
-  );
+  return `red: ${counts.join(", ")}.`;
 }
 
 /** Names the commits of the red runs since the last green one, up to the row `earlier`. */
@@ -85,7 +83,7 @@ function lastFullRun(earlier: string | undefined): string {
   return `${cellOf(earlier, "commit")}, ${size}, ${result}`;
 }
 
-/** The table with a new row for `run`. A row keeps its reason for as long as it stays red. */
+/** The table with a new row for `run`. It has no reason, because a new failure may have another. */
 export function withRow(text: string, run: Run, commit: string, job: JobResult): string {
   const rows = rowsOf(text);
   const earlier = rows.get(run.name);
@@ -94,7 +92,7 @@ export function withRow(text: string, run: Run, commit: string, job: JobResult):
     commit,
     sizeCell(run, job),
     `${job.wallSeconds.toFixed(0)} s`,
-    resultCell(job, earlier),
+    resultCell(job),
     failuresCell(earlier),
     run.size === "full" ? THIS_RUN : lastFullRun(earlier),
   ];
