@@ -47,6 +47,8 @@ export class Checker {
   readonly #guarded = new Map<number, string>();
   /** By epoch id: the site that it was handed over to. */
   readonly #successors = new Map<number, number>();
+  /** The ids of the epochs that ended with queued writes, which a third cluster took over. */
+  readonly #endedWithQueue = new Set<number>();
   /** The writes that were acknowledged in synchronous mode, with the name of their standby. */
   readonly #promised = new Map<string, string>();
   /** Those of them that no event since has excused from surviving. */
@@ -182,15 +184,22 @@ export class Checker {
       wrong(`the name of the synchronous standby ${after.name} has passed on without a command`);
   }
 
-  /** Once synchronous mode is active at a primary, only a fail-over or `promote` suspends it. */
-  #applied({ stored, shared, epoch, isPrimary }: FederatedState): void {
+  /**
+   * Once synchronous mode is active at a primary, only a fail-over suspends it, or a `promote` that
+   * ends a successor's wait for the synchronous standby.
+   */
+  #applied({ stored, shared, epoch, isPrimary, queue }: FederatedState): void {
     if (shared === undefined || epoch === undefined) return;
     // A successor that has missed the step down takes over as after a failure.
-    if (shared.successor === stored!.id) this.#successors.set(epoch.id, shared.successor);
+    if (shared.successor === stored!.id) {
+      this.#successors.set(epoch.id, shared.successor);
+      if (queue.size > 0 && shared.waitsFor !== stored!.id) this.#endedWithQueue.add(epoch.id);
+    }
     const isHandedOver = epoch.lossless && this.#successors.get(epoch.previousId) === epoch.primary;
     const isActive = shared.state === SynchronousState.ACTIVE;
     const isPromoted = this.#promoted.has(`${stored!.name} ${epoch.previousId}`);
-    const isSuspended = isPromoted && !epoch.isSynchronous;
+    const hasEndedWait = isPromoted && this.#endedWithQueue.has(epoch.previousId);
+    const isSuspended = hasEndedWait && !epoch.isSynchronous;
     const isInherited = isHandedOver && this.#guarded.has(epoch.previousId) && !isSuspended;
     if (isPrimary && (isActive || isInherited)) this.#guarded.set(epoch.id, stored!.name);
   }
