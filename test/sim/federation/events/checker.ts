@@ -5,6 +5,7 @@
 import { type PromoteResponse, SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Site } from "../../../../src/proto/gen/federationpb.ts";
 import type { Replica } from "../../../../src/replica/replica.ts";
+import { findSite } from "../../../../src/federation/shared.ts";
 import type { FederatedState } from "../../../../src/federation/state.ts";
 import { Violation } from "../../seeds/violation.ts";
 import { keysOf } from "../history-checker.ts";
@@ -99,6 +100,15 @@ export class Checker {
   /** True if a running member of the cluster has data of the original federation. */
   hasLineage({ hosts }: Cluster): boolean {
     return hosts.some((host) => stateOf(host)?.shared?.lineage === this.#lineage);
+  }
+
+  /** False only if the operator has freed this cluster's name, and no cluster lists it any more. */
+  isExpected({ name }: Cluster): boolean {
+    const records = this.#faultTarget.clusters.flatMap(({ hosts }) =>
+      hosts.flatMap((host) => stateOf(host)?.shared ?? []),
+    );
+    const isListed = records.some((shared) => findSite(shared, name) !== undefined);
+    return isListed || !this.#offered.has(name);
   }
 
   /** Until the clusters have settled, only the copies that survive must be kept. */

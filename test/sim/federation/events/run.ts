@@ -219,8 +219,11 @@ class EventSimulation {
       .map((host) => ({ name: host.name, epoch: stateOf(host)!.epoch!, keys: appliedKeys(host) }));
     let isOver = false;
     const judge = (host: Host): void => {
-      if (!checker.hasLineage(host.cluster))
+      if (!checker.hasLineage(host.cluster)) {
+        // No hello goes to a standby that the operator has removed, so it is a cluster of its own.
+        if (!checker.isExpected(host.cluster)) return tally.count("removed standby on its own");
         wrong(`${host.name} serves, although it has lost its state`);
+      }
       const { epoch: own, shared } = stateOf(host)!;
       if (checker.isWitnessWiped && shared!.witness)
         wrong(`${host.name} serves with a wiped witness`);
