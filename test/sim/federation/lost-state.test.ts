@@ -144,6 +144,19 @@ test("a restored primary begins a new federation by force; the old standby keeps
   assert.equal(calls.get(w, "unwanted"), undefined);
 });
 
+test("a restored standby is fenced, unless the operator has removed it", () => {
+  for (const isRemoved of [false, true]) {
+    const { world, calls, west, e, w } = started();
+    world.clock.runFor(500);
+    restoreFrom(world, west, copyOf(world, west));
+    if (isRemoved) assert.ok(calls.federation(e, "Remove", WEST).ok);
+    world.start(west.hosts);
+    world.clock.runFor(8000);
+    assert.equal(calls.call(w, "Put", putRequest("own", "1")).ok, isRemoved);
+    assert.equal(calls.get(e, "own"), undefined);
+  }
+});
+
 test("neither a mistake in --standby-of nor a removed standby fences a cluster", () => {
   const { world, calls, east, west, witness, e } = started();
   world.kill(west.hosts);
