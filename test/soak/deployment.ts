@@ -25,6 +25,11 @@ const SNAPSHOT_ENTRIES = 1000;
  * retention. Snapshots are never early, so a retention of nearly two intervals is the steadiest.
  */
 const BACKUP_SECONDS = { "snapshot-interval": 120, retention: 234, "hash-interval": 60 };
+/**
+ * A short run divides those periods by at most this factor. A kill can delay a snapshot by 15 s.
+ * If that exceeds the interval, the directory shrinks for a moment, which later looks like growth.
+ */
+const BACKUP_SPEED_MAX = 4;
 
 /** A process that the test kills and measures. */
 export interface Part {
@@ -105,10 +110,11 @@ export class Deployment {
     this.#stops.push(() => this.root.close());
     await this.#addUsers();
     this.standby = (await this.#startSite("standby", 1, [`--standby-of=${endpoints.join()}`]))[0]!;
+    const divisor = Math.min(speed, BACKUP_SPEED_MAX);
     await this.#startBackup([
       `--endpoints=${endpoints.join()}`,
       ...authority.clientFlags(root),
-      ...Object.entries(BACKUP_SECONDS).map(([name, seconds]) => `--${name}=${seconds / speed}s`),
+      ...Object.entries(BACKUP_SECONDS).map(([name, seconds]) => `--${name}=${seconds / divisor}s`),
     ]);
   }
 
