@@ -15,7 +15,7 @@ import { type ConnectRequest, type ControlRequest, decodeConnect } from "../prot
 import { decodeControl, decodeRead, decodeWrite, type ReadRequest } from "../protocol/requests.ts";
 import type { Handshake, WriteRequest } from "../protocol/requests.ts";
 import { ZkCaller } from "../state/acl.ts";
-import { SESSIONS_MAX } from "../state/machine.ts";
+import { type SessionRecord, SESSIONS_MAX } from "../state/machine.ts";
 import type { Proposal } from "../store/appender.ts";
 import { type ChannelContext, type FrameHandler, WINDOW_BYTES, ZkChannel } from "./channel.ts";
 import type { ZkGuesses } from "./guesses.ts";
@@ -230,10 +230,8 @@ export class ZkConnection implements FrameHandler, Watcher {
     const isOwner = record?.passwordHash === hashOf(password);
     const hasLostWrites = machine.isForeign(lastZxid);
     this.#isWaiting = false;
-    if (isOwner && hasLostWrites) {
-      // A restore may have taken the client's locks, and only an expiry can tell it so.
-      service.propose({ entry: { type: "expire", session, fence: record.fence }, done: () => {} });
-    }
+    // A restore may have taken the client's locks, and only an expiry can tell it so.
+    if (isOwner && hasLostWrites) this.#expire(record);
     if (lastZxid > machine.zxid) {
       this.#context.platform.logger.log("warn", "refused a client that has seen a higher zxid", {
         address: this.channel.remoteAddress,
@@ -247,7 +245,9 @@ export class ZkConnection implements FrameHandler, Watcher {
       this.channel.wrote();
     };
     if (session !== 0) {
-      return isOwner && !hasLostWrites ? this.#attach("move", accept) : this.#reportExpiry();
+      if (!isOwner) this.#reportExpiry();
+      else if (!hasLostWrites) this.#attach("move", accept);
+      return;
     }
     // A caller that has yet to log in must not write to the log, so its session is opened later.
     return this.#isAdmitted ? this.#attach("open", accept) : accept();
@@ -261,10 +261,12 @@ export class ZkConnection implements FrameHandler, Watcher {
     const sessionsMax = SESSIONS_PER_CONNECTION[type] * settings.connectionsPerHostMax || Infinity;
     if (service.sessions.countOf(channel.host) >= sessionsMax) return channel.evict();
     if (type === "open" && service.machine.sessions.size >= SESSIONS_MAX) return channel.evict();
+    const before = service.machine.sessions.get(id);
     const done = (answer: Answer): void => {
       this.#pending.shift();
       this.pendingBytes -= PENDING_BYTES;
-      if (answer === Code.sessionExpired) return this.#reportExpiry();
+      // After a restore, the log refuses to move a session that it still has.
+      if (answer === Code.sessionExpired && !channel.isClosed) return this.#expire(before!);
       if (answer !== Code.ok) return channel.close();
       const record = service.machine.sessions.get(id)!;
       // The session counts for its host even if the connection has been closed.
@@ -280,6 +282,21 @@ export class ZkConnection implements FrameHandler, Watcher {
     this.#enqueue({ bytes: PENDING_BYTES, reply: null });
     this.#attachment = { entry, done };
     service.propose(this.#attachment, channel.host);
+  }
+
+  /**
+   * Ends a session, unless it has moved since `record` was read. The client is told only when the
+   * log has no such session, because until then a delayed write of it can take effect.
+   */
+  #expire({ id: session, fence }: SessionRecord): void {
+    const { service } = this.#grant!;
+    const isGone = (): boolean => !service.machine.sessions.has(session);
+    if (isGone()) return this.#reportExpiry();
+    this.#isWaiting = true;
+    service.propose({
+      entry: { type: "expire", session, fence },
+      done: () => (isGone() ? this.#reportExpiry() : this.channel.close()),
+    });
   }
 
   #reportExpiry(): void {
