@@ -87,49 +87,51 @@ test("a session expires if its owner has seen a lost zxid", () => {
   assert.equal(owner.isClosed, true);
 });
 
-/** The two ways in which a restore makes a session expire when its client returns. */
-const RESTORES = {
-  "its client has seen a lost zxid": { isRestored: false, lastZxid: 15 },
-  "an instance has reported the restore": { isRestored: true, lastZxid: 10 },
-};
-
-for (const [cause, { isRestored, lastZxid }] of Object.entries(RESTORES)) {
-  /** Returns once the server has proposed the expiry, with a write that was sent before it. */
-  const resume = () => {
-    const rig = new PortRig();
-    const owner = rig.connect();
-    rig.service.propose({ entry: { type: "join", isRestored }, done: () => {} });
-    rig.settle();
-    owner.send(create("/late"));
-    rig.clock.runFor(0);
-    // A write that is on its way to the cluster cannot be withdrawn.
-    const write = { entry: rig.proposals.pop()!.entry, done: () => {} };
-    const peer = rig.dial().connect({ ...owner.granted!, lastZxid });
-    rig.clock.runFor(0);
-    if (rig.proposals[0].entry?.type === "move") rig.apply(rig.proposals.pop()!);
-    rig.clock.runFor(0);
-    assert.equal(peer.granted, null, "the client was told of an expiry that the log lacks");
-    return { rig, owner, peer, write };
-  };
-
-  test(`no write takes effect after an expiry is reported: ${cause}`, () => {
-    const { rig, peer, write } = resume();
-    rig.settle();
-    assert.equal(peer.granted!.session, 0);
-    rig.apply(write);
-    assert.equal(rig.machine.tree.get("/late"), undefined);
-  });
-
-  test(`an expiry that fails is not reported: ${cause}`, () => {
-    for (const code of [Code.quotaExceeded, Code.sessionMoved]) {
-      const { rig, owner, peer } = resume();
-      rig.proposals.pop()!.done(code);
-      rig.settle();
-      assert.deepEqual([peer.granted, peer.isClosed], [null, true]);
-      assert.equal(rig.connect({ ...owner.granted!, lastZxid }).granted!.session, 0);
-    }
-  });
+/** A port whose one session is older than the last `join`. The zxid 15 is in the gap before it. */
+function afterJoin(isRestored: boolean) {
+  const rig = new PortRig();
+  const owner = rig.connect();
+  rig.service.propose({ entry: { type: "join", isRestored }, done: () => {} });
+  rig.settle();
+  return { rig, owner };
 }
+
+test("the client of a lost zxid learns of its expiry only when no write can follow", () => {
+  const { rig, owner } = afterJoin(false);
+  const peer = rig.dial().connect({ ...owner.granted!, lastZxid: 15 });
+  rig.clock.runFor(0);
+  assert.equal(peer.granted?.session, undefined);
+  rig.settle();
+  assert.equal(peer.granted?.session, 0);
+  assert.equal(rig.machine.sessions.size, 0);
+});
+
+test("an expiry that the cluster refuses is not reported", () => {
+  const { rig, owner } = afterJoin(false);
+  const peer = rig.dial().connect({ ...owner.granted!, lastZxid: 15 });
+  rig.clock.runFor(0);
+  rig.proposals.pop()!.done(Code.quotaExceeded);
+  rig.settle();
+  assert.equal(peer.granted, null);
+  assert.equal(peer.isClosed, true);
+});
+
+test("after a reported restore, a handshake is turned away until the session has ended", () => {
+  const { rig, owner } = afterJoin(true);
+  const early = rig.connect(owner.granted);
+  assert.equal(early.granted, null);
+  assert.equal(early.isClosed, true);
+  // That handshake may be a stale one, so it must not take the locks of a connected client.
+  assert.deepEqual(rig.codes(owner, create("/a")), [0]);
+  owner.close();
+  rig.clock.runFor(2 * owner.granted!.timeoutMs);
+  rig.confirm();
+  rig.service.sessions.sweep(rig.clock.monotonicMs());
+  rig.settle();
+  const late = rig.connect(owner.granted);
+  rig.confirm(rig.clock.monotonicMs() + 1);
+  assert.equal(late.granted?.session, 0);
+});
 
 test("pings keep a session, but an unconfirmed instance sends nothing", () => {
   const rig = new PortRig();

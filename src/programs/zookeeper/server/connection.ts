@@ -15,7 +15,7 @@ import { type ConnectRequest, type ControlRequest, decodeConnect } from "../prot
 import { decodeControl, decodeRead, decodeWrite, type ReadRequest } from "../protocol/requests.ts";
 import type { Handshake, WriteRequest } from "../protocol/requests.ts";
 import { ZkCaller } from "../state/acl.ts";
-import { type SessionRecord, SESSIONS_MAX } from "../state/machine.ts";
+import { SESSIONS_MAX } from "../state/machine.ts";
 import type { Proposal } from "../store/appender.ts";
 import { type ChannelContext, type FrameHandler, WINDOW_BYTES, ZkChannel } from "./channel.ts";
 import type { ZkGuesses } from "./guesses.ts";
@@ -231,7 +231,11 @@ export class ZkConnection implements FrameHandler, Watcher {
     const hasLostWrites = machine.isForeign(lastZxid);
     this.#isWaiting = false;
     // A restore may have taken the client's locks, and only an expiry can tell it so.
-    if (isOwner && hasLostWrites) this.#expire(record);
+    if (isOwner && hasLostWrites) {
+      this.#isWaiting = true;
+      const entry = { type: "expire", session, fence: record.fence } as const;
+      service.propose({ entry, done: () => this.#turnAway() });
+    }
     if (lastZxid > machine.zxid) {
       this.#context.platform.logger.log("warn", "refused a client that has seen a higher zxid", {
         address: this.channel.remoteAddress,
@@ -261,12 +265,12 @@ export class ZkConnection implements FrameHandler, Watcher {
     const sessionsMax = SESSIONS_PER_CONNECTION[type] * settings.connectionsPerHostMax || Infinity;
     if (service.sessions.countOf(channel.host) >= sessionsMax) return channel.evict();
     if (type === "open" && service.machine.sessions.size >= SESSIONS_MAX) return channel.evict();
-    const before = service.machine.sessions.get(id);
     const done = (answer: Answer): void => {
       this.#pending.shift();
       this.pendingBytes -= PENDING_BYTES;
-      // After a restore, the log refuses to move a session that it still has.
-      if (answer === Code.sessionExpired && !channel.isClosed) return this.#expire(before!);
+      // After a restore, the log refuses to move a session that it still has. Only its timer may
+      // end that session, because this handshake may be older than a connection that works.
+      if (answer === Code.sessionExpired) return this.#turnAway();
       if (answer !== Code.ok) return channel.close();
       const record = service.machine.sessions.get(id)!;
       // The session counts for its host even if the connection has been closed.
@@ -285,18 +289,13 @@ export class ZkConnection implements FrameHandler, Watcher {
   }
 
   /**
-   * Ends a session, unless it has moved since `record` was read. The client is told only when the
-   * log has no such session, because until then a delayed write of it can take effect.
+   * Refuses to resume a session. While the log still has it, a delayed write of it can take effect,
+   * so the client is not told of an expiry yet. It loses the connection, and tries again.
    */
-  #expire({ id: session, fence }: SessionRecord): void {
-    const { service } = this.#grant!;
-    const isGone = (): boolean => !service.machine.sessions.has(session);
-    if (isGone()) return this.#reportExpiry();
-    this.#isWaiting = true;
-    service.propose({
-      entry: { type: "expire", session, fence },
-      done: () => (isGone() ? this.#reportExpiry() : this.channel.close()),
-    });
+  #turnAway(): void {
+    const { service, id } = this.#grant!;
+    if (service.machine.sessions.has(id)) this.channel.close();
+    else this.#reportExpiry();
   }
 
   #reportExpiry(): void {
