@@ -164,6 +164,35 @@ test("with a required login, nothing is read or logged before it", () => {
   assert.deepEqual(rig.codes(rig.connect(peer.granted), GET), [Code.authRequired]);
 });
 
+test("a write behind a login is dropped if the client has given up before its session opens", () => {
+  const rig = new PortRig(GUARDED);
+  const first = rig.connect();
+  first.send(LOGIN);
+  first.send(create("/late"));
+  rig.clock.runFor(0);
+  const open = rig.proposals.pop()!;
+  rig.clock.runFor(Math.ceil((2 * first.granted!.timeoutMs) / 3));
+  rig.confirm();
+  const second = rig.connect(first.granted);
+  rig.confirm(rig.clock.monotonicMs() + 1);
+  assert.equal(second.granted?.session, 0, "the client is told that its session has expired");
+  rig.apply(open);
+  rig.settle();
+  assert.equal(rig.machine.tree.get("/late"), undefined);
+  assert.equal(first.isClosed, true);
+});
+
+test("a client that pings can log in later than its session's timeout", () => {
+  const rig = new PortRig(GUARDED);
+  const peer = rig.connect();
+  for (let pings = 0; pings < 4; pings++) {
+    rig.ask(peer, [Op.ping]);
+    rig.clock.runFor(peer.granted!.timeoutMs / 3);
+    rig.confirm();
+  }
+  assert.deepEqual(rig.codes(peer, LOGIN, create("/a")), [0, 0]);
+});
+
 test("the handshake and the login have time limits", () => {
   const rig = new PortRig(GUARDED);
   const peers = [rig.dial(), rig.connect(), rig.connect()];

@@ -22,7 +22,7 @@ import type { ZkGuesses } from "./guesses.ts";
 import { ZkLogin } from "./login.ts";
 import { ZkReads } from "./reads.ts";
 import type { ZkService } from "./service.ts";
-import { isOverdue, noteAnswer, type SessionTimer } from "./sessions.ts";
+import { isOverdue, noteAnswer, patienceMs, type SessionTimer } from "./sessions.ts";
 import { randomBytes, type ZkSettings } from "./settings.ts";
 import type { Watcher } from "./watches.ts";
 import { ZkWrites } from "./writes.ts";
@@ -90,6 +90,8 @@ export class ZkConnection implements FrameHandler, Watcher {
   #attachment: Proposal | null = null;
   #isWaiting = false;
   #loginTimer = 0;
+  /** When output was last sent, for as long as there is no `#timer`. Monotonic. */
+  #earlySentMs = 0;
   #afterConfirmation = (): void => {};
   /** The longest unanswered write, whose data each read behind it may return. */
   #writeBytesMax = 0;
@@ -162,7 +164,10 @@ export class ZkConnection implements FrameHandler, Watcher {
 
   beforeSend(nowMs: number): boolean {
     this.#unsentEventBytes = 0;
-    if (this.#timer === null) return true;
+    if (this.#timer === null) {
+      this.#earlySentMs = nowMs;
+      return true;
+    }
     const { service, timeoutMs } = this.#grant!;
     this.#timer.sentMs = nowMs;
     return service.sessions.mayServe(timeoutMs, nowMs);
@@ -404,8 +409,21 @@ export class ZkConnection implements FrameHandler, Watcher {
       if (this.#isAdmitted) channel.closeAfter(null);
       channel.wrote();
     };
-    if (this.#timer === null && this.#isAdmitted) this.#attach("open", reply);
+    if (this.#timer === null && this.#isAdmitted) this.#openAfterLogin(reply);
     else this.#inOrder(frameBytes, reply);
+  }
+
+  /**
+   * Opens a session whose id the client already has. If the client has given up this connection
+   * meanwhile, another instance may have told it that the session has expired. Then the requests
+   * behind the login must not run.
+   */
+  #openAfterLogin(reply: () => void): void {
+    this.#attach("open", () => {
+      const silenceMs = this.#context.platform.clock.monotonicMs() - this.#earlySentMs;
+      if (silenceMs < patienceMs(this.#grant!.timeoutMs)) reply();
+      else this.channel.close();
+    });
   }
 
   /** Answers with an error, and then closes the connection. */

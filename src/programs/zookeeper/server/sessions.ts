@@ -38,6 +38,11 @@ export interface SessionTimer {
   isExpiring: boolean;
 }
 
+/** How long a client with this session timeout waits for input before it gives up a connection. */
+export function patienceMs(timeoutMs: number): number {
+  return (2 * timeoutMs) / 3;
+}
+
 /** A client may send no ping while it waits for an answer, so its ping is due only from now on. */
 export function noteAnswer(timer: SessionTimer, timeoutMs: number, nowMs: number): void {
   timer.heardMs = Math.max(timer.heardMs, nowMs - timeoutMs / 3);
@@ -124,7 +129,7 @@ export class ZkSessions {
       if (!this.mayServe(timeoutMs, nowMs)) timer.disconnect?.();
       if (confirmedMs - timer.heardMs <= timeoutMs) continue;
       timer.disconnect?.();
-      const dueMs = Math.max(timer.heardMs + timeoutMs, timer.sentMs + (2 * timeoutMs) / 3);
+      const dueMs = Math.max(timer.heardMs + timeoutMs, timer.sentMs + patienceMs(timeoutMs));
       if (confirmedMs <= dueMs + EXPIRY_GRACE_MS || timer.isExpiring) continue;
       if (isOwn || instances[0] === this.#instance) this.#expire(id, timer);
     }
