@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { cpSync, existsSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
@@ -84,4 +85,13 @@ test("a sweep shares its time among the suites, and adds a failure to the list",
     assert.deepEqual(found, [SEVEN]);
     const added = { ...SEVEN, state: "open", reason: "" };
     assert.deepEqual(readSeeds(root), [...readSeeds(ROOT), added]);
+  }));
+
+test("without the oracles, a sweep that needs them refuses to start", () =>
+  withTempDir((empty) => {
+    const args = ["scripts/test/sweep.ts", "--minutes", "0.001", "raft-sim", "crash"];
+    const env = { ...process.env, SKEIN_ORACLES: empty };
+    const { status, stderr } = spawnSync(process.execPath, args, { cwd: ROOT, env });
+    assert.match(String(stderr), /needed for: crash\n.*npm run oracles/);
+    assert.equal(status, 2);
   }));

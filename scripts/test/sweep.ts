@@ -5,6 +5,7 @@
 import { randomInt } from "node:crypto";
 import path from "node:path";
 import { parseArgs } from "node:util";
+import { isBuilt, ORACLE_MODULES } from "../../test/compat/oracles/oracles.ts";
 import { countResults, type JobResult, runJob } from "./job.ts";
 import {
   commandOfRun,
@@ -69,6 +70,14 @@ export async function sweep(options: SweepOptions, start = runSample): Promise<F
   return found;
 }
 
+/** The suites that would fail with every seed if `npm run oracles` has not run. */
+function suitesWithoutOracles(suites: readonly string[]): string[] {
+  if (ORACLE_MODULES.every((oracle) => oracle.isOptional || isBuilt(oracle))) return [];
+  return RUNS.filter(({ name, needs }) => suites.includes(name) && needs.includes("oracles")).map(
+    ({ name }) => name,
+  );
+}
+
 async function main(): Promise<number> {
   const options = { minutes: { type: "string" } } as const;
   const { values, positionals } = parseArgs({ options, allowPositionals: true });
@@ -77,6 +86,12 @@ async function main(): Promise<number> {
   const known = [PROPERTIES, ...RUNS.map(({ name }) => name)];
   if (!(minutes > 0) || suites.some((suite) => !known.includes(suite))) {
     console.error(`usage: npm run sweep -- [--minutes N] [SUITE…]\nsuites: ${known.join(", ")}`);
+    return 2;
+  }
+  const blocked = suitesWithoutOracles(suites);
+  if (blocked.length > 0) {
+    console.error(`The oracles are needed for: ${blocked.join(", ")}`);
+    console.error("Build them with `npm run oracles`, or name the suites to sweep.");
     return 2;
   }
   const found = await sweep({ root: ROOT, suites, minutes });
