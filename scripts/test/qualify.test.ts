@@ -6,7 +6,7 @@ import { needs } from "../../src/base/testing/needs.ts";
 import { withTempDir } from "../../test/integration/program.ts";
 import { type Run, RUNS } from "./long-runs.ts";
 import { SUITES } from "./suites.ts";
-import { assertUnchanged, cleanCommit, runLanes, selectRuns } from "./qualify.ts";
+import { assertUnchanged, atFullSize, cleanCommit, runLanes, selectRuns } from "./qualify.ts";
 
 const namesOf = (runs: readonly Run[]): string[] => runs.map(({ name }) => name).sort();
 
@@ -22,6 +22,14 @@ test("a suite with a row runs again only if it is named", () => {
   assert.deepEqual(selectRuns([], table), others);
   assert.deepEqual(namesOf(selectRuns(["robustness", "kill"], table)), ["kill", "robustness"]);
   assert.throws(() => selectRuns(["kill", "kil"], ""), /no suite kil;.*"robustness --shards 4"/);
+});
+
+test("a run at full size has no smaller amount, and a simulation gets a longer time limit", () => {
+  const full = (name: string): Run => atFullSize(selectRuns([name], "")[0]!);
+  assert.equal(full("crash").size, "full");
+  assert.equal(full("cluster-sim").amount, "");
+  assert.equal(full("cluster-sim").lane, "deterministic");
+  assert.equal(full("abuse").lane, "alone");
 });
 
 test("a suite runs only beside those that its lane allows", async () => {

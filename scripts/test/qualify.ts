@@ -1,7 +1,8 @@
 /**
  * `npm run qualify`: runs the long suites that have no row in test/RESULTS.md yet, and adds their
  * rows. Then it sweeps fresh seeds. `npm run qualify -- SUITE...` runs only these suites, also if
- * they have a row. With `--smallest`, they run at the size `ci`. See docs/internals/releasing.md.
+ * they have a row. With `--smallest`, they run at the size `ci`, and with `--largest` at the size
+ * `full`. See docs/internals/releasing.md.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
@@ -39,6 +40,12 @@ export function selectRuns(names: readonly string[], table: string): Run[] {
   }
   const rows = rowsOf(table);
   return RUNS.filter(({ name }) => (names.length > 0 ? names.includes(name) : !rows.has(name)));
+}
+
+/** The whole suite. A whole simulation does not fit the time limit of its usual lane. */
+export function atFullSize(run: Run): Run {
+  const lane = run.lane === "simulation" ? "deterministic" : run.lane;
+  return { ...run, size: "full", amount: "", lane };
 }
 
 /**
@@ -113,11 +120,12 @@ function installPrograms(): void {
 }
 
 async function main(args: string[]): Promise<number> {
-  const options = { smallest: { type: "boolean" } } as const;
+  const options = { smallest: { type: "boolean" }, largest: { type: "boolean" } } as const;
   const { values, positionals: names } = parseArgs({ args, options, allowPositionals: true });
-  const runs = selectRuns(names, readResults(ROOT)).map((run): Run =>
-    values.smallest ? { ...run, size: "ci", amount: "" } : run,
-  );
+  const runs = selectRuns(names, readResults(ROOT)).map((run): Run => {
+    if (values.largest) return atFullSize(run);
+    return values.smallest ? { ...run, size: "ci", amount: "" } : run;
+  });
   const commit = cleanCommit(ROOT);
   mkdirSync(path.join(ROOT, LOG_DIR), { recursive: true });
   if (names.length === 0) installPrograms();
