@@ -88,7 +88,7 @@ test("a sweep shares its time among the suites, and adds a failure to the list",
   }));
 
 test("without the oracles, a sweep that needs them refuses to start", () =>
-  withTempDir((empty) => {
+  withTempDir(async (empty) => {
     const args = ["scripts/test/sweep.ts", "--minutes", "0.001", "raft-sim", "crash"];
     const env = { ...process.env, SKEIN_ORACLES: empty };
     const { status, stderr } = spawnSync(process.execPath, args, { cwd: ROOT, env });

@@ -164,7 +164,7 @@ test("with a required login, nothing is read or logged before it", () => {
   assert.deepEqual(rig.codes(rig.connect(peer.granted), GET), [Code.authRequired]);
 });
 
-test("a write behind a login is dropped if the client has given up before its session opens", () => {
+test("a write behind a login is dropped if the client gives up before its session opens", () => {
   const rig = new PortRig(GUARDED);
   const first = rig.connect();
   first.send(LOGIN);
