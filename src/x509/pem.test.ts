@@ -70,6 +70,13 @@ test("as in Go, an END line that looks like a header ends the file", () => {
   }
 });
 
+test("a second BEGIN before such an END line makes Go skip only that block", () => {
+  for (const middle of ["\nName: -----BEGIN X-----\n", " -----BEGIN X-----\n"]) {
+    const skipped = `-----BEGIN AB-----${middle}-----END AB-----:\n`;
+    assert.equal(blocksOf(skipped + NEXT), "NEXT:bcd");
+  }
+});
+
 test("a certificate is exactly its bytes, even if they contain another one", () => {
   const extensions = [extension("unknown", Buffer.from(`\n${pem(B)}`))];
   assert.equal(parseCertificate(certificate({ extensions })).commonName, "leaf");

@@ -16,13 +16,23 @@ const BEGIN = "-----BEGIN ";
 /** What follows `BEGIN`: the label, header lines, the content, and the END line. */
 const BLOCK =
   /^([^\n]*)-----[ \t]*\r?\n((?:[^\n:]*:[^\n]*\n)*)([^:-]*\n)?-----END \1-----[ \t]*(?:\r?\n|$)/u;
-/** Go ignores the rest of the file after an END line that it has taken for a header. */
-const END_AS_HEADER = /^-----BEGIN [^\n]*-----[ \t]*\r?\n(?:[^\n:]*:[^\n]*\n)*-----END [^\n]*:/u;
+/** A BEGIN line, and the header lines up to the first END line, which looks like a header too. */
+const END_AS_HEADER =
+  /^-----BEGIN [^\n]*-----[ \t]*\r?\n(?:[^\n:]*:[^\n]*\n)*?(?=-----END [^\n]*:)/u;
+
+/**
+ * True if Go ignores the rest of the file from this part on. It does so when it takes an END line
+ * for a header, unless it has already dropped the block because of a second BEGIN.
+ */
+function endsFile(part: string): boolean {
+  const start = END_AS_HEADER.exec(part)?.[0];
+  return start !== undefined && !start.includes(BEGIN, 1);
+}
 
 /** The well-formed blocks. A block that is commented out, indented or damaged is ignored. */
 export function pemBlocks(text: string): PemBlock[] {
   const parts = text.split(/(?<=\n|\n-----END )(?=-----BEGIN )/u);
-  const fatal = parts.findIndex((part) => END_AS_HEADER.test(part));
+  const fatal = parts.findIndex(endsFile);
   return parts.slice(0, fatal < 0 ? Infinity : fatal).flatMap((part) => {
     const block = part.startsWith(BEGIN) ? BLOCK.exec(part.slice(BEGIN.length)) : null;
     if (block === null) return [];
