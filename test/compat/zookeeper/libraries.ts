@@ -34,6 +34,11 @@ const CURATOR_CLASSES_ALONE = [
   // is preempted, the client closes that session, and the ephemeral node is deleted too early.
   "recipes.cache.TestTreeCache",
 ];
+/**
+ * By default, a server removes no container during a run. `testLeaderNodeDeleteOnInterrupt` lists
+ * an empty container, so it fails on any server whose check falls into that test.
+ */
+const CHECK_INTERVAL_DEFAULT = "1h";
 /** These classes set how often their own server removes containers and TTL nodes. */
 const CHECK_INTERVALS: Readonly<Record<string, string>> = {
   "imps.TestFramework": "1s",
@@ -88,7 +93,7 @@ export async function kazoo(scene: Scene, tests: readonly string[]): Promise<voi
 export async function curator(scene: Scene, tests: readonly string[]): Promise<void> {
   const java = javaWith(ARTIFACTS.curator, "curator/TestingServer.java");
   const run = async (names: readonly string[], at: number): Promise<boolean> => {
-    const interval = CHECK_INTERVALS[names[0].split("#")[0]] ?? "1m";
+    const interval = CHECK_INTERVALS[names[0].split("#")[0]] ?? CHECK_INTERVAL_DEFAULT;
     const limits = ["--min-session-timeout=1s", `--container-check-interval=${interval}`];
     const [{ port }] = await scene.serve(`curator-${at}`, 1, ...limits);
     const command = [
