@@ -1,5 +1,5 @@
 import { panic } from "../../src/base/assert.ts";
-import { fromByteString, toByteString } from "../../src/base/go/go-text.ts";
+import { lossyText, toByteString } from "../../src/base/text.ts";
 import { maskControls } from "../../src/base/terminal/escape.ts";
 import { ToolError } from "../../src/base/terminal/exit.ts";
 import { loadAll } from "../../src/cli/common/command-tree.ts";
@@ -125,7 +125,7 @@ export class Terminal {
     const { clock } = process;
     const { net, prng } = this.#world;
     const printer = (kind: Line["kind"]) => (bytes: string) => {
-      if (this.#process === process && bytes !== "") this.#print(kind, fromByteString(bytes));
+      if (this.#process === process && bytes !== "") this.#print(kind, lossyText(bytes));
     };
     return {
       out: printer("output"),

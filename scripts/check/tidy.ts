@@ -5,6 +5,7 @@
 import { readFileSync } from "node:fs";
 import { globSync } from "node:fs";
 import path from "node:path";
+import { checkByteStrings } from "./tidy/byte-strings.ts";
 import { checkClassNames } from "./tidy/class-names.ts";
 import { checkDependencies } from "./tidy/dependencies.ts";
 import { checkDialing } from "./tidy/dialing.ts";
@@ -30,6 +31,7 @@ export function tidy(texts: ReadonlyMap<string, string>): readonly Finding[] {
     ...checkDependencies(project),
     ...checkDialing(project),
     ...checkFastCalls(project),
+    ...checkByteStrings(project),
     ...checkSizes(project),
     ...checkWiring(project),
     ...checkFolding(project),

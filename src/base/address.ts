@@ -54,6 +54,7 @@ export function isUnspecified({ address }: Pick<MemberUrl, "address">): boolean 
  * Invariant: no etcd member panics on a URL that this function accepts, or on its `text`.
  */
 export function parseUrl(given: string, portMax = PORT_MAX): Parsed<MemberUrl> {
+  // Text: callers decode a URL before they parse it.
   const written = trimSpace(given);
   const url = parseGoUrl(written);
   if ("error" in url) return { error: `parse ${JSON.stringify(written)}: ${url.error}` };

@@ -6,7 +6,7 @@ const SECRET_NAME = /PASS|PWD|SECRET|CREDENTIAL|COMMAND|CMD|KEY|TOKEN|USER|HEADE
 /** Settings that only sound secret, and whose values etcd logs too. */
 const PUBLIC_NAME = /_FILE$|_TTL$|_CLUSTER_TOKEN$|_PER_USER$/;
 /** A password that is not escaped may contain an `@`, or a `/` that does not follow a port. */
-const URL_USER = /:\/\/(?:[^\s"/]{1,512}|[^\s"/:[]{0,512}:(?!\d*[/,])[^\s"]{1,512})@/g;
+const URL_USER = /:\/\/(?:[^\t-\r "/]{1,512}|[^\t-\r "/:[]{0,512}:(?!\d*[/,])[^\t-\r "]{1,512})@/g;
 
 /** The value of an environment variable, known or misspelt, as a log may show it. */
 export function redactVariable(name: string, value: string): string {

@@ -27,16 +27,27 @@ export function wrongType(name: string, expected: string, value: unknown): TypeE
   return new TypeError(`${name} must be ${expected}, but is ${describe(value)}`);
 }
 
+/**
+ * UTF-8 has no form for a lone surrogate, and U+FFFD in its place would make different keys equal.
+ * The message does not quote the text, which may be a password. @throws TypeError
+ */
+function wellFormed(text: string, name: string): string {
+  if (text.isWellFormed()) return text;
+  throw new TypeError(
+    `${name} has a lone surrogate, which UTF-8 cannot store; was it cut inside a character?`,
+  );
+}
+
 /** Text as UTF-8; bytes as they are. @throws TypeError for anything else. */
 export function toBytes(bytes: Bytes, name = "key"): Uint8Array {
-  if (typeof bytes === "string") return ENCODER.encode(bytes);
+  if (typeof bytes === "string") return ENCODER.encode(wellFormed(bytes, name));
   if (isBytes(bytes)) return bytes;
   throw wrongType(name, "a string or a Uint8Array", bytes);
 }
 
 /** Like `toBytes`, and numbers as decimal text. */
 export function valueBytes(value: Value): Uint8Array {
-  if (typeof value === "string") return ENCODER.encode(value);
+  if (typeof value === "string") return ENCODER.encode(wellFormed(value, "value"));
   if (isBytes(value)) return value;
   if (typeof value === "bigint" || Number.isFinite(value)) return ENCODER.encode(String(value));
   const error = wrongType("value", "a string, a finite number or a Uint8Array", value);
@@ -88,13 +99,13 @@ export function positive(value: number, name: string): number {
 /** @throws TypeError unless `value` is a string. */
 export function string(value: string, name: string): string {
   if (typeof value !== "string") throw wrongType(name, "a string", value);
-  return value;
+  return wellFormed(value, name);
 }
 
 /** @throws TypeError unless `value` is a string that is not empty. */
 export function nonEmpty(value: string, name: string): string {
   if (typeof value !== "string" || value === "") throw wrongType(name, "a non-empty string", value);
-  return value;
+  return wellFormed(value, name);
 }
 
 /**

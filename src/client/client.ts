@@ -1,3 +1,4 @@
+import { trimAscii } from "../base/text.ts";
 import { encodeMemberListRequestToBytes } from "../proto/gen/etcdserverpb.ts";
 import { checkLimits, string, wrongType } from "./arguments.ts";
 import { Auth } from "./admin/auth.ts";
@@ -172,11 +173,7 @@ function endpointTexts(
   endpoints: readonly string[] | string,
   name = "endpoints",
 ): readonly string[] {
-  if (typeof endpoints === "string")
-    return endpoints
-      .split(",")
-      .map((text) => text.trim())
-      .filter(Boolean);
+  if (typeof endpoints === "string") return endpoints.split(",").map(trimAscii).filter(Boolean);
   if (!Array.isArray(endpoints)) throw wrongType(name, "a string or an array", endpoints);
   return endpoints.map((text: string) => string(text, "an endpoint"));
 }

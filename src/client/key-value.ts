@@ -1,3 +1,4 @@
+import { trimAscii } from "../base/text.ts";
 import type * as pb from "../proto/gen/mvccpb.ts";
 import { type JsonBytes, jsonBytes, toText, withText } from "./json.ts";
 
@@ -19,7 +20,7 @@ export function parseJson(value: Uint8Array, key: Uint8Array): unknown {
 
 /** Parses the value of `key`. @throws SyntaxError that names the key. */
 export function parseNumber(value: Uint8Array, key: Uint8Array): number {
-  const text = toText(value).trim();
+  const text = trimAscii(toText(value));
   if (!DECIMAL.test(text)) throw new SyntaxError(`the value of "${toText(key)}" is not a number`);
   return Number(text);
 }

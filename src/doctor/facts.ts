@@ -161,7 +161,7 @@ export function storedBytesMax(facts: Facts): number {
 export function alarmed({ members }: Facts, alarm: "NOSPACE" | "CORRUPT"): string[] {
   const errors = members.flatMap(({ state }) => state?.errors ?? []);
   const ids = errors.flatMap((text) => {
-    const [, id = "0", name] = /^(?:memberID:\s*(\d+)\s+)?alarm:\s*(\w+)/.exec(text) ?? [];
+    const [, id = "0", name] = /^(?:memberID: *(\d+) +)?alarm: *(\w+)/.exec(text) ?? [];
     return name === alarm ? BigInt(id).toString(16) : [];
   });
   return [...new Set(ids)];

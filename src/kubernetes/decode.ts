@@ -2,7 +2,7 @@
 
 import { KINDS, MESSAGES } from "./gen/schemas.ts";
 import { type KubernetesObject, textOf, wireFields, type WireValue } from "./recognize.ts";
-import type { Bytes } from "../remote-store/store.ts";
+import type { ByteString } from "../remote-store/store.ts";
 
 /** A JSON object, in which an integer may be a bigint. */
 export type Tree = Record<string, unknown>;
@@ -12,7 +12,7 @@ const UNKNOWN_DEPTH_MAX = 24;
 /** All that is known of a kind without a schema. */
 const UNKNOWN_KIND = "1:metadata:meta/v1.ObjectMeta";
 /** A field of a schema; `scripts/generate/kubernetes-schemas.ts` describes the notation. */
-const FIELD = /(\d+):([^:?]*)(\??):(\[\]|\{\}|)(\S+)/g;
+const FIELD = /(\d+):([^:?]*)(\??):(\[\]|\{\}|)([^ \n]+)/g;
 
 function grouped(message: WireValue): Map<number, WireValue[]> {
   const fields = new Map<number, WireValue[]>();
@@ -23,13 +23,13 @@ function grouped(message: WireValue): Map<number, WireValue[]> {
   return fields;
 }
 
-function bytesOf(value: WireValue = ""): Bytes {
+function bytesOf(value: WireValue = ""): ByteString {
   if (typeof value !== "string") throw new SyntaxError("a protobuf field has the wrong type");
   return value;
 }
 
 /** Keeps integers that a `number` would round. */
-function parseJson(json: Bytes): unknown {
+function parseJson(json: ByteString): unknown {
   return JSON.parse(textOf(json), (_, value: unknown, context?: { source?: string }) =>
     /^-?\d{16,}$/.test(context?.source ?? "") ? BigInt(context!.source!) : value,
   );

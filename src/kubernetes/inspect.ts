@@ -281,7 +281,7 @@ function inspectProtobufElsewhere(key: string, value: Uint8Array): Inspection {
 function isOtherText(text: string): boolean {
   // YAML begins with the name of a field, and may quote any text, also JSON.
   if (/^\w+:[ \n]/u.test(text) && !text.includes("\0")) return true;
-  return !/[^\P{Cc}\t\n\r]|\ufffd|"apiVersion":|^\s*\{/u.test(text);
+  return !/[^\P{Cc}\t\n\r]|\ufffd|"apiVersion":|^[\t-\r ]*\{/u.test(text);
 }
 
 function headOf(value: Uint8Array): string {

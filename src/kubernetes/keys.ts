@@ -8,7 +8,7 @@
 // Neither a namespace nor a name can contain a slash. So the key alone tells the namespace, also
 // if the value is encrypted or deleted.
 
-import type { Bytes } from "../remote-store/store.ts";
+import type { ByteString } from "../remote-store/store.ts";
 
 /** The default of kube-apiserver's --etcd-prefix, with the slash that follows it. */
 export const REGISTRY_PREFIX = "/registry/";
@@ -16,19 +16,22 @@ export const REGISTRY_PREFIX = "/registry/";
 /** The parts of an object's key. */
 export interface KubernetesKey {
   /** As in the key: `pods`, `services/specs`, `example.com/widgets`. */
-  readonly resource: Bytes;
+  readonly resource: ByteString;
   /** Empty for a cluster-scoped object. */
-  readonly namespace: Bytes;
-  readonly name: Bytes;
+  readonly namespace: ByteString;
+  readonly name: ByteString;
 }
 
 /** `prefix` with a slash at both ends, which the API server adds too. */
-export function registryPrefix(prefix: Bytes): Bytes {
+export function registryPrefix(prefix: ByteString): ByteString {
   return `/${prefix}/`.replaceAll(/\/+/g, "/");
 }
 
 /** Null if `key` is not that of an object below `prefix`, which ends with a slash. */
-export function parseKubernetesKey(key: Bytes, prefix = REGISTRY_PREFIX): KubernetesKey | null {
+export function parseKubernetesKey(
+  key: ByteString,
+  prefix = REGISTRY_PREFIX,
+): KubernetesKey | null {
   if (!key.startsWith(prefix)) return null;
   const segments = key.slice(prefix.length).split("/");
   if (segments.includes("")) return null;
@@ -40,7 +43,11 @@ export function parseKubernetesKey(key: Bytes, prefix = REGISTRY_PREFIX): Kubern
 }
 
 /** True for the objects in a namespace, and for the Namespace object itself. */
-export function isInNamespace(key: Bytes, namespace: Bytes, prefix = REGISTRY_PREFIX): boolean {
+export function isInNamespace(
+  key: ByteString,
+  namespace: ByteString,
+  prefix = REGISTRY_PREFIX,
+): boolean {
   if (key === `${prefix}namespaces/${namespace}`) return true;
   return parseKubernetesKey(key, prefix)?.namespace === namespace;
 }

@@ -1,7 +1,7 @@
 // Recognizes the values that a Kubernetes API server stores. It needs no schemas.
 
-import { byteText } from "../base/text.ts";
-import type { Bytes } from "../remote-store/store.ts";
+import { byteText, rawBytes } from "../base/text.ts";
+import type { ByteString } from "../remote-store/store.ts";
 import { FRAME_MAGIC, unframe } from "./compression.ts";
 
 /** A protobuf object begins with these bytes. A `runtime.Unknown` message follows. */
@@ -20,7 +20,7 @@ const SECRET_KEY = /\/secrets\/[^/]+\/[^/]+$/;
 const CBOR_SECRET_KIND = /[Dd]kind[Ff]Secret/;
 /** The beginning of a frame, with one damaged byte in its magic. */
 const DAMAGED_FRAME = /^(.k8s|\0.8s|\0k.s|\0k8.)[\0\x01]/s;
-const DECODER = new TextDecoder();
+const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 /** The bytes of the two wire types that have a fixed size. */
 const FIXED_BYTES: Readonly<Record<number, number>> = { 1: 8, 5: 4 };
 
@@ -32,20 +32,20 @@ export interface KubernetesObject {
   readonly name: string;
   readonly encoding: "protobuf" | "json";
   /** The encoded object, without an envelope. */
-  readonly body: Bytes;
+  readonly body: ByteString;
 }
 
 /** The content of a protobuf field: a varint as a signed 64-bit number, or bytes. */
-export type WireValue = bigint | Bytes;
+export type WireValue = bigint | ByteString;
 
 /** Decodes UTF-8. Invalid bytes become U+FFFD. */
-export function textOf(bytes: Bytes): string {
+export function textOf(bytes: ByteString): string {
   if (!/[\x80-\xff]/.test(bytes)) return bytes;
-  return DECODER.decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0)));
+  return DECODER.decode(rawBytes(bytes));
 }
 
 /** Yields the number and the content of each field. @throws SyntaxError if one is malformed. */
-export function* wireFields(message: Bytes): Generator<[number, WireValue]> {
+export function* wireFields(message: ByteString): Generator<[number, WireValue]> {
   let at = 0;
   const varint = (): bigint => {
     for (let value = 0n, shift = 0n; at < message.length && shift < 64n; shift += 7n) {
@@ -70,7 +70,7 @@ export function* wireFields(message: Bytes): Generator<[number, WireValue]> {
 }
 
 /** A length-delimited field; empty if it is absent or malformed. */
-function field(message: Bytes, wanted: number): Bytes {
+function field(message: ByteString, wanted: number): ByteString {
   try {
     for (const [number, value] of wireFields(message)) {
       if (number === wanted && typeof value === "string") return value;
@@ -85,8 +85,8 @@ function nameOf(...parts: unknown[]): string {
   return parts.filter((each) => typeof each === "string" && each !== "").join("/");
 }
 
-function fromProtobuf(envelope: Bytes): KubernetesObject | null {
-  const text = (message: Bytes, number: number): string => textOf(field(message, number));
+function fromProtobuf(envelope: ByteString): KubernetesObject | null {
+  const text = (message: ByteString, number: number): string => textOf(field(message, number));
   const type = field(envelope, 1);
   const body = field(envelope, 2);
   const apiVersion = text(type, 1);
@@ -96,7 +96,7 @@ function fromProtobuf(envelope: Bytes): KubernetesObject | null {
   return kind === "" ? null : { apiVersion, kind, name, encoding: "protobuf", body };
 }
 
-function fromJson(body: Bytes): KubernetesObject | null {
+function fromJson(body: ByteString): KubernetesObject | null {
   type Parsed = { apiVersion?: unknown; kind?: unknown; metadata?: Record<string, unknown> };
   try {
     const { apiVersion, kind, metadata } = JSON.parse(textOf(body)) as Parsed;
@@ -109,9 +109,9 @@ function fromJson(body: Bytes): KubernetesObject | null {
 }
 
 /** The content of a compressed value, or null if it is unreadable. Other values are unchanged. */
-function uncompressed(stored: Bytes): Bytes | null {
+function uncompressed(stored: ByteString): ByteString | null {
   if (!stored.startsWith(FRAME_MAGIC)) return stored;
-  const content = unframe(Uint8Array.from(stored, (byte) => byte.charCodeAt(0)));
+  const content = unframe(rawBytes(stored));
   return typeof content === "string" ? null : byteText(content);
 }
 
@@ -119,49 +119,52 @@ function uncompressed(stored: Bytes): Bytes | null {
  * Identifies a built-in object (protobuf) or a custom resource (JSON), also if it is compressed.
  * Null for other values.
  */
-export function kubernetesObject(stored: Bytes): KubernetesObject | null {
+export function kubernetesObject(stored: ByteString): KubernetesObject | null {
   const value = uncompressed(stored) ?? "";
   if (value.startsWith(MAGIC)) return fromProtobuf(value.slice(MAGIC.length));
   return value.includes('"apiVersion"') ? fromJson(value) : null;
 }
 
 /** True if the API server has encrypted the value. */
-export function isEncrypted(value: Bytes): boolean {
+export function isEncrypted(value: ByteString): boolean {
   return value.startsWith("k8s:enc:");
 }
 
 /**
  * True if the API server has encrypted the value, or has stored it in CBOR, which is not decoded.
  */
-export function isOpaque(value: Bytes): boolean {
+export function isOpaque(value: ByteString): boolean {
   return isEncrypted(value) || uncompressed(value)?.startsWith(CBOR_MAGIC) === true;
 }
 
 /** True if the value begins with bytes that only an API server writes. */
-export function hasKubernetesMagic(value: Bytes): boolean {
+export function hasKubernetesMagic(value: ByteString): boolean {
   return value.startsWith(MAGIC) || value.startsWith(FRAME_MAGIC) || isEncrypted(value);
 }
 
 /** True if an API server has written the value. A manifest that a user has stored has no UID. */
-export function isStoredObject(value: Bytes): boolean {
+export function isStoredObject(value: ByteString): boolean {
   if (hasKubernetesMagic(value) || isOpaque(value)) return true;
   return value.includes('"uid":') && kubernetesObject(value) !== null;
 }
 
 /** True if `text` has the manifest of a Secret, in JSON or YAML, and also if that is quoted. */
 export function hasSecretManifest(text: string): boolean {
-  return /kind[\\"'\s]*:[\\"'\s]*Secret\b/.test(text) && /(?<!meta)[dD]ata[\\"'\s]*:/.test(text);
+  return (
+    /kind[\\"'\t-\r ]*:[\\"'\t-\r ]*Secret\b/.test(text) &&
+    /(?<!meta)[dD]ata[\\"'\t-\r ]*:/.test(text)
+  );
 }
 
 /** True if `value` has `wanted` at the offset `start`, except for at most one byte. */
-function nearlyHas(value: Bytes, wanted: Bytes, start: number): boolean {
+function nearlyHas(value: ByteString, wanted: ByteString, start: number): boolean {
   let differences = 0;
   for (let at = 0; at < wanted.length; at++) if (value[start + at] !== wanted[at]) differences++;
   return differences <= 1;
 }
 
 /** True if the key is that of a Secret, or the type is, of which one byte may be damaged. */
-function isSecret(value: Bytes, key: Bytes): boolean {
+function isSecret(value: ByteString, key: ByteString): boolean {
   if (SECRET_KEY.test(key) && value !== "" && !isEncrypted(value)) return true;
   return (
     nearlyHas(value, PROTOBUF_SECRET_TYPE, PROTOBUF_TYPE_AT) ||
@@ -173,7 +176,7 @@ function isSecret(value: Bytes, key: Bytes): boolean {
  * Like `kubernetesObject`, but null for a Secret whose kind or name is damaged. The damaged field
  * may have swallowed the data, and the data would be shown as the fields of another kind.
  */
-export function undisguisedObject(stored: Bytes, key: Bytes): KubernetesObject | null {
+export function undisguisedObject(stored: ByteString, key: ByteString): KubernetesObject | null {
   const object = kubernetesObject(stored);
   if (object === null || !isSecret(uncompressed(stored)!, key)) return object;
   const isWellFormed = /^[\w./-]*$/.test(object.apiVersion + object.name);
@@ -185,7 +188,7 @@ export function undisguisedObject(stored: Bytes, key: Bytes): KubernetesObject |
  * Either the key or the value can show that, because one of them may be damaged. A compressed value
  * that cannot be read may be a Secret, and counts as one.
  */
-export function holdsSecret(stored: Bytes, key: Bytes): boolean {
+export function holdsSecret(stored: ByteString, key: ByteString): boolean {
   const value = uncompressed(stored);
   // No API server puts a frame into a frame.
   if (value === null || value.startsWith(FRAME_MAGIC) || DAMAGED_FRAME.test(value)) return true;

@@ -36,7 +36,7 @@ interface FieldType {
 
 function parseSchema(schema: string): ReadonlyMap<number, FieldType> {
   const fields = new Map<number, FieldType>();
-  for (const [, number, shape, type] of schema.matchAll(/(\d+):[^:]*:(\[\]|\{\}|)(\S+)/g)) {
+  for (const [, number, shape, type] of schema.matchAll(/(\d+):[^:]*:(\[\]|\{\}|)([^ \n]+)/g)) {
     fields.set(Number(number), { shape: shape!, type: type! });
   }
   return fields;

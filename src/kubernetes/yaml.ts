@@ -9,7 +9,7 @@ import {
   kubernetesObject,
   undisguisedObject,
 } from "./recognize.ts";
-import type { Bytes } from "../remote-store/store.ts";
+import type { ByteString } from "../remote-store/store.ts";
 
 /** Not valid base64, so the API server refuses a Secret that is applied with hidden data. */
 const HIDDEN = "(hidden)";
@@ -67,7 +67,11 @@ function hideSecrets(tree: Tree, isWhole: boolean): void {
  *
  * Invariant: unless `showsSecrets` is set, a value that holds a Secret never gives null.
  */
-export function shownYaml(value: Bytes, key: Bytes, showsSecrets: boolean): string | null {
+export function shownYaml(
+  value: ByteString,
+  key: ByteString,
+  showsSecrets: boolean,
+): string | null {
   const object = showsSecrets ? kubernetesObject(value) : undisguisedObject(value, key);
   const yaml = object && kubernetesYaml(object, showsSecrets);
   return yaml ?? (!showsSecrets && holdsSecret(value, key) ? `value: ${HIDDEN}\n` : null);

@@ -149,6 +149,7 @@ function mismatchRemedy(unreachable: readonly string[]): string | null {
 /** Peer URLs come from the data directory, so the flags of a later start cannot correct them. */
 function schemeRemedy(stored: readonly string[], config: WaitSources["config"]): string | null {
   const listening = config.listenPeerUrls.map(({ text }) => text);
+  // Text: the URLs of members are decoded.
   const schemeOf = (url: string) => url.trim().toLowerCase().split(":")[0];
   if (stored.every((url) => listening.map(schemeOf).includes(schemeOf(url)))) return null;
   return (

@@ -1,3 +1,4 @@
+import { trimAsciiEnd } from "../base/text.ts";
 import { DamagedStoreError } from "../state/mvcc/store/restore.ts";
 import { DiskError } from "../platform/disk.ts";
 import { BoltError } from "../storage/bolt/pages/error.ts";
@@ -49,7 +50,7 @@ function failureText(error: unknown): string | null {
   if (error instanceof EncryptionError) return `${error.message}. ${error.remedy}`;
   if (error instanceof BoltError) {
     if (error.code === "locked") return error.message;
-    return `${error.message.slice(0, -error.remedy.length).trimEnd()} ${TAKE_ANOTHER}`;
+    return `${trimAsciiEnd(error.message.slice(0, -error.remedy.length))} ${TAKE_ANOTHER}`;
   }
   if (error instanceof SchemaError) return error.message.replace(DAMAGED_FILE_REMEDY, TAKE_ANOTHER);
   const isOurs =

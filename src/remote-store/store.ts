@@ -2,16 +2,16 @@
 // with the JSON gateway.
 
 /** One character per byte, as `atob` returns it. Such strings compare like the store's keys. */
-export type Bytes = string;
+export type ByteString = string;
 
 /** A half-open key range. An empty `end` means that it has no upper bound. */
 export interface KeyRange {
-  readonly start: Bytes;
-  readonly end: Bytes;
+  readonly start: ByteString;
+  readonly end: ByteString;
 }
 
 /** The range that has only `key`. */
-export function oneKey(key: Bytes): KeyRange {
+export function oneKey(key: ByteString): KeyRange {
   return { start: key, end: `${key}\0` };
 }
 
@@ -21,7 +21,7 @@ export function isOneKey({ start, end }: KeyRange): boolean {
 }
 
 /** The keys below `folder`, which ends with a slash. */
-export function folderRange(folder: Bytes): KeyRange {
+export function folderRange(folder: ByteString): KeyRange {
   return { start: folder, end: `${folder.slice(0, -1)}0` };
 }
 
@@ -30,8 +30,8 @@ export type Scan = (keys: KeyRange) => Iterable<Kv> | AsyncIterable<Kv>;
 
 /** One version of a key. */
 export interface Kv {
-  readonly key: Bytes;
-  readonly value: Bytes;
+  readonly key: ByteString;
+  readonly value: ByteString;
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
@@ -49,7 +49,7 @@ export interface KeyEvent extends KeyRevision {
 
 /** Puts the value and lease of `past`, or deletes the key if `past` is undefined. */
 export interface Write {
-  readonly key: Bytes;
+  readonly key: ByteString;
   readonly past: Kv | undefined;
 }
 
@@ -64,7 +64,7 @@ export interface TxnOutcome {
 /** A cluster. Reads are linearizable, and errors have the server's message. */
 export interface Store {
   /** The current revision. It reads only `key`, so it needs no other permission. */
-  revision(key: Bytes): Promise<number>;
+  revision(key: ByteString): Promise<number>;
   /** The keys at `revision`, in ascending order. */
   scan(keys: KeyRange, revision: number): AsyncIterable<Kv>;
   /** Reports puts and deletions from `revision` on, by whole revisions, until `signal` aborts. */

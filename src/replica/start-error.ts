@@ -46,6 +46,7 @@ export class MissingDataError extends StartError {
       "Give it the data directory that it had: check --data-dir, --wal-dir and the volume. If " +
         "its data is lost and the other members are a healthy majority, start it once with " +
         "--rejoin. Or remove the member from the cluster, add it again, and start it with " +
+        // Text: this is our own message.
         `--initial-cluster-state existing. ${lastResort}`.trimEnd(),
     );
   }

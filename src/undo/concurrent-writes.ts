@@ -1,4 +1,10 @@
-import type { Bytes, KeyRange, KeyRevision, Store, TxnOutcome } from "../remote-store/store.ts";
+import type {
+  ByteString,
+  KeyRange,
+  KeyRevision,
+  Store,
+  TxnOutcome,
+} from "../remote-store/store.ts";
 
 /** Some 200,000 keys. Where other clients change more, a preview says little about the result. */
 const KEYS_BYTES_MAX = 32 * 2 ** 20;
@@ -12,7 +18,7 @@ const OWN_EVENT_TIMEOUT_MS = 20_000;
  * two kinds: keys that the undo does not write, and keys that were created and deleted again.
  */
 export class ConcurrentWrites {
-  readonly keys = new Set<Bytes>();
+  readonly keys = new Set<ByteString>();
   #bytes = 0;
   #seenRevision = 0;
   /** The events that arrived during our own transaction, whose revision was not known yet. */
@@ -31,7 +37,7 @@ export class ConcurrentWrites {
   }
 
   /** Records that another client has changed `key`. */
-  add(key: Bytes): void {
+  add(key: ByteString): void {
     if (this.keys.has(key) || this.#bytes > KEYS_BYTES_MAX) return;
     this.keys.add(key);
     this.#bytes += key.length + ENTRY_BYTES;
@@ -48,7 +54,10 @@ export class ConcurrentWrites {
    * Runs a transaction of the undo itself, and waits until the watch has reported it. If `commit`
    * rejects, the events that may be its own, which are those of `ownKeys`, are dropped.
    */
-  async except(ownKeys: readonly Bytes[], commit: () => Promise<TxnOutcome>): Promise<TxnOutcome> {
+  async except(
+    ownKeys: readonly ByteString[],
+    commit: () => Promise<TxnOutcome>,
+  ): Promise<TxnOutcome> {
     const held: KeyRevision[] = (this.#held = []);
     let isOwn = ({ key }: KeyRevision): boolean => ownKeys.includes(key);
     try {
@@ -93,7 +102,7 @@ export type ChangedKeys = Pick<ConcurrentWrites, "keys" | "add" | "check" | "exc
 
 /** For an undo that promises nothing about the keys that it does not write. It needs no watch. */
 export function unwatchedKeys(): ChangedKeys {
-  const keys = new Set<Bytes>();
+  const keys = new Set<ByteString>();
   return {
     keys,
     add: (key) => void keys.add(key),

@@ -12,7 +12,7 @@ import { fieldsOf, isTerminating, objectOf } from "./objects/object.ts";
 import { checkHeld } from "./objects/plan.ts";
 import { byKey, firstOf } from "../remote-store/scan.ts";
 import {
-  type Bytes,
+  type ByteString,
   isOneKey,
   type KeyRange,
   type Kv,
@@ -35,7 +35,11 @@ export interface Past {
    * The deletions from `first` to `revision` that the source has, oldest first. It may have more
    * than those in `keys` that `wants` accepts.
    */
-  deletions(keys: KeyRange, first: number, wants?: (key: Bytes) => boolean): Promise<Deletion[]>;
+  deletions(
+    keys: KeyRange,
+    first: number,
+    wants?: (key: ByteString) => boolean,
+  ): Promise<Deletion[]>;
 }
 
 /** The last version of an object that was not terminating. Its deletion began after `revision`. */
@@ -51,7 +55,7 @@ export interface History extends Past {
 }
 
 /** Undefined if the key is absent, or the revision is compacted. */
-async function valueAt(store: Store, key: Bytes, revision: number): Promise<Kv | undefined> {
+async function valueAt(store: Store, key: ByteString, revision: number): Promise<Kv | undefined> {
   try {
     return await firstOf(store.scan(oneKey(key), revision));
   } catch (error) {
@@ -61,7 +65,7 @@ async function valueAt(store: Store, key: Bytes, revision: number): Promise<Kv |
 }
 
 /** The values of `keys`, in ascending order. None if the revision is compacted. */
-async function* valuesAt(store: Store, keys: Bytes[], revision: number): AsyncGenerator<Kv> {
+async function* valuesAt(store: Store, keys: ByteString[], revision: number): AsyncGenerator<Kv> {
   const sorted = keys.toSorted();
   let next = 0;
   try {
@@ -97,7 +101,7 @@ export function clusterHistory(
     scan: (keys) => store.scan(keys, revision),
     isForeign: false,
     async deletions(keys, first, wants = () => true) {
-      const newest = new Map<Bytes, number>();
+      const newest = new Map<ByteString, number>();
       // The next revision is asked for too, because its event tells a browser of the end.
       const last = Math.min(revision + 1, await store.revision(keys.start || "\0"));
       const since = await store.history(keys, first, last, ({ key, modRevision, isDeletion }) => {
@@ -144,7 +148,7 @@ export async function beforeDeletion(
 /**
  * `kv`, or its last version before it was terminating. Pods that go all the time are not searched.
  */
-export async function unmarked(kv: Kv, past: History, prefix: Bytes): Promise<Kv> {
+export async function unmarked(kv: Kv, past: History, prefix: ByteString): Promise<Kv> {
   const object = isMarked(kv) ? objectOf(kv, prefix) : null;
   if (object === null || isAlwaysManaged(object)) return kv;
   return (await past.beforeMark(kv))?.kv ?? kv;
@@ -156,8 +160,8 @@ export function atRevision(keys: KeyRange, { scan, isForeign }: Past): Selection
 }
 
 /** As `atRevision`, but a terminating object is selected as it was before its deletion began. */
-export function beforeDeletions(keys: KeyRange, past: History, prefix: Bytes): Selection {
-  const found = new Map<Bytes, Kv>();
+export function beforeDeletions(keys: KeyRange, past: History, prefix: ByteString): Selection {
+  const found = new Map<ByteString, Kv>();
   async function* wanted(): AsyncGenerator<Kv> {
     for await (const kv of past.scan(keys)) {
       const active = found.get(kv.key) ?? (await unmarked(kv, past, prefix));
@@ -175,7 +179,7 @@ export function beforeDeletions(keys: KeyRange, past: History, prefix: Bytes): S
 export async function deletedObjects(
   store: Store,
   keys: KeyRange,
-  prefix: Bytes,
+  prefix: ByteString,
 ): Promise<Selection | null> {
   const notes = newNotes();
   const past = clusterHistory(store, await store.revision(keys.start || "\0"), (since) => {
@@ -185,7 +189,7 @@ export async function deletedObjects(
         "For those, name a snapshot file or a backup with --from.",
     );
   });
-  const wanted = new Map<Bytes, Kv>();
+  const wanted = new Map<ByteString, Kv>();
   let oldest = past.revision;
   for (const deletion of await past.deletions(keys, 1)) {
     if (isStoredObject(deletion.kv.value)) {

@@ -1,7 +1,7 @@
 // Takes back the writes of an earlier undo, and no others. An undo stores no state: the revisions
 // of its transactions say which keys it has written.
 
-import type { Bytes, KeyRange, Kv, Store } from "../remote-store/store.ts";
+import type { ByteString, KeyRange, Kv, Store } from "../remote-store/store.ts";
 import type { UndoResult } from "./undo-apply.ts";
 import { type Selection, UndoError } from "./undo-types.ts";
 
@@ -17,7 +17,7 @@ export interface Scope {
   /** Yields them in ascending order. */
   readonly scan: (revision: number) => AsyncIterable<Kv>;
   /** The key of a Namespace that has all of them. It can go only with what was made in it. */
-  readonly container?: Bytes;
+  readonly container?: ByteString;
 }
 
 /** The revisions that an undo, which began after the revision `start`, has or may have written. */
@@ -72,7 +72,7 @@ export async function takeBack(
   const now = await store.revision(keys.start || "\0");
   const isListed = (at: number): boolean =>
     spans.some((span) => at >= span.first && at <= span.last);
-  const written = new Map<Bytes, "put" | "deleted">();
+  const written = new Map<ByteString, "put" | "deleted">();
   if (!wereCreated) {
     const last = Math.min(spans.at(-1)!.last, now);
     const since = await store.history(keys, first, last, ({ key, modRevision, isDeletion }) => {

@@ -5,7 +5,7 @@
 import { assert } from "../base/assert.ts";
 import { isErrorNamed } from "../wire/grpc/error-names.ts";
 import { firstOf } from "../remote-store/scan.ts";
-import { type Bytes, oneKey } from "../remote-store/store.ts";
+import { type ByteString, oneKey } from "../remote-store/store.ts";
 import { isTooLarge, TXN_BYTES_MAX, txnBytesOf, type UndoPlan } from "./undo-plan.ts";
 import { type Change, UndoError } from "./undo-types.ts";
 
@@ -23,7 +23,7 @@ export interface UndoObserver {
   /** Called before the first write, which comes after `revision`. */
   onStart(revision: number): void;
   onProgress(written: number): void;
-  onSkip(key: Bytes, reason: SkipReason): void;
+  onSkip(key: ByteString, reason: SkipReason): void;
   /** The server refused an atomic plan as too large. Resolves with true to write it in parts. */
   confirmSplit(): Promise<boolean>;
 }
@@ -57,7 +57,7 @@ class UndoWriter {
     error: null,
   };
   /** The keys of the written changes that are `isDependent`. */
-  readonly #dependents: Bytes[] = [];
+  readonly #dependents: ByteString[] = [];
   #maySplit: boolean;
 
   constructor(plan: UndoPlan, observer: UndoObserver) {
@@ -180,7 +180,7 @@ class UndoWriter {
     await this.#write(rest);
   }
 
-  #skip(key: Bytes, reason: SkipReason): void {
+  #skip(key: ByteString, reason: SkipReason): void {
     this.#result.skipped[reason]++;
     this.#observer.onSkip(key, reason);
   }

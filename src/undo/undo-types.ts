@@ -1,6 +1,6 @@
 // What the parts of an undo tell each other.
 
-import type { Bytes, KeyRange, Kv, Scan, Store, Write } from "../remote-store/store.ts";
+import type { ByteString, KeyRange, Kv, Scan, Store, Write } from "../remote-store/store.ts";
 
 /**
  * Why an undo is refused or stopped. Nothing was written by the call, and the text has a remedy.
@@ -30,9 +30,9 @@ export interface LeftOut {
 export interface UndoNotes {
   readonly leftOut: LeftOut[];
   /** The number of objects that need no write, by resource. */
-  readonly existing: Map<Bytes, number>;
+  readonly existing: Map<ByteString, number>;
   /** The number of objects that their controllers take care of, by resource. */
-  readonly managed: Map<Bytes, number>;
+  readonly managed: Map<ByteString, number>;
   /** Sentences that begin in lower case. */
   readonly cautions: Set<string>;
 }
@@ -56,7 +56,10 @@ export interface Selection {
    */
   readonly goal?: "undelete" | "takeBack" | undefined;
   /** In a take-back: what another client has done to a key since the undo; null if nothing. */
-  readonly laterWriteOf?: (key: Bytes, current: Kv | undefined) => "created" | "changed" | null;
+  readonly laterWriteOf?: (
+    key: ByteString,
+    current: Kv | undefined,
+  ) => "created" | "changed" | null;
   /** The other keys at the time of `past`, if the source has them. */
   readonly surroundings?: Scan;
   /**
@@ -73,7 +76,7 @@ export interface UndoOptions extends Selection {
   /** Leaves every key that exists as it is. */
   readonly onlyCreates?: boolean;
   /** The API server's --etcd-prefix, with a slash at its end. Objects show other prefixes. */
-  readonly registryPrefix?: Bytes | undefined;
+  readonly registryPrefix?: ByteString | undefined;
   /** Writes the objects that the checks would leave out. */
   readonly isForced?: boolean;
   /** Gives Kubernetes' controllers time to act on the writes. Tests replace it. */

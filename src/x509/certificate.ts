@@ -1,6 +1,7 @@
 // A certificate as Go sees it (RFC 5280 §4.1).
 
 import type { KeyObject, X509Certificate } from "node:crypto";
+import { bufferText } from "../base/text.ts";
 import { isSecureAlgorithm, type KeyAbilities, readKeyAbilities } from "./algorithms.ts";
 import { check, Der, encodeDer, Tag } from "./der.ts";
 import { type Extensions, readExtensions } from "./extensions.ts";
@@ -93,7 +94,7 @@ export function readText(element: Der): string {
     case Tag.ia5String:
       return element.asAscii();
     case Tag.t61String:
-      return bytes.toString("latin1");
+      return bufferText(bytes);
     default: {
       check(tag === Tag.bmpString, "unsupported string type in a name");
       const text = Buffer.from(bytes).swap16().toString("utf16le");

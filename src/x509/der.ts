@@ -1,6 +1,8 @@
 // Reads the fields that Node does not expose. OpenSSL also accepts BER, and Go does not,
 // so this reader insists on DER (ITU-T X.690 §10).
 
+import { bufferText } from "../base/text.ts";
+
 /** The universal tags that certificates use. */
 export const Tag = {
   boolean: 0x01,
@@ -122,7 +124,7 @@ export class Der {
       this.bytes.every((byte) => byte < HIGH_BIT),
       "invalid IA5String",
     );
-    return this.bytes.toString("latin1");
+    return bufferText(this.bytes);
   }
 
   /** An object identifier in dotted form. It is exact only for numbers below 2^53. */

@@ -1,5 +1,5 @@
 /** Finds the keys of one kind anywhere below a prefix, and follows them with a watch. */
-import { type Bytes, covers, type KeyRange, prefixRange, singleKey } from "../lib/bytes.ts";
+import { type ByteString, covers, type KeyRange, prefixRange, singleKey } from "../lib/bytes.ts";
 import { readableParts, readableRanges } from "./auth.ts";
 import { Code, hasCode, mapCalls } from "./gateway.ts";
 import { decodeKv, type Kv, range } from "./kv.ts";
@@ -17,7 +17,7 @@ const FOUND_MAX = 20_000;
 const FOLDER_DEPTH_MAX = 32;
 
 /** Whether a key may be of the kind, judged by its name. */
-export type Guess = (key: Bytes) => "likely" | "possible" | "no";
+export type Guess = (key: ByteString) => "likely" | "possible" | "no";
 
 export interface KeyKind {
   /** Called after the revision of the scan is chosen. */
@@ -27,25 +27,25 @@ export interface KeyKind {
 
 /** The keys of a kind at one revision. */
 export class FoundKeys {
-  readonly kvs = new Map<Bytes, Kv>();
+  readonly kvs = new Map<ByteString, Kv>();
   /** The ranges that were searched. */
   readonly ranges: readonly KeyRange[];
   /** True if a limit was reached, so that keys may be missing. */
   isPartial = false;
   /** The number of keys of any kind below each folder. */
-  readonly #counts = new Map<Bytes, number>();
+  readonly #counts = new Map<ByteString, number>();
 
   constructor(ranges: readonly KeyRange[]) {
     this.ranges = ranges;
   }
 
   /** The number of keys of any kind below `folder`; undefined unless all of it was searched. */
-  countBelow(folder: Bytes): number | undefined {
+  countBelow(folder: ByteString): number | undefined {
     return covers(this.ranges, prefixRange(folder)) ? this.#counts.get(folder) : undefined;
   }
 
   /** Notes that a key of any kind was created or deleted. */
-  count(key: Bytes, change: 1 | -1): void {
+  count(key: ByteString, change: 1 | -1): void {
     let end = key.indexOf("/");
     for (let depth = 0; end >= 0 && depth < FOLDER_DEPTH_MAX; depth++) {
       const folder = key.slice(0, end + 1);
@@ -63,8 +63,8 @@ export class FoundKeys {
 }
 
 /** The ranges that hold exactly the wanted keys of a sorted list. */
-function runsOf(kvs: readonly Kv[], isWanted: (key: Bytes) => boolean): KeyRange[] {
-  const runs: { start: Bytes; end: Bytes }[] = [];
+function runsOf(kvs: readonly Kv[], isWanted: (key: ByteString) => boolean): KeyRange[] {
+  const runs: { start: ByteString; end: ByteString }[] = [];
   let length = 0;
   for (const { key } of kvs) {
     length = isWanted(key) ? (length % RUN_KEYS_MAX) + 1 : 0;
@@ -81,11 +81,11 @@ export class KeyFinder {
   error: Error | undefined;
   /** Grows whenever `data` or `error` may have changed. */
   version = 0;
-  readonly #prefix: Bytes;
+  readonly #prefix: ByteString;
   readonly #kind: KeyKind;
-  readonly #next = new Map<Bytes, number>();
+  readonly #next = new Map<ByteString, number>();
 
-  constructor(prefix: Bytes, kind: KeyKind) {
+  constructor(prefix: ByteString, kind: KeyKind) {
     this.#prefix = prefix;
     this.#kind = kind;
   }
@@ -109,7 +109,7 @@ export class KeyFinder {
     const { revision } = await range(found.ranges[0]!, { count_only: true });
     const guess = await this.#kind.guess();
     let guesses = 0;
-    const isWanted = (key: Bytes): boolean => {
+    const isWanted = (key: ByteString): boolean => {
       const verdict = guess(key);
       return verdict === "likely" || (verdict === "possible" && ++guesses <= GUESSES_MAX);
     };

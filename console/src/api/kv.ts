@@ -1,6 +1,6 @@
 /** Keys and leases. */
 import type { Kv } from "../../../src/remote-store/store.ts";
-import { type Bytes, type KeyRange, singleKey } from "../lib/bytes.ts";
+import { type ByteString, type KeyRange, singleKey } from "../lib/bytes.ts";
 import { call } from "./gateway.ts";
 
 /** A key as the gateway sends it. */
@@ -59,7 +59,7 @@ export async function range(keys: KeyRange, options: RangeOptions = {}): Promise
   return { kvs: kvs.map(decodeKv), count: Number(count ?? 0), revision };
 }
 
-export async function get(key: Bytes, revision = 0): Promise<Kv | null> {
+export async function get(key: ByteString, revision = 0): Promise<Kv | null> {
   return (await range(singleKey(key), { revision })).kvs[0] ?? null;
 }
 
@@ -73,9 +73,9 @@ export interface Conflict {
  * lease. Returns null on success.
  */
 export async function compareAndSwap(
-  key: Bytes,
+  key: ByteString,
   base: Kv | null,
-  value: Bytes,
+  value: ByteString,
 ): Promise<Conflict | null> {
   const target = { key: btoa(key) };
   const put = { ...target, value: btoa(value), ignore_lease: (base?.lease ?? null) !== null };
@@ -107,7 +107,7 @@ export interface Lease {
   /** When `ttl` was asked for, by `performance.now()`. */
   readonly readMs: number;
   readonly grantedTtl: number;
-  readonly keys: readonly Bytes[];
+  readonly keys: readonly ByteString[];
 }
 
 /** In ascending order. The member's order is by expiry, which changes with each renewal. */

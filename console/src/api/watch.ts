@@ -1,5 +1,5 @@
 /** Watches of key ranges. */
-import type { Bytes, KeyRange } from "../lib/bytes.ts";
+import type { ByteString, KeyRange } from "../lib/bytes.ts";
 import { ApiError, Code, type Header, hasCode, stream } from "./gateway.ts";
 import { type WireKv, wireRange } from "./kv.ts";
 
@@ -28,7 +28,7 @@ interface WatchResponse {
  */
 export function watch(
   ranges: readonly KeyRange[],
-  next: Map<Bytes, number>,
+  next: Map<ByteString, number>,
   signal: AbortSignal,
   onEvents: (events: readonly WatchEvent[]) => void,
   filters: readonly "NOPUT"[] = [],

@@ -11,7 +11,7 @@ import { mapCalls } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
 import { isReadOnly, isSnapshot } from "../api/server.ts";
 import {
-  type Bytes,
+  type ByteString,
   escaped,
   intersect,
   type KeyRange,
@@ -146,7 +146,7 @@ function KeyTools(props: { kv: Kv; tab: "" | "history"; onEdit: (edit: Edit) => 
   );
 }
 
-export function KeyDetail({ name }: { name: Bytes }) {
+export function KeyDetail({ name }: { name: ByteString }) {
   const query = useQuery(() => get(name), [name], { isLive: true });
   const [edit, setEdit] = useState<Edit | null>(null);
   const [restored, setRestored] = useState<Kv | null>(null);
@@ -193,7 +193,7 @@ export function KeyDetail({ name }: { name: Bytes }) {
   );
 }
 
-function PrefixSummary({ prefix, ranges }: { prefix: Bytes; ranges: readonly KeyRange[] }) {
+function PrefixSummary({ prefix, ranges }: { prefix: ByteString; ranges: readonly KeyRange[] }) {
   const load = async () => {
     const parts = await mapCalls(ranges, (keys) => range(keys, { count_only: true }));
     const count = parts.reduce((sum, part) => sum + part.count, 0);
@@ -244,7 +244,13 @@ function PrefixSummary({ prefix, ranges }: { prefix: Bytes; ranges: readonly Key
   );
 }
 
-export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: readonly KeyRange[] }) {
+export function PrefixDetail({
+  prefix,
+  allowed,
+}: {
+  prefix: ByteString;
+  allowed: readonly KeyRange[];
+}) {
   const ranges = rangesToRead(prefix, allowed);
   const tabs = [
     ["", t("Summary")],
@@ -270,7 +276,10 @@ export function PrefixDetail({ prefix, allowed }: { prefix: Bytes; allowed: read
 }
 
 /** The readable parts of `prefix`. Without any, all of it, so that the refusal is shown. */
-export function rangesToRead(prefix: Bytes, allowed: readonly KeyRange[]): readonly KeyRange[] {
+export function rangesToRead(
+  prefix: ByteString,
+  allowed: readonly KeyRange[],
+): readonly KeyRange[] {
   const readable = intersect(prefixRange(prefix), allowed);
   return readable.length > 0 ? readable : [prefixRange(prefix)];
 }

@@ -2,7 +2,7 @@
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { compareAndSwap, type Conflict, type Kv } from "../api/kv.ts";
 import {
-  type Bytes,
+  type ByteString,
   escaped,
   fromHex,
   fromText,
@@ -25,8 +25,8 @@ const LIVE_CHECK_CHARACTERS_MAX = 64 * 1024;
 export interface Edit {
   /** The version that the user saw; null for a new key, whose name can be edited. */
   readonly base: Kv | null;
-  readonly key: Bytes;
-  readonly value: Bytes;
+  readonly key: ByteString;
+  readonly value: ByteString;
 }
 
 /** The editor turns every line end into LF, so `crlf` restores them. */
@@ -35,25 +35,25 @@ interface Draft {
   readonly text: string;
 }
 
-function hexDraft(value: Bytes): Draft {
+function hexDraft(value: ByteString): Draft {
   return { mode: "hex", text: toHex(value) };
 }
 
-function textDraft(value: Bytes): Draft | null {
+function textDraft(value: ByteString): Draft | null {
   const text = toPlainText(value);
   if (text === null || !text.includes("\r")) return text === null ? null : { mode: "text", text };
   const isMixed = /[\r\n]/.test(text.replaceAll("\r\n", ""));
   return isMixed ? null : { mode: "crlf", text: text.replaceAll("\r\n", "\n") };
 }
 
-function bytesOf({ mode, text }: Draft): Bytes {
+function bytesOf({ mode, text }: Draft): ByteString {
   if (mode !== "hex") return fromText(mode === "crlf" ? text.replaceAll("\n", "\r\n") : text);
   const bytes = fromHex(text);
   if (bytes === null) throw new Error(t("Write each byte as two hex digits."));
   return bytes;
 }
 
-function ConflictNotice({ current, mine }: Conflict & { mine: Bytes }) {
+function ConflictNotice({ current, mine }: Conflict & { mine: ByteString }) {
   return (
     <>
       <Notice tone="warn" title={t("Conflict: nothing was saved")}>
@@ -137,7 +137,7 @@ function ValueField({ draft, syntax, setDraft, setSyntax }: ValueFieldOptions) {
 export interface EditorOptions {
   readonly edit: Edit;
   /** Gets the saved key, or null if the user gave up. */
-  readonly onDone: (key: Bytes | null) => void;
+  readonly onDone: (key: ByteString | null) => void;
 }
 
 function useDraft(edit: Edit, name: string) {
@@ -157,8 +157,8 @@ export function Editor({ edit, onDone }: EditorOptions) {
   const [name, setName] = useState(escaped(edit.key));
   const value = useDraft(edit, name);
   const { draft, syntax } = value;
-  const [conflict, setConflict] = useState<(Conflict & { mine: Bytes }) | null>(null);
-  const [saved, setSaved] = useState<Bytes | null>(null);
+  const [conflict, setConflict] = useState<(Conflict & { mine: ByteString }) | null>(null);
+  const [saved, setSaved] = useState<ByteString | null>(null);
   const action = useAction();
   const isEdited = value.isEdited || name !== escaped(edit.key);
   useLeaveWarning(isEdited && saved === null && t("Discard your unsaved changes?"));

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { Code, hasCode } from "../api/gateway.ts";
 import { get, type Kv } from "../api/kv.ts";
 import { server } from "../api/server.ts";
-import { type Bytes, singleKey } from "../lib/bytes.ts";
+import { type ByteString, singleKey } from "../lib/bytes.ts";
 import { size, t } from "../lib/i18n.ts";
 import { useQuery } from "../ui/hooks.ts";
 import { Badge, Loaded, Table } from "../ui/parts.tsx";
@@ -19,7 +19,7 @@ interface Version extends Kv {
 }
 
 interface HistoryOptions {
-  readonly name: Bytes;
+  readonly name: ByteString;
   /** Null if the key does not exist. */
   readonly current: Kv | null;
   readonly onRestore: (version: Kv) => void;
@@ -27,7 +27,12 @@ interface HistoryOptions {
 }
 
 /** Newest first. A version is read at the revision before the write or deletion that ended it. */
-async function versionsOf(name: Bytes, newest: Kv | null, deletions: readonly Kv[], count: number) {
+async function versionsOf(
+  name: ByteString,
+  newest: Kv | null,
+  deletions: readonly Kv[],
+  count: number,
+) {
   const versions: Version[] = newest === null ? [] : [newest];
   for (;;) {
     const { version = 1, modRevision = Infinity } = versions.at(-1) ?? {};

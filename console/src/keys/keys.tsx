@@ -2,7 +2,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { readableRanges } from "../api/auth.ts";
 import { range } from "../api/kv.ts";
 import { isReadOnly } from "../api/server.ts";
-import { type Bytes, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
+import { type ByteString, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { mayLeave, param, setParams } from "../lib/route.ts";
 import { useQuery } from "../ui/hooks.ts";
@@ -14,7 +14,7 @@ import { type Child, KeyTree } from "./tree-model.ts";
 import { Tree } from "./tree.tsx";
 
 /** A tree in which the folders that lead to `selected` are open. */
-function newTree(prefix: Bytes, allowed: readonly KeyRange[], selected: Bytes): KeyTree {
+function newTree(prefix: ByteString, allowed: readonly KeyRange[], selected: ByteString): KeyTree {
   const tree = new KeyTree(prefix, rangesToRead(prefix, allowed), (keys, more) =>
     range(keys, { ...more, keys_only: true }),
   );
@@ -57,7 +57,7 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
   const [isCreating, setCreating] = useState(false);
   useEffect(() => setCreating(false), [key, folder]);
   const here = key.slice(0, key.lastIndexOf("/") + 1) || folder || prefix;
-  const onCreated = (path: Bytes | null): void => {
+  const onCreated = (path: ByteString | null): void => {
     setCreating(false);
     if (path !== null) select({ path, isFolder: false });
   };

@@ -1,7 +1,7 @@
 /** Search in keys and values. The API has no such call, so the browser reads the keys. */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Kv } from "../api/kv.ts";
-import { type Bytes, type KeyRange } from "../lib/bytes.ts";
+import { type ByteString, type KeyRange } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { shortened, Unavailable } from "../ui/parts.tsx";
 import { scan } from "./gateway-store.ts";
@@ -12,12 +12,12 @@ const REDRAW_MS = 200;
 
 interface SearchOptions {
   readonly ranges: readonly KeyRange[];
-  readonly text: Bytes;
+  readonly text: ByteString;
   readonly inValues: boolean;
 }
 
 /** Ignores the case of ASCII letters only, because other bytes are parts of UTF-8 sequences. */
-function folded(bytes: Bytes): Bytes {
+function folded(bytes: ByteString): ByteString {
   return bytes.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
 }
 
@@ -27,11 +27,11 @@ async function* scanAll({ ranges, inValues }: SearchOptions): AsyncGenerator<Kv>
 }
 
 class KeySearch {
-  readonly matches: Bytes[] = [];
+  readonly matches: ByteString[] = [];
   searched = 0;
   state: "running" | "paused" | "complete" | Error = "running";
   readonly #keys: AsyncGenerator<Kv>;
-  readonly #text: Bytes;
+  readonly #text: ByteString;
 
   constructor(options: SearchOptions) {
     this.#keys = scanAll(options);
@@ -69,7 +69,7 @@ class KeySearch {
 
 /** Lists only the keys that match. An excerpt of a value could show a Secret. */
 export function SearchResults(
-  props: SearchOptions & { selected: Bytes; onSelect: (key: Bytes) => void },
+  props: SearchOptions & { selected: ByteString; onSelect: (key: ByteString) => void },
 ) {
   const search = useMemo(
     () => new KeySearch(props),

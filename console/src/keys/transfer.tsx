@@ -1,7 +1,7 @@
 /** Export and import of a prefix, in the JSON format of `skeinctl get --prefix -w json`. */
 import { call } from "../api/gateway.ts";
 import { range } from "../api/kv.ts";
-import { type Bytes, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
+import { type ByteString, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
 import { download, Field } from "../ui/parts.tsx";
@@ -11,10 +11,10 @@ const EXPORT_PAGE_KEYS = 200;
 /** Below the defaults of --max-txn-ops and --max-request-bytes, also with nested transactions. */
 const BATCH = { keys: 64, bytes: 512 * 1024 };
 
-type Pair = readonly [key: Bytes, value: Bytes];
+type Pair = readonly [key: ByteString, value: ByteString];
 
 /** Exports `ranges`, the readable parts of `prefix`, at one revision. */
-export function exportPrefix(prefix: Bytes, ranges: readonly KeyRange[]): void {
+export function exportPrefix(prefix: ByteString, ranges: readonly KeyRange[]): void {
   const submit = async (form: Form): Promise<string> => {
     const parts: Blob[] = [];
     let count = 0;
@@ -45,7 +45,7 @@ export function exportPrefix(prefix: Bytes, ranges: readonly KeyRange[]): void {
 }
 
 /** Moves the keys from the file's prefix to `target`. A file of skeinctl has the empty prefix. */
-function pairsOf(text: string, target: Bytes | null): Pair[] {
+function pairsOf(text: string, target: ByteString | null): Pair[] {
   try {
     const file = JSON.parse(text) as { prefix?: string; kvs: { key: string; value?: string }[] };
     const prefix = atob(file.prefix ?? "");
@@ -96,7 +96,7 @@ async function importFile(form: Form): Promise<string> {
   return summary();
 }
 
-export function importPrefix(example: Bytes): void {
+export function importPrefix(example: ByteString): void {
   const body = (
     <>
       <Field label={t("File")}>

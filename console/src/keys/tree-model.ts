@@ -3,17 +3,17 @@
  * ends inside a folder, the next batch starts behind that folder. The counts of the two responses
  * give the folder's size, so its keys are never fetched.
  */
-import { type Bytes, intersect, type KeyRange, prefixRange } from "../lib/bytes.ts";
+import { type ByteString, intersect, type KeyRange, prefixRange } from "../lib/bytes.ts";
 
 /** Reads up to `limit` keys. A `revision` of 0 is the newest. */
 export type ReadKeys = (
   keys: KeyRange,
   options: { limit: number; revision: number },
-) => Promise<{ kvs: readonly { key: Bytes }[]; count: number; revision: number }>;
+) => Promise<{ kvs: readonly { key: ByteString }[]; count: number; revision: number }>;
 
 /** A key, or a folder, whose path ends with a slash. */
 export interface Child {
-  readonly path: Bytes;
+  readonly path: ByteString;
   readonly isFolder: boolean;
   /** The number of keys. */
   count: number;
@@ -21,17 +21,17 @@ export interface Child {
 
 /** Consecutive children of one level. */
 interface Page {
-  readonly from: Bytes;
+  readonly from: ByteString;
   readonly children: readonly Child[];
   /** The first key after the page; null at the end of the level. */
-  readonly next: Bytes | null;
+  readonly next: ByteString | null;
   readonly revision: number;
 }
 
 export interface Row {
   /** The level's prefix, and the start of the page that has or will have this row. */
-  readonly prefix: Bytes;
-  readonly from: Bytes;
+  readonly prefix: ByteString;
+  readonly from: ByteString;
   readonly depth: number;
   /** Null for a page that is not loaded yet. */
   readonly child: Child | null;
@@ -45,14 +45,14 @@ const PAGE_CALLS_MAX = 20;
 const SMALL_BATCH = 20;
 
 export class KeyTree {
-  readonly root: Bytes;
-  readonly open = new Set<Bytes>();
+  readonly root: ByteString;
+  readonly open = new Set<ByteString>();
   readonly #read: ReadKeys;
   readonly #allowed: readonly KeyRange[];
   /** The loaded pages of each prefix, in key order. */
-  readonly #levels = new Map<Bytes, Page[]>();
+  readonly #levels = new Map<ByteString, Page[]>();
 
-  constructor(root: Bytes, allowed: readonly KeyRange[], read: ReadKeys) {
+  constructor(root: ByteString, allowed: readonly KeyRange[], read: ReadKeys) {
     this.root = root;
     this.#allowed = allowed;
     this.#read = read;
@@ -60,7 +60,7 @@ export class KeyTree {
 
   /** All rows of open folders, from top to bottom. */
   rows(prefix = this.root, depth = 0, rows: Row[] = []): Row[] {
-    let expected: Bytes | null = prefix;
+    let expected: ByteString | null = prefix;
     for (const { from, children, next } of this.#levels.get(prefix) ?? []) {
       if (expected !== null && expected < from)
         rows.push({ prefix, from: expected, depth, child: null });
@@ -93,7 +93,7 @@ export class KeyTree {
     return due !== undefined;
   }
 
-  async #load(prefix: Bytes, from: Bytes): Promise<void> {
+  async #load(prefix: ByteString, from: ByteString): Promise<void> {
     const pages = this.#levels.get(prefix) ?? [];
     const before = pages.filter((page) => page.from < from);
     const after = pages.filter((page) => page.from > from);
@@ -109,7 +109,7 @@ export class KeyTree {
     await this.#load(prefix, before.at(-1)?.from ?? prefix);
   }
 
-  async #scan(prefix: Bytes, from: Bytes, until: Bytes | null): Promise<Page> {
+  async #scan(prefix: ByteString, from: ByteString, until: ByteString | null): Promise<Page> {
     const children: Child[] = [];
     // A page that is reloaded may grow, so that one new key does not split it.
     const scale = until === null ? 1 : 2;

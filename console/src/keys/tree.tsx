@@ -1,7 +1,7 @@
 /** Draws only the rows of the key tree that are in view. */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { revision } from "../api/gateway.ts";
-import type { Bytes } from "../lib/bytes.ts";
+import type { ByteString } from "../lib/bytes.ts";
 import { number, t } from "../lib/i18n.ts";
 import { useQuery } from "../ui/hooks.ts";
 import { Icon } from "../ui/icon.tsx";
@@ -48,7 +48,7 @@ export function Tree(options: TreeOptions) {
     [tree],
     { isLive: true },
   );
-  const toggle = (path: Bytes): void => {
+  const toggle = (path: ByteString): void => {
     if (!tree.open.delete(path)) tree.open.add(path);
     update();
     query.reload();
@@ -77,7 +77,7 @@ export function Tree(options: TreeOptions) {
 interface RowsOptions extends TreeOptions {
   readonly rows: readonly Row[];
   readonly scrollPx: number;
-  readonly toggle: (path: Bytes) => void;
+  readonly toggle: (path: ByteString) => void;
   readonly onScroll: (scrollPx: number) => void;
 }
 

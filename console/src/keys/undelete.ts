@@ -7,7 +7,7 @@ import { atRevision, beforeDeletion, clusterHistory } from "../../../src/undo/pa
 import type { Scope } from "../../../src/undo/take-back.ts";
 import type { Selection } from "../../../src/undo/undo-types.ts";
 import { get } from "../api/kv.ts";
-import { type Bytes, singleKey } from "../lib/bytes.ts";
+import { type ByteString, singleKey } from "../lib/bytes.ts";
 import { STORE } from "./gateway-store.ts";
 
 /** What to undo, and which keys a take-back of that has to look at. */
@@ -15,13 +15,13 @@ export interface UndoTask {
   readonly selection: Selection;
   readonly scope: Scope;
   /** See `UndoOptions.registryPrefix`. */
-  readonly registryPrefix?: Bytes | undefined;
+  readonly registryPrefix?: ByteString | undefined;
 }
 
 /**
  * The key as it was before the deletion at `deletedAt` began. A Namespace comes with its objects.
  */
-export async function undeletion(key: Bytes, deletedAt: number): Promise<UndoTask> {
+export async function undeletion(key: ByteString, deletedAt: number): Promise<UndoTask> {
   const deletion = { kv: (await get(key, deletedAt - 1))!, revision: deletedAt };
   const { kv, revision } = await beforeDeletion(deletion, clusterHistory(STORE, deletedAt));
   const past = clusterHistory(STORE, revision);

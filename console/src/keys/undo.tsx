@@ -7,7 +7,7 @@ import type { Change, Selection, UndoNotes } from "../../../src/undo/undo-types.
 import { revision } from "../api/gateway.ts";
 import type { Kv } from "../api/kv.ts";
 import { isReadOnly } from "../api/server.ts";
-import { type Bytes, prefixRange, singleKey } from "../lib/bytes.ts";
+import { type ByteString, prefixRange, singleKey } from "../lib/bytes.ts";
 import { hexId, t } from "../lib/i18n.ts";
 import { mayLeave, param, setParams, useLeaveWarning } from "../lib/route.ts";
 import { useAction, useQuery } from "../ui/hooks.ts";
@@ -41,7 +41,7 @@ const LABELS = {
 const NOT_ATOMIC = "Too large for one transaction. Clients can see the states between its parts.";
 
 interface Report extends UndoResult {
-  readonly listed: readonly (readonly [Bytes, SkipReason])[];
+  readonly listed: readonly (readonly [ByteString, SkipReason])[];
   readonly spans: readonly Span[];
 }
 
@@ -190,7 +190,7 @@ function Result(props: { report: Report; notes: UndoNotes; onTakeBack: () => voi
 }
 
 async function apply(plan: UndoPlan, onProgress: (written: number) => void): Promise<Report> {
-  const listed: [Bytes, SkipReason][] = [];
+  const listed: [ByteString, SkipReason][] = [];
   let before = 0;
   const result = await applyUndo(plan, {
     onStart: (now) => (before = now),
@@ -320,7 +320,7 @@ function Attempt(props: AttemptProps) {
   );
 }
 
-export function UndoPrefix({ prefix }: { prefix: Bytes }) {
+export function UndoPrefix({ prefix }: { prefix: ByteString }) {
   const keys = prefixRange(prefix);
   const to = Number(param("to"));
   const [attempt, setAttempt] = useState(0);
@@ -379,7 +379,7 @@ export function RestoreVersion({ version, onClose }: { version: Kv; onClose: () 
 }
 
 /** Brings back a deleted key. For a Kubernetes Namespace, that includes the objects in it. */
-export function UndoDeletion(props: { name: Bytes; deletedAt: number; onClose: () => void }) {
+export function UndoDeletion(props: { name: ByteString; deletedAt: number; onClose: () => void }) {
   const { name, deletedAt, onClose } = props;
   const load = async () => (await import("./undelete.ts")).undeletion(name, deletedAt);
   return (

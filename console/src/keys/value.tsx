@@ -3,7 +3,7 @@ import { diffLines } from "diff";
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { holdsSecret, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
-import { type Bytes, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
+import { type ByteString, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
 import { indentJson, PARSED_BYTES_MAX, parseJson, readable } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
 import { useQuery } from "../ui/hooks.ts";
@@ -25,14 +25,18 @@ const TOKENS = {
 const TOKEN_CLASSES = ["", "token-name", "token-string", "token-literal"];
 
 /** A Kubernetes object as YAML; null for other values. A hidden Secret never gives null. */
-async function objectYaml(value: Bytes, key: Bytes, showsSecrets: boolean): Promise<string | null> {
+async function objectYaml(
+  value: ByteString,
+  key: ByteString,
+  showsSecrets: boolean,
+): Promise<string | null> {
   if (kubernetesObject(value) === null && !holdsSecret(value, key)) return null;
   const { shownYaml } = await import("../../../src/kubernetes/yaml.ts");
   return shownYaml(value, key, showsSecrets);
 }
 
 /** Whether `values` have a Secret that the user has not asked for, and the button that asks. */
-function useSecrets(key: Bytes, ...values: Bytes[]) {
+function useSecrets(key: ByteString, ...values: ByteString[]) {
   const hasSecret = useMemo(() => values.some((each) => holdsSecret(each, key)), [key, ...values]);
   const [isShown, setShown] = useState(false);
   const toggle = hasSecret && (
@@ -44,8 +48,8 @@ function useSecrets(key: Bytes, ...values: Bytes[]) {
 }
 
 async function formatted(
-  value: Bytes,
-  key: Bytes,
+  value: ByteString,
+  key: ByteString,
   format: Format,
   isHidden: boolean,
 ): Promise<string | null> {
@@ -83,12 +87,12 @@ function Listing({ text, format }: { text: string; format: Format }) {
   );
 }
 
-function naturalFormat(value: Bytes): Format {
+function naturalFormat(value: ByteString): Format {
   if (kubernetesObject(value) !== null) return "yaml";
   return parseJson(value) !== null ? "json" : toPlainText(value) === null ? "hex" : "text";
 }
 
-export function Value({ ofKey, value }: { ofKey: Bytes; value: Bytes }) {
+export function Value({ ofKey, value }: { ofKey: ByteString; value: ByteString }) {
   const natural = useMemo(() => naturalFormat(value), [value]);
   const [chosen, choose] = useState<Format | null>(null);
   const { isHidden, toggle } = useSecrets(ofKey, value);
@@ -130,8 +134,8 @@ function context(text: string): string {
   return [...lines.slice(0, CONTEXT_LINES), "⋯", ...lines.slice(-CONTEXT_LINES - 1)].join("\n");
 }
 
-async function changes(key: Bytes, before: Bytes, after: Bytes, isHidden: boolean) {
-  const textOf = async (value: Bytes) =>
+async function changes(key: ByteString, before: ByteString, after: ByteString, isHidden: boolean) {
+  const textOf = async (value: ByteString) =>
     (await objectYaml(value, key, !isHidden)) ?? readable(value);
   const left = await textOf(before);
   const right = await textOf(after);
@@ -165,7 +169,15 @@ function DiffLines({ parts }: { parts: Awaited<ReturnType<typeof changes>> }) {
   );
 }
 
-export function Diff({ ofKey, before, after }: { ofKey: Bytes; before: Bytes; after: Bytes }) {
+export function Diff({
+  ofKey,
+  before,
+  after,
+}: {
+  ofKey: ByteString;
+  before: ByteString;
+  after: ByteString;
+}) {
   const { isHidden, toggle } = useSecrets(ofKey, before, after);
   const query = useQuery(
     () => changes(ofKey, before, after, isHidden),

@@ -1,7 +1,7 @@
 /** Keys and values, and their forms as text. */
-import type { Bytes, KeyRange } from "../../../src/remote-store/store.ts";
+import type { ByteString, KeyRange } from "../../../src/remote-store/store.ts";
 
-export type { Bytes, KeyRange };
+export type { ByteString, KeyRange };
 
 /** Stays well below the limit for the number of a call's arguments. */
 const CHUNK_BYTES = 8192;
@@ -11,14 +11,14 @@ const SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\
 /** Characters that are invisible, or that change the direction of the text around them. */
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
 
-export function toArray(bytes: Bytes): Uint8Array<ArrayBuffer> {
+export function toArray(bytes: ByteString): Uint8Array<ArrayBuffer> {
   const array = new Uint8Array(bytes.length);
   for (let at = 0; at < bytes.length; at++) array[at] = bytes.charCodeAt(at);
   return array;
 }
 
 /** Encodes text as UTF-8. */
-export function fromText(text: string): Bytes {
+export function fromText(text: string): ByteString {
   const array = new TextEncoder().encode(text);
   let bytes = "";
   for (let at = 0; at < array.length; at += CHUNK_BYTES) {
@@ -28,7 +28,7 @@ export function fromText(text: string): Bytes {
 }
 
 /** Decodes UTF-8; null if it is invalid. */
-export function toText(bytes: Bytes): string | null {
+export function toText(bytes: ByteString): string | null {
   try {
     return DECODER.decode(toArray(bytes));
   } catch {
@@ -37,7 +37,7 @@ export function toText(bytes: Bytes): string | null {
 }
 
 /** Like `toText`, but also null with control characters other than white space. */
-export function toPlainText(bytes: Bytes): string | null {
+export function toPlainText(bytes: ByteString): string | null {
   return /[\0-\x08\x0b\x0c\x0e-\x1f\x7f]/.test(bytes) ? null : toText(bytes);
 }
 
@@ -46,7 +46,7 @@ function hexOf(byte: string): string {
 }
 
 /** Text in which invalid and invisible bytes are `\xNN`, and a backslash is `\\`. Reversible. */
-export function escaped(bytes: Bytes): string {
+export function escaped(bytes: ByteString): string {
   if (/^[ -[\]-~]*$/.test(bytes)) return bytes;
   return bytes.replace(SEQUENCE, (sequence) => {
     if (sequence === "\\") return "\\\\";
@@ -57,26 +57,26 @@ export function escaped(bytes: Bytes): string {
 }
 
 /** The inverse of `escaped`. Any other backslash stands for itself. */
-export function unescaped(text: string): Bytes {
+export function unescaped(text: string): ByteString {
   return fromText(text).replace(/\\(?:\\|x([\da-f]{2}))/gi, (_, hex?: string) =>
     hex === undefined ? "\\" : String.fromCharCode(parseInt(hex, 16)),
   );
 }
 
 /** Sixteen bytes per line. */
-export function toHex(bytes: Bytes): string {
+export function toHex(bytes: ByteString): string {
   return bytes.replace(/[^]/g, (byte, at: number) => hexOf(byte) + (at % 16 === 15 ? "\n" : " "));
 }
 
 /** Ignores white space. Null unless the rest is pairs of hex digits. */
-export function fromHex(text: string): Bytes | null {
+export function fromHex(text: string): ByteString | null {
   const digits = text.replace(/\s+/g, "");
   if (digits.length % 2 !== 0 || /[^\da-f]/i.test(digits)) return null;
   return digits.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));
 }
 
 /** Lines with an offset, sixteen bytes, and their printable characters. */
-export function hexDump(bytes: Bytes): string {
+export function hexDump(bytes: ByteString): string {
   return bytes.replace(/[^]{1,16}/g, (line, at: number) => {
     const offset = at.toString(16).padStart(6, "0");
     return `${offset}  ${toHex(line).trimEnd().padEnd(47)}  ${line.replace(/[^ -~]/g, ".")}\n`;
@@ -84,7 +84,7 @@ export function hexDump(bytes: Bytes): string {
 }
 
 /** The range of all keys that begin with `prefix`. */
-export function prefixRange(prefix: Bytes): KeyRange {
+export function prefixRange(prefix: ByteString): KeyRange {
   let length = prefix.length;
   while (prefix[length - 1] === "\xff") length--;
   if (length === 0) return { start: prefix, end: "" };
@@ -92,13 +92,13 @@ export function prefixRange(prefix: Bytes): KeyRange {
   return { start: prefix, end: prefix.slice(0, length - 1) + next };
 }
 
-export function singleKey(key: Bytes): KeyRange {
+export function singleKey(key: ByteString): KeyRange {
   return { start: key, end: `${key}\0` };
 }
 
 /** The parts of `range` that lie in any of `allowed`: sorted, and without overlap. */
 export function intersect(range: KeyRange, allowed: readonly KeyRange[]): KeyRange[] {
-  const parts: { start: Bytes; end: Bytes }[] = [];
+  const parts: { start: ByteString; end: ByteString }[] = [];
   for (const each of allowed.toSorted((a, b) => (a.start < b.start ? -1 : 1))) {
     const start = each.start > range.start ? each.start : range.start;
     const end =

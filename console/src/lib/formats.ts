@@ -1,5 +1,5 @@
 /** Recognizes and reformats values. */
-import { type Bytes, toPlainText, toText } from "./bytes.ts";
+import { type ByteString, toPlainText, toText } from "./bytes.ts";
 
 /** Parsing more than this would freeze the page. */
 export const PARSED_BYTES_MAX = 512 * 1024;
@@ -8,7 +8,7 @@ const INDENT_LEVELS_MAX = 40;
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:"]+/g;
 
 /** Parses a JSON object or array; null for anything else. */
-export function parseJson(bytes: Bytes): Record<string, unknown> | null {
+export function parseJson(bytes: ByteString): Record<string, unknown> | null {
   if (bytes.length > PARSED_BYTES_MAX || !/^\s*[{[]/.test(bytes)) return null;
   try {
     return JSON.parse(toText(bytes) ?? "") as Record<string, unknown>;
@@ -36,7 +36,7 @@ export function indentJson(json: string): string {
 }
 
 /** A value as readable text, indented if it is JSON; null if it is binary. */
-export function readable(bytes: Bytes): string | null {
+export function readable(bytes: ByteString): string | null {
   const text = toPlainText(bytes);
   return text !== null && parseJson(bytes) !== null ? indentJson(text) : text;
 }

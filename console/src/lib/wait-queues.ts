@@ -8,11 +8,11 @@
  *
  * Invariant: where the keys allow two readings, the kind or the number of holders is unknown.
  */
-import type { Bytes } from "./bytes.ts";
+import type { ByteString } from "./bytes.ts";
 
 export interface WaiterKey {
-  readonly key: Bytes;
-  readonly value: Bytes;
+  readonly key: ByteString;
+  readonly value: ByteString;
   readonly createRevision: number;
   /** Decimal. */
   readonly lease: string | null;
@@ -20,7 +20,7 @@ export interface WaiterKey {
 
 export interface WaitQueue {
   /** The name, with a slash at its end. */
-  readonly folder: Bytes;
+  readonly folder: ByteString;
   readonly kind: "Lock" | "Election" | "Semaphore" | "Read-write lock" | "Unknown";
   /** Oldest first. */
   readonly waiters: readonly WaiterKey[];
@@ -31,7 +31,7 @@ export interface WaitQueue {
 const NAME_END = /\/(permit-|read\/rw-|write\/rw-|)(-?[1-9a-f][\da-f]{0,18})$/;
 
 /** The end of the name, if it could be the id of a lease. */
-export function leaseInName(key: Bytes): string | undefined {
+export function leaseInName(key: ByteString): string | undefined {
   return NAME_END.exec(key)?.[2];
 }
 
@@ -53,7 +53,7 @@ export function isWriter(waiter: WaiterKey): boolean {
 }
 
 function interpret(
-  folder: Bytes,
+  folder: ByteString,
   waiters: readonly WaiterKey[],
 ): Pick<WaitQueue, "kind" | "holders"> {
   const unknown = { kind: "Unknown", holders: null } as const;
@@ -81,7 +81,7 @@ function interpret(
  */
 export function waitQueues(
   kvs: readonly WaiterKey[],
-  countBelow: (folder: Bytes) => number | undefined,
+  countBelow: (folder: ByteString) => number | undefined,
 ): WaitQueue[] {
   const oldestFirst = kvs.toSorted((a, b) => a.createRevision - b.createRevision);
   return [...Map.groupBy(oldestFirst, ({ key }) => key.replace(NAME_END, "/"))]

@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { isConnected } from "../api/cluster.ts";
 import { Code, currentUser, hasCode, needsSkein } from "../api/gateway.ts";
-import { type Bytes, escaped } from "../lib/bytes.ts";
+import { type ByteString, escaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
@@ -19,7 +19,7 @@ const SHOWN_KEY_BYTES_MAX = 512;
 const FIRST_ROWS = 5;
 const TYPING_PAUSE_MS = 200;
 
-export function shortened(bytes: Bytes, bytesMax = SHOWN_KEY_BYTES_MAX): string {
+export function shortened(bytes: ByteString, bytesMax = SHOWN_KEY_BYTES_MAX): string {
   return escaped(bytes.slice(0, bytesMax)) + (bytes.length > bytesMax ? "…" : "");
 }
 
@@ -171,7 +171,7 @@ export function Loaded<T>(props: {
   return data === undefined ? <Loading /> : <>{props.children(data)}</>;
 }
 
-export function KeyLink({ name }: { name: Bytes }) {
+export function KeyLink({ name }: { name: ByteString }) {
   return (
     <a class="mono" href={link("keys", { key: escaped(name) })}>
       {shortened(name)}

@@ -5,7 +5,7 @@ import { LiveWrites } from "../../../src/doctor/space/live-writes.ts";
 import { ALL_KEYS } from "../../../src/doctor/space/source.ts";
 import { SOURCE } from "../api/doctor.ts";
 import { call, needsSkein } from "../api/gateway.ts";
-import { type Bytes, escaped, unescaped } from "../lib/bytes.ts";
+import { type ByteString, escaped, unescaped } from "../lib/bytes.ts";
 import { duration, number, size, t, timeOfDay } from "../lib/i18n.ts";
 import { link, param } from "../lib/route.ts";
 import { useQuery } from "../ui/hooks.ts";
@@ -47,8 +47,8 @@ function Busiest(props: {
   heading: string;
   activity: Activity;
   of: "keys" | "prefixes" | "clients";
-  name: (key: Bytes, traffic: Traffic) => ComponentChildren;
-  note: (key: Bytes, traffic: Traffic) => string | undefined;
+  name: (key: ByteString, traffic: Traffic) => ComponentChildren;
+  note: (key: ByteString, traffic: Traffic) => string | undefined;
 }) {
   const { activity } = props;
   const rate = (count = "0") => number(Number(count) / secondsOf(activity));
@@ -77,7 +77,7 @@ function Busiest(props: {
   );
 }
 
-function PrefixLink({ view, prefix }: { view: "keys" | "insight"; prefix: Bytes }) {
+function PrefixLink({ view, prefix }: { view: "keys" | "insight"; prefix: ByteString }) {
   return (
     <a class="mono" href={link(view, { prefix: escaped(prefix) })}>
       {shortened(prefix)}
@@ -186,7 +186,7 @@ function LaggingWatchers({ items }: { items: Activity["lagging_watchers"] }) {
 }
 
 function Report({ activity }: { activity: Activity }) {
-  const byClient = (_: Bytes, { client }: Traffic) => client;
+  const byClient = (_: ByteString, { client }: Traffic) => client;
   return (
     <div class="insight stack">
       <div class="grid">

@@ -1,7 +1,7 @@
 /** The client library's service registry, whose format is that of etcd's `naming/endpoints`. */
 import type { FoundKeys, Guess, KeyKind } from "../api/key-finder.ts";
 import type { Kv } from "../api/kv.ts";
-import { type Bytes, escaped } from "../lib/bytes.ts";
+import { type ByteString, escaped } from "../lib/bytes.ts";
 import { parseJson } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
 import { link } from "../lib/route.ts";
@@ -15,7 +15,7 @@ const USUAL_NAME = /(^|\/)(services|\.failing)\/|\/[\w.-]{1,253}:\d{1,5}$/;
 
 interface Instance {
   readonly kv: Kv;
-  readonly service: Bytes;
+  readonly service: ByteString;
   readonly address: string;
   readonly isFailing: boolean;
   /** True for a copy from the catalog of `skein consul`. */
@@ -63,7 +63,7 @@ function State({ kv, isFailing }: Instance) {
   return <Badge tone="good">{t("Registered")}</Badge>;
 }
 
-function Service({ name, instances }: { name: Bytes; instances: readonly Instance[] }) {
+function Service({ name, instances }: { name: ByteString; instances: readonly Instance[] }) {
   const failing = instances.filter(({ isFailing }) => isFailing).length;
   const tools = (
     <>

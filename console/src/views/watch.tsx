@@ -5,7 +5,7 @@ import { Code, hasCode } from "../api/gateway.ts";
 import { decodeKv } from "../api/kv.ts";
 import { keepWatching, watch, type WatchEvent } from "../api/watch.ts";
 import { Disclosure, Value } from "../keys/value.tsx";
-import { type Bytes, prefixRange, unescaped } from "../lib/bytes.ts";
+import { type ByteString, prefixRange, unescaped } from "../lib/bytes.ts";
 import { t, timeOfDay } from "../lib/i18n.ts";
 import { param } from "../lib/route.ts";
 import { useWatch } from "../ui/hooks.ts";
@@ -32,7 +32,7 @@ class Feed {
     id: number;
     timeMs: number;
     kind: "Created" | "Updated" | "Deleted";
-    key: Bytes;
+    key: ByteString;
     revision: number;
     preview: ReturnType<typeof previewOf>;
   }[] = [];
@@ -42,10 +42,10 @@ class Feed {
   hasGap = false;
   error: Error | null = null;
   /** The next revision of each readable range, by its start. */
-  readonly #next = new Map<Bytes, number>();
-  readonly #prefix: Bytes;
+  readonly #next = new Map<ByteString, number>();
+  readonly #prefix: ByteString;
 
-  constructor(prefix: Bytes) {
+  constructor(prefix: ByteString) {
     this.#prefix = prefix;
   }
 
@@ -93,7 +93,7 @@ class Feed {
 }
 
 /** The start of a value, or the name of a Kubernetes object that opens to its YAML. */
-function previewOf(key: Bytes, value: Bytes) {
+function previewOf(key: ByteString, value: ByteString) {
   const object = undisguisedObject(value, key);
   if (object === null && !holdsSecret(value, key)) return shortened(value, PREVIEW_BYTES);
   const name = object === null ? "Secret" : `${object.kind} ${object.name}`;

@@ -8,15 +8,8 @@ import {
   parseUint64,
 } from "./go-number.ts";
 import { humanBytes } from "../units.ts";
-import {
-  fromByteString,
-  goDuration,
-  goJsonString,
-  goQuote,
-  goUnquote,
-  hexEscaped,
-  toByteString,
-} from "./go-text.ts";
+import { goDuration, goJsonString, goQuote, goUnquote, hexEscaped } from "./go-text.ts";
+import { fromByteString, toByteString } from "../text.ts";
 
 test("quoting as Go's %q", () => {
   const cases: [string, string][] = [

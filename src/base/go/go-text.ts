@@ -3,7 +3,10 @@
  * (0 to 255) for each byte. So keys that are not UTF-8 are not changed between command line and
  * output.
  */
+import { toByteString } from "../text.ts";
 import { durationText } from "../units.ts";
+
+export { fromByteString, toByteString } from "../text.ts";
 
 const REPLACEMENT = 0xfffd;
 const HEX = "0123456789abcdef";
@@ -29,16 +32,6 @@ const SIMPLE_UNESCAPES: Readonly<Record<string, string>> = {
   "\\": "\\",
   '"': '"',
 };
-
-/** The UTF-8 bytes of `text` as a byte string. */
-export function toByteString(text: string): string {
-  return Buffer.from(text, "utf8").toString("latin1");
-}
-
-/** The text with these UTF-8 bytes; invalid sequences become U+FFFD. */
-export function fromByteString(bytes: string): string {
-  return Buffer.from(bytes, "latin1").toString("utf8");
-}
 
 /** One character of a byte string. `width` is in bytes; an invalid byte is U+FFFD with width 1. */
 interface Rune {

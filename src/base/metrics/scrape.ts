@@ -5,7 +5,7 @@ export type Metrics = ReadonlyMap<string, number>;
 
 /** Reads the samples of a scrape. They must have no timestamps. */
 export function parseMetrics(text: string): Metrics {
-  const lines = text.matchAll(/^([^#\n].*) (\S+)$/gm);
+  const lines = text.matchAll(/(?<![^\n])([^#\n][^\n]*) ([^ \n]+)$/gm);
   return new Map(Array.from(lines, ([, series, value]) => [series!, Number(value)]));
 }
 

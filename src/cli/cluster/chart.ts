@@ -85,6 +85,7 @@ function costLine(waits: Waits, recording: Recording, columns: number): string {
     const room = width - (column - start) - line.length;
     if (text.length <= room) line = text.padEnd(room) + line;
   }
+  // Text: the line is a label of the chart.
   return line.padStart(AXIS_COLUMNS + width).trimEnd();
 }
 

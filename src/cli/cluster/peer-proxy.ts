@@ -3,7 +3,7 @@ import net from "node:net";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 
 /** Skein and etcd name their own peer URL in each request of Raft's transport. */
-const CALLER = /^x-peerurls: \S+:(\d+)\r$/im;
+const CALLER = /^x-peerurls: [^ \r\n]+:(\d+)\r$/im;
 /**
  * The connections to one member that a cut holds. Members dial again every few seconds, and a
  * paused socket does not report its end, so a long cut would use up the file descriptors.
@@ -42,7 +42,7 @@ export class PeerProxy {
       this.#connections.add(connection);
       this.#dropOldest(peerPort);
       near.on("data", (bytes: Buffer) => {
-        connection.from ??= Number(CALLER.exec(bytes.toString("latin1"))?.[1]) || null;
+        connection.from ??= Number(CALLER.exec(String(bytes))?.[1]) || null;
       });
       this.#forward(connection, near, far);
       this.#forward(connection, far, near);

@@ -67,6 +67,7 @@ async function startMember(member: LocalMember, run: Run): Promise<void> {
   if (await member.start()) return;
   const { name } = member.ports;
   const tail = readFileSync(logPath(run, name), "utf8")
+    // Text: the log was decoded as UTF-8.
     .trimEnd()
     .split("\n")
     .slice(-LOG_TAIL_LINES);

@@ -33,6 +33,7 @@ export function findEtcd(): string {
     const remedy = 'Install it, such as with "apt install etcd-server" or "brew install etcd".';
     throw new ToolError(Exit.error, `--compare needs the program etcd on the PATH.\n${remedy}`);
   }
+  // Text: the output was decoded as UTF-8.
   const version = /^etcd Version: (\S+)/m.exec(stdout)?.[1];
   if (version !== undefined) return version;
   throw new ToolError(Exit.error, `"etcd --version" names no version of etcd:\n${stdout}${stderr}`);

@@ -15,6 +15,7 @@ export interface TerminalModes {
 
 function readModes(): string {
   const result = spawnSync("stty", ["-g"], { stdio: ["inherit", "pipe", "ignore"] });
+  // Text: the output is decoded as UTF-8.
   return result.status === 0 ? String(result.stdout).trim() : "";
 }
 

@@ -2,6 +2,7 @@
 // handler. This file lets our programs end there as they do elsewhere.
 
 import { readFileSync } from "node:fs";
+import { bufferText, toByteString } from "../../base/text.ts";
 import { exitProcess } from "../../platform/node/host.ts";
 
 /** The signals with which people and supervisors end a process, and their numbers in POSIX. */
@@ -28,11 +29,11 @@ export function endBySignal(signal: EndingSignal): void {
 function endIfSignalled(): void {
   let status: string;
   try {
-    status = readFileSync("/proc/self/status", "latin1");
+    status = readFileSync("/proc/self/status", "utf8");
   } catch {
     return;
   }
-  const handled = parseInt(/^SigCgt:\s*\w*(\w{4})$/mu.exec(status)?.[1] ?? "0", 16);
+  const handled = parseInt(/^SigCgt:\t\w*(\w{4})$/mu.exec(status)?.[1] ?? "0", 16);
   const missing = (["SIGINT", "SIGTERM"] as const).filter(
     (signal) => (handled & (1 << (ENDING_SIGNALS[signal] - 1))) === 0,
   );
@@ -84,10 +85,39 @@ export function runAsChild(): Promise<never> {
   });
 }
 
-/** The file with the bytes of the user's arguments. `runAsChild` can pass on only UTF-8. */
-export function commandLineFile(): string {
-  if (process.ppid !== 1 || process.env[CHILD_VARIABLE] === undefined) return "/proc/self/cmdline";
-  // This /proc may belong to another namespace, in which the parent has another number.
-  const parent = /^PPid:\s*(\d+)/mu.exec(readFileSync("/proc/self/status", "latin1"))![1];
-  return `/proc/${parent}/cmdline`;
+/**
+ * The strings of `/proc/PID/file`, as byte strings. `runAsChild` can pass on only UTF-8, so its
+ * child reads those of the parent.
+ */
+function startStrings(file: "cmdline" | "environ"): string[] {
+  let pid = "self";
+  if (process.ppid === 1 && process.env[CHILD_VARIABLE] !== undefined) {
+    // This /proc may belong to another namespace, in which the parent has another number.
+    pid = /^PPid:\t(\d+)/mu.exec(readFileSync("/proc/self/status", "utf8"))![1];
+  }
+  return bufferText(readFileSync(`/proc/${pid}/${file}`))
+    .split("\0")
+    .slice(0, -1);
+}
+
+/** Node puts U+FFFD in the place of bytes that are not UTF-8. Only Linux can still show them. */
+function needsReadingAgain(text: string): boolean {
+  return process.platform === "linux" && text.includes("\ufffd");
+}
+
+/** The arguments as byte strings. Call it before `setProcessName`, which overwrites them. */
+export function rawArguments(): string[] {
+  const given = process.argv.slice(2);
+  if (!given.some(needsReadingAgain)) return given.map(toByteString);
+  return startStrings("cmdline").slice(-given.length);
+}
+
+/** The environment, with its values as byte strings. */
+export function rawEnvironment(): Record<string, string> {
+  const entries = Object.entries(process.env).map(([name, text = ""]) => {
+    const strings = needsReadingAgain(text) ? startStrings("environ") : [];
+    const raw = strings.find((each) => each.startsWith(`${name}=`))?.slice(name.length + 1);
+    return [name, raw ?? toByteString(text)] as const;
+  });
+  return Object.fromEntries(entries);
 }

@@ -1,4 +1,4 @@
-import { fromByteString } from "../../base/go/go-text.ts";
+import { lossyText } from "../../base/text.ts";
 import { alignRight, widthOf } from "./text-width.ts";
 
 /** The header and the rows of a table; the simple output format uses them, too. */
@@ -15,7 +15,7 @@ function centre(text: string, width: number): string {
 
 /** A table with lines around it: header centred, cells aligned to the right. */
 export function renderTable({ header, rows }: Rows): string {
-  const cells = rows.map((row) => row.map(fromByteString));
+  const cells = rows.map((row) => row.map(lossyText));
   const widths = header.map((title, column) =>
     Math.max(widthOf(title), ...cells.map((row) => widthOf(row[column] as string))),
   );

@@ -45,7 +45,7 @@ export type Remedies = readonly (readonly [cause: RegExp, remedy: string])[];
 /** The errors about a URL that may lack its scheme. Each pattern captures the URL. */
 const URL_ERRORS = [
   /parse "([^"]+)": (?:missing protocol scheme|first path segment)/,
-  /URL scheme must be http, https, unix, or unixs: (\S+)/,
+  /URL scheme must be http, https, unix, or unixs: ([^ \n]+)/,
   /"([^"]+)" is not a URL/,
 ];
 /** A host, a port, or both, as in `localhost:2379`, `[::1]`, `:2379` and `2379`. */

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toByteString } from "../../base/go/go-text.ts";
+import { toByteString } from "../../base/text.ts";
 import { fit } from "../ctl/top/layout.ts";
 import { renderTable } from "./table.ts";
 import { wrapWords } from "./text-width.ts";

@@ -29,7 +29,7 @@ export function wrapWords(text: string, columns: number): string[] {
     const last = lines.at(-1);
     if (last !== undefined && widthOf(last + spaceAndWord) <= columns)
       lines[lines.length - 1] += spaceAndWord;
-    else lines.push(spaceAndWord.trimStart());
+    else lines.push(spaceAndWord.replace(/^ +/, ""));
   }
   return lines;
 }

@@ -2,7 +2,8 @@ import { loadCertificates, TlsConfigError } from "../../client/index.ts";
 import type { ClientOptions, TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
-import { fromByteString, toByteString } from "../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/text.ts";
+import { nameText, passwordText } from "../common/credentials.ts";
 import type { Io } from "./io.ts";
 
 /**
@@ -65,12 +66,10 @@ export async function identity(
       username = user.slice(0, colon);
       password = user.slice(colon + 1);
     } else {
-      password = toByteString(
-        await io.promptSecret(`${prefix === "" ? "" : "Destination "}Password: `),
-      );
+      password = await io.promptSecret(`${prefix === "" ? "" : "Destination "}Password: `);
     }
   }
   // Like etcd's client, do not log in with an empty password.
   if (password === "") return {};
-  return { auth: { username: fromByteString(username), password: fromByteString(password) } };
+  return { auth: { username: nameText(username), password: passwordText(password) } };
 }

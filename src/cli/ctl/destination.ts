@@ -2,7 +2,7 @@
 import { Client, type ClientOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSpec } from "../common/flags.ts";
-import { fromByteString, toByteString } from "../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/text.ts";
 import { certificates, identity } from "./access.ts";
 import type { Invocation } from "./io.ts";
 

@@ -1,7 +1,8 @@
 import { lookupClientEndpoints } from "../../platform/resolver.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
-import { fromByteString, goQuote, toByteString } from "../../base/go/go-text.ts";
+import { goQuote } from "../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/text.ts";
 import type { Io } from "./io.ts";
 
 /**

@@ -32,7 +32,7 @@ export interface Io {
   wallMs(): number;
   /** Begins to write a file. @throws when that is not possible. */
   newFile(path: string): NewFile;
-  /** Asks a question on the terminal without showing the response. */
+  /** Asks a question on the terminal without showing the response, which is a byte string. */
   promptSecret(prompt: string): Promise<string>;
   /**
    * Runs a program until it ends; `words` are its name and arguments. Its output goes where that of

@@ -1,4 +1,4 @@
-import { toByteString } from "../../base/go/go-text.ts";
+import { toByteString } from "../../base/text.ts";
 import type { Io } from "./io.ts";
 import { plainLogLine } from "../common/terminal-errors.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { needs } from "../../base/testing/needs.ts";
-import { toByteString } from "../../base/go/go-text.ts";
+import { toByteString } from "../../base/text.ts";
 import { runProgram } from "./processes.ts";
 
 /** Linux does not accept an argument or variable of this length. */

@@ -1,6 +1,7 @@
 import { getSystemErrorMessage } from "node:util";
 import { USER_SHELL } from "../../platform/node/system.ts";
-import { fromByteString, goQuote, toByteString } from "../../base/go/go-text.ts";
+import { goQuote } from "../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../base/text.ts";
 import type { ProgramEnd } from "./io.ts";
 
 /** Exit code for a program that cannot be started, as for any error of a Go program. */

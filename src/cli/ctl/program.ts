@@ -1,9 +1,8 @@
-import { readFileSync } from "node:fs";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
-import { commandLineFile, runAsChild } from "../common/process-one.ts";
-import { fromByteString, toByteString } from "../../base/go/go-text.ts";
+import { rawArguments, rawEnvironment, runAsChild } from "../common/process-one.ts";
+import { bufferText, byteBuffer } from "../../base/text.ts";
 import type { Io } from "./io.ts";
 import { newFile } from "./new-file.ts";
 import { interruption, runProgram } from "./processes.ts";
@@ -16,7 +15,17 @@ import { isReadByPerson } from "../common/terminal-errors.ts";
  */
 const SHORT_RUN_MS = 250;
 
-/** Reads standard input by lines, or all of it. */
+/** Ctrl-C. */
+const INTERRUPT_KEY = "\x03";
+/** Ctrl-U. */
+const ERASE_LINE_KEY = "\x15";
+const ERASE_KEYS = "\b\x7f";
+/** Enter, Ctrl-D and Ctrl-C. */
+const ENDING_KEYS = `\r\n\x04${INTERRUPT_KEY}`;
+/** The bytes of the last UTF-8 character, or else the last byte. */
+const LAST_CHARACTER = /(?:[\xc2-\xf4][\x80-\xbf]{1,3}|[^])$/;
+
+/** Reads standard input by bytes, by lines, or all of it. */
 class StandardInput {
   #chunks: AsyncIterator<Buffer> | null = null;
   #rest = "";
@@ -27,8 +36,15 @@ class StandardInput {
     this.#chunks ??= process.stdin[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
     const next = await this.#chunks.next();
     if (next.done === true) this.#ended = true;
-    else this.#rest += next.value.toString("latin1");
+    else this.#rest += bufferText(next.value);
     return !this.#ended;
+  }
+
+  async readByte(): Promise<string | null> {
+    while (this.#rest === "") if (!(await this.#more())) return null;
+    const byte = this.#rest[0];
+    this.#rest = this.#rest.slice(1);
+    return byte;
   }
 
   async readLine(): Promise<string | null> {
@@ -51,48 +67,26 @@ class StandardInput {
   }
 }
 
-/**
- * The arguments as byte strings. Node loses bytes that are not UTF-8, but on Linux they can still
- * be read.
- */
-function rawArguments(): string[] {
-  const given = process.argv.slice(2);
-  if (process.platform !== "linux" || !given.some((arg) => arg.includes("\ufffd"))) {
-    return given.map(toByteString);
-  }
-  const all = readFileSync(commandLineFile()).toString("latin1").split("\0");
-  all.pop();
-  return all.slice(all.length - given.length);
-}
-
+/** See `Io.promptSecret`. Node's `readline` cannot serve here, because it decodes what is typed. */
 async function promptSecret(input: StandardInput, prompt: string): Promise<string> {
   if (!process.stdin.isTTY) {
     // Consume only one line: a second prompt or the command may need the rest.
     process.stdout.write(`${prompt}\n`);
-    const line = (await input.readLine()) ?? (await input.readAll());
-    return fromByteString(line).replace(/\r?\n$/, "");
+    return ((await input.readLine()) ?? (await input.readAll())).replace(/\r?\n$/, "");
   }
-  const { createInterface } = await import("node:readline");
-  const { Writable } = await import("node:stream");
-  const silent = new Writable({ write: (_chunk, _encoding, done) => done() });
-  const lines = createInterface({ input: process.stdin, output: silent, terminal: true });
+  process.stdin.setRawMode(true);
   // Prompt only now that echo is off.
   process.stdout.write(prompt);
-  lines.once("SIGINT", () => {
-    lines.close();
-    process.kill(process.pid, "SIGINT");
-  });
-  return new Promise((resolve) => {
-    lines.once("close", () => {
-      process.stdout.write("\n");
-      // The input has ended without a response.
-      resolve("");
-    });
-    lines.question("", (answer) => {
-      resolve(answer);
-      lines.close();
-    });
-  });
+  let typed = "";
+  let key = await input.readByte();
+  for (; key !== null && !ENDING_KEYS.includes(key); key = await input.readByte()) {
+    if (key === ERASE_LINE_KEY) typed = "";
+    else typed = ERASE_KEYS.includes(key) ? typed.replace(LAST_CHARACTER, "") : typed + key;
+  }
+  process.stdin.setRawMode(false);
+  process.stdout.write("\n");
+  if (key === INTERRUPT_KEY) process.kill(process.pid, "SIGINT");
+  return key === "\r" || key === "\n" ? typed : "";
 }
 
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
@@ -101,15 +95,15 @@ export async function main(): Promise<never> {
   const input = new StandardInput();
   const warnOfFileModes = fileModeWarner();
   const io: Io = {
-    out: (text) => writeOut(1, Buffer.from(text, "latin1")),
-    err: (text) => writeOut(2, Buffer.from(text, "latin1")),
+    out: (text) => writeOut(1, byteBuffer(text)),
+    err: (text) => writeOut(2, byteBuffer(text)),
     get isTerminal() {
       return stderrIsTerminal();
     },
     isReadByPerson: isReadByPerson("skeinctl"),
     readAll: () => input.readAll(),
     readLine: () => input.readLine(),
-    env: process.env,
+    env: rawEnvironment(),
     sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
     nowMs: () => performance.now(),
     wallMs: () => Date.now(),

@@ -4,7 +4,7 @@ import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import type { Command, Io } from "./io.ts";
 import { ALLOW_DAMAGED_FLAG, checkSnapshotFlag } from "./snapshot/flags.ts";
-import { toByteString } from "../../base/go/go-text.ts";
+import { toByteString } from "../../base/text.ts";
 import { maskControls } from "../../base/terminal/escape.ts";
 import { remedyLine } from "../common/terminal-errors.ts";
 

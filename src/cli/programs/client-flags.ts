@@ -1,7 +1,7 @@
 // The flags and variables with which every tool connects to its cluster. They have etcdctl's names.
 
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
-import { flag } from "./command.ts";
+import { flag, refuseUndecoded } from "./command.ts";
 
 /** The flags that `clientOptions` reads. */
 export const CLIENT_FLAGS: readonly FlagSpec[] = [
@@ -36,6 +36,7 @@ export function applyVariables(flags: FlagSet, env: NodeJS.ProcessEnv): string[]
     const variable = `ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`;
     const value = env[variable];
     if (!names.has(name) || flags.changed(name) || !value) continue;
+    refuseUndecoded(variable, value);
     const problem = flags.set(name, value);
     if (problem !== null) throw new UsageError(`${variable}: ${problem}`);
     used.push(variable);

@@ -1,8 +1,9 @@
 // The command line of `skein SUBCOMMAND`. Arguments are ordinary strings, not byte strings.
 
+import { undecodedProblem } from "../../base/text.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { commandNameOf, type CommandNode, execute } from "../common/command-tree.ts";
-import { ToolError } from "../../base/terminal/exit.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import { redactUrls } from "../../base/secrets.ts";
@@ -33,6 +34,12 @@ export function flag(
   return { name, type, fallback, usage };
 }
 
+/** @throws ToolError if Node may have replaced bytes in `text`, the value of the setting `name`. */
+export function refuseUndecoded(name: string, text: string): void {
+  const problem = undecodedProblem(name, text);
+  if (problem !== null) throw new ToolError(Exit.error, problem);
+}
+
 /** Runs `command` with the arguments of this process, and ends the process. */
 export async function runSubcommand(command: ProgramCommand): Promise<never> {
   setProcessName(programName("skein"));
@@ -43,7 +50,11 @@ export async function runSubcommand(command: ProgramCommand): Promise<never> {
       out: (text) => writeOut(STDOUT, Buffer.from(text)),
       isReadByPerson: isReadByPerson("skein"),
       usageError: (line, help) => writeOut(STDERR, Buffer.from(redactUrls(line) + help)),
-      invocation: (args, flags) => ({ args, flags }),
+      invocation: (args, flags) => {
+        for (const { name } of flags.specs) refuseUndecoded(`--${name}`, flags.shown(name));
+        refuseUndecoded("an argument", args.join());
+        return { args, flags };
+      },
     });
     exitProcess(code);
   } catch (error) {

@@ -3,7 +3,7 @@
 import { existsSync } from "node:fs";
 import { ConfigError, readToml } from "../../programs/confd/resource.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
-import { flag } from "./command.ts";
+import { flag, refuseUndecoded } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { METRICS_FLAG } from "./listen.ts";
 import { PROCESS_FLAGS } from "./run-program.ts";
@@ -89,6 +89,7 @@ export async function completeFlags(flags: FlagSet): Promise<string[]> {
     setDefault(alias, alias === "node" ? flags.list(alias).join(",") : flags.shown(alias));
   }
   for (const [variable, name] of Object.entries(VARIABLES)) {
+    refuseUndecoded(variable, process.env[variable] ?? "");
     if (process.env[variable]) setDefault(name, process.env[variable]);
   }
   const file = flags.text("config-file");

@@ -2,9 +2,11 @@
 
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
+import { bufferText, trimAscii } from "../../base/text.ts";
 import { loadCertificates } from "../../client/tls.ts";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import { passwordText } from "../common/credentials.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { logOutages } from "../common/outage.ts";
 import type { ProgramContext } from "./run-program.ts";
@@ -43,7 +45,7 @@ export function userOf({ token, auth, tls = {} }: ClientOptions): string | undef
 
 /** The settings in `CLIENT_FLAGS`. @throws ToolError if the password is missing or unreadable. */
 export function clientOptions(flags: FlagSet): ClientOptions {
-  const endpoints = flags.list("endpoints").map((each) => each.trim());
+  const endpoints = flags.list("endpoints").map(trimAscii);
   for (const name of ["dial-timeout", "keepalive-timeout"]) {
     if (flags.durationMs(name) <= 0) throw new UsageError(`--${name} must be positive`);
   }
@@ -70,7 +72,7 @@ function login(flags: FlagSet): Pick<ClientOptions, "auth"> {
 /** The password in `file`, which the flag `name` has given. @throws ToolError */
 export function readPassword(file: string, name = "--password-file"): string {
   try {
-    return readFileSync(file, "utf8").replace(/\r?\n$/, "");
+    return passwordText(bufferText(readFileSync(file))).replace(/\r?\n$/, "");
   } catch (error) {
     throw new ToolError(Exit.error, `cannot read ${name}: ${(error as Error).message}`);
   }
@@ -98,7 +100,7 @@ export function warnOfPlainEndpoints(
   { platform }: ProgramContext,
   endpoints: readonly string[],
 ): void {
-  for (const endpoint of endpoints.filter((each) => each.trim().startsWith("http://"))) {
+  for (const endpoint of endpoints.filter((each) => trimAscii(each).startsWith("http://"))) {
     const remedy = `Use https for ${endpoint}.`;
     platform.logger.log("warn", "TLS settings do not apply to a plaintext URL", { remedy });
   }

@@ -2,7 +2,7 @@
 
 import { hostname, networkInterfaces } from "node:os";
 import { splitHostPort } from "../../base/go-url.ts";
-import { toByteString } from "../../base/go/go-text.ts";
+import { toByteString } from "../../base/text.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
 import { DiskError, syncParentIfAllowed } from "../../platform/disk.ts";
 import { ConsulAgent } from "../../programs/consul/consul.ts";

@@ -1,5 +1,6 @@
 // `skein gateway start`, with the flags of `etcd gateway start`.
 
+import { trimAscii } from "../../base/text.ts";
 import { addressOf, isLoopback, isUnspecified } from "../../base/address.ts";
 import { canonicalIp } from "../../base/ip.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
@@ -71,7 +72,7 @@ async function start(context: ProgramContext, flags: FlagSet): Promise<void> {
 }
 
 function parseEndpoint(text: string): ServiceRecord {
-  const address = addressOf(`http://${text.trim().replace(/^https?:\/\/|\/$/g, "")}`);
+  const address = addressOf(`http://${trimAscii(text).replace(/^https?:\/\/|\/$/g, "")}`);
   if (address?.kind === "tcp" && address.port !== 0) return address;
   throw new ToolError(Exit.error, `error parsing endpoint "${text}": expected host:port`);
 }

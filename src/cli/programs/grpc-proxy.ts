@@ -1,6 +1,7 @@
 // `skein grpc-proxy start`: puts the server's gRPC front end before the proxy's handlers.
 
 import { hostname } from "node:os";
+import { trimAscii } from "../../base/text.ts";
 import { nodePlatform } from "../../client/node-socket.ts";
 import type { TlsOptions } from "../../client/platform.ts";
 import { ShardRouter } from "../../client/shards/router.ts";
@@ -127,7 +128,7 @@ async function openPool(
 ): Promise<{ pool: Pool; tls: TlsOptions; useEndpoints: (urls: readonly string[]) => void }> {
   const { logger } = context.platform;
   const given = clientTls(flags).tls;
-  const parse = (text: string) => parseEndpoint(text.trim(), given !== undefined);
+  const parse = (text: string) => parseEndpoint(trimAscii(text), given !== undefined);
   try {
     refuseCommonName(given ?? {});
     const found = await discover(context, flags, given ?? {});

@@ -1,5 +1,6 @@
 // The flags of `skein zookeeper`, and their checks.
 
+import { trimAscii } from "../../base/text.ts";
 import type { Identity } from "../../programs/zookeeper/protocol/codes.ts";
 import type { ZkSettings } from "../../programs/zookeeper/server/settings.ts";
 import { WORDS } from "../../programs/zookeeper/server/words.ts";
@@ -70,7 +71,7 @@ export function treeBytesOf(flags: FlagSet): number | undefined {
 
 /** Reads `SETTINGS_FLAGS` and the file of users. @throws UsageError, ToolError */
 export function settingsOf(flags: FlagSet): ZkSettings {
-  const words = flags.list("four-letter-words").map((each) => each.trim());
+  const words = flags.list("four-letter-words").map(trimAscii);
   const retentionMs = flags.durationMs("compaction-retention");
   const settings = {
     sessionTimeoutMsMin: Math.floor(flags.durationMs("min-session-timeout")),
@@ -126,8 +127,8 @@ function usersOf(file: string): Map<string, string> {
   const users = new Map<string, string>();
   if (file === "") return users;
   for (const [at, line] of readPassword(file, "--users-file").split(/\r?\n/).entries()) {
-    if (/^\s*(?:#|$)/.test(line)) continue;
-    const [, name, password] = /^([^:]+):(.+)$/.exec(line) ?? [];
+    if (/^[ \t]*(?:#|$)/.test(line)) continue;
+    const [, name, password] = /^([^:]+):(.+)$/s.exec(line) ?? [];
     check(name !== undefined, `line ${at + 1} of --users-file must be name:password`);
     check(!users.has(name), `line ${at + 1} of --users-file repeats a name`);
     users.set(name, password);

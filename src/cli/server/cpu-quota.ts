@@ -37,7 +37,7 @@ function cgroupFolders(read: ReadText): string[] {
   const inVersion1 = /^\d+:(?:\w+,)*cpu(?:,\w+)*:(.*)$/m.exec(cgroups)?.[1];
   const own = inVersion1 ?? /^0::(.*)$/m.exec(cgroups)?.[1];
   if (own === undefined) return [];
-  const fileSystem = inVersion1 === undefined ? / - cgroup2 / : / - cgroup \S+ \S*\bcpu\b/;
+  const fileSystem = inVersion1 === undefined ? / - cgroup2 / : / - cgroup [^ ]+ [^ ]*\bcpu\b/;
   for (const mount of read("/proc/self/mountinfo").split("\n")) {
     if (!fileSystem.test(mount)) continue;
     // A container mounts only its own part of the hierarchy, which begins at `root`.

@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { trimAscii } from "../../base/text.ts";
 import { Client, type ClientOptions, EtcdError } from "../../client/index.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
@@ -25,7 +26,7 @@ interface Registry {
   readonly memberInfo: string;
 }
 
-const textOf = (bytes: Uint8Array): string => new TextDecoder().decode(bytes).trim();
+const textOf = (bytes: Uint8Array): string => trimAscii(new TextDecoder().decode(bytes));
 const sha1 = (bytes: Uint8Array): Uint8Array => createHash("sha1").update(bytes).digest();
 
 /**

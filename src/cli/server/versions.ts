@@ -14,6 +14,7 @@ function commit(): string {
     return execFileSync("git", ["-C", PACKAGE_ROOT, "rev-parse", "--short=12", "HEAD"], {
       encoding: "utf8",
       stdio: ["ignore", "pipe", "ignore"],
+      // Text: the output was decoded as UTF-8.
     }).trim();
   } catch {
     return "unknown";

@@ -1,7 +1,7 @@
 import type { World } from "../../offline/world.ts";
 import type { CommandNode } from "../common/command-tree.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
-import { fromByteString } from "../../base/go/go-text.ts";
+import { fromByteString } from "../../base/text.ts";
 
 /** What a command gets when it runs. */
 export interface Invocation {

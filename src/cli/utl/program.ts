@@ -9,7 +9,7 @@ import { removeAfterExit } from "../../platform/node/disk/remove-after-exit.ts";
 import { withSlashes } from "../../platform/node/system.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
-import { runAsChild } from "../common/process-one.ts";
+import { rawArguments, runAsChild } from "../common/process-one.ts";
 import { runUtl } from "./run.ts";
 import { isReadByPerson } from "../common/terminal-errors.ts";
 
@@ -48,10 +48,11 @@ function withSlashesInPaths(args: readonly string[]): string[] {
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
   if (process.pid === 1) return runAsChild();
+  // A new name overwrites the raw arguments, so they are read first.
+  const args = withSlashesInPaths(rawArguments());
   if (programName("skeinutl") === "etcdutl") setProcessName("etcdutl");
   const { version } = ownManifest();
   const disk = new NodeDisk({ onCreate: fileModeWarner() });
   const world: World = { ...realWorld(disk), removeAfterExit };
-  const args = withSlashesInPaths(process.argv.slice(2));
   exitProcess(await runUtl(args, world, version, isReadByPerson("skeinutl")));
 }

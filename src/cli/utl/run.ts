@@ -1,7 +1,7 @@
 import type { World } from "../../offline/world.ts";
 import { commandNameOf, execute } from "../common/command-tree.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
-import { fromByteString, toByteString } from "../../base/go/go-text.ts";
+import { fromByteString, lossyText } from "../../base/text.ts";
 import { toolErrorOf } from "../../offline/failure.ts";
 import { rootCommand } from "./command/root.ts";
 import { type Remedies, remedyLine } from "../common/terminal-errors.ts";
@@ -11,7 +11,7 @@ const REMEDIES: Remedies = [
   [/data-dir .* not empty/, "Name a new directory with --data-dir DIR."],
 ];
 
-/** Runs skeinutl once. @returns the exit code; only bugs are thrown. */
+/** Runs skeinutl once. `argv` has byte strings. @returns the exit code; only bugs are thrown. */
 export async function runUtl(
   argv: readonly string[],
   world: World,
@@ -19,12 +19,11 @@ export async function runUtl(
   isReadByPerson = false,
 ): Promise<number> {
   try {
-    return await execute(rootCommand(version), argv.map(toByteString), {
-      out: (text) => world.out(fromByteString(text)),
+    return await execute(rootCommand(version), argv, {
+      out: (text) => world.out(lossyText(text)),
       isReadByPerson,
       // etcdutl repeats the error after the help.
-      usageError: (line, help) =>
-        world.err(fromByteString(line + help + (isReadByPerson ? "" : line))),
+      usageError: (line, help) => world.err(lossyText(line + help + (isReadByPerson ? "" : line))),
       invocation: (args, flags) => {
         refuseFlagsTakenByNpm("skeinutl", flags, world.env);
         return { args: args.map(fromByteString), flags, world };

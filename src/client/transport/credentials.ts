@@ -4,6 +4,7 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { backoffMs } from "./channel.ts";
 import type { Credentials } from "./channel.ts";
+import { string } from "../arguments.ts";
 import { EtcdError, GrpcCode, isTokenError } from "../errors.ts";
 import { METHODS } from "./method.ts";
 import type { ClientPlatform } from "../platform.ts";
@@ -54,7 +55,10 @@ export class PasswordCredentials implements Credentials {
   /** A login attempt that takes longer than `timeoutMs` is retried on the next member. */
   constructor(platform: ClientPlatform, name: string, password: string, timeoutMs: number) {
     this.#platform = platform;
-    this.#request = encodeAuthenticateRequestToBytes({ name, password });
+    this.#request = encodeAuthenticateRequestToBytes({
+      name: string(name, "auth.username"),
+      password: string(password, "auth.password"),
+    });
     this.#timeoutMs = timeoutMs;
   }
 

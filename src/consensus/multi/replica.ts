@@ -188,7 +188,7 @@ export class GroupReplica implements Task {
   }
 
   /** Drops the part of the log's tail that no follower needs. */
-  trim(): void {
+  trimLog(): void {
     this.log.trim(this.isLeader ? replicatedIndex(this.node, this.isUp) : Infinity);
   }
 

@@ -45,7 +45,7 @@ function rig(lengths: readonly number[], hasStorage = false) {
       log,
       applier,
       machine: hasStorage ? { storage: { flush: (done) => flushes.push(done) } } : { snapshot },
-      trim: () => log.trim(state.replicated),
+      trimLog: () => log.trim(state.replicated),
       rebase(base, change) {
         log[change](base);
         assert.ok(truncated.push(group) < 20, "the truncations do not end");

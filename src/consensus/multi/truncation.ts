@@ -30,7 +30,7 @@ export class Truncation {
     for (const replica of this.#replicas.values()) {
       const { bytes, base } = replica.log;
       if (replica.log.firstIndex() <= base.index) {
-        replica.trim();
+        replica.trimLog();
         while (tailBytes + replica.log.tailBytes > tuning.logBytes) replica.log.spill(snapshots);
         tailBytes += replica.log.tailBytes;
       }

@@ -33,6 +33,7 @@ export function dialPeer(
 /** The `Host` header for a request to a peer URL. */
 export function hostField(url: string): readonly ["Host", string] {
   // A socket's path is not a valid host: Go's server would answer 400.
+  // Text: the URLs of members are decoded.
   return ["Host", /^\w+:\/\/(?:[^/?#]*@)?([^/?#@]+)/u.exec(trimSpace(url))?.[1] ?? "localhost"];
 }
 

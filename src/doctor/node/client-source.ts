@@ -1,7 +1,7 @@
 // The survey's way to a member through the client library.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { byteText } from "../../base/text.ts";
+import { byteBuffer, byteText } from "../../base/text.ts";
 import { type Client, EtcdError, type KeyValue, ops } from "../../client/index.ts";
 import type { KeyRange } from "../../remote-store/store.ts";
 import { ALL_KEYS, type Change, onlyKey, type Source, type Version } from "../space/source.ts";
@@ -25,10 +25,10 @@ export function changeOf(kv: Stored): Change {
 
 /** In the API, a zero byte stands for the start and for the end of the key space. */
 function selectorOf({ start, end }: KeyRange) {
-  const key = Buffer.from(start || "\0", "latin1");
+  const key = byteBuffer(start || "\0");
   // A permission for one key does not cover the range that has only this key.
   if (end === `${start}\0`) return { key, selector: {} };
-  return { key, selector: { rangeEnd: Buffer.from(end || "\0", "latin1") } };
+  return { key, selector: { rangeEnd: byteBuffer(end || "\0") } };
 }
 
 /** `timeoutMs` is for each request. Reads that are `serializable` need a client of one member. */
@@ -47,9 +47,7 @@ export function clientSource(
     range: (keys, revision, limit) => read(keys, revision, limit, false),
     list: (keys, revision, limit) => read(keys, revision, limit, true),
     async get(keys, revision) {
-      const gets = keys.map((key) =>
-        ops.get(Buffer.from(key, "latin1"), { revision, serializable }),
-      );
+      const gets = keys.map((key) => ops.get(byteBuffer(key), { revision, serializable }));
       const { responses } = await client.kv
         .txn()
         .then(...gets)

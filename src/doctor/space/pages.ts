@@ -8,7 +8,7 @@
 // again after each long top directory, because the next one may have much larger values.
 
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
-import type { Bytes, KeyRange } from "../../remote-store/store.ts";
+import type { ByteString, KeyRange } from "../../remote-store/store.ts";
 import { bytesOf, directoriesOf, endOfPrefix, type Source, type Version } from "./source.ts";
 
 /** The size that a page should have. */
@@ -82,7 +82,7 @@ export async function* pagesOf(
   }
 }
 
-function sharedPrefix(a: Bytes, b: Bytes): Bytes {
+function sharedPrefix(a: ByteString, b: ByteString): ByteString {
   let length = 0;
   while (length < a.length && a[length] === b[length]) length++;
   return a.slice(0, length);

@@ -11,7 +11,7 @@
 
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import { parseKubernetesKey } from "../../kubernetes/keys.ts";
-import type { Bytes, KeyRange } from "../../remote-store/store.ts";
+import type { ByteString, KeyRange } from "../../remote-store/store.ts";
 import { pagesOf } from "./pages.ts";
 import { directoriesOf, type Source, type Version } from "./source.ts";
 
@@ -57,7 +57,7 @@ const REFUSALS = ["MessageTooLarge", "TooManyOps", "NotSupportedForLearner"] as 
 /** Neighbouring keys. Without a `sample`, all their values are read. */
 interface Block {
   readonly keys: readonly Version[];
-  readonly sample: Bytes | null;
+  readonly sample: ByteString | null;
 }
 
 /** Like `pagesOf`, but the sizes of most values are estimated. */
@@ -71,7 +71,7 @@ export function sampledPages(source: Source, keys: KeyRange, revision: number) {
   return pagesOf({ range }, keys, revision, LIST_KEYS_MAX);
 }
 
-function resourceOf(key: Bytes): Bytes {
+function resourceOf(key: ByteString): ByteString {
   return parseKubernetesKey(key)?.resource ?? directoriesOf(key, RESOURCE_LEVELS).at(-1) ?? "";
 }
 
@@ -101,14 +101,14 @@ class Blocks {
     return hasFirstKeys;
   }
 
-  #sampleOf(keys: readonly Version[]): Bytes {
+  #sampleOf(keys: readonly Version[]): ByteString {
     this.#samples += 1;
     return keys[Math.floor(((this.#samples * GOLDEN_RATIO) % 1) * keys.length)]!.key;
   }
 }
 
 async function withSizes(source: Source, blocks: readonly Block[], revision: number) {
-  const sizes = new Map<Bytes, number>();
+  const sizes = new Map<ByteString, number>();
   const wanted = [...new Set(blocks.flatMap(keysToGet))];
   const samples =
     wanted.length === 0 ? [] : await source.get(wanted, revision).catch(noneIfRefused);
@@ -132,7 +132,7 @@ async function withSizes(source: Source, blocks: readonly Block[], revision: num
   });
 }
 
-function keysToGet({ keys, sample }: Block): Bytes[] {
+function keysToGet({ keys, sample }: Block): ByteString[] {
   if (sample === null) return [];
   const busiest = keys.reduce((a, b) => (b.version > a.version ? b : a));
   return busiest.version >= MANY_VERSIONS ? [sample, busiest.key] : [sample];

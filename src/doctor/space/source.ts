@@ -1,11 +1,11 @@
 // What a survey of the space reads. skeinctl implements it with gRPC, and the console with the
 // JSON gateway. It has no call that writes.
 
-import type { Bytes, KeyRange } from "../../remote-store/store.ts";
+import type { ByteString, KeyRange } from "../../remote-store/store.ts";
 
 /** One stored version of a key. A deletion has version 0. */
 export interface Version {
-  readonly key: Bytes;
+  readonly key: ByteString;
   /** The length of the key and the value. */
   readonly bytes: number;
   readonly createRevision: number;
@@ -17,7 +17,7 @@ export interface Version {
 
 /** A version from a watch. `value` holds on to the whole response, so do not keep it. */
 export interface Change extends Version {
-  value(): Bytes;
+  value(): ByteString;
 }
 
 /** The first keys of a range. */
@@ -36,7 +36,7 @@ export interface Source {
   /** Like `range`, without the values. The `bytes` of a version are those of its key. */
   list(keys: KeyRange, revision: number, limit: number): Promise<Page>;
   /** Reads those of at most 128 `keys` that exist, in one request. */
-  get(keys: readonly Bytes[], revision: number): Promise<readonly Version[]>;
+  get(keys: readonly ByteString[], revision: number): Promise<readonly Version[]>;
   /** Reports changes from `revision` on, with the revision up to which all have been reported. */
   watch(
     keys: KeyRange,
@@ -85,20 +85,20 @@ export function paced(source: Source): Source {
 }
 
 /** The range that has only `key`. */
-export function onlyKey(key: Bytes): KeyRange {
+export function onlyKey(key: ByteString): KeyRange {
   return { start: key, end: `${key}\0` };
 }
 
 /** The first key after all keys with `prefix`; empty if there is none. */
-export function endOfPrefix(prefix: Bytes): Bytes {
+export function endOfPrefix(prefix: ByteString): ByteString {
   let last = prefix.length - 1;
   while (prefix[last] === "\xff") last--;
   return last < 0 ? "" : prefix.slice(0, last) + String.fromCharCode(prefix.charCodeAt(last) + 1);
 }
 
 /** The first `count` directories of a key: `/a/b/c` has `/a/` and `/a/b/`. */
-export function directoriesOf(key: Bytes, count: number): Bytes[] {
-  const directories: Bytes[] = [];
+export function directoriesOf(key: ByteString, count: number): ByteString[] {
+  const directories: ByteString[] = [];
   for (let at = key.indexOf("/", 1); at >= 0 && directories.length < count;) {
     directories.push(key.slice(0, at + 1));
     at = key.indexOf("/", at + 1);
@@ -108,7 +108,7 @@ export function directoriesOf(key: Bytes, count: number): Bytes[] {
 
 /** The same keys as ranges that are ascending and disjoint. */
 export function disjoint(ranges: readonly KeyRange[]): KeyRange[] {
-  const parts: { start: Bytes; end: Bytes }[] = [];
+  const parts: { start: ByteString; end: ByteString }[] = [];
   for (const { start, end } of ranges.toSorted((a, b) => (a.start < b.start ? -1 : 1))) {
     const last = parts.at(-1);
     if (last === undefined || (last.end !== "" && last.end < start)) parts.push({ start, end });

@@ -7,7 +7,7 @@
 
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import { byKey } from "../../remote-store/scan.ts";
-import type { Bytes, KeyRange } from "../../remote-store/store.ts";
+import type { ByteString, KeyRange } from "../../remote-store/store.ts";
 import { pagesOf } from "./pages.ts";
 import { countKeys, type Extent, readRecent, type Recent } from "./recent.ts";
 import { sampledPages } from "./sampled-values.ts";
@@ -48,7 +48,7 @@ export interface SurveyOptions {
   readonly onProgress: (keys: number, total: number) => void;
 }
 
-type OnKey = (key: Bytes, usage: Usage) => void;
+type OnKey = (key: ByteString, usage: Usage) => void;
 
 /** The space by prefix and key, and the busiest writers. Rejects with the errors of `source`. */
 export async function surveySpace(source: Source, options: SurveyOptions): Promise<Space> {
@@ -92,7 +92,7 @@ export async function surveyKeys(
 }
 
 /** Finds the last compaction by bisection. It needs no metric, and only the right to read `key`. */
-async function readableRevisions(source: Source, key: Bytes) {
+async function readableRevisions(source: Source, key: ByteString) {
   const { revision } = await source.range(onlyKey(key), 0, 0);
   let low = 1;
   let high = revision;

@@ -1,7 +1,7 @@
 // Adds up the space of keys by prefix, and by Kubernetes resource and namespace.
 
 import { parseKubernetesKey } from "../../kubernetes/keys.ts";
-import type { Bytes } from "../../remote-store/store.ts";
+import type { ByteString } from "../../remote-store/store.ts";
 import { directoriesOf } from "./source.ts";
 import { addUsage, noUsage, totalBytes, type Usage } from "./usage.ts";
 import { type Writer, Writers } from "./writers.ts";
@@ -17,7 +17,7 @@ const EXPLAINED_SHARE = 0.95;
 
 /** A key, prefix, resource or namespace. */
 export interface Row extends Usage {
-  readonly name: Bytes;
+  readonly name: ByteString;
 }
 
 /** How much was read. */
@@ -53,9 +53,9 @@ const sizeOf = (rows: readonly Row[]): number => rows.reduce((a, b) => a + total
 
 /** Sums by name. A row that was dropped as small starts again at zero, so no sum is too high. */
 class UsageTable {
-  #rows = new Map<Bytes, Row>();
+  #rows = new Map<ByteString, Row>();
 
-  add(name: Bytes, usage: Usage): void {
+  add(name: ByteString, usage: Usage): void {
     const row = this.#rows.get(name);
     if (row !== undefined) return addUsage(row, usage);
     if (this.#rows.size >= 2 * KEPT_ROWS) {
@@ -79,9 +79,9 @@ export class SpaceTally {
   readonly #resources = new UsageTable();
   readonly #namespaces = new UsageTable();
   /** The keys of a directory belong to the same rows, so they are added up first. */
-  readonly #pending = new Map<Bytes, Usage>();
+  readonly #pending = new Map<ByteString, Usage>();
 
-  add(key: Bytes, usage: Usage): void {
+  add(key: ByteString, usage: Usage): void {
     addUsage(this.#total, usage);
     const rank = this.#keys.findLastIndex((row) => totalBytes(row) >= totalBytes(usage)) + 1;
     if (rank < ROWS_MAX) {
@@ -100,7 +100,7 @@ export class SpaceTally {
     this.#pending.clear();
   }
 
-  #addToGroups(key: Bytes, usage: Usage): void {
+  #addToGroups(key: ByteString, usage: Usage): void {
     const directories = directoriesOf(key, PREFIX_LEVELS);
     directories.forEach((directory, level) => this.#levels[level]!.add(directory, usage));
     // The empty prefix stands for the keys without a directory.

@@ -1,7 +1,7 @@
 // Counts writes by key and by Kubernetes field manager.
 
 import { kubernetesObject, textOf, wireFields } from "../../kubernetes/recognize.ts";
-import type { Bytes } from "../../remote-store/store.ts";
+import type { ByteString } from "../../remote-store/store.ts";
 import { type Change, directoriesOf } from "./source.ts";
 
 /** The doctor counts the writers of this many revisions. Older writers may have stopped. */
@@ -17,7 +17,7 @@ const FIELD = { metadata: 1, managedFields: 17, manager: 1, time: 4, seconds: 1 
 
 /** The puts and deletions of a key, or of the keys with a prefix. */
 export interface Writer {
-  readonly name: Bytes;
+  readonly name: ByteString;
   readonly isPrefix: boolean;
   /** The field manager of a Kubernetes object; else empty. */
   readonly manager: string;
@@ -81,7 +81,7 @@ function sum(a: Writer, b: Writer): Writer {
  * The field manager that changed a Kubernetes object last; empty for any other value. Kubernetes
  * stores whole seconds, so all managers of the last second are named.
  */
-export function fieldManager(value: Bytes): string {
+export function fieldManager(value: ByteString): string {
   const object = kubernetesObject(value);
   if (object === null) return "";
   try {
@@ -95,14 +95,14 @@ export function fieldManager(value: Bytes): string {
   }
 }
 
-function jsonManagers(body: Bytes): [name: string, time: number][] {
+function jsonManagers(body: ByteString): [name: string, time: number][] {
   type Parsed = { metadata: { managedFields?: { manager: string; time: string }[] } };
   const { managedFields = [] } = (JSON.parse(body) as Parsed).metadata;
   return managedFields.map(({ manager, time }) => [textOf(manager), Date.parse(time) || 0]);
 }
 
-function protobufManagers(body: Bytes): [name: string, time: number][] {
-  const all = (message: Bytes | undefined, wanted: number): string[] =>
+function protobufManagers(body: ByteString): [name: string, time: number][] {
+  const all = (message: ByteString | undefined, wanted: number): string[] =>
     [...wireFields(message ?? "")].flatMap(([at, value]) => (at === wanted ? String(value) : []));
   return all(all(body, FIELD.metadata)[0], FIELD.managedFields).map((entry) => [
     textOf(all(entry, FIELD.manager)[0] ?? ""),

@@ -1,4 +1,5 @@
 /** Turns a request body into protobuf messages, within the time and memory budgets. */
+import { bufferText } from "../../base/text.ts";
 import { copyBytes } from "../../base/byte-writer.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { Clock } from "../../platform/clock.ts";
@@ -176,7 +177,7 @@ export class RequestReader implements Task {
   }
 
   #beginConversion(): void {
-    const json = this.#buffer.toString("latin1", this.#start, this.#scanned);
+    const json = bufferText(this.#buffer, this.#start, this.#scanned);
     this.#start = this.#scanned;
     this.#conversion = fromJson(this.#descriptor, json);
     // The reader has made progress, so it moves to the end of the eviction order.

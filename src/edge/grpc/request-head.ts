@@ -1,3 +1,4 @@
+import { exactText } from "../../base/text.ts";
 import { isGrpcContentType, replyContentType } from "../../wire/grpc/content-type.ts";
 import { decodeBinaryValue, isBinaryKey, isReservedName } from "../../wire/grpc/metadata.ts";
 import { headerBlock, PLAIN_HEADER_BLOCK } from "../../wire/grpc/reply-blocks.ts";
@@ -196,7 +197,7 @@ export class RequestHead {
   }
 
   #versionTag(value: string): number {
-    if (!isUtf8(value)) return Kind.apiVersionBad;
+    if (exactText(value) === null) return Kind.apiVersionBad;
     return Kind.apiVersion | (this.#counters.versionId(value) << KIND_BITS);
   }
 
@@ -228,16 +229,4 @@ const CONTENT_TYPE_MAX = 256;
 function encodingNumber(value: string): number {
   if (value === "gzip") return ENCODING_GZIP;
   return value === "" || value === "identity" ? 0 : ENCODING_UNKNOWN;
-}
-
-const STRICT_DECODER = new TextDecoder("utf-8", { fatal: true });
-
-/** Whether latin1 text, read as bytes, is UTF-8. */
-function isUtf8(latin1: string): boolean {
-  try {
-    STRICT_DECODER.decode(Buffer.from(latin1, "latin1"));
-    return true;
-  } catch {
-    return false;
-  }
 }

@@ -1,5 +1,6 @@
 // Repairs a member whose log is intact. It keeps its id, log, term and vote.
 
+import { trimAscii } from "../../base/text.ts";
 import { assert } from "../../base/assert.ts";
 import { BOOTSTRAP_TERM, TermHistory } from "../../consensus/group/term-history.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
@@ -243,7 +244,7 @@ function receive(
     sendRequest(platform, request, (answer) => {
       const waitMs = BEGIN_ELECTIONS * config.electionTimeoutMs;
       if (answer === null) fail("the member did not answer");
-      else if (answer.status !== 204) fail(new TextDecoder().decode(answer.body).trim());
+      else if (answer.status !== 204) fail(trimAscii(new TextDecoder().decode(answer.body)));
       else platform.clock.startTimer(waitMs, () => fail("the member sent nothing"));
     });
   });

@@ -3,7 +3,7 @@
 
 import { newSpan } from "../../base/span.ts";
 import type { ProgressBar } from "../../base/terminal/progress.ts";
-import { byteText } from "../../base/text.ts";
+import { byteBuffer, byteText } from "../../base/text.ts";
 import { MAINTAIN_BYTES } from "../../state/apply/committer.ts";
 import { OfflineState } from "../../state/apply/offline-state.ts";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
@@ -260,7 +260,7 @@ function checkTree(trial: Trial, { history }: CheckedReplay): void {
 function checkValues({ state: { store }, findings }: Trial, unchecked: UncheckedValues): void {
   const liveKeys = (revisions: UncheckedValues): Buffer[] =>
     [...revisions]
-      .map(([name, revision]) => ({ key: Buffer.from(name, "latin1"), revision }))
+      .map(([name, revision]) => ({ key: byteBuffer(name), revision }))
       .filter(({ key, revision }) => keyAt(store, key)?.modRevision === revision)
       .map(({ key }) => key);
   for (const key of liveKeys(unchecked))

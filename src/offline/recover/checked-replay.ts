@@ -1,6 +1,6 @@
 // Applies the entries after a base with the member's state machine, and checks each step.
 
-import { byteText } from "../../base/text.ts";
+import { byteBuffer, byteText } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { FEDERATION } from "../../proto/features.ts";
 import {
@@ -125,7 +125,7 @@ export class CheckedReplay {
       this.#options.onApplied(entry.index);
     }
     for (const name of this.#unconfirmedKeys) {
-      const key = Buffer.from(name, "latin1");
+      const key = byteBuffer(name);
       findings.doubt("tree", "the replay has created keys that may have existed", key);
     }
     if (findings.isRefuted || this.index < base.end) return;

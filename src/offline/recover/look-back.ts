@@ -3,7 +3,7 @@
 // has it, and each later entry that names the key must have had no effect on it.
 
 import { newSpan } from "../../base/span.ts";
-import { byteText } from "../../base/text.ts";
+import { byteBuffer, byteText } from "../../base/text.ts";
 import type { DeleteRangeRequest, PutRequest } from "../../proto/gen/etcdserverpb.ts";
 import { decodeKeyValue, type KeyValue } from "../../proto/gen/mvccpb.ts";
 import type { OfflineState } from "../../state/apply/offline-state.ts";
@@ -108,7 +108,7 @@ export class LookBack {
       this.#findings.refute(
         "earlierEntries",
         "keys that the log wrote are missing",
-        Buffer.from(key, "latin1"),
+        byteBuffer(key),
       );
     this.#findings.prove(
       "earlierEntries",

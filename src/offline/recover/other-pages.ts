@@ -2,7 +2,7 @@
 // shows changes that were made, and its gaps show changes that a compaction has removed.
 
 import { newSpan } from "../../base/span.ts";
-import { byteText } from "../../base/text.ts";
+import { byteBuffer, byteText } from "../../base/text.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import { byRevision, type Revision, type SalvagedChange } from "../../storage/salvage/leaves.ts";
@@ -85,7 +85,7 @@ export function checkLostChanges(trial: Trial, lookBack: LookBack): void {
     sought.delete(byteText(kv.key));
   for (const [key, main] of sought) {
     if ((deleted.get(key) ?? 0) < main)
-      findings.refute("tree", "keys that another page has are missing", Buffer.from(key, "latin1"));
+      findings.refute("tree", "keys that another page has are missing", byteBuffer(key));
   }
 }
 

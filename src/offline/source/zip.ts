@@ -1,6 +1,7 @@
 // Finds the one file in a zip archive (PKWARE's APPNOTE.TXT, section 4.3). Zip libraries begin at
 // the directory at the archive's end, so they cannot read an archive that was cut short.
 
+import { bufferText } from "../../base/text.ts";
 import { maskControls } from "../../base/terminal/escape.ts";
 
 /** Returns up to `count` bytes of the archive. */
@@ -48,7 +49,7 @@ interface Listed {
 function recordAt(read: ReadAt, offset: number, type: typeof END): Buffer | null {
   const bytes = Number.isSafeInteger(offset) && offset >= 0 ? read(offset, type.bytes) : null;
   const isWhole = bytes?.length === type.bytes;
-  return isWhole && bytes.toString("latin1", 0, 4) === type.signature ? bytes : null;
+  return isWhole && bufferText(bytes, 0, 4) === type.signature ? bytes : null;
 }
 
 function malformed(): never {
@@ -59,7 +60,7 @@ function malformed(): never {
 function findDirectory(read: ReadAt, sizeBytes: number): { offset: number; count: number } | null {
   const tailStart = Math.max(0, sizeBytes - END.bytes - COMMENT_BYTES_MAX);
   const tail = read(tailStart, sizeBytes - tailStart);
-  const at = tail.lastIndexOf(END.signature, undefined, "latin1");
+  const at = tail.lastIndexOf(END.signature);
   const end = at < 0 ? null : recordAt(read, tailStart + at, END);
   if (end === null) return null;
   const locator = recordAt(read, tailStart + at - LOCATOR_64.bytes, LOCATOR_64);

@@ -1,5 +1,6 @@
 import { createHmac } from "node:crypto";
 import { readFile } from "node:fs/promises";
+import { trimAscii } from "../../base/text.ts";
 import { decodeTextFile } from "./system.ts";
 import { clearTimeout, setTimeout } from "../../base/node/real-time.ts";
 
@@ -52,6 +53,7 @@ export function keyId(key: Uint8Array): string {
 function parseKeys(text: string, origin: string): Uint8Array[] {
   const keys: Uint8Array[] = [];
   for (const [index, untrimmed] of text.split("\n").entries()) {
+    // Text: the file was decoded, and a key has only digits and letters.
     const line = untrimmed.trim();
     if (line === "" || line.startsWith("#")) continue;
     if (!KEY_IN_BASE64.test(line)) {
@@ -87,7 +89,7 @@ function runKeyCommand(command: string): Promise<string> {
     let errors = "";
     const fail = (reason: string): void => {
       clearTimeout(timer);
-      const detail = errors.trim() === "" ? "" : `: ${errors.trim()}`;
+      const detail = trimAscii(errors) === "" ? "" : `: ${trimAscii(errors)}`;
       reject(new KeyError(`the encryption key command ${reason}${detail}`));
     };
     const abort = (reason: string): void => {

@@ -87,7 +87,7 @@ export function defaultRouteHost(): string | null {
   try {
     // The columns are the interface, the destination, five others and the mask.
     const routes = readFileSync("/proc/net/route", "utf8");
-    const name = /^(\S+)\t0{8}\t(?:\S+\t){5}0{8}\t/mu.exec(routes)?.[1] ?? "";
+    const name = /^([^\t\n]+)\t0{8}\t(?:[^\t\n]+\t){5}0{8}\t/mu.exec(routes)?.[1] ?? "";
     const { networkInterfaces } = process.getBuiltinModule("node:os");
     return networkInterfaces()[name]?.find(({ family }) => family === "IPv4")?.address ?? null;
   } catch {

@@ -55,12 +55,12 @@ function registerAddressSpace(
   gauge(
     "process_virtual_memory_bytes",
     "Bytes of address space that the process has mapped.",
-    () => 1024 * Number(/^VmSize:\s+(\d+)/mu.exec(procText("status"))?.[1] ?? 0),
+    () => 1024 * Number(/^VmSize:[ \t]+(\d+)/mu.exec(procText("status"))?.[1] ?? 0),
   );
   gauge(
     "process_virtual_memory_max_bytes",
     "Bytes of address space that the process may map; 2^64 when there is no limit.",
-    () => Number(/^Max address space\s+(\d+)/mu.exec(procText("limits"))?.[1] ?? 2 ** 64),
+    () => Number(/^Max address space[ \t]+(\d+)/mu.exec(procText("limits"))?.[1] ?? 2 ** 64),
   );
 }
 
@@ -126,7 +126,7 @@ function openDescriptors(): number {
 
 /** The file descriptor limit; 0 if unavailable. */
 export function maxDescriptors(): number {
-  return Number(/^Max open files\s+(\d+)/mu.exec(procText("limits"))?.[1] ?? 0);
+  return Number(/^Max open files[ \t]+(\d+)/mu.exec(procText("limits"))?.[1] ?? 0);
 }
 
 /** The process's part of `/debug/vars`. Omits the arguments, which can hold a password. */

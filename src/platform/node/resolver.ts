@@ -138,12 +138,14 @@ export class NodeResolver implements Resolver {
 function searchNames(host: string, config: string): string[] {
   if (host.endsWith(".")) return [host];
   const line = [...config.matchAll(/^[ \t]*(?:search|domain)[ \t](.*)/gmu)].at(-1)?.[1];
+  // Text: the file was decoded as UTF-8.
   const domains = (line ?? hostname().replace(/^[^.]*/u, "")).match(/[^\s.]\S*/gu) ?? [];
   const names = domains.map((domain) => `${host}.${domain}`);
   return host.split(".").length > option(config, "ndots") ? [host, ...names] : [...names, host];
 }
 
 function option(config: string, name: keyof typeof DEFAULT_OPTIONS): number {
+  // Text: the file was decoded as UTF-8.
   const matches = [...config.matchAll(new RegExp(String.raw`\s${name}:(\d{1,3})`, "gu"))];
   return Number(matches.at(-1)?.[1] ?? DEFAULT_OPTIONS[name]);
 }
@@ -152,6 +154,7 @@ function readHosts(): { readonly ip: string; readonly names: string[] }[] {
   return readWithoutComments("/etc/hosts")
     .split("\n")
     .flatMap((line) => {
+      // Text: the file was decoded as UTF-8.
       const [address = "", ...names] = line.trim().toLowerCase().split(/\s+/u);
       const ip = canonicalIp(address);
       return ip === null ? [] : [{ ip, names: names.map((name) => name.replace(/\.$/u, "")) }];

@@ -8,6 +8,7 @@
 import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { zstdCompress, zstdDecompress } from "node:zlib";
+import { bufferText } from "../../base/text.ts";
 import { keyId } from "../../platform/node/encryption-key.ts";
 import { BackupError } from "./target.ts";
 
@@ -75,7 +76,7 @@ function encrypt(name: string, packed: Buffer, masterKey: Uint8Array): Buffer[] 
 }
 
 function decrypt(name: string, body: Buffer, keys: BackupKeys): Buffer {
-  const id = body.toString("latin1", 0, KEY_ID_BYTES);
+  const id = bufferText(body, 0, KEY_ID_BYTES);
   const masterKey = keys?.find((key) => keyId(key) === id);
   if (masterKey === undefined) {
     const remedy = "give it with --backup-key-file or --backup-key-command";

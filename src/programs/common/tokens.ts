@@ -1,5 +1,6 @@
 // Makes calls for the callers of a program, who send a name and a password with each request.
 
+import { exactText } from "../../base/text.ts";
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import { hash, randomBytes } from "node:crypto";
 import { isTokenError } from "../../client/errors.ts";
@@ -28,6 +29,14 @@ export function isRefused(error: unknown): boolean {
 export function credentialsOf(login: string): [name: string, password: string] {
   const [, name, password] = /^([^:]*):?(.*)$/s.exec(login)!;
   return [name!, password!];
+}
+
+/**
+ * Decodes `user:password` from a byte string. A login that is not UTF-8 becomes one without a name,
+ * which no cluster accepts. With replacement, it would match the password of somebody else.
+ */
+export function loginText(bytes: string): string {
+  return exactText(bytes) ?? ":";
 }
 
 /** Remembers the auth tokens of callers. The cluster makes every decision. */

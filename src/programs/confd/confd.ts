@@ -2,6 +2,7 @@
 
 import { setMaxListeners } from "node:events";
 import { readFile } from "node:fs/promises";
+import { bufferText, byteBuffer } from "../../base/text.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Gauge, Labelled, Metrics } from "../../platform/metrics.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
@@ -152,9 +153,9 @@ export class Confd {
       changed = reading.changed;
       step = "template";
       const functions = templateFunctions(withoutPrefix(reading.values, resource.prefix), dialect);
-      const text = await render(src, await readFile(src, "latin1"), { functions, signal });
+      const text = await render(src, bufferText(await readFile(src)), { functions, signal });
       step = "write";
-      const result = await this.#apply(resource, Buffer.from(text, "latin1"));
+      const result = await this.#apply(resource, byteBuffer(text));
       this.#failures.delete(dest);
       if (result === "updated") {
         step = "reload";

@@ -1,6 +1,7 @@
 // The template functions for JSON, YAML and base64.
 
-import { fromByteString, goJsonString, toByteString } from "../../base/go/go-text.ts";
+import { goJsonString } from "../../base/go/go-text.ts";
+import { lossyText, toByteString } from "../../base/text.ts";
 import {
   ArgumentError,
   func,
@@ -31,7 +32,7 @@ export const ENCODING_FUNCTIONS: Functions = {
 function parseJson(text: string, empty: Value): Value {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(fromByteString(text));
+    parsed = JSON.parse(lossyText(text));
   } catch {
     // V8's message quotes the text, which may be a secret.
     throw new ArgumentError("the text is not valid JSON");
@@ -74,7 +75,7 @@ async function toYaml(value: Value): Promise<string> {
 
 function toPlain(value: Value): unknown {
   if (isNil(value)) return null;
-  if (typeof value === "string") return fromByteString(value);
+  if (typeof value === "string") return lossyText(value);
   if (typeof value !== "object") return value;
   if (value instanceof GoSlice) return value.items.map(toPlain);
   if (value instanceof Struct && value.text() !== undefined) return toPlain(scalarOf(value));
@@ -83,5 +84,5 @@ function toPlain(value: Value): unknown {
       ? [...value.fields].map(([key, item]) => [key.toLowerCase(), item] as const)
       : sortedEntries(value);
   // The library would tag a Map as an ordered map.
-  return Object.fromEntries(entries.map(([key, item]) => [fromByteString(key), toPlain(item)]));
+  return Object.fromEntries(entries.map(([key, item]) => [lossyText(key), toPlain(item)]));
 }

@@ -3,7 +3,8 @@
 import { lookup, resolveSrv } from "node:dns/promises";
 import { existsSync } from "node:fs";
 import { parseBool, type Parsed, parseInt64 } from "../../base/go/go-number.ts";
-import { fromByteString, goQuote, toByteString } from "../../base/go/go-text.ts";
+import { goQuote } from "../../base/go/go-text.ts";
+import { byteBuffer, lossyText, toByteString } from "../../base/text.ts";
 import { ENCODING_FUNCTIONS } from "./encodings.ts";
 import { baseName, cleanPath, compileRegExp, keyFunctions } from "./key-functions.ts";
 import { type Dialect, numberFunctions } from "./number-functions.ts";
@@ -68,10 +69,10 @@ const COMMON: Functions = {
   sortKVByLength: lengthSorter((item) => asString(fieldOf(item, "Key"))),
   getenv: func(
     ["string"],
-    (name, fallback) => toByteString(process.env[fromByteString(name)] ?? "") || (fallback ?? ""),
+    (name, fallback) => toByteString(process.env[lossyText(name)] ?? "") || (fallback ?? ""),
     "string",
   ),
-  fileExists: func(["string"], (path) => existsSync(Buffer.from(path, "latin1"))),
+  fileExists: func(["string"], (path) => existsSync(byteBuffer(path))),
   datetime: func([], () => timeValue(Date.now())),
   lookupIPV4: addressLookup(4),
   lookupIPV6: addressLookup(6),
@@ -114,7 +115,7 @@ function fieldOf(item: Value, name: string): Value {
 function caseMapper(convert: (char: string) => string): TemplateFunction {
   const convertOne = (char: string): string =>
     convert(char).length === char.length ? convert(char) : char;
-  return func(["string"], (text) => toByteString(fromByteString(text).replace(/./gu, convertOne)));
+  return func(["string"], (text) => toByteString(lossyText(text).replace(/./gu, convertOne)));
 }
 
 function lengthSorter(textOf: (item: Value) => string): TemplateFunction {
@@ -148,10 +149,10 @@ function sequence(first: bigint, last: bigint): GoSlice {
 
 /** Keeps the strings that match, and the pairs whose value matches. */
 function filter(pattern: string, list: GoSlice): GoSlice {
-  const expression = translateRegExp(fromByteString(pattern));
+  const expression = translateRegExp(lossyText(pattern));
   const kept = list.items.filter((item) => {
     const text = fieldOf(item, "Value");
-    return typeof text === "string" && expression.test(fromByteString(text));
+    return typeof text === "string" && expression.test(lossyText(text));
   });
   return new GoSlice("[]interface {}", kept);
 }
@@ -175,7 +176,7 @@ function translateRegExp(pattern: string): RegExp {
 function addressLookup(family: 0 | 4 | 6): TemplateFunction {
   return func(["string"], async (host) => {
     if (!/^[^\0]+$/.test(host)) return strings([]);
-    const found = await lookup(fromByteString(host), { all: true }).catch(() => []);
+    const found = await lookup(lossyText(host), { all: true }).catch(() => []);
     const wanted = found.filter((each) => family === 0 || each.family === family);
     return strings([...new Set(wanted.map((each) => each.address))].sort());
   });
@@ -183,7 +184,7 @@ function addressLookup(family: 0 | 4 | 6): TemplateFunction {
 
 async function lookupServices(service: string, protocol: string, domain: string): Promise<GoSlice> {
   const name = service === "" && protocol === "" ? domain : `_${service}._${protocol}.${domain}`;
-  const records = await resolveSrv(fromByteString(name)).catch(() => []);
+  const records = await resolveSrv(lossyText(name)).catch(() => []);
   const sortKey = (record: (typeof records)[number]): string =>
     `${record.name}.${record.port}${record.priority}${record.weight}`;
   records.sort((a, b) => (sortKey(a) < sortKey(b) ? -1 : 1));

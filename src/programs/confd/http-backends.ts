@@ -1,7 +1,7 @@
 // The backends with an HTTP API and long polling: metad, and etcd's v2 API.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { fromByteString, toByteString } from "../../base/go/go-text.ts";
+import { lossyText, toByteString } from "../../base/text.ts";
 import type { TlsOptions } from "../../client/platform.ts";
 import { type HttpAnswer, type HttpOptions, sendHttp } from "../common/http-client.ts";
 import { type Backend, BackendError, firstOf, isWithin, type Reading } from "./backend.ts";
@@ -115,7 +115,7 @@ export class HttpBackend implements Backend {
   /** Neither API can read an older version, so one request reads the paths' common ancestor. */
   async #readFrom(node: URL, paths: readonly string[], signal: AbortSignal): Promise<Reading> {
     const api = this.#api;
-    const ancestor = fromByteString(commonAncestor(paths));
+    const ancestor = lossyText(commonAncestor(paths));
     const target = api.root + ancestor.split("/").map(encodeURIComponent).join("/");
     const limits = { signal, timeout: READ_TIMEOUT_MS };
     const { status, headers, body } = await this.#get(node, target + api.readQuery, limits);

@@ -7,7 +7,7 @@ import { open, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
 import type { Socket } from "node:net";
 import { basename, dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { fromByteString, toByteString } from "../../base/go/go-text.ts";
+import { bufferText, byteBuffer, lossyText, toByteString, trimAscii } from "../../base/text.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Resource } from "./resource.ts";
 import { render } from "./template/evaluator.ts";
@@ -83,13 +83,13 @@ export async function describeChange(dest: string, { old, wanted }: Change): Pro
   const before = old === undefined ? "no file" : attributes(old);
   let text = before === attributes(wanted) ? "" : `${name}: ${before} -> ${attributes(wanted)}\n`;
   if (old?.content.equals(wanted.content) !== true) {
-    const from = old?.content.toString("latin1") ?? "";
-    const to = wanted.content.toString("latin1");
+    const from = old ? bufferText(old.content) : "";
+    const to = bufferText(wanted.content);
     const options = { context: 3, headerOptions: FILE_HEADERS_ONLY, timeout: DIFF_TIMEOUT_MS };
     const patch = createTwoFilesPatch(name, name, from, to, undefined, undefined, options);
     text += patch ?? `${name}: too many differences to show\n`;
   }
-  return Buffer.from(text, "latin1");
+  return byteBuffer(text);
 }
 
 /**
@@ -111,7 +111,7 @@ export async function install(
     if (checkCmd !== "" && !skipsCheck) {
       const data = new Map([["src", toByteString(staged)]]);
       const command = await render("check_cmd", toByteString(checkCmd), { data });
-      await runCommand("check_cmd", fromByteString(command), logger);
+      await runCommand("check_cmd", lossyText(command), logger);
     }
     await replace(staged, dest, logger);
     return true;
@@ -176,6 +176,6 @@ export async function runCommand(setting: string, command: string, logger: Logge
   if (code === 0) return;
   const end = code === null ? `signal ${signal}` : `exit code ${code}`;
   throw new CommandError(
-    `${setting} failed with ${end}${output === "" ? "" : `: ${output.trim()}`}`,
+    `${setting} failed with ${end}${output === "" ? "" : `: ${trimAscii(output)}`}`,
   );
 }

@@ -1,7 +1,7 @@
 // The template functions that read keys. All keys and values are byte strings.
 
 import { posix } from "node:path";
-import { fromByteString, toByteString } from "../../base/go/go-text.ts";
+import { lossyText, toByteString } from "../../base/text.ts";
 import {
   ArgumentError,
   func,
@@ -38,7 +38,7 @@ export function keyFunctions(values: ReadonlyMap<string, string>): Functions {
   const matching = (pattern: string): string[] => {
     const expression = compilePattern(pattern);
     const candidates = startingWith(keys, pattern.split(/[*?[\\]/, 1)[0]!);
-    return candidates.filter((key) => expression.test(fromByteString(key)));
+    return candidates.filter((key) => expression.test(lossyText(key)));
   };
   const below = (path: string): string[][] => {
     const prefix = cleanPath(path).replace(/\/?$/, "/");
@@ -85,7 +85,7 @@ function compilePattern(pattern: string): RegExp {
   };
   const literal = (char: string): string =>
     `\\u{${char.codePointAt(char.startsWith("\\") ? 1 : 0)!.toString(16)}}`;
-  const source = fromByteString(pattern).replace(PATTERN_PART, (part) => {
+  const source = lossyText(pattern).replace(PATTERN_PART, (part) => {
     if (part === "*") return "[^/]*";
     if (part === "?") return "[^/]";
     if (part === "[" || part === "\\") refuse();

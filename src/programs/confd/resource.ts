@@ -3,9 +3,12 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parse, TomlError } from "smol-toml";
-import { toByteString } from "../../base/go/go-text.ts";
+import { toByteString } from "../../base/text.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { cleanPath } from "./key-functions.ts";
+
+/** TOML must be UTF-8. With a replaced byte, a path or a key would name something else. */
+const STRICT_UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 const SETTINGS = "src dest keys prefix uid gid mode check_cmd reload_cmd".split(" ");
 /** The largest id that chown(2) takes. */
@@ -38,7 +41,7 @@ export class ConfigError extends Error {
 /** Reads a TOML file. As in confd, the case of names is ignored. @throws ConfigError */
 export async function readToml(file: string): Promise<Map<string, unknown>> {
   try {
-    return lowerCased(parse(await readFile(file, "utf8")));
+    return lowerCased(parse(STRICT_UTF8.decode(await readFile(file))));
   } catch (error) {
     const line = error instanceof TomlError ? `:${error.line}` : "";
     throw new ConfigError(`${file}${line}: ${(error as Error).message.split("\n", 1)[0]}`);

@@ -1,7 +1,6 @@
 // The backend `etcdv3`: the keys of a Skein or etcd cluster.
 
-import { fromByteString } from "../../base/go/go-text.ts";
-import { byteText } from "../../base/text.ts";
+import { byteText, lossyText } from "../../base/text.ts";
 import { type ClientView, EtcdError } from "../../client/index.ts";
 import { changes } from "../../client/recipes/follow.ts";
 import { type Backend, BackendError, firstOf, isWithin, type Reading } from "./backend.ts";
@@ -34,7 +33,7 @@ export class V3Backend implements Backend {
     let revision = 0;
     for (const path of paths) {
       const options = { prefix: true, revision, signal };
-      const { header, kvs } = await this.#client.kv.range(fromByteString(path), options);
+      const { header, kvs } = await this.#client.kv.range(lossyText(path), options);
       revision ||= header.revision;
       for (const kv of kvs) {
         const key = byteText(kv.key);
@@ -49,7 +48,7 @@ export class V3Backend implements Backend {
 
   /** Also ends if a compaction has removed the history after `revision`. */
   async #watch(path: string, revision: number, signal: AbortSignal): Promise<void> {
-    for await (const events of changes(this.#client, fromByteString(path), revision, signal)) {
+    for await (const events of changes(this.#client, lossyText(path), revision, signal)) {
       if (events.some(({ kv }) => isWithin(byteText(kv.key), path))) return;
     }
   }
@@ -58,7 +57,7 @@ export class V3Backend implements Backend {
 function translate(error: unknown, paths: readonly string[]): unknown {
   if (!(error instanceof EtcdError)) return error;
   if (error.code !== "PermissionDenied") return new BackendError(error.message);
-  const prefixes = fromByteString(paths.join(", "));
+  const prefixes = lossyText(paths.join(", "));
   const remedy = `grant the user read with --prefix, and no slash at the end, on ${prefixes}`;
   return new BackendError(`${error.message}; ${remedy}`, true);
 }

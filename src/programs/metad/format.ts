@@ -1,5 +1,6 @@
 // Responses as text, JSON or YAML.
 
+import { trimAscii } from "../../base/text.ts";
 import { PIECE_CHARACTERS, piecesOf, quoted } from "../common/pieces.ts";
 
 /** A text that needs no quotes in YAML: words, a path, a URL, an IP address or a version. */
@@ -22,8 +23,8 @@ export type Format = "text/plain" | "application/json" | "application/yaml";
 export function negotiate(accept = ""): Format {
   let best: { format: Format; weight: number } = { format: "text/plain", weight: 0 };
   for (const entry of accept.toLowerCase().split(",", ACCEPTED_TYPES_MAX)) {
-    const type = entry.split(";")[0]!.trim();
-    const quality = Number(/;\s*q=([\d.]+)/.exec(entry)?.[1] ?? 1);
+    const type = trimAscii(entry.split(";")[0]!);
+    const quality = Number(/;[ \t]*q=([\d.]+)/.exec(entry)?.[1] ?? 1);
     // Qualities have three decimals.
     const weight = quality - (type.endsWith("*") ? 0.0001 : 0);
     const format = formatOf(type);

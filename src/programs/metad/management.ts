@@ -1,5 +1,6 @@
 // The management API: `/v1/data`, `/v1/mapping` and `/v1/rule`.
 
+import { trimAscii } from "../../base/text.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import type { Client, TxnResult } from "../../client/index.ts";
 import type { Document } from "./format.ts";
@@ -73,7 +74,7 @@ export async function manage(
 
 function listOf(query: URLSearchParams, name: string): string[] | undefined {
   const items = query.get(name)?.split(",");
-  return items?.map((each) => each.trim()).filter((each) => each !== "");
+  return items?.map(trimAscii).filter((each) => each !== "");
 }
 
 /** An empty `subs` names no child, so that a script with an empty list deletes nothing. */

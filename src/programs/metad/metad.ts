@@ -1,11 +1,13 @@
 // The two HTTP APIs of `skein metad`. See docs/guides/metad.md.
 
 import { createHash } from "node:crypto";
+import { bufferText } from "../../base/text.ts";
 import { hostName, isHostName } from "../../base/address.ts";
 import { type Client, EtcdError } from "../../client/index.ts";
 import type { HttpRequest } from "../../platform/http.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { Platform } from "../../platform/platform.ts";
+import { queryBytes, requestText } from "../common/query.ts";
 import { type Document, negotiate, render } from "./format.ts";
 import { manage } from "./management.ts";
 import { Mirror } from "./mirror.ts";
@@ -103,10 +105,14 @@ export class Metad {
     // Any web page can make a browser send a POST to a loopback address.
     if (request.headers.has("origin")) throw new HttpError(403, "web pages may not use this API");
     this.#checkHost(request);
-    const body = (await exchange.body(BODY_BYTES_MAX))?.toString();
-    if (body === undefined) throw new HttpError(413, "the body is too large; split it");
+    const bytes = await exchange.body(BODY_BYTES_MAX);
+    if (bytes === null) throw new HttpError(413, "the body is too large; split it");
+    const body = requestText(bufferText(bytes), "the body");
     const path = this.#admit("management", request);
-    const parsed = { method: request.method, path, query: queryOf(request), body, exchange };
+    const query = new URLSearchParams();
+    for (const [name, value] of queryOf(request))
+      query.append(name, requestText(value, "the query"));
+    const parsed = { method: request.method, path, query, body, exchange };
     return exchange.step(() => manage({ ...this.#options, mirror: this.#mirror }, parsed));
   }
 
@@ -126,7 +132,8 @@ export class Metad {
     // A 404 would tell the caller that its metadata is gone.
     if (this.#mirror.version === 0) throw new HttpError(503, "the metadata is not loaded yet");
     try {
-      return parsePath(decodeURIComponent(request.target.split("?", 1)[0]!));
+      const escaped = requestText(request.target.split("?", 1)[0]!, "the path");
+      return parsePath(decodeURIComponent(escaped));
     } catch {
       throw new HttpError(400, "the path has an invalid escape");
     }
@@ -219,8 +226,9 @@ export class Metad {
   }
 }
 
+/** The parameters of a request as byte strings. */
 function queryOf({ target }: HttpRequest): URLSearchParams {
-  return new URLSearchParams(/\?.*/s.exec(target)?.[0]);
+  return queryBytes(/\?.*/s.exec(target)?.[0] ?? "");
 }
 
 function* digestOf({ value }: View): Sliced<string> {

@@ -1,5 +1,6 @@
 // Turns a write of the management API into the operations of one transaction.
 
+import { trimAscii } from "../../base/text.ts";
 import { canonicalIp } from "../../base/ip.ts";
 import { type Op, ops, prefixEnd } from "../../client/index.ts";
 import { CONTROL_PREFIX } from "./mirror.ts";
@@ -20,7 +21,7 @@ const CONTROL_DEPTH = 2;
 
 /** The canonical form of an IP address. @throws HttpError */
 export function addressOf(text: string): string {
-  const address = canonicalIp(text.trim());
+  const address = canonicalIp(trimAscii(text));
   if (address === null) throw new HttpError(400, `"${text}" is not an IP address`);
   return address;
 }
@@ -76,7 +77,11 @@ function checkShape(json: string): void {
 function parseJson(body: string, reviver?: Parameters<typeof JSON.parse>[1]): unknown {
   checkShape(body);
   try {
-    return JSON.parse(body, reviver);
+    return JSON.parse(body, (name, value, ...rest) => {
+      const isWhole = name.isWellFormed() && (typeof value !== "string" || value.isWellFormed());
+      if (!isWhole) throw new Error("a string has half of a surrogate pair");
+      return reviver === undefined ? value : reviver(name, value, ...rest);
+    });
   } catch (error) {
     throw new HttpError(400, `the body is not valid JSON: ${(error as Error).message}`);
   }

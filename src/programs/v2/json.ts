@@ -1,5 +1,6 @@
 // The JSON of `/v2/keys`, with etcd's order of fields and Go's escapes.
 
+import { lossyText } from "../../base/text.ts";
 import type { V2KeyError } from "./errors.ts";
 import { modifiedIndexOf, ROOT, type TreeEvent, type TreeNode } from "./layout.ts";
 import type { Listing } from "./store.ts";
@@ -31,7 +32,7 @@ function* linePieces(value: object): Generator<string> {
 }
 
 function* jsonPieces(value: unknown): Generator<string> {
-  if (typeof value === "string") return yield* quoted(utf8(value), GO_ESCAPED);
+  if (typeof value === "string") return yield* quoted(lossyText(value), GO_ESCAPED);
   if (typeof value !== "object" || value === null) return yield JSON.stringify(value);
   const isArray = Symbol.iterator in value;
   let separator = "";
@@ -44,10 +45,6 @@ function* jsonPieces(value: unknown): Generator<string> {
     separator = ",";
   }
   yield isArray ? "]" : "}";
-}
-
-function utf8(bytes: string): string {
-  return Buffer.from(bytes, "latin1").toString("utf8");
 }
 
 function jsonNode(node: TreeNode, nowMs: number): JsonNode {

@@ -1,5 +1,6 @@
 // Parses the parameters of `/v2/keys`, with etcd's errors in etcd's order. Texts are byte strings.
 
+import { bufferText, byteBuffer } from "../../base/text.ts";
 import { V2KeyError } from "./errors.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { DEPTH_MAX, isTooDeep } from "./layout.ts";
@@ -54,7 +55,7 @@ export interface KeyRequest {
 
 /** Decodes the percent escapes of a path. @throws KeyError 210 for a malformed one. */
 export function unescape(text: string): string {
-  return text.includes("%") ? inOneGo(unescapeInPlace(Buffer.from(text, "latin1"), PLUS)) : text;
+  return text.includes("%") ? inOneGo(unescapeInPlace(byteBuffer(text), PLUS)) : text;
 }
 
 /** `plus` is the byte that a plus sign stands for. */
@@ -73,16 +74,13 @@ function* unescapeInPlace(bytes: Buffer, plus: number): Sliced<string> {
     yield;
   }
   decodeUpTo(bytes.length);
-  return bytes.toString("latin1", 0, length);
+  return bufferText(bytes, 0, length);
 }
 
 function escapedByte(bytes: Buffer, at: number): number {
   const byte = 16 * HEX_VALUES[bytes[at + 1] ?? 0]! + HEX_VALUES[bytes[at + 2] ?? 0]!;
   if (!Number.isNaN(byte)) return byte;
-  throw new V2KeyError(
-    "invalidForm",
-    `invalid URL escape "${bytes.toString("latin1", at, at + 3)}"`,
-  );
+  throw new V2KeyError("invalidForm", `invalid URL escape "${bufferText(bytes, at, at + 3)}"`);
 }
 
 /**

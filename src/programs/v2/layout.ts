@@ -9,7 +9,7 @@
 // Invariant: every ancestor of a node is a directory. The root needs no key.
 // Invariant: one v2 write is one transaction, and its revision is the v2 index.
 
-import { byteText } from "../../base/text.ts";
+import { byteBuffer, byteText } from "../../base/text.ts";
 import { compare, type Condition, type KeyValue, prefixEnd } from "../../client/index.ts";
 
 const KEYS = "/skein/v2/keys";
@@ -59,7 +59,7 @@ export interface TreeEvent {
 
 /** The key of a node, which is also the prefix of exactly its subtree. */
 export function keyOf(path: string): Uint8Array {
-  return Buffer.from(`${KEYS}${path}/`, "latin1");
+  return byteBuffer(`${KEYS}${path}/`);
 }
 
 /** The keys of all descendants of a node. */
@@ -92,7 +92,7 @@ export function modifiedIndexOf(node: TreeNode): number {
 export function encodeNode(node: NewNode): Uint8Array {
   const kind = node.isDirectory ? "dir" : "file";
   const fields = [kind, node.action ?? "-", node.createdIndex ?? "-", node.expiresMs ?? "-"];
-  return Buffer.from(`${fields.join(" ")}\n${node.value}`, "latin1");
+  return byteBuffer(`${fields.join(" ")}\n${node.value}`);
 }
 
 /** Null for a key that is not a node. Only a v3 client can write such a key. */

@@ -1,9 +1,10 @@
 // Maps HTTP Basic credentials to the auth tokens of v3 users.
 
+import { bufferText } from "../../base/text.ts";
 import type { Client } from "../../client/index.ts";
 import { within } from "../../client/transport/within.ts";
 import type { Exchange } from "../../edge/http/exchange.ts";
-import { CallerTokens, credentialsOf, isRefused, NO_LOGIN } from "../common/tokens.ts";
+import { CallerTokens, credentialsOf, loginText, isRefused, NO_LOGIN } from "../common/tokens.ts";
 import { V2KeyError } from "./errors.ts";
 import type { Access } from "./snapshot.ts";
 
@@ -41,8 +42,9 @@ export class Logins {
     work: (access: Access) => Promise<T>,
   ): Promise<T> {
     const { headers, remoteAddress: forwardedFor } = exchange.request;
-    const basic = /^Basic (\S+)$/i.exec(headers.get("authorization") ?? "")?.[1];
-    const login = basic === undefined ? undefined : Buffer.from(basic, "base64").toString();
+    const basic = /^Basic ([^ \t]+)$/i.exec(headers.get("authorization") ?? "")?.[1];
+    const login =
+      basic === undefined ? undefined : loginText(bufferText(Buffer.from(basic, "base64")));
     try {
       return await this.#tokens.run(login, forwardedFor, (token) => {
         if (token !== NO_LOGIN) exchange.identify(credentialsOf(login!)[0]);

@@ -1,5 +1,6 @@
 // `/v2/members`, `/v2/machines`, `/v2/stats/self` and `/v2/stats/leader`, from the Cluster API.
 
+import { trimAscii } from "../../base/text.ts";
 import type { Member } from "../../client/index.ts";
 import { errorReply, jsonReply, textReply } from "../../wire/http1/reply.ts";
 import type { HttpReply, HttpRequest } from "../../platform/http.ts";
@@ -69,7 +70,7 @@ async function describe(request: ClusterRequest, name: string): Promise<object> 
 }
 
 function peerUrlsOf({ http, body }: ClusterRequest): string[] {
-  const type = (http.headers.get("content-type") ?? "").split(";")[0]!.trim().toLowerCase();
+  const type = trimAscii((http.headers.get("content-type") ?? "").split(";")[0]!).toLowerCase();
   if (type !== "application/json") {
     throw new HttpError(415, `Bad Content-Type ${type}, accept application/json`);
   }

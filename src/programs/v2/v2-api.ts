@@ -1,6 +1,7 @@
 // etcd's v2 HTTP API on top of the v3 client API. See docs/guides/v2-api.md and ADR 0030.
 
 import { posix } from "node:path";
+import { bufferText, byteBuffer } from "../../base/text.ts";
 import { type Client, EtcdError, type ResponseHeader } from "../../client/index.ts";
 import { LogThrottle } from "../../platform/log-throttle.ts";
 import { jsonReply, methodNotAllowed, notFound, redirect } from "../../wire/http1/reply.ts";
@@ -37,7 +38,7 @@ const STATUS_INTERVAL_MS = 1000;
 const WARN_INTERVAL_MS = 10_000;
 /** Go's limit on a form. The cluster's `--max-request-bytes` limits the value further. */
 const FORM_BYTES_MAX = 10 * 1024 * 1024;
-const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(;|$)/i;
+const FORM_TYPE = /^application\/x-www-form-urlencoded[ \t]*(;|$)/i;
 /** A response of the cluster is held as bytes, as nodes, and as the text that is being sent. */
 const RESPONSE_COPIES = 3;
 const RIGHTS_REMEDY = `give v2-proxy a --user that may read and write ${RESERVED_PREFIX}`;
@@ -139,8 +140,9 @@ export class V2Api {
       const { proxyUrls = null } = this.#options;
       const own = [`${http.secure ? "https" : "http"}://${http.host}`];
       const clientUrls = proxyUrls?.length === 0 ? own : proxyUrls;
-      const body = (await exchange.body(SMALL_BODY_BYTES))?.toString("latin1");
-      if (body === undefined) throw new HttpError(413, "request body too large");
+      const bytes = await exchange.body(SMALL_BODY_BYTES);
+      if (bytes === null) throw new HttpError(413, "request body too large");
+      const body = bufferText(bytes);
       return this.#asCaller(exchange, (access) => work({ ...access, http, body, clientUrls }));
     };
     const [, area, rest = ""] = /^\/v2\/([^/]*)(\/.*)?$/s.exec(path) ?? [];
@@ -172,7 +174,7 @@ export class V2Api {
       if (body === null) throw new V2KeyError("invalidForm", "http: POST too large");
     }
     const hasForm = method.startsWith("P") && FORM_TYPE.test(headers.get("content-type") ?? "");
-    const forms = [Buffer.from(query, "latin1")];
+    const forms = [byteBuffer(query)];
     return exchange.run(parseForms(hasForm ? [body, ...forms] : forms));
   }
 

@@ -1,4 +1,5 @@
 /** Converts JSON directly to the protobuf wire format, with the rules and errors of protojson. */
+import { byteBuffer, lossyText, trimAscii } from "../../base/text.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import { VARINT_BYTES_MAX, varintSize, writeVarint, writeVarint64 } from "../../base/varint.ts";
 import { messageDescriptors } from "../gen/descriptors.ts";
@@ -33,7 +34,7 @@ const RANGES = {
  * @throws JsonError for a field or oneof that is set twice, a wrong type, or a number out of range.
  */
 export function fromJson(descriptor: MessageDescriptor, json: string): Sliced<Uint8Array> {
-  return new Converter(json.trimStart()).convert(descriptor);
+  return new Converter(trimAscii(json)).convert(descriptor);
 }
 
 /** The tokens of valid JSON, without commas and colons. */
@@ -69,7 +70,7 @@ class Tokens {
 
   /** The current token, for an error message. */
   get quoted(): string {
-    return Buffer.from(this.raw.slice(0, QUOTED_CHARACTERS_MAX), "latin1").toString();
+    return lossyText(this.raw.slice(0, QUOTED_CHARACTERS_MAX));
   }
 
   /** An error at `offset`, by default at the current token. */
@@ -98,7 +99,7 @@ class Tokens {
     if (!/[\\\x80-\xff]/.test(this.raw)) return this.raw.slice(1, -1);
     let literal: string;
     try {
-      literal = STRICT_UTF8.decode(Buffer.from(this.raw, "latin1"));
+      literal = STRICT_UTF8.decode(byteBuffer(this.raw));
     } catch {
       throw this.#syntaxError("invalid UTF-8 in string");
     }

@@ -15,7 +15,7 @@ export function readMemberList(text: string): readonly ClusterMember[] | null {
   let list: unknown;
   try {
     // Ids go beyond 2^53.
-    list = JSON.parse(text.replaceAll(/("id"\s*:\s*)(\d+)/gu, '$1"$2"'));
+    list = JSON.parse(text.replaceAll(/("id"[ \t\r\n]*:[ \t\r\n]*)(\d+)/gu, '$1"$2"'));
   } catch {
     return null;
   }

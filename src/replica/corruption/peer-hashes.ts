@@ -1,3 +1,4 @@
+import { trimAsciiEnd } from "../../base/text.ts";
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -63,7 +64,7 @@ function requestHash(
   let error = "no answer";
   const read = (answer: PeerResponse): HashAnswer | null => {
     if (answer.status === 200) return readHashAnswer(answer.body);
-    error = new TextDecoder().decode(answer.body).trimEnd();
+    error = trimAsciiEnd(new TextDecoder().decode(answer.body));
     return null;
   };
   const request = { urls, method: "GET", path: HASH_PATH, fields, body, timeoutMs } as const;

@@ -1,5 +1,6 @@
 // Decides which errors call for a repair, and sets the damaged files aside.
 
+import { trimAscii } from "../../base/text.ts";
 import { assert } from "../../base/assert.ts";
 import { parentOf } from "../../base/parent-of.ts";
 import { type Disk, DiskError } from "../../platform/disk.ts";
@@ -155,7 +156,9 @@ function wasLogDeleted(disk: Disk, config: MemberConfig): boolean {
 
 /** The message of `error` without the remedy that storage errors append. */
 export function reasonOf(error: Error): string {
-  return "remedy" in error ? error.message.replace(String(error.remedy), "").trim() : error.message;
+  return "remedy" in error
+    ? trimAscii(error.message.replace(String(error.remedy), ""))
+    : error.message;
 }
 
 /**

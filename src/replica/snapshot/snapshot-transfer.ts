@@ -1,3 +1,4 @@
+import { trimAscii } from "../../base/text.ts";
 import type { DiskWait } from "../../platform/disk-reads.ts";
 import { POLL_MS } from "../../platform/sched/retry.ts";
 import type { Membership } from "../../state/membership/membership.ts";
@@ -196,5 +197,7 @@ export class SnapshotTransfer {
 /** The message without a storage error's remedy, which is meant for the member's own database. */
 function problemOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  return "remedy" in error ? error.message.replace(String(error.remedy), "").trim() : error.message;
+  return "remedy" in error
+    ? trimAscii(error.message.replace(String(error.remedy), ""))
+    : error.message;
 }

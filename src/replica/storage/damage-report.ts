@@ -1,3 +1,4 @@
+import { trimAscii } from "../../base/text.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
@@ -65,7 +66,7 @@ export class DamageReport {
     if (this.#wasDamaged === (damage !== null)) return;
     this.#wasDamaged = damage !== null;
     if (damage === null) return this.#logger.log("info", "the damaged page is gone");
-    const error = damage.message.replace(damage.remedy, "").trim();
+    const error = trimAscii(damage.message.replace(damage.remedy, ""));
     this.#logger.log("error", "a file of this member is damaged", { error, remedy: REMEDY });
   }
 }

@@ -1,3 +1,4 @@
+import { trimAscii } from "../../base/text.ts";
 import { assert } from "../../base/assert.ts";
 import { type PeerResponse, sendRequest } from "../../consensus/transport/http-client.ts";
 import { encodeHashKVResponseToBytes, type ResponseHeader } from "../../proto/gen/etcdserverpb.ts";
@@ -77,7 +78,7 @@ export class MemberHash {
 }
 
 function errorOf(url: string, response: PeerResponse | null): WireError {
-  const text = response === null ? "no answer" : new TextDecoder().decode(response.body).trim();
+  const text = response === null ? "no answer" : trimAscii(new TextDecoder().decode(response.body));
   if (WIRE_ERRORS.compacted.message === `etcdserver: ${text}`) return WIRE_ERRORS.compacted;
   return { code: Code.failedPrecondition, message: `skein: no hash from ${url}: ${text}` };
 }

@@ -3,7 +3,7 @@
 // Invariant: only a key is copied from a request, never a value or a password.
 
 import { hostOf } from "../../base/address.ts";
-import { byteText } from "../../base/text.ts";
+import { byteText, rawBytes } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { Random } from "../../platform/random.ts";
 import type { TxnRequest } from "../../proto/gen/etcdserverpb.ts";
@@ -234,7 +234,7 @@ function mainPair([first, second]: readonly CountedPair[], item: Counts): Pair |
 
 function traffic({ reads, writes }: Counts, { key, client, address }: Pair): Traffic {
   return {
-    key: Uint8Array.from(key, (char) => char.charCodeAt(0)),
+    key: rawBytes(key),
     client,
     address,
     reads,

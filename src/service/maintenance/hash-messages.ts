@@ -54,7 +54,7 @@ export function reporterText(reporter: Reporter): string {
 
 /** Parses `reporterText`; null if the field is absent or malformed. */
 export function readReporter(text = ""): Reporter | null {
-  const match = /^([0-9a-f]{1,16}) ([0-9a-f]{1,16}) (\w+) (\w+) (\d{1,13}) ?(\S*)/u.exec(text);
+  const match = /^([0-9a-f]{1,16}) ([0-9a-f]{1,16}) (\w+) (\w+) (\d{1,13}) ?([^ ]*)/u.exec(text);
   if (match === null) return null;
   const [, id, clusterId, origin, role, bytes, history = ""] = match;
   const ids = { id: BigInt(`0x${id}`), clusterId: BigInt(`0x${clusterId}`) };

@@ -184,10 +184,10 @@ function escapeAsGo(json: string): string {
 /** Reads a member context; null when it is not one. */
 export function decodeMemberContext(context: Uint8Array): MemberContext | null {
   const text = new TextDecoder().decode(context);
-  const id = /"id"\s*:\s*(\d+)/u.exec(text)?.[1];
+  const id = /"id"[ \t\r\n]*:[ \t\r\n]*(\d+)/u.exec(text)?.[1];
   if (id === undefined) return null;
   try {
-    const parsed = JSON.parse(text.replace(/("id"\s*:\s*)\d+/u, "$10")) as {
+    const parsed = JSON.parse(text.replace(/("id"[ \t\r\n]*:[ \t\r\n]*)\d+/u, "$10")) as {
       peerURLs?: string[] | null;
       name?: string;
       isLearner?: boolean;

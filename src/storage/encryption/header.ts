@@ -1,5 +1,6 @@
 // The header of an encrypted file: the file's own data key, wrapped by a master key.
 
+import { bufferText, byteBuffer } from "../../base/text.ts";
 import type { Ciphers } from "../../platform/ciphers.ts";
 import type { Disk, FileId } from "../../platform/disk.ts";
 
@@ -12,7 +13,7 @@ export const HEADER_BYTES = 8192;
  * Reads as a WAL frame of 16 bytes that is not valid protobuf. etcd therefore reports corruption.
  * It would take a larger length for a torn write, and truncate the file.
  */
-export const ENCRYPTED_MAGIC = Buffer.from("\x10\0\0\0\0\0\0\0\x07skein aes-xts 1", "latin1");
+export const ENCRYPTED_MAGIC = byteBuffer("\x10\0\0\0\0\0\0\0\x07skein aes-xts 1");
 const KEY_ID_BYTES = 16;
 /** XTS-AES-256 takes two AES keys. */
 const DATA_KEY_BYTES = 64;
@@ -76,7 +77,7 @@ export function readHeader(disk: Disk, file: FileId, keys: MasterKeys | null): H
   // In a plain file, a client's value can imitate the second copy, but never the first.
   const copy = isZero(first) ? second : first;
   if (!ENCRYPTED_MAGIC.equals(copy.subarray(0, ENCRYPTED_MAGIC.length))) return { kind: "plain" };
-  return { kind: "locked", keyId: copy.toString("latin1", ENCRYPTED_MAGIC.length, WRAPPED_START) };
+  return { kind: "locked", keyId: bufferText(copy, ENCRYPTED_MAGIC.length, WRAPPED_START) };
 }
 
 /** `readHeader` by path. @throws DiskError. */

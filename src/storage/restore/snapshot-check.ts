@@ -1,3 +1,4 @@
+import { trimAsciiEnd } from "../../base/text.ts";
 import { newSpan } from "../../base/span.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
@@ -98,7 +99,7 @@ function hexOf(digest: Uint8Array): string {
 
 /** The message without its remedy, which is meant for members and not for files. */
 function withoutRemedy({ message, remedy }: BoltError): string {
-  return message.slice(0, -remedy.length).trimEnd();
+  return trimAsciiEnd(message.slice(0, -remedy.length));
 }
 
 /** Checks the contents of pages that are well-formed. */

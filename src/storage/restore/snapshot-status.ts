@@ -1,6 +1,6 @@
 import { crc32cUpdate } from "../../base/crc32c.ts";
 import type { ByteSpan } from "../../base/span.ts";
-import { byteText } from "../../base/text.ts";
+import { byteBuffer, byteText } from "../../base/text.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { readBuckets } from "../bolt/tree/bucket-trees.ts";
@@ -37,7 +37,7 @@ export function readSnapshotStatus(pages: PageFile): SnapshotStatus {
   let revision = 0;
   let version = "";
   for (const [name, root] of readBuckets(pages, pages.meta.rootPage)) {
-    const nameBytes = Buffer.from(name, "latin1");
+    const nameBytes = byteBuffer(name);
     hash = crc32cUpdate(hash, nameBytes, 0, nameBytes.length);
     const tree = new TreeCursor(pages, root);
     tree.rewind();

@@ -6,7 +6,7 @@ import { isAlwaysManaged } from "../objects/managed.ts";
 import { isSameObject, objectOf, ownersOf, type StoredObject } from "../objects/object.ts";
 import type { ObjectReader } from "../objects/reader.ts";
 import { beforeDeletion, type History } from "../past.ts";
-import type { Bytes, KeyRange } from "../../remote-store/store.ts";
+import type { ByteString, KeyRange } from "../../remote-store/store.ts";
 import type { UndoNotes } from "../undo-types.ts";
 import type { Deletion } from "./deletion.ts";
 
@@ -16,11 +16,11 @@ export interface EarlierSearch {
   readonly now: ObjectReader;
   /** The keys to search. */
   readonly keys: KeyRange;
-  readonly name: Bytes;
+  readonly name: ByteString;
   /** The Namespace object and all objects in it. */
   readonly objects: readonly StoredObject[];
   /** The prefixes that have Namespace objects. */
-  readonly clusters: readonly Bytes[];
+  readonly clusters: readonly ByteString[];
   /** The oldest revision to search. */
   readonly first: number;
 }
@@ -37,9 +37,9 @@ function isByHand(object: StoredObject): boolean {
 async function missingObjects(search: EarlierSearch, created: number): Promise<DeletedObject[]> {
   const { past, now, name, objects, clusters } = search;
   const present = new Set(objects.map(({ kv }) => kv.key));
-  const wants = (key: Bytes): boolean =>
+  const wants = (key: ByteString): boolean =>
     key.includes(`/${name}/`) && !present.has(key) && !key.startsWith(`${now.prefix}events/`);
-  const newest = new Map<Bytes, DeletedObject>();
+  const newest = new Map<ByteString, DeletedObject>();
   const first = Math.max(created, search.first);
   for (const { kv, revision } of await past.deletions(search.keys, first, wants)) {
     const object = wants(kv.key) ? objectOf(kv, now.prefix) : null;

@@ -11,7 +11,7 @@ import { checkHeld } from "../objects/plan.ts";
 import { ObjectReader } from "../objects/reader.ts";
 import { type History, unmarked } from "../past.ts";
 import { byKey } from "../../remote-store/scan.ts";
-import { type Bytes, type Kv, type Scan, type Store } from "../../remote-store/store.ts";
+import { type ByteString, type Kv, type Scan, type Store } from "../../remote-store/store.ts";
 import type { Scope } from "../take-back.ts";
 import { newNotes, type Selection, UndoError, type UndoNotes } from "../undo-types.ts";
 import { noteEarlierDeletions } from "./earlier.ts";
@@ -22,8 +22,8 @@ export type { Scan };
 export interface NamespaceTarget {
   readonly store: Store;
   /** The --etcd-prefix of the API server that has the Namespace object, with a slash at its end. */
-  readonly prefix: Bytes;
-  readonly name: Bytes;
+  readonly prefix: ByteString;
+  readonly name: ByteString;
 }
 
 /** A namespace, and the state to bring back. */
@@ -37,7 +37,10 @@ export interface NamespaceUndo extends NamespaceTarget {
 }
 
 /** The key of the Namespace object. */
-export function namespaceKey({ prefix, name }: Pick<NamespaceTarget, "prefix" | "name">): Bytes {
+export function namespaceKey({
+  prefix,
+  name,
+}: Pick<NamespaceTarget, "prefix" | "name">): ByteString {
   return keyOf(prefix, "namespaces", "", name);
 }
 
@@ -53,11 +56,11 @@ export function readerAt(
  * The folders that may have objects of the namespace. A prefix without Namespace objects belongs to
  * an aggregated API server. If several clusters share the store, its cluster is `doubtful`.
  */
-async function foldersOf(reader: ObjectReader, name: Bytes) {
+async function foldersOf(reader: ObjectReader, name: ByteString) {
   const { firsts, clusters, isComplete } = await reader.resources();
   const others = clusters.filter((prefix) => prefix !== reader.prefix);
-  const own: Bytes[] = [];
-  const doubtful: Bytes[] = [];
+  const own: ByteString[] = [];
+  const doubtful: ByteString[] = [];
   for (const first of firsts.filter(({ prefix }) => !others.includes(prefix))) {
     const isOwn = others.length === 0 || first.prefix.startsWith(reader.prefix);
     (isOwn ? own : doubtful).push(`${resourceFolder(first)}${name}/`);
@@ -68,8 +71,8 @@ async function foldersOf(reader: ObjectReader, name: Bytes) {
 /** The Namespace object and the objects in `folders`, in ascending order. */
 async function objectsIn(
   reader: ObjectReader,
-  name: Bytes,
-  folders: readonly Bytes[],
+  name: ByteString,
+  folders: readonly ByteString[],
 ): Promise<StoredObject[]> {
   const namespace = await reader.get(namespaceKey({ prefix: reader.prefix, name }));
   const objects = namespace === undefined ? [] : [namespace];

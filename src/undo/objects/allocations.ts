@@ -2,7 +2,7 @@
 // each of these allocations to only one object.
 
 import { isInNetwork } from "../../base/ip.ts";
-import type { Bytes } from "../../remote-store/store.ts";
+import type { ByteString } from "../../remote-store/store.ts";
 import { caution, type Cluster, type Findings, obstacle } from "./cluster.ts";
 import {
   CLAIMS,
@@ -43,9 +43,9 @@ function allocationsOf(object: StoredObject): string[] {
 }
 
 /** Maps each allocation to the keys of the objects that have it now, or will after the undo. */
-function holdersIn(folder: Bytes, cluster: Cluster): Promise<Map<string, Bytes[]>> {
+function holdersIn(folder: ByteString, cluster: Cluster): Promise<Map<string, ByteString[]>> {
   return cluster.once(`holders ${folder}`, async () => {
-    const holders = new Map<string, Bytes[]>();
+    const holders = new Map<string, ByteString[]>();
     const add = (object: StoredObject): void => {
       for (const each of allocationsOf(object)) {
         holders.set(each, [...(holders.get(each) ?? []), object.kv.key]);
@@ -75,7 +75,7 @@ async function* takenFindings(object: StoredObject, cluster: Cluster): Findings 
  * Returns the networks that Services get their addresses from. Before Kubernetes 1.33, they are
  * stored below `ranges/` instead of `servicecidrs/`.
  */
-function serviceNetworks(prefix: Bytes, cluster: Cluster): Promise<string[]> {
+function serviceNetworks(prefix: ByteString, cluster: Cluster): Promise<string[]> {
   return cluster.once(`networks ${prefix}`, async () => {
     const networks: string[] = [];
     for await (const { fields } of cluster.list(`${prefix}servicecidrs/`)) {

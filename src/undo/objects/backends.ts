@@ -1,6 +1,6 @@
 // The Services that the API server calls: admission and conversion webhooks, and aggregated APIs.
 
-import type { Bytes } from "../../remote-store/store.ts";
+import type { ByteString } from "../../remote-store/store.ts";
 import type { Cluster } from "./cluster.ts";
 import { isActive, keyOf, type Reference, SERVICES } from "./object.ts";
 
@@ -13,7 +13,7 @@ const SERVICE_LABEL = "kubernetes.io/service-name";
  * can keep them from ever being created.
  */
 export async function whyNotServing(
-  prefix: Bytes,
+  prefix: ByteString,
   { namespace, name }: Reference,
   cluster: Cluster,
 ): Promise<string | null> {

@@ -1,4 +1,4 @@
-import type { Bytes } from "../../remote-store/store.ts";
+import type { ByteString } from "../../remote-store/store.ts";
 import { keyOf, type Step, type StoredObject, subjectOf } from "./object.ts";
 import type { ObjectReader } from "./reader.ts";
 
@@ -9,7 +9,7 @@ export interface Origin {
   /** See `Selection.isForeign`. */
   readonly isForeign: boolean;
   /** Remembers the results of `Cluster.homeOf`, by the object's prefix. */
-  readonly homes: Map<Bytes, Promise<Bytes | null>>;
+  readonly homes: Map<ByteString, Promise<ByteString | null>>;
 }
 
 /** The cluster as it will be after the planned steps. All checks ask this one view. */
@@ -18,7 +18,7 @@ export class Cluster {
   readonly now: ObjectReader;
   readonly origin: Origin;
   /** The planned steps, by key. The planner removes those that it leaves out. */
-  readonly steps: Map<Bytes, Step>;
+  readonly steps: Map<ByteString, Step>;
   readonly #answers = new Map<string, Promise<unknown>>();
 
   constructor(now: ObjectReader, origin: Origin, steps: readonly Step[]) {
@@ -34,13 +34,13 @@ export class Cluster {
   }
 
   /** The object with this key. */
-  async get(key: Bytes): Promise<StoredObject | undefined> {
+  async get(key: ByteString): Promise<StoredObject | undefined> {
     const step = this.steps.get(key);
     return step === undefined ? this.once(`get ${key}`, () => this.now.get(key)) : step.past;
   }
 
   /** The objects below a folder, in no order. */
-  async *list(folder: Bytes): AsyncGenerator<StoredObject> {
+  async *list(folder: ByteString): AsyncGenerator<StoredObject> {
     for await (const object of this.now.list(folder)) {
       if (!this.steps.has(object.kv.key)) yield object;
     }
@@ -51,7 +51,7 @@ export class Cluster {
    * The prefix with the Namespaces, definitions and Services that `object` depends on. That is not
    * its own prefix if an aggregated API server has stored it. Null if it is not known.
    */
-  homeOf({ prefix }: StoredObject): Promise<Bytes | null> {
+  homeOf({ prefix }: StoredObject): Promise<ByteString | null> {
     const { homes } = this.origin;
     if (!homes.has(prefix)) homes.set(prefix, this.#findHome(prefix));
     return homes.get(prefix)!;
@@ -60,12 +60,12 @@ export class Cluster {
   /**
    * The key of the Namespace that `object` is in; null if it has none, or its home is not known.
    */
-  async namespaceKeyOf(object: StoredObject): Promise<Bytes | null> {
+  async namespaceKeyOf(object: StoredObject): Promise<ByteString | null> {
     const home = object.namespace === "" ? null : await this.homeOf(object);
     return home && keyOf(home, "namespaces", "", object.namespace);
   }
 
-  async #findHome(prefix: Bytes): Promise<Bytes | null> {
+  async #findHome(prefix: ByteString): Promise<ByteString | null> {
     for (const each of new Set([prefix, this.now.prefix])) {
       if ((await this.now.isCluster(each)) || (await this.origin.past.isCluster(each))) return each;
     }

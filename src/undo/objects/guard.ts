@@ -3,7 +3,7 @@
 // Invariant: a transaction commits only if the Namespaces that it compares are as they were
 // checked.
 
-import type { Bytes, KeyRevision, Store, Write } from "../../remote-store/store.ts";
+import type { ByteString, KeyRevision, Store, Write } from "../../remote-store/store.ts";
 import { UndoError, type UndoOptions } from "../undo-types.ts";
 import { Cluster } from "./cluster.ts";
 import { isSameObject, type Step, type StoredObject, subjectOf } from "./object.ts";
@@ -18,9 +18,9 @@ class Guard {
   readonly #preview: Cluster;
   /** In the order of writing. */
   readonly #steps: readonly Step[];
-  readonly #positions: ReadonlyMap<Bytes, number>;
+  readonly #positions: ReadonlyMap<ByteString, number>;
   /** The Namespaces that objects are written to, as the preview expects them, by key. */
-  readonly namespaces = new Map<Bytes, StoredObject | undefined>();
+  readonly namespaces = new Map<ByteString, StoredObject | undefined>();
 
   constructor(options: UndoOptions, preview: Cluster, steps: readonly Step[]) {
     this.#options = options;
@@ -42,7 +42,7 @@ class Guard {
     const revision = await store.revision(writes[0]!.key);
     const fresh = new ObjectReader((keys) => store.scan(keys, revision), now.prefix);
     const cluster = new Cluster(fresh, origin, [...batch, ...later]);
-    const namespaces = new Set<Bytes>();
+    const namespaces = new Set<ByteString>();
     for (const step of batch) {
       for await (const { isObstacle, text } of findingsOf(step, cluster, goal === "takeBack")) {
         if (isObstacle) throw changed(subjectOf(step).kv.key, text.split(". ")[0]!);
@@ -60,7 +60,7 @@ class Guard {
   }
 }
 
-function changed(key: Bytes, reason: string): UndoError {
+function changed(key: ByteString, reason: string): UndoError {
   return new UndoError(`the cluster has changed since the preview, for ${key}: ${reason}`);
 }
 

@@ -3,7 +3,7 @@
 import { decodeObject } from "../../kubernetes/decode.ts";
 import { type KubernetesKey, parseKubernetesKey } from "../../kubernetes/keys.ts";
 import { isStoredObject, kubernetesObject } from "../../kubernetes/recognize.ts";
-import type { Bytes, Kv } from "../../remote-store/store.ts";
+import type { ByteString, Kv } from "../../remote-store/store.ts";
 
 /** The resource of Services, as in their keys. */
 export const SERVICES = "services/specs";
@@ -96,7 +96,7 @@ export interface Fields {
 export interface StoredObject extends KubernetesKey {
   readonly kv: Kv;
   /** The --etcd-prefix of the API server that has stored it, with a slash at its end. */
-  readonly prefix: Bytes;
+  readonly prefix: ByteString;
   /** Null if the value cannot be decoded, which usually means that it is encrypted. */
   readonly fields: Fields | null;
 }
@@ -113,7 +113,7 @@ export function subjectOf({ past, current }: Step): StoredObject {
 }
 
 /** Decodes a value; null if that is not possible. */
-export function fieldsOf(value: Bytes): Fields | null {
+export function fieldsOf(value: ByteString): Fields | null {
   const object = kubernetesObject(value);
   if (object === null) return null;
   try {
@@ -132,7 +132,7 @@ export function fieldsOf(value: Bytes): Fields | null {
  * Splits a key into a prefix and the parts of an object's key; null if it has no such shape. Below
  * `registryPrefix`, the key is enough. Any other prefix is the shortest one that fits the value.
  */
-export function objectOf(kv: Kv, registryPrefix: Bytes): StoredObject | null {
+export function objectOf(kv: Kv, registryPrefix: ByteString): StoredObject | null {
   const { key, value } = kv;
   const own = parseKubernetesKey(key, registryPrefix);
   if (own !== null) return { ...own, kv, prefix: registryPrefix, fields: fieldsOf(value) };
@@ -153,17 +153,22 @@ export function objectOf(kv: Kv, registryPrefix: Bytes): StoredObject | null {
 }
 
 /** The key of an object. `namespace` is empty for a cluster-scoped one. */
-export function keyOf(prefix: Bytes, resource: Bytes, namespace: Bytes, name: Bytes): Bytes {
+export function keyOf(
+  prefix: ByteString,
+  resource: ByteString,
+  namespace: ByteString,
+  name: ByteString,
+): ByteString {
   return prefix + [resource, namespace, name].filter(Boolean).join("/");
 }
 
 /** The folder with all objects of the same resource. */
-export function resourceFolder({ prefix, resource }: StoredObject): Bytes {
+export function resourceFolder({ prefix, resource }: StoredObject): ByteString {
   return `${prefix}${resource}/`;
 }
 
 /** The folder with the objects that a definition, which is named `plural.group`, defines. */
-export function definedFolder({ prefix, name }: StoredObject): Bytes {
+export function definedFolder({ prefix, name }: StoredObject): ByteString {
   const dot = name.indexOf(".");
   return `${prefix}${name.slice(dot + 1)}/${name.slice(0, dot)}/`;
 }

@@ -2,7 +2,7 @@
 // resource.
 
 import { KINDS } from "../../kubernetes/gen/schemas.ts";
-import type { Bytes } from "../../remote-store/store.ts";
+import type { ByteString } from "../../remote-store/store.ts";
 import type { Cluster } from "./cluster.ts";
 import {
   API_SERVICES,
@@ -42,19 +42,28 @@ function builtInResource(owner: Owner): string | undefined {
 }
 
 /** An owner is in the namespace of its dependent, or it is cluster-scoped. */
-function keysIn(prefix: Bytes, resource: Bytes, owner: Owner, dependent: StoredObject): Bytes[] {
+function keysIn(
+  prefix: ByteString,
+  resource: ByteString,
+  owner: Owner,
+  dependent: StoredObject,
+): ByteString[] {
   const namespaces = new Set([dependent.namespace, ""]);
   return Array.from(namespaces, (namespace) => keyOf(prefix, resource, namespace, owner.name));
 }
 
 /** The keys that an owner has below `prefix`, unless it is a custom kind with an unusual plural. */
-export function likelyKeys(prefix: Bytes, owner: Owner, dependent: StoredObject): Bytes[] {
+export function likelyKeys(
+  prefix: ByteString,
+  owner: Owner,
+  dependent: StoredObject,
+): ByteString[] {
   const resource = builtInResource(owner) ?? `${groupOf(owner)}/${pluralOf(owner)}`;
   return keysIn(prefix, resource, owner, dependent);
 }
 
 /** The resource of each custom kind, by group and kind. */
-function definedResources(home: Bytes, cluster: Cluster): Promise<Map<string, string>> {
+function definedResources(home: ByteString, cluster: Cluster): Promise<Map<string, string>> {
   return cluster.once(`kinds ${home}`, async () => {
     const resources = new Map<string, string>();
     for await (const { fields } of cluster.list(`${home}${DEFINITIONS}/`)) {
@@ -87,7 +96,7 @@ async function placesOf(owner: Owner, dependent: StoredObject, cluster: Cluster)
 /** What has become of an owner. `key` is set if the source shows where it was. */
 export interface OwnerState {
   readonly state: "there" | "gone" | "unknown";
-  readonly key?: Bytes;
+  readonly key?: ByteString;
 }
 
 async function stateOf(

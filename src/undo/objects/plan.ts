@@ -6,7 +6,13 @@
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import { REGISTRY_PREFIX } from "../../kubernetes/keys.ts";
 import { isStoredObject } from "../../kubernetes/recognize.ts";
-import { type Bytes, isOneKey, type Kv, type Scan, type Store } from "../../remote-store/store.ts";
+import {
+  type ByteString,
+  isOneKey,
+  type Kv,
+  type Scan,
+  type Store,
+} from "../../remote-store/store.ts";
 import { type Change, UndoError, type UndoNotes, type UndoOptions } from "../undo-types.ts";
 import { Cluster, type Origin } from "./cluster.ts";
 import { guardedStore } from "./guard.ts";
@@ -54,7 +60,7 @@ function unlessCompacted(scan: Scan): Scan {
   };
 }
 
-function count(counts: Map<Bytes, number>, { resource }: StoredObject): void {
+function count(counts: Map<ByteString, number>, { resource }: StoredObject): void {
   counts.set(resource, (counts.get(resource) ?? 0) + 1);
 }
 

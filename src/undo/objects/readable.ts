@@ -6,7 +6,7 @@
 
 import { isEncrypted, isOpaque, kubernetesObject, wireFields } from "../../kubernetes/recognize.ts";
 import { firstOf } from "../../remote-store/scan.ts";
-import { type Bytes, folderRange, type Kv, oneKey } from "../../remote-store/store.ts";
+import { type ByteString, folderRange, type Kv, oneKey } from "../../remote-store/store.ts";
 import { whyNotServing } from "./backends.ts";
 import { caution, type Cluster, type Findings, obstacle } from "./cluster.ts";
 import {
@@ -29,7 +29,7 @@ const NO_KEY = "identity";
 /** Each comparison with the past is a request. One unchanged value is enough, and most are. */
 const COMPARED_VALUES_MAX = 100;
 
-function kmsKeyId(message: Bytes): string {
+function kmsKeyId(message: ByteString): string {
   try {
     for (const [number, id] of wireFields(message)) if (number === KMS_KEY_ID_FIELD) return `${id}`;
   } catch (error) {
@@ -39,7 +39,7 @@ function kmsKeyId(message: Bytes): string {
 }
 
 /** The provider and key that a value needs, such as `aescbc key1`. They are in the clear. */
-function encryptionOf(value: Bytes): string {
+function encryptionOf(value: ByteString): string {
   if (!isEncrypted(value)) return NO_KEY;
   const [header = "", provider = "unknown", version, name = ""] = ENVELOPE.exec(value) ?? [];
   if (provider !== "kms") return `${provider} ${name}`;
@@ -56,7 +56,7 @@ async function hasCoexisted(live: Kv, kv: Kv, { origin }: Cluster): Promise<bool
   return (await firstOf(origin.past.scan(oneKey(live.key))))?.value === live.value;
 }
 
-function keyEvidence(folder: Bytes, kv: Kv, cluster: Cluster): Promise<KeyEvidence> {
+function keyEvidence(folder: ByteString, kv: Kv, cluster: Cluster): Promise<KeyEvidence> {
   const wanted = encryptionOf(kv.value);
   return cluster.once(`key ${folder} ${wanted}`, async () => {
     let evidence: KeyEvidence = "noValues";
@@ -179,7 +179,7 @@ async function misfit(
 }
 
 /** True if an aggregated API server serves the group, so that its resources need no definition. */
-function isAggregated(prefix: Bytes, group: Bytes, cluster: Cluster): Promise<boolean> {
+function isAggregated(prefix: ByteString, group: ByteString, cluster: Cluster): Promise<boolean> {
   return cluster.once(`aggregated ${prefix} ${group}`, async () => {
     for await (const { name, fields } of cluster.now.list(`${prefix}${API_SERVICES}/`)) {
       if (name.slice(name.indexOf(".") + 1) === group && fields?.spec?.service) return true;

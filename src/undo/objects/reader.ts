@@ -4,7 +4,7 @@ import { isErrorNamed } from "../../wire/grpc/error-names.ts";
 import { isStoredObject } from "../../kubernetes/recognize.ts";
 import { firstOf } from "../../remote-store/scan.ts";
 import {
-  type Bytes,
+  type ByteString,
   folderRange,
   type KeyRange,
   oneKey,
@@ -26,7 +26,7 @@ export interface Resources {
    * The prefixes that have Namespace objects. Each of them is a cluster. Any other prefix belongs
    * to an API server that extends a cluster.
    */
-  readonly clusters: readonly Bytes[];
+  readonly clusters: readonly ByteString[];
   /** False if a missing permission or `OTHER_FOLDERS_MAX` has ended the search early. */
   readonly isComplete: boolean;
   /** The range that the user may read: all prefixes, or else only the reader's own prefix. */
@@ -40,26 +40,26 @@ export interface Resources {
 export class ObjectReader {
   readonly scan: Scan;
   /** The reader's own prefix. Below it, an object is recognized by its key alone. */
-  readonly prefix: Bytes;
+  readonly prefix: ByteString;
   #resources: Promise<Resources> | undefined;
 
-  constructor(scan: Scan, prefix: Bytes) {
+  constructor(scan: Scan, prefix: ByteString) {
     this.scan = scan;
     this.prefix = prefix;
   }
 
   /** The object with this key. */
-  get(key: Bytes): Promise<StoredObject | undefined> {
+  get(key: ByteString): Promise<StoredObject | undefined> {
     return firstOf(this.#objects(oneKey(key)));
   }
 
   /** The objects below a folder such as `/registry/pods/shop/`. */
-  list(folder: Bytes): AsyncGenerator<StoredObject> {
+  list(folder: ByteString): AsyncGenerator<StoredObject> {
     return this.#objects(folderRange(folder));
   }
 
   /** True if an API server keeps Namespace objects below `prefix`. */
-  async isCluster(prefix: Bytes): Promise<boolean> {
+  async isCluster(prefix: ByteString): Promise<boolean> {
     const first = await firstOf(this.scan(folderRange(`${prefix}namespaces/`)));
     return first !== undefined && isStoredObject(first.value);
   }

@@ -1,6 +1,7 @@
+import { rawBytes } from "../../base/text.ts";
 import { MESSAGE_MAX_UNITS } from "./status.ts";
 
-const DECODER = new TextDecoder("utf-8");
+const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /**
  * Reads header text, which has one latin1 character for each byte, as UTF-8. Invalid bytes are
@@ -8,7 +9,7 @@ const DECODER = new TextDecoder("utf-8");
  */
 export function headerToText(header: string): string {
   const latin1 = header.slice(0, MESSAGE_MAX_UNITS);
-  return isAscii(latin1) ? latin1 : DECODER.decode(toBytes(latin1));
+  return isAscii(latin1) ? latin1 : DECODER.decode(rawBytes(latin1));
 }
 
 /**
@@ -28,8 +29,4 @@ export function quoteHeader(header: string): string {
 function isAscii(text: string): boolean {
   for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) >= 0x80) return false;
   return true;
-}
-
-function toBytes(latin1: string): Uint8Array {
-  return Uint8Array.from(latin1, (c) => c.charCodeAt(0));
 }

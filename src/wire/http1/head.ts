@@ -1,4 +1,4 @@
-import { utcText } from "../../base/text.ts";
+import { trimAscii, utcText } from "../../base/text.ts";
 import type { HttpRequest } from "../../platform/http.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 
@@ -59,24 +59,15 @@ export function encodeHead(line: string, fields: readonly HeadField[]): Uint8Arr
 /** Parses the start line and header fields, without the final empty line. Null if malformed. */
 export function parseHead(text: string): Head | null {
   const [first = "", ...rest] = text.split("\r\n");
-  const line = /^(\S+) (\S+)(?: (.*))?$/u.exec(first);
+  const line = /^([^\t-\r ]+) ([^\t-\r ]+)(?: (.*))?$/u.exec(first);
   if (line === null) return null;
   const fields = new Map<string, string>();
   for (const each of rest) {
     if (!FIELD_LINE.test(each)) return null;
     const colon = each.indexOf(":");
-    addField(fields, each.slice(0, colon).toLowerCase(), trimmed(each, colon + 1));
+    addField(fields, each.slice(0, colon).toLowerCase(), trimAscii(each.slice(colon + 1)));
   }
   return { line: [line[1]!, line[2]!, line[3] ?? ""], fields };
-}
-
-/** The text from `from` on, without surrounding spaces and tabs. `trim` also removes byte 0xA0. */
-function trimmed(text: string, from: number): string {
-  let start = from;
-  let end = text.length;
-  while (start < end && text.charCodeAt(start) <= 0x20) start++;
-  while (start < end && text.charCodeAt(end - 1) <= 0x20) end--;
-  return text.slice(start, end);
 }
 
 /** Adds a field, or appends its value to an earlier field of the same name. */

@@ -177,7 +177,7 @@ export class Http1Reader {
       if (line !== "") this.#head += this.#head === "" ? line : `\r\n${line}`;
       else if (this.#head !== "") this.#begin();
     } else if (this.#state === "size") {
-      const size = /^[0-9a-f]{1,12}(?=\s*(;|$))/iu.exec(line)?.[0];
+      const size = /^[0-9a-f]{1,12}(?=[ \t]*(;|$))/iu.exec(line)?.[0];
       if (size === undefined) {
         this.#refuse("a chunk without a size");
         return;

@@ -58,5 +58,5 @@ export function redirect(location: string, method: string): HttpReply {
 /** True if the client can decompress a reply with gzip. */
 export function acceptsGzip({ headers }: HttpRequest): boolean {
   const accepted = headers.get("accept-encoding") ?? "";
-  return /(^|,)\s*gzip\s*(;\s*q=(?!0(\.0*)?\s*(,|$))|,|$)/.test(accepted);
+  return /(^|,)[ \t]*gzip[ \t]*(;[ \t]*q=(?!0(\.0*)?[ \t]*(,|$))|,|$)/.test(accepted);
 }

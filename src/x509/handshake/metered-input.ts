@@ -5,6 +5,7 @@
 
 import { readSync } from "node:fs";
 import type { TLSSocket } from "node:tls";
+import { trimAsciiEnd } from "../../base/text.ts";
 import { CertificateFilter, type Side } from "./certificate-filter.ts";
 import { type Handle, handleOf } from "./handle.ts";
 import { clearTimeout, monotonicMs, setTimeout } from "../../base/node/real-time.ts";
@@ -96,7 +97,7 @@ class MeteredInput {
   };
 
   readonly #onKeylog = (line: Buffer): void => {
-    const [label, , secret = ""] = String(line).trimEnd().split(" ");
+    const [label, , secret = ""] = trimAsciiEnd(String(line)).split(" ");
     const wanted = `${this.#options.remote.toUpperCase()}_HANDSHAKE_TRAFFIC_SECRET`;
     if (label !== wanted || this.#stream.destroyed) return;
     this.#filter?.setSecret(this.#stream.getCipher().standardName, Buffer.from(secret, "hex"));

@@ -9,6 +9,7 @@
 // Costs are counted in units of one small record, which takes about 3 µs.
 
 import type { TLSSocket } from "node:tls";
+import { bufferText } from "../../base/text.ts";
 import { ChunkQueue } from "../../base/chunk-queue.ts";
 import { Queue } from "../../base/queue.ts";
 import type { Side } from "./certificate-filter.ts";
@@ -218,7 +219,7 @@ class MeteredConnection {
     const label = `${options.remote.toUpperCase()}_TRAFFIC_SECRET_N`;
     this.#handle.enableKeylogCallback();
     stream.on("keylog", (line) => {
-      if (line.toString("latin1", 0, label.length) === label) this.#onMessage();
+      if (bufferText(line, 0, label.length) === label) this.#onMessage();
     });
     if (options.remote === "server") {
       // A server's request for a renegotiation is refused, and that ends like a handshake.

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
-import { fromByteString, toByteString } from "../../../src/base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../src/base/text.ts";
 import { templateFunctions } from "../../../src/programs/confd/functions.ts";
 import { keyFunctions } from "../../../src/programs/confd/key-functions.ts";
 import { BUILTINS } from "../../../src/programs/confd/template/builtins.ts";

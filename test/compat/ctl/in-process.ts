@@ -1,5 +1,5 @@
 /** Runs skeinctl inside the test's process, which is ten times as fast as starting it. */
-import { toByteString } from "../../../src/base/go/go-text.ts";
+import { toByteString } from "../../../src/base/text.ts";
 import type { Io } from "../../../src/cli/ctl/io.ts";
 import { newFile } from "../../../src/cli/ctl/new-file.ts";
 import { runCtl } from "../../../src/cli/ctl/run.ts";
@@ -24,7 +24,7 @@ function ioOf({ stdin = "", env = {} }: Step, out: Buffer[], err: Buffer[]): Io 
     err: (text) => void err.push(Buffer.from(text, "latin1")),
     readAll: async () => take(rest.length),
     readLine: async () => (rest === "" ? null : take(rest.indexOf("\n") + 1 || rest.length)),
-    env,
+    env: Object.fromEntries(Object.entries(env).map(([name, text]) => [name, toByteString(text)])),
     isTerminal: false,
     sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
     nowMs: () => performance.now(),

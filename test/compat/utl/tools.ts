@@ -2,6 +2,7 @@ import { execFile, spawnSync } from "node:child_process";
 import path from "node:path";
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { promisify } from "node:util";
+import { toByteString } from "../../../src/base/text.ts";
 import { realWorld } from "../../../src/cli/utl/program.ts";
 import { runUtl } from "../../../src/cli/utl/run.ts";
 import { oraclePath } from "../oracles/oracles.ts";
@@ -47,7 +48,7 @@ export function skeinutl(): Tool {
       out: (text: string): void => void (stdout += text),
       err: (text: string): void => void (stderr += text),
     };
-    const exitCode = await runUtl(args, captured, "0.0.0");
+    const exitCode = await runUtl(args.map(toByteString), captured, "0.0.0");
     return { exitCode, stdout, error: errorIn(stderr) };
   };
 }

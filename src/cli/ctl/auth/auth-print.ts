@@ -1,4 +1,4 @@
-import { byteText } from "../../../base/text.ts";
+import { byteText, toByteString } from "../../../base/text.ts";
 import { encodeResult, PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
 import type {
   AuthResult,
@@ -8,7 +8,7 @@ import type {
   RolesResult,
   UsersResult,
 } from "../../../client/index.ts";
-import { goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import type { Invocation } from "../io.ts";
 import { FieldsPrinter } from "../print/fields.ts";
 import { bool, bytes, header, list, number, object, quoted } from "../print/json.ts";

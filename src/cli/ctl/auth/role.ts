@@ -1,9 +1,8 @@
-import { byteText } from "../../../base/text.ts";
+import { byteText, rawBytes, toByteString } from "../../../base/text.ts";
 import { PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
-import { rawBytes } from "../command/key-args.ts";
+import { nameText } from "../../common/credentials.ts";
 import type { Command, Invocation } from "../io.ts";
 import { keysText, rangeText } from "./auth-print.ts";
 import { AUTH_GROUP, requireArgs, withAuth } from "./auth.ts";
@@ -41,21 +40,21 @@ function rangeOf(
 function runAdd(invocation: Invocation): Promise<number> {
   const name = roleName(invocation, "add");
   return withAuth(invocation, async (auth, print) => {
-    print.changed(await auth.roleAdd(fromByteString(name)), `Role ${name} created`);
+    print.changed(await auth.roleAdd(nameText(name)), `Role ${name} created`);
   });
 }
 
 function runDelete(invocation: Invocation): Promise<number> {
   const name = roleName(invocation, "delete");
   return withAuth(invocation, async (auth, print) => {
-    print.changed(await auth.roleDelete(fromByteString(name)), `Role ${name} deleted`);
+    print.changed(await auth.roleDelete(nameText(name)), `Role ${name} deleted`);
   });
 }
 
 function runGet(invocation: Invocation): Promise<number> {
   const name = roleName(invocation, "get");
   return withAuth(invocation, async (auth, print) => {
-    print.role(name, await auth.roleGet(fromByteString(name)));
+    print.role(name, await auth.roleGet(nameText(name)));
   });
 }
 
@@ -74,7 +73,7 @@ function runGrant(invocation: Invocation): Promise<number> {
   if (type === undefined) throw new ToolError(Exit.badArgs, `invalid permission type: ${typeName}`);
   const range = rangeOf(key, end, invocation.flags);
   return withAuth(invocation, async (auth, print) => {
-    const result = await auth.roleGrantPermission(fromByteString(name), { type, ...range });
+    const result = await auth.roleGrantPermission(nameText(name), { type, ...range });
     print.changed(result, `Role ${name} updated`);
   });
 }
@@ -89,7 +88,7 @@ function runRevoke(invocation: Invocation): Promise<number> {
   const rangeEnd = byteText(range.rangeEnd);
   const subject = rangeEnd === "" ? `key ${key}` : `range ${rangeText(key, rangeEnd)}`;
   return withAuth(invocation, async (auth, print) => {
-    const result = await auth.roleRevokePermission(fromByteString(name), range);
+    const result = await auth.roleRevokePermission(nameText(name), range);
     print.changed(result, `Permission of ${subject} is revoked from role ${name}`);
   });
 }
@@ -102,8 +101,8 @@ function runDenial(invocation: Invocation, verb: "deny" | "allow"): Promise<numb
   }
   const range = rangeOf(key, end, invocation.flags);
   return withSettings(invocation, async (settings, timeout) => {
-    if (verb === "deny") await settings.roleDenyDelete(fromByteString(name), range, timeout);
-    else await settings.roleAllowDelete(fromByteString(name), range, timeout);
+    if (verb === "deny") await settings.roleDenyDelete(nameText(name), range, timeout);
+    else await settings.roleAllowDelete(nameText(name), range, timeout);
     return { text: `Role ${name} updated` };
   });
 }

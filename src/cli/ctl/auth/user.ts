@@ -1,6 +1,7 @@
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { nameText, passwordText } from "../../common/credentials.ts";
 import type { FlagSpec } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { AUTH_GROUP, requireArgs, withAuth } from "./auth.ts";
 
@@ -24,14 +25,15 @@ function userAndRole(invocation: Invocation, command: string): readonly [string,
 async function readPassword({ flags, io }: Invocation, name: string): Promise<string> {
   if (!flags.flag("interactive")) {
     const line = (await io.readLine()) ?? (await io.readAll());
-    return /\S+/.exec(fromByteString(line))?.[0] ?? "";
+    // The first word, as Go's Scanf reads it.
+    return /\P{White_Space}+/u.exec(passwordText(line))?.[0] ?? "";
   }
-  const user = fromByteString(name);
+  const user = nameText(name);
   const password = await io.promptSecret(`Password of ${user}: `);
   if (password === "") throw new ToolError(Exit.badArgs, "empty password");
   const repeated = await io.promptSecret(`Type password of ${user} again for confirmation: `);
   if (repeated !== password) throw new ToolError(Exit.badArgs, "given passwords are different");
-  return password;
+  return passwordText(password);
 }
 
 /** The name (a byte string) and password for `user add`, in etcdctl's order of precedence. */
@@ -39,24 +41,24 @@ async function newUser(invocation: Invocation): Promise<[name: string, password:
   const given = userName(invocation, "add");
   if (invocation.flags.flag("no-password")) return [given, null];
   const fromFlag = invocation.flags.text("new-user-password");
-  if (fromFlag !== "") return [given, fromByteString(fromFlag)];
+  if (fromFlag !== "") return [given, passwordText(fromFlag)];
   const colon = given.indexOf(":");
   if (colon < 0) return [given, await readPassword(invocation, given)];
   if (colon === 0) throw new ToolError(Exit.badArgs, "empty user name is not allowed");
-  return [given.slice(0, colon), fromByteString(given.slice(colon + 1))];
+  return [given.slice(0, colon), passwordText(given.slice(colon + 1))];
 }
 
 async function runAdd(invocation: Invocation): Promise<number> {
   const [name, password] = await newUser(invocation);
   return withAuth(invocation, async (auth, print) => {
-    print.changed(await auth.userAdd(fromByteString(name), password), `User ${name} created`);
+    print.changed(await auth.userAdd(nameText(name), password), `User ${name} created`);
   });
 }
 
 function runDelete(invocation: Invocation): Promise<number> {
   const name = userName(invocation, "delete");
   return withAuth(invocation, async (auth, print) => {
-    print.changed(await auth.userDelete(fromByteString(name)), `User ${name} deleted`);
+    print.changed(await auth.userDelete(nameText(name)), `User ${name} deleted`);
   });
 }
 
@@ -64,7 +66,7 @@ function runGet(invocation: Invocation): Promise<number> {
   const name = userName(invocation, "get");
   const { flags, io } = invocation;
   return withAuth(invocation, async (auth, print) => {
-    const user = await auth.userGet(fromByteString(name));
+    const user = await auth.userGet(nameText(name));
     if (!flags.flag("detail")) return print.user(name, user);
     // etcdctl prints these lines in every format.
     io.out(`User: ${name}\n`);
@@ -84,7 +86,7 @@ async function runPasswd(invocation: Invocation): Promise<number> {
   const name = userName(invocation, "passwd");
   const password = await readPassword(invocation, name);
   return withAuth(invocation, async (auth, print) => {
-    const result = await auth.userChangePassword(fromByteString(name), password);
+    const result = await auth.userChangePassword(nameText(name), password);
     print.changed(result, "Password updated");
   });
 }
@@ -92,7 +94,7 @@ async function runPasswd(invocation: Invocation): Promise<number> {
 function runGrantRole(invocation: Invocation): Promise<number> {
   const [name, role] = userAndRole(invocation, "grant command");
   return withAuth(invocation, async (auth, print) => {
-    const result = await auth.userGrantRole(fromByteString(name), fromByteString(role));
+    const result = await auth.userGrantRole(nameText(name), nameText(role));
     print.changed(result, `Role ${role} is granted to user ${name}`);
   });
 }
@@ -100,7 +102,7 @@ function runGrantRole(invocation: Invocation): Promise<number> {
 function runRevokeRole(invocation: Invocation): Promise<number> {
   const [name, role] = userAndRole(invocation, "revoke-role");
   return withAuth(invocation, async (auth, print) => {
-    const result = await auth.userRevokeRole(fromByteString(name), fromByteString(role));
+    const result = await auth.userRevokeRole(nameText(name), nameText(role));
     print.changed(result, `Role ${role} is revoked from user ${name}`);
   });
 }

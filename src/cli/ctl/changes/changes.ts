@@ -4,7 +4,7 @@ import { WatchCompactedError } from "../../../client/index.ts";
 import { Exit } from "../../../base/terminal/exit.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { applyEnvironment } from "../command/environment.ts";
-import { rawBytes } from "../command/key-args.ts";
+import { rawBytes } from "../../../base/text.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { wantsJson } from "../print/printer.ts";

@@ -1,7 +1,6 @@
 // Prints the changes that `changes` has selected, and counts those that it folds.
 
-import { toByteString } from "../../../base/go/go-text.ts";
-import { byteText } from "../../../base/text.ts";
+import { byteText, toByteString } from "../../../base/text.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { word } from "../explore/scan.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { isUtf8 } from "node:buffer";
 import { test } from "node:test";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import { cutLine, cutLines } from "./long-lines.ts";
 
 test("a line is cut after 200 bytes, and says how much is missing", () => {

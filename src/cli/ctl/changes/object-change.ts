@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { decodeObject, type Tree } from "../../../kubernetes/decode.ts";
 import { kubernetesObject } from "../../../kubernetes/recognize.ts";
-import type { Bytes } from "../../../remote-store/store.ts";
+import type { ByteString } from "../../../remote-store/store.ts";
 
 /** The API server maintains these fields of `metadata` for every writer. */
 const BOOKKEEPING: ReadonlySet<string> = new Set([
@@ -26,7 +26,7 @@ export function treeOf(value: unknown): Tree {
 }
 
 /** Null unless `value` is an intact Kubernetes object. */
-export function objectVersion(value: Bytes): ObjectVersion | null {
+export function objectVersion(value: ByteString): ObjectVersion | null {
   const object = kubernetesObject(value);
   if (object === null) return null;
   try {

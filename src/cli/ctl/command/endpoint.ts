@@ -1,7 +1,8 @@
 import { EtcdError } from "../../../client/index.ts";
 import { refusalsOf } from "../print/rows.ts";
 import type { Client } from "../../../client/index.ts";
-import { goDuration, toByteString } from "../../../base/go/go-text.ts";
+import { goDuration } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";

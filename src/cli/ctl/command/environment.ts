@@ -1,5 +1,5 @@
 import type { FlagSet } from "../../common/flags.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { lossyText } from "../../../base/text.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Io } from "../io.ts";
 import { log } from "../log.ts";
@@ -10,6 +10,12 @@ const PREFIX = "ETCDCTL_";
 /** The name of a flag's variable: `ETCDCTL_` and the flag in upper case, with `-` as `_`. */
 export function environmentName(flag: string): string {
   return PREFIX + flag.toUpperCase().replaceAll("-", "_");
+}
+
+/** The environment as Node gives it to the server and to skeinutl. */
+export function decodedEnvironment({ env }: Io): Record<string, string> {
+  const entries = Object.entries(env).map(([name, bytes = ""]) => [name, lossyText(bytes)]);
+  return Object.fromEntries(entries) as Record<string, string>;
 }
 
 function logOf(io: Io, level: "warn" | "fatal", message: string, variable: string): void {
@@ -27,7 +33,7 @@ export function applyEnvironment(flags: FlagSet, io: Io): void {
     const value = io.env[variable] ?? "";
     if (value === "" || given.includes(name)) continue;
     // An invalid value is ignored, as by etcdctl.
-    flags.set(name, toByteString(value));
+    flags.set(name, value);
   }
   for (const variable of Object.keys(io.env)) {
     if (!variable.startsWith(PREFIX)) continue;

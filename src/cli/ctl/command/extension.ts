@@ -2,7 +2,7 @@
 
 import { EtcdError } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import type { Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 import { isUnknownMethod, type Session, withSession } from "./session.ts";

@@ -1,3 +1,4 @@
+import { rawBytes } from "../../../base/text.ts";
 import type { KeySelector } from "../../../client/index.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
@@ -5,10 +6,7 @@ import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 /** Larger numbers are clamped to this. No revision or count reaches it. */
 const EXACT_MAX = 2n ** 53n;
 
-/** The bytes of a byte string (see go-text.ts). */
-export function rawBytes(text: string): Uint8Array {
-  return new Uint8Array(Buffer.from(text, "latin1"));
-}
+export { rawBytes } from "../../../base/text.ts";
 
 /** Clamps a 64-bit integer to the range that a `number` holds exactly. */
 export function saturated(value: bigint): number {

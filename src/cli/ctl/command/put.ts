@@ -4,7 +4,8 @@ import { parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";
-import { rawBytes, saturated } from "./key-args.ts";
+import { saturated } from "./key-args.ts";
+import { rawBytes } from "../../../base/text.ts";
 import { errorText, withSession } from "./session.ts";
 
 /** Flags of `put`, also in transactions. */

@@ -2,10 +2,11 @@ import { Client, CODE_NAMES, EtcdError, GrpcCode } from "../../../client/index.t
 import type { ClientOptions, RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
 import { discoveredEndpoints } from "../discovery.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString, trimSpaceBytes } from "../../../base/text.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { logOutages } from "../../common/outage.ts";
 import type { SnapshotFile } from "../../../offline/snapshot-reader.ts";
+import { passwordText } from "../../common/credentials.ts";
 import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";
 import { FieldsPrinter } from "../print/fields.ts";
@@ -117,10 +118,10 @@ function warnOfRetry(io: Io, notice: RetryNotice, lastFailure: string | null): v
 async function clusterOf({ flags, io }: Invocation) {
   const discovered = await discoveredEndpoints(flags, io);
   const endpoints =
-    discovered.length > 0 ? discovered : flags.list("endpoints").map((each) => each.trim());
+    discovered.length > 0 ? discovered : flags.list("endpoints").map(trimSpaceBytes);
   const tls = certificates(flags);
   const token = flags.text("auth-jwt-token");
-  const login = token === "" ? await identity(flags, io) : { token: fromByteString(token) };
+  const login = token === "" ? await identity(flags, io) : { token: passwordText(token) };
   const access: ClientOptions = { ...login, ...(tls && { tls }), keepalive: keepaliveOf(flags) };
   return { endpoints, access };
 }

@@ -3,12 +3,18 @@ import type { Condition, Relation } from "../../../client/index.ts";
 import { parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote, goUnquote } from "../../../base/go/go-text.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
-import { rawBytes, saturated } from "./key-args.ts";
+import { saturated } from "./key-args.ts";
+import { rawBytes } from "../../../base/text.ts";
 
 /** Where etcdctl ends with a stack trace and this exit code, this tool prints a plain message. */
 const EXIT_PANIC = 2;
 
-const SPACE = /[ \t\r\v\f]/;
+/** One character that Go's Sscanf takes for a space, as its UTF-8 bytes. */
+const SPACE =
+  /[ \t\r\v\f]|\xc2[\x85\xa0]|\xe1\x9a\x80|\xe2\x80[\x80-\x8a\xa8\xa9\xaf]|\xe2\x81\x9f|\xe3\x80\x80/;
+const LEADING_SPACES = new RegExp(`^(?:${SPACE.source})+`);
+/** A word of a request. As in etcdctl, only these five ASCII spaces separate words. */
+const WORD = /"(?:[^"\\]|\\[^\n])*"|'[^']*'|[^'"\t\n\f\r ][^\t\n\f\r ]*/g;
 
 /** Reads a text from its start, as Go's Sscanf does with `%q` and `%s`. */
 class Scanner {
@@ -20,7 +26,7 @@ class Scanner {
 
   skipSpaces(): boolean {
     const before = this.#text.length;
-    while (SPACE.test(this.#text[0] ?? "")) this.#text = this.#text.slice(1);
+    this.#text = this.#text.replace(LEADING_SPACES, "");
     return this.#text.length < before || this.#text === "";
   }
 
@@ -120,7 +126,7 @@ function withOperand(value: number, make: (value: number) => Condition): Conditi
  * quotes have none.
  */
 export function splitWords(line: string): string[] {
-  const words = line.match(/"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*[^'"\s]?/g) ?? [];
+  const words = line.match(WORD) ?? [];
   return words.map((word) => {
     if (word.startsWith("'")) return word.slice(1, -1);
     if (!word.startsWith('"')) return word;

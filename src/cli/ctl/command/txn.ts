@@ -1,3 +1,4 @@
+import { trimSpaceBytes } from "../../../base/text.ts";
 import { ops } from "../../../client/index.ts";
 import type { Condition, Op } from "../../../client/index.ts";
 import { FlagSet, HelpRequest, UsageError } from "../../common/flags.ts";
@@ -59,7 +60,7 @@ async function readBlock<T>(io: Io, parse: (line: string) => T | Promise<T>): Pr
   for (;;) {
     const line = await io.readLine();
     if (line === null) throw new ToolError(Exit.badInput, "EOF");
-    const trimmed = line.trim();
+    const trimmed = trimSpaceBytes(line);
     if (trimmed === "") return items;
     items.push(await parse(trimmed));
   }

@@ -1,7 +1,6 @@
 import { Election } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { fromByteString } from "../../../base/go/go-text.ts";
-import { rawBytes } from "../command/key-args.ts";
+import { fromByteString, rawBytes } from "../../../base/text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { printAndHold, withOwner, withContext } from "./owned.ts";
 

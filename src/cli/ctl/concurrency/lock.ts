@@ -1,6 +1,6 @@
 import { Mutex } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/text.ts";
 import { saturated } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
 import { printAndHold, withOwner } from "./owned.ts";

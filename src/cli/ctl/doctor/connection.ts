@@ -1,6 +1,6 @@
 // What the commands that examine a cluster take from skeinctl's flags.
 
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, lossyText, toByteString } from "../../../base/text.ts";
 import type { ConnectionFlags } from "../../../doctor/commands.ts";
 import { Examiner } from "../../../doctor/node/examiner.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
@@ -39,7 +39,7 @@ export function connectionFlags(
   const given = names
     .filter((name) => REPEATED.test(name) && flags.changed(name))
     .filter((name) => shell === "another" || !inEnvironment.includes(name))
-    .map((name) => [name, fromByteString(textOf(name))] as const);
+    .map((name) => [name, lossyText(textOf(name))] as const);
   return { flags: Object.fromEntries(given), inEnvironment };
 }
 

@@ -1,5 +1,5 @@
 import { USER_SHELL } from "../../../platform/node/system.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { diagnose } from "../../../doctor/diagnosis.ts";
 import { databasesOf, type Facts, memberToSurvey, storedBytesMax } from "../../../doctor/facts.ts";

@@ -1,6 +1,6 @@
 // The doctor's result in words. `-w json` prints it, and `screen.ts` draws it.
 
-import { fromByteString } from "../../../base/go/go-text.ts";
+import { lossyText } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { commandLines, type ConnectionFlags } from "../../../doctor/commands.ts";
 import type { Diagnosis } from "../../../doctor/diagnosis.ts";
@@ -34,7 +34,7 @@ export interface Report {
 }
 
 function decoded<T extends { readonly name: string }>(rows: readonly T[]): T[] {
-  return rows.map((row) => ({ ...row, name: fromByteString(row.name) }));
+  return rows.map((row) => ({ ...row, name: lossyText(row.name) }));
 }
 
 /** A cluster is not called healthy unless its members are known, and one has told its state. */

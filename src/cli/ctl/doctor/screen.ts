@@ -1,5 +1,6 @@
 // What `skeinctl doctor` prints. All text from the cluster passes through `printable`.
 
+import { trimAsciiEnd } from "../../../base/text.ts";
 import { printable } from "../../../base/terminal/escape.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { displayed, isRepeated } from "../../../doctor/commands.ts";
@@ -59,7 +60,7 @@ function wrapped(text: string, columns: number): string[] {
 type Shown = Report["findings"][number];
 
 function textOf(lines: readonly string[]): string {
-  return lines.map((line) => `${line.trimEnd()}\n`).join("");
+  return lines.map((line) => `${trimAsciiEnd(line)}\n`).join("");
 }
 
 function isAboutSpace({ id }: Shown): boolean {

@@ -1,4 +1,4 @@
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/text.ts";
 import { EtcdError } from "../../../client/index.ts";
 import { FROM_FLAGS } from "../changes/from-backup.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";

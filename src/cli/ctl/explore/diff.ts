@@ -1,11 +1,11 @@
-import { byteText, compareBytes } from "../../../base/text.ts";
+import { byteText, compareBytes, rawBytes } from "../../../base/text.ts";
 import type { Client, KeyValue } from "../../../client/index.ts";
 import { join } from "../../../remote-store/scan.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
-import { boundedFlag, rawBytes } from "../command/key-args.ts";
+import { boundedFlag } from "../command/key-args.ts";
 import {
   type Session,
   logConnectionErrors,

@@ -1,5 +1,5 @@
 // `history` replays a watch, the only API that also reports deletions and a key's earlier lives.
-import { byteText } from "../../../base/text.ts";
+import { byteText, rawBytes } from "../../../base/text.ts";
 import { type Client, WatchCompactedError } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
@@ -7,7 +7,7 @@ import { ALWAYS } from "../../../offline/backup/span.ts";
 import { type Change, changesInBackup, FROM_FLAGS, readsBackup } from "../changes/from-backup.ts";
 import { timeFields, timeWord } from "../changes/times.ts";
 import { applyEnvironment } from "../command/environment.ts";
-import { boundedFlag, rawBytes } from "../command/key-args.ts";
+import { boundedFlag } from "../command/key-args.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { keyValue, object } from "../print/json.ts";

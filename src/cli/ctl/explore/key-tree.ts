@@ -1,4 +1,4 @@
-import { byteText } from "../../../base/text.ts";
+import { bufferText, byteText } from "../../../base/text.ts";
 
 /** The estimated memory of a node, apart from its name. */
 const NODE_BYTES = 200;
@@ -71,7 +71,7 @@ export class KeyTree {
       // A leading separator is part of the segment: `/a/b` has the segments `/a/` and `b`.
       const found = text.indexOf(separator, start + 1);
       const end = found < 0 ? key.length : found + separator.length;
-      const name = text.toString("latin1", start, end);
+      const name = bufferText(text, start, end);
       if (node.children.at(-1)?.name !== name) {
         if (this.#freeBytes <= 0) return count(node.omitted, totals);
         this.#complete(node.children.at(-1));

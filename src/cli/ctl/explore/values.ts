@@ -1,7 +1,7 @@
 // How skeinctl's own commands show a value to a person. All texts are byte strings.
 
 import { structuredPatch } from "diff";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import { printableYaml } from "../../../base/terminal/escape.ts";
 import { shownYaml } from "../../../kubernetes/yaml.ts";
 import {

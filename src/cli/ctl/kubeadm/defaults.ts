@@ -1,6 +1,6 @@
 // The one place that decides whether a command takes its connection from a kubeadm node.
 
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import { quoted } from "../../../base/terminal/shell.ts";
 import { ToolError } from "../../../base/terminal/exit.ts";
 import { environmentName } from "../command/environment.ts";

@@ -2,7 +2,7 @@
 
 import { accessSync, constants, existsSync, readFileSync } from "node:fs";
 import { dirname } from "node:path";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString, trimAscii } from "../../../base/text.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { StaticPod } from "./static-pod.ts";
 
@@ -65,7 +65,7 @@ async function readPod(path: string, name: string): Promise<StaticPod | null> {
 
 function urlsOf(values: readonly string[]): string[] {
   const urls = values.flatMap((value) => value.split(","));
-  return urls.map((url) => url.trim()).filter(Boolean);
+  return urls.map(trimAscii).filter(Boolean);
 }
 
 function asApiServer(pod: StaticPod, root: string): NodeConnection {

@@ -2,8 +2,8 @@ import { randomBytes } from "node:crypto";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
-import { boundedFlag, rawBytes } from "../command/key-args.ts";
+import { lossyText, rawBytes, toByteString, trimAsciiEnd } from "../../../base/text.ts";
+import { boundedFlag } from "../command/key-args.ts";
 import { errorText, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { wantsJson } from "../print/printer.ts";
@@ -49,7 +49,7 @@ export function reportText(measurement: Measurement): string {
   for (const { upToMs, count } of buckets) {
     const label = (upToMs === Infinity ? "slower" : `<= ${upToMs} ms`).padStart(12);
     const bar = "#".repeat(Math.ceil((count / largest) * BAR_COLUMNS));
-    lines.push(`${label} ${String(count).padStart(9)} ${bar}`.trimEnd());
+    lines.push(trimAsciiEnd(`${label} ${String(count).padStart(9)} ${bar}`));
   }
   for (const [text, count] of errors) lines.push(`  ${count} failed: ${text}`);
   return `${lines.join("\n")}\n`;
@@ -64,7 +64,7 @@ function reportJson(measurement: Measurement): string {
     per_second: throughput(measurement),
     latency_ms: latencySummary(measurement),
     histogram: latencies.buckets().map(({ upToMs, count }) => ({ up_to_ms: upToMs, count })),
-    errors: Object.fromEntries([...errors].map(([text, count]) => [fromByteString(text), count])),
+    errors: Object.fromEntries([...errors].map(([text, count]) => [lossyText(text), count])),
   };
   return toByteString(`${JSON.stringify(report)}\n`);
 }

@@ -6,7 +6,7 @@ import type { FlagSpec } from "../../common/flags.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import { certificates } from "../access.ts";
-import { rawBytes } from "../command/key-args.ts";
+import { rawBytes } from "../../../base/text.ts";
 import { errorText, type Session, withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { CLEANUP_TIMEOUT_MS, connectAll, type Measurement, runLoad, throughput } from "./load.ts";

@@ -1,7 +1,7 @@
 import type { TlsOptions } from "../../../client/index.ts";
 import { parseEndpoint } from "../../../client/transport/endpoint.ts";
 import type { Parsed } from "../../../base/go/go-number.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/text.ts";
 import { sendHttp } from "../../../programs/common/http-client.ts";
 
 const METRIC = "process_resident_memory_bytes";
@@ -16,7 +16,7 @@ export async function residentBytes(
     const member = parseEndpoint(fromByteString(endpoint), tls !== undefined);
     const signal = AbortSignal.timeout(Math.ceil(timeoutMs));
     const { body } = await sendHttp(member, { path: "/metrics", tls, signal });
-    const value = Number(new RegExp(`^${METRIC} (\\S+)`, "m").exec(String(body))?.[1]);
+    const value = Number(new RegExp(`^${METRIC} ([^ \n]+)`, "m").exec(String(body))?.[1]);
     return value > 0 ? { value } : { error: `could not find: ${METRIC}` };
   } catch (error) {
     return { error: toByteString(`fetch error: ${(error as Error).message}`) };

@@ -1,4 +1,5 @@
-import { goDuration, toByteString } from "../../../base/go/go-text.ts";
+import { goDuration } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import type { Client, EtcdError, Member } from "../../../client/index.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { refuseProxy } from "../../../doctor/node/examiner.ts";

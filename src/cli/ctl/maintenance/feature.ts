@@ -1,6 +1,6 @@
 import type { CallOptions, Settings } from "../../../client/index.ts";
 import { renderTable, type Rows } from "../../common/table.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/text.ts";
 import { requireArgs } from "../auth/auth.ts";
 import { withExtension } from "../command/extension.ts";
 import type { Command, Invocation } from "../io.ts";

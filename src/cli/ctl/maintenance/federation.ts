@@ -1,9 +1,15 @@
-import { byteText } from "../../../base/text.ts";
+import {
+  byteText,
+  fromByteString,
+  toByteString,
+  trimAscii,
+  trimAsciiEnd,
+} from "../../../base/text.ts";
 import type { CallOptions, Federation, FederationStatus } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { renderTable } from "../../common/table.ts";
-import { fromByteString, goDuration, toByteString } from "../../../base/go/go-text.ts";
+import { goDuration } from "../../../base/go/go-text.ts";
 import { requireArgs } from "../auth/auth.ts";
 import { type ExtensionContext, withExtension } from "../command/extension.ts";
 import type { Session } from "../command/session.ts";
@@ -86,7 +92,7 @@ function describe(status: FederationStatus): string {
           : `Lost:    changes after revision ${report.afterRevision}; `) +
         `run skeinctl federation divergence ${report.epoch}`,
     ),
-    ...(rows.length === 0 ? [] : [renderTable({ header, rows }).trimEnd()]),
+    ...(rows.length === 0 ? [] : [trimAsciiEnd(renderTable({ header, rows }))]),
   ].join("\n");
 }
 
@@ -192,7 +198,7 @@ function runConfigure(invocation: Invocation): Promise<number> {
 async function confirm(io: Io, question: string): Promise<void> {
   io.err(toByteString(`${question} [y/N] `));
   const answer = (await io.readLine()) ?? (await io.readAll());
-  if (/^y(es)?$/iu.test(answer.trim())) return;
+  if (/^y(es)?$/iu.test(trimAscii(answer))) return;
   throw new ToolError(Exit.error, "nothing was changed; answer yes, or pass --yes");
 }
 

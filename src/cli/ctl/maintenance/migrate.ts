@@ -1,6 +1,7 @@
 import { EtcdError, GrpcCode, type Member } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { lossyText, toByteString } from "../../../base/text.ts";
+import { decodedEnvironment } from "../command/environment.ts";
 import { errorText, type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
@@ -58,7 +59,8 @@ function inspectDirectory(invocation: Invocation): Promise<Obstacle | null> {
 async function inspectFlags({ args, io }: Invocation): Promise<FlagReport | null> {
   if (args.length === 0) return null;
   const { checkFlags } = await import("../../server/flags/report.ts");
-  return checkFlags(args.map(fromByteString), io.env);
+  // The server also gets its arguments with U+FFFD for invalid bytes, and then refuses them.
+  return checkFlags(args.map(lossyText), decodedEnvironment(io));
 }
 
 function backToOf({ flags }: Invocation): string | null {
@@ -99,7 +101,7 @@ async function inspect(session: Session, member: Member): Promise<MemberFacts | 
       v2Paths: hasV2Store(status.version) ? await v2PathsAt(clientURLs[0], session) : null,
     };
   } catch (error) {
-    const reason = fromByteString(errorText(error));
+    const reason = lossyText(errorText(error));
     return `Cannot inspect ${name} at ${clientURLs.join(",")}: ${reason}. Check that it runs.`;
   }
 }

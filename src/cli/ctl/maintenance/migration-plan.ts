@@ -1,5 +1,6 @@
 /** Turns what the members report into the text of `skeinctl migrate plan`. */
 
+import { trimAscii } from "../../../base/text.ts";
 import type { FlagReport } from "../../server/flags/report.ts";
 import { EMULATED_VERSION } from "../../../base/etcd-version.ts";
 import {
@@ -131,7 +132,7 @@ function checksOf(members: readonly MemberFacts[]): string[] {
 function blockersOf(facts: MemberFacts, mixes: boolean): string[] {
   const { name, version, errors, v2Paths } = facts;
   const blockers = errors.map(
-    (error) => `The cluster reports "${error.trim()}". Resolve it first.`,
+    (error) => `The cluster reports "${trimAscii(error)}". Resolve it first.`,
   );
   const obstacles = [
     releaseObstacle(name, version),

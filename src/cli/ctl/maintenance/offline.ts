@@ -1,7 +1,7 @@
 // The commands that etcdctl had until 3.5 and that work on files. They run skeinutl's code.
 import { ToolError } from "../../../base/terminal/exit.ts";
 import { FlagSet } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/text.ts";
 import { DEFRAG } from "../../utl/command/defrag.ts";
 import { RESTORE } from "../../utl/command/snapshot-restore.ts";
 import { STATUS } from "../../utl/command/snapshot-status.ts";
@@ -13,7 +13,7 @@ import {
   type Invocation as UtlInvocation,
   TIMEOUT_FLAG,
 } from "../../utl/invocation.ts";
-import { applyEnvironment } from "../command/environment.ts";
+import { applyEnvironment, decodedEnvironment } from "../command/environment.ts";
 import type { Command, Invocation } from "../io.ts";
 
 /** Runs code of skeinutl with skeinctl's flags and streams. @throws ToolError if it fails. */
@@ -30,7 +30,7 @@ export async function asUtl<T>(
     out: (text: string) => io.out(toByteString(text)),
     err: (text: string) => io.err(toByteString(text)),
     isTerminal: io.isTerminal,
-    env: io.env,
+    env: decodedEnvironment(io),
   };
   try {
     return await run({ args: args.map(fromByteString), flags: utlFlags, world });

@@ -1,11 +1,10 @@
 import type { ShardInfo, Shards, ShardStatus } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { renderTable } from "../../common/table.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { rawBytes, toByteString, trimAsciiEnd } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import { requireArgs } from "../auth/auth.ts";
 import { type ExtensionContext, withExtension } from "../command/extension.ts";
-import { rawBytes } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
 import { findMember } from "../member/names.ts";
 
@@ -24,7 +23,7 @@ function withShards(
 
 function table(header: string[], cells: (string | number)[][]): string[] {
   const rows = cells.map((row) => row.map((cell) => toByteString(String(cell))));
-  return rows.length === 0 ? [] : [renderTable({ header, rows }).trimEnd()];
+  return rows.length === 0 ? [] : [trimAsciiEnd(renderTable({ header, rows }))];
 }
 
 /** What is special about a shard, in the words of the summary. */

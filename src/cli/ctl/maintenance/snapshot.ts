@@ -1,6 +1,7 @@
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { humanBytes } from "../../../base/units.ts";
-import { fromByteString, goDuration, toByteString } from "../../../base/go/go-text.ts";
+import { goDuration } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Session } from "../command/session.ts";
 import { extension } from "../../common/command-tree.ts";

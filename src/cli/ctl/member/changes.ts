@@ -1,10 +1,10 @@
-import { byteText } from "../../../base/text.ts";
+import { byteText, fromByteString, toByteString } from "../../../base/text.ts";
 import { encodeResult, EtcdError } from "../../../client/index.ts";
 import type { Client, MemberAddResult, MemberListResult } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { parseUrl } from "../../../base/address.ts";
-import { fromByteString, goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import type { Command, Invocation } from "../io.ts";
 import { memberAnswer } from "../print/json.ts";
 import { unsupported } from "../print/printer.ts";

@@ -1,7 +1,8 @@
 // Every command that takes a member takes its id or its name.
 
 import { parseUint64 } from "../../../base/go/go-number.ts";
-import { goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import type { Client } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 

@@ -1,6 +1,7 @@
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { rawBytes, saturated } from "../command/key-args.ts";
+import { saturated } from "../command/key-args.ts";
+import { rawBytes } from "../../../base/text.ts";
 import { errorText, logConnectionErrors, withSession } from "../command/session.ts";
 import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
 import type { Command, Invocation, Io } from "../io.ts";

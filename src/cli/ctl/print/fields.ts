@@ -1,4 +1,4 @@
-import { byteText } from "../../../base/text.ts";
+import { byteText, toByteString } from "../../../base/text.ts";
 import type {
   AlarmResult,
   DeleteResult,
@@ -9,7 +9,7 @@ import type {
   ResponseHeader,
   TxnResult,
 } from "../../../client/index.ts";
-import { goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import type { Io } from "../io.ts";
 import { ALARM_NAMES } from "./simple.ts";
 import type {

@@ -15,7 +15,8 @@ import type {
   TxnResult,
   WatchEvent,
 } from "../../../client/index.ts";
-import { goJsonString, toByteString } from "../../../base/go/go-text.ts";
+import { goJsonString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import type { Io } from "../io.ts";
 import type {
   EndpointHash,

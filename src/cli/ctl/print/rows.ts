@@ -1,6 +1,6 @@
 import { humanBytes } from "../../../base/units.ts";
 import type { MemberListResult } from "../../../client/index.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "./printer.ts";
 import type { Rows } from "../../common/table.ts";
 

@@ -1,5 +1,5 @@
 import type { MemberListResult } from "../../../client/index.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import { renderTable } from "../../common/table.ts";
 import type { Io } from "../io.ts";
 import { unsupported } from "./printer.ts";

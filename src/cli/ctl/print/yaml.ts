@@ -1,6 +1,5 @@
 import { isUtf8 } from "node:buffer";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
-import { byteText } from "../../../base/text.ts";
+import { byteText, lossyText, toByteString } from "../../../base/text.ts";
 import type { KeyValue } from "../../../client/index.ts";
 import { shownYaml, yamlText } from "../../../kubernetes/yaml.ts";
 import { holdsSecret } from "../../../kubernetes/recognize.ts";
@@ -8,6 +7,7 @@ import { word } from "../explore/scan.ts";
 import type { Invocation } from "../io.ts";
 
 /** The library fails to escape these characters, and loses the spaces of an all-blank text. */
+// Text: it tests decoded values, for what the library takes for a space.
 const UNWRITABLE = /[\x7f-\x9f\u2028\u2029\ufffe\uffff]|^(?=\s*$)(?=\s*\n)\s* /;
 
 /** A line such as `key: text`. Bytes that YAML text cannot keep get YAML's tag for base64. */
@@ -21,7 +21,7 @@ function documentOf({ key, value }: KeyValue, showsSecrets: boolean): string {
   const yaml = shownYaml(byteText(value), byteText(key), showsSecrets);
   const isHidden = !showsSecrets && holdsSecret(byteText(value), byteText(key));
   const hint = isHidden ? "# This Secret is hidden. To see it, add --show-secrets.\n" : "";
-  if (yaml !== null) return `# ${fromByteString(word(byteText(key), false))}\n${hint}${yaml}`;
+  if (yaml !== null) return `# ${lossyText(word(byteText(key), false))}\n${hint}${yaml}`;
   return entry("key", key) + entry("value", value);
 }
 

@@ -1,5 +1,5 @@
 import { statSync } from "node:fs";
-import { fromByteString } from "../../../base/go/go-text.ts";
+import { byteBuffer } from "../../../base/text.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
@@ -32,7 +32,7 @@ export const LEADING_SNAPSHOT_FLAG: FlagSpec = { ...SNAPSHOT_FLAG };
 /** Whether `path`, a byte string, is a regular file. Null if it cannot be examined. */
 export function isFile(path: string): boolean | null {
   try {
-    return statSync(fromByteString(path)).isFile();
+    return statSync(byteBuffer(path)).isFile();
   } catch {
     return null;
   }

@@ -1,6 +1,6 @@
 // Load this module with `import()`: it brings the storage engine.
 
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString } from "../../../base/text.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { worldWithKeys } from "../../utl/keys.ts";
 import { type ReadOptions, SnapshotFile } from "../../../offline/snapshot-reader.ts";

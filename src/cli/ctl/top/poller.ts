@@ -1,6 +1,6 @@
 import { type Client, EtcdError, GrpcCode, type StatusResult } from "../../../client/index.ts";
 import * as insight from "../../../client/admin/insight.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, lossyText, toByteString } from "../../../base/text.ts";
 import { clientSource } from "../../../doctor/node/client-source.ts";
 import { LiveWrites, type WritesReport } from "../../../doctor/space/live-writes.ts";
 import { ALL_KEYS } from "../../../doctor/space/source.ts";
@@ -154,5 +154,5 @@ function reason(error: unknown): string {
   if (error.grpcCode === GrpcCode.unimplemented) return "a sharded cluster does not provide it";
   if (error.code === "PermissionDenied") return "it needs the root role; use --user";
   if (error.grpcCode === GrpcCode.deadlineExceeded) return "no answer";
-  return fromByteString(errorText(error));
+  return lossyText(errorText(error));
 }

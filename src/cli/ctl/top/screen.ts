@@ -2,11 +2,10 @@
 
 import { printable } from "../../../base/terminal/escape.ts";
 import { refusalsOf } from "../print/rows.ts";
-import { byteText } from "../../../base/text.ts";
+import { byteText, lossyText } from "../../../base/text.ts";
 import { humanBytes } from "../../../base/units.ts";
 import type { StatusResult } from "../../../client/index.ts";
 import type { ActivityResponse } from "../../../client/admin/insight.ts";
-import { fromByteString } from "../../../base/go/go-text.ts";
 import type { WritesReport } from "../../../doctor/space/live-writes.ts";
 import { fit, type Line, type Panel, panelLines, tableLines } from "./layout.ts";
 import type { ClusterView, MemberView } from "./poller.ts";
@@ -79,7 +78,7 @@ function writesPanel(report: WritesReport | string): Panel {
   const headings = ["BUSIEST WRITERS", "WRITES/S", "BYTES/S", "FIELD MANAGER"];
   if (typeof report === "string") return { headings, rows: [], whenEmpty: report };
   const rows = report.writers.map(({ name, isPrefix, manager, writes, bytes }) => [
-    fromByteString(name) + (isPrefix ? "*" : ""),
+    lossyText(name) + (isPrefix ? "*" : ""),
     rateText((1000 * writes) / report.windowMs),
     humanBytes(Math.round((1000 * bytes) / report.windowMs)),
     manager,
@@ -89,7 +88,7 @@ function writesPanel(report: WritesReport | string): Panel {
 
 /** An alarm appears in a status as `memberID:123 alarm:NOSPACE`. */
 function alarmText(error: string, { members }: ClusterView): string[] {
-  const [, id, alarm] = /memberID:\s*(\d+)\s+alarm:\s*(\w+)/.exec(error) ?? [];
+  const [, id, alarm] = /memberID: *(\d+) +alarm: *(\w+)/.exec(error) ?? [];
   if (id === undefined || alarm === undefined) return [];
   const member = members.find(
     ({ status }) => typeof status !== "string" && status.header.memberId === BigInt(id),

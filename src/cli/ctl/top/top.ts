@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { toByteString, trimAsciiEnd } from "../../../base/text.ts";
 import { withErrorTexts, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import type { Line } from "./layout.ts";
@@ -34,7 +34,7 @@ async function printOnce(io: Io, poller: Poller, intervalMs: number): Promise<Ex
   const view = await poller.poll(io.nowMs());
   const lines = screenLines(view, PRINTED.columns, PRINTED.rows);
   for (const { text, style } of lines) {
-    io.out(toByteString(`${style === "heading" ? "\n" : ""}${text.trimEnd()}\n`));
+    io.out(toByteString(`${style === "heading" ? "\n" : ""}${trimAsciiEnd(text)}\n`));
   }
   return isWell(view) ? Exit.ok : Exit.error;
 }

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { byteText } from "../../../base/text.ts";
+import { byteText, rawBytes } from "../../../base/text.ts";
 import {
   type Client,
   compare,
@@ -8,7 +8,6 @@ import {
   WatchCompactedError,
 } from "../../../client/index.ts";
 import type { KeyEvent, KeyRange, Kv, Store, Write } from "../../../remote-store/store.ts";
-import { rawBytes } from "../command/key-args.ts";
 import { PAGE_BYTES } from "../explore/scan.ts";
 
 /** A member ignores a progress request while the watch is behind, so the request is repeated. */

@@ -5,7 +5,7 @@ import { prefixEnd } from "../../../client/index.ts";
 import { isStoredObject } from "../../../kubernetes/recognize.ts";
 import { atRevision, beforeDeletions, deletedObjects, type Past } from "../../../undo/past.ts";
 import { firstOf } from "../../../remote-store/scan.ts";
-import { type Bytes, isOneKey, type KeyRange, oneKey } from "../../../remote-store/store.ts";
+import { type ByteString, isOneKey, type KeyRange, oneKey } from "../../../remote-store/store.ts";
 import { takeBack } from "../../../undo/take-back.ts";
 import { type Selection, UndoError } from "../../../undo/undo-types.ts";
 import { checkRangeFlags, keyBytes } from "../command/key-args.ts";
@@ -42,7 +42,7 @@ function rangeOf({ args, flags }: Invocation): KeyRange {
 async function deletedKey(
   context: UndoContext,
   source: UndoSource,
-  key: Bytes,
+  key: ByteString,
 ): Promise<Selection | null> {
   const { flags, io, store, warn } = context;
   const isFromFile = isFile(flags.text("from")) === true;
@@ -61,7 +61,7 @@ async function warnOfDeletedObjects(
   keys: KeyRange,
   past: Past,
 ): Promise<void> {
-  const missing = new Set<Bytes>();
+  const missing = new Set<ByteString>();
   for (const {
     kv: { key, value },
   } of await past.deletions(keys, searchStartOf(past))) {
@@ -79,7 +79,7 @@ async function warnOfDeletedObjects(
 async function select(
   context: UndoContext,
   keys: KeyRange,
-  prefix: Bytes,
+  prefix: ByteString,
   source: UndoSource,
 ): Promise<Selection> {
   const { flags, store } = context;

@@ -7,9 +7,10 @@ import {
   type Version,
 } from "../../../undo/namespace/deletion.ts";
 import { clusterHistory, type History, type Past } from "../../../undo/past.ts";
-import type { Bytes, KeyRange, Store } from "../../../remote-store/store.ts";
+import type { ByteString, KeyRange, Store } from "../../../remote-store/store.ts";
 import type { FlagSet } from "../../common/flags.ts";
-import { boundedFlag, rawBytes } from "../command/key-args.ts";
+import { boundedFlag } from "../command/key-args.ts";
+import { rawBytes } from "../../../base/text.ts";
 import { type HistoryQuery, readHistory } from "../explore/history.ts";
 import type { Invocation } from "../io.ts";
 import { kvOf } from "./client-store.ts";
@@ -38,7 +39,7 @@ export interface UndoSource {
   /** For messages, such as "the backup". */
   readonly name: string;
   /** Searches the changes of `key`. See `namespaceGoal`. */
-  findDeletion(key: Bytes, current: Version | undefined): Promise<NamespaceGoal | null>;
+  findDeletion(key: ByteString, current: Version | undefined): Promise<NamespaceGoal | null>;
   /**
    * Opens the revision that `findDeletion` has found, or else the one that the flags name. `keys`
    * are compared with the cluster's, to notice a source of another history.

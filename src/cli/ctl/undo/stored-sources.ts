@@ -1,6 +1,6 @@
 // The sources of `undo --from`. Only that flag loads this module, and with it the state machine.
 
-import { compareBytes } from "../../../base/text.ts";
+import { compareBytes, rawBytes } from "../../../base/text.ts";
 import { type Client, EtcdError } from "../../../client/index.ts";
 import { timeText } from "../../../offline/backup/times.ts";
 import { type Deletion, namespaceGoal, type Version } from "../../../undo/namespace/deletion.ts";
@@ -10,7 +10,6 @@ import { hasOtherHistory } from "../../../undo/undo-plan.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { type BackupKeys, openBackupKeys, versionsInBackups } from "../../utl/backup/read-keys.ts";
 import { storedChanges, storedRange } from "../../../offline/snapshot-reader.ts";
-import { rawBytes } from "../command/key-args.ts";
 import { asUtl } from "../maintenance/offline.ts";
 import { openSnapshotFile } from "../snapshot/open.ts";
 import { kvOf, wireRange } from "./client-store.ts";

@@ -1,6 +1,7 @@
 // What `undo` prints. All texts are byte strings.
 
-import { goQuote, hexEscaped, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote, hexEscaped } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import { maskControls } from "../../../base/terminal/escape.ts";
 import { EtcdError } from "../../../client/index.ts";
 import { REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";

@@ -1,5 +1,6 @@
 // The command line of an undo. `src/undo` plans and applies it.
 
+import { trimAscii } from "../../../base/text.ts";
 import { EtcdError } from "../../../client/index.ts";
 import { type Span, writtenSpans } from "../../../undo/take-back.ts";
 import { applyUndo } from "../../../undo/undo-apply.ts";
@@ -108,7 +109,7 @@ async function confirm(
   io.err(`Apply these changes to ${endpoints.join(", ")}? [y/N] `);
   const answer = (await unlessAborted(io.readLine(), signal)) ?? (await io.readAll());
   if (!io.isTerminal || !answer.endsWith("\n")) io.err("\n");
-  return /^y(es)?$/i.test(answer.trim());
+  return /^y(es)?$/i.test(trimAscii(answer));
 }
 
 async function sourceOf(context: UndoContext): Promise<UndoSource> {

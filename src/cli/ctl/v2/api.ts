@@ -5,7 +5,7 @@ import type { TlsOptions } from "../../../client/index.ts";
 import { type HttpAnswer, sendHttp } from "../../../programs/common/http-client.ts";
 import { ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { fromByteString, toByteString, trimAscii } from "../../../base/text.ts";
 import { discoveredEndpoints } from "../discovery.ts";
 import type { Invocation } from "../io.ts";
 
@@ -99,7 +99,7 @@ export class Api {
     api.#tls = tlsOptions(flags);
     let login = flags.text("username");
     if (login !== "") {
-      if (!login.includes(":")) login += `:${toByteString(await io.promptSecret("Password: "))}`;
+      if (!login.includes(":")) login += `:${await io.promptSecret("Password: ")}`;
       api.#authorization = { authorization: `Basic ${btoa(login)}` };
     }
     if (syncs && !flags.flag("no-sync")) await api.#sync();
@@ -192,7 +192,7 @@ export function parse<T>(body: string): T {
       typeof value === "string" ? toByteString(value) : value;
     return JSON.parse(body, toBytes) as T;
   } catch {
-    const shown = toByteString(body.trim().split("\n")[0]!);
+    const shown = toByteString(trimAscii(body).split("\n")[0]!);
     throw failure(V2Exit.serverError, `client: response is invalid json: ${shown}`);
   }
 }
@@ -201,7 +201,7 @@ function applyEnvironment(flags: FlagSet, env: Invocation["io"]["env"]): void {
   for (const { name, type } of GLOBAL_FLAGS) {
     const value = env[`ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`];
     if (!value || flags.changed(name) || !FROM_ENVIRONMENT.test(name)) continue;
-    flags.set(name, type === "bool" ? "true" : toByteString(value));
+    flags.set(name, type === "bool" ? "true" : value);
   }
 }
 

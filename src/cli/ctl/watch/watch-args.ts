@@ -1,8 +1,9 @@
 import type { KeySelector, WatchOptions } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
-import { goQuote, toByteString } from "../../../base/go/go-text.ts";
-import { rawBytes, saturated } from "../command/key-args.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
+import { rawBytes } from "../../../base/text.ts";
+import { saturated } from "../command/key-args.ts";
 import type { Io } from "../io.ts";
 
 /** Flags of `watch`, also in each line of `watch -i`. */
@@ -52,8 +53,8 @@ export function isKeyInEnvironment(io: Io): boolean {
 
 /** The arguments before `--`, or those in the environment when there are none. */
 function keyArguments(given: readonly string[], io: Io): readonly string[] {
-  const key = toByteString(io.env[KEY_VARIABLE] ?? "");
-  const end = toByteString(io.env[END_VARIABLE] ?? "");
+  const key = io.env[KEY_VARIABLE] ?? "";
+  const end = io.env[END_VARIABLE] ?? "";
   if (key === "" && end !== "") {
     const text = `${KEY_VARIABLE} is empty but got ${END_VARIABLE}=${goQuote(end)}`;
     throw new ToolError(Exit.badArgs, text);

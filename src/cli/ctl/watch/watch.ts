@@ -1,4 +1,4 @@
-import { byteText } from "../../../base/text.ts";
+import { byteText, toByteString } from "../../../base/text.ts";
 import {
   CODE_NAMES,
   GrpcCode,
@@ -7,7 +7,7 @@ import {
 } from "../../../client/index.ts";
 import type { Client, WatchBatch, WatchEvent } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import type { Printer, WatchAnswer } from "../print/printer.ts";

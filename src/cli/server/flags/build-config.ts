@@ -1,3 +1,4 @@
+import { trimAscii } from "../../../base/text.ts";
 import { absolutePath } from "../../../platform/node/system.ts";
 import type { TlsConfig, TlsRole, TlsVersion } from "../../../platform/tls.ts";
 import type { InitialMember, MemberConfig, MemberUrl } from "../../../replica/config.ts";
@@ -115,7 +116,7 @@ async function discoverCluster(
 
 function parseCluster(text: string): Parsed<readonly InitialMember[]> {
   const members = new Map<string, Set<string>>();
-  for (const part of text.split(",").map((each) => each.trim())) {
+  for (const part of text.split(",").map(trimAscii)) {
     if (part === "") continue;
     const member = part.slice(0, part.indexOf("="));
     const url = part.slice(part.indexOf("=") + 1);

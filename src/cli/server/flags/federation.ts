@@ -1,9 +1,11 @@
 /** Reads `--standby-of`, and the flags that begin with `--federation` or `--witness`. */
 import { existsSync, readFileSync } from "node:fs";
+import { bufferText } from "../../../base/text.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
+import { passwordText } from "../../common/credentials.ts";
 import type { Settings } from "./settings.ts";
 
-const CLIENT_URL = /^(?:https?:\/\/[^/\s]+\/?|unixs?:.+)$/u;
+const CLIENT_URL = /^(?:https?:\/\/[^/\t-\r ]+\/?|unixs?:.+)$/u;
 const FILES = ["password-file", "cert-file", "key-file", "trusted-ca-file"] as const;
 /** Each of these is useless without the other. */
 const PAIRS = [
@@ -46,6 +48,7 @@ export function federationConfig(settings: Settings): MemberConfig["federation"]
 }
 
 function passwordOf(file: string): { readPassword?: () => string } {
-  const readPassword = (): string => readFileSync(file, "utf8").replace(/\r?\n$/u, "");
+  const readPassword = (): string =>
+    passwordText(bufferText(readFileSync(file))).replace(/\r?\n$/u, "");
   return file === "" ? {} : { readPassword };
 }

@@ -57,7 +57,7 @@ function firstDocument(yaml: typeof Yaml, text: string): Yaml.Document | undefin
   const error = errors?.[0];
   if (error === undefined) return document;
   // The error is at the start of that line, or at the end of an earlier one.
-  const next = error.pos[0] + text.slice(error.pos[0]).search(/\S|$/u);
+  const next = error.pos[0] + text.slice(error.pos[0]).search(/[^ \t\n]|$/u);
   const before = text.slice(0, next);
   if (!NEEDS_INDENT.test(error.message) || !/\n[ \t]*$/u.test(before)) throw error;
   const lineStart = before.lastIndexOf("\n") + 1;
@@ -76,6 +76,7 @@ function entries(key: YamlValue, value: YamlValue): [string, YamlValue][] {
 
 function scalarValue({ source = "", type, tag }: Yaml.Scalar): YamlValue {
   const name = tag?.replace(TAG_PREFIX, "");
+  // Text: this is YAML's tag, and no encoding.
   if (name === "binary") return String(Buffer.from(source, "base64"));
   const isTyped = name === undefined ? type === "PLAIN" : /^(?:null|bool|int|float)$/u.test(name);
   return isTyped ? plainValue(source) : source;

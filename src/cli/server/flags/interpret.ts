@@ -1,3 +1,4 @@
+import { undecodedProblem } from "../../../base/text.ts";
 import type { LogRotation } from "../../../platform/log-file.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import { BITNAMI_DATA_DIR, bitnamiNotes, bitnamiRefusal } from "./bitnami.ts";
@@ -86,6 +87,8 @@ function invalid(message: string, notes: readonly Note[]): Interpretation {
 }
 
 function fromFile(file: string, around: Surroundings): Interpretation {
+  const undecoded = undecodedProblem("--config-file", file);
+  if (undecoded !== null) return invalid(undecoded, []);
   let text: string;
   try {
     text = around.readFile(file);

@@ -1,6 +1,7 @@
 import type { AutoCompaction } from "../../../replica/compactor/auto-compactor.ts";
 import { parseFlagDurationMs, type Parsed, parseInt64 } from "../../../base/go/go-number.ts";
-import { goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 
 const MS_PER_HOUR = 3_600_000;
 const NS_PER_MS = 1e6;

@@ -1,4 +1,8 @@
+import { undecodedProblem } from "../../../base/text.ts";
 import { shardFlagsProblem } from "../../common/shard-flags.ts";
+import { absolutePath } from "../../../platform/node/system.ts";
+import { SETTINGS } from "../flag-table/flag-table.ts";
+import { dataDirOf } from "./build-config.ts";
 import { checkFederation } from "./federation.ts";
 import { checkTlsVersions } from "./tls-versions.ts";
 import { MAX_CLUSTER_VERSIONS } from "../../../replica/config.ts";
@@ -31,6 +35,7 @@ const TRACING_RATE_MAX = 1_000_000;
  */
 export function validate(settings: Settings): string | null {
   return (
+    checkDecoded(settings) ??
     checkLogging(settings) ??
     checkUrls(settings) ??
     checkBootstrap(settings) ??
@@ -43,6 +48,17 @@ export function validate(settings: Settings): string | null {
     checkIoThreads(settings) ??
     checkHttpApart(settings)
   );
+}
+
+/** With a replaced byte, a path would name another file, and a token another cluster. */
+function checkDecoded(settings: Settings): string | null {
+  for (const { name } of SETTINGS.filter((each) => settings.isSet(each.name))) {
+    const problem = undecodedProblem(`--${name}`, JSON.stringify(settings.value(name)));
+    if (problem !== null) return problem;
+  }
+  // A relative path is joined to the name of the working directory.
+  const dirs = [dataDirOf(settings), settings.text("wal-dir") || "/"].map(absolutePath);
+  return undecodedProblem("the path of the working directory", dirs.join());
 }
 
 function checkIoThreads(settings: Settings): string | null {

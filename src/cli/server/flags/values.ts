@@ -1,4 +1,4 @@
-import { trimSpace } from "../../../base/text.ts";
+import { toByteString, trimAscii, trimSpace } from "../../../base/text.ts";
 import type { FeatureGates, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
 import type { Parsed } from "../../../base/go/go-number.ts";
@@ -12,7 +12,6 @@ import {
 import type { FlagKind, FlagSyntax } from "../flag-table/flag-spec.ts";
 import { parseSize, withoutUnit } from "../../common/size.ts";
 import { parseUrls } from "../../common/urls.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
 
 /** Skein's own long periods. The time-outs and intervals of etcd are read exactly as by Go. */
 const TAKES_DAYS: ReadonlySet<string> = new Set([
@@ -111,7 +110,7 @@ function splitList({ name }: FlagSyntax, text: string): readonly string[] {
   if (name.includes("-allowed-") || name === "host-whitelist") return text.split(",");
   return text
     .split(",")
-    .map((part) => part.trim())
+    .map(trimAscii)
     .filter((part) => part !== "");
 }
 
@@ -134,6 +133,7 @@ export function parseGates(text: string): Parsed<FeatureGates> {
   const named: Partial<Record<keyof FeatureGates, boolean>> = {};
   const stages: { alpha?: boolean; beta?: boolean } = {};
   for (const part of text.split(",").filter((each) => each !== "")) {
+    // Text: the server's flags are decoded.
     const [name, given] = part.split(/=(.*)/su, 2).map(trimSpace) as [string, string?];
     const known = name === "AllAlpha" || name === "AllBeta" || Object.hasOwn(GATE_STAGES, name);
     if (given === undefined) return { error: `missing bool value for ${name}` };

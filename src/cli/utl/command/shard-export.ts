@@ -6,7 +6,7 @@ import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
 import type { MemberDirs } from "../../../storage/member-dirs.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
-import { fromByteString } from "../../../base/go/go-text.ts";
+import { fromByteString } from "../../../base/text.ts";
 import { openLocked, warnOfChecksums } from "../../../offline/open-database.ts";
 import type { Command, Invocation } from "../invocation.ts";
 

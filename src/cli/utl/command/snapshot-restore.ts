@@ -1,3 +1,4 @@
+import { byteBuffer } from "../../../base/text.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import { type Alarm, alarmName, AlarmType } from "../../../state/membership/alarms.ts";
 import { DiskError, type FileId } from "../../../platform/disk.ts";
@@ -218,7 +219,7 @@ export async function shardedRestoreOf(
   const rules = flags.list("shard-rule").map((text) => {
     const [, prefix, segments] = /^(.+)=([1-9]\d{0,2})$/su.exec(text) ?? [];
     if (prefix === undefined) throw new UsageError("--shard-rule must look like /pods/=2");
-    return { prefix: Buffer.from(prefix, "latin1"), segments: Number(segments) };
+    return { prefix: byteBuffer(prefix), segments: Number(segments) };
   });
   if (shards === 0 && rules.length > 0) throw new UsageError("--shard-rule needs --shards");
   if (shards === 0) return null;

@@ -3,7 +3,8 @@ import type { SnapshotReport } from "../../../storage/restore/snapshot-check.ts"
 import type { SnapshotStatus } from "../../../storage/restore/snapshot-status.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { renderTable } from "../../common/table.ts";
-import { fromByteString, goJsonString, goQuote } from "../../../base/go/go-text.ts";
+import { goJsonString, goQuote } from "../../../base/go/go-text.ts";
+import { lossyText, toByteString } from "../../../base/text.ts";
 
 /** The result of `hashkv`. */
 export interface KvHash {
@@ -57,7 +58,7 @@ export function statusText(status: SnapshotStatus, format: Format): string {
   const { hash, revision, totalKey, totalSize, version } = status;
   const json =
     `{"hash":${hash},"revision":${revision},"totalKey":${totalKey},` +
-    `"totalSize":${totalSize},"version":${fromByteString(goJsonString(version))}}`;
+    `"totalSize":${totalSize},"version":${lossyText(goJsonString(version))}}`;
   return render(
     {
       json,
@@ -66,7 +67,7 @@ export function statusText(status: SnapshotStatus, format: Format): string {
         ["Revision", revision],
         ["Keys", totalKey],
         ["Size", totalSize],
-        ["Version", fromByteString(version)],
+        ["Version", lossyText(version)],
       ],
       titles: ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"],
       cells: [
@@ -113,5 +114,5 @@ export function reportText(file: string, report: SnapshotReport, format: Format)
 
 /** A text as a Go string literal. */
 export function quoted(text: string): string {
-  return fromByteString(goQuote(Buffer.from(text, "utf8").toString("latin1")));
+  return lossyText(goQuote(toByteString(text)));
 }

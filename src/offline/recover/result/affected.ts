@@ -1,5 +1,6 @@
 // Collects the keys that a result may not have as the store last had them.
 
+import { byteBuffer } from "../../../base/text.ts";
 import { printable } from "../../../base/terminal/escape.ts";
 import { parseKubernetesKey } from "../../../kubernetes/keys.ts";
 import { type AffectedKey, type Effect, LISTED_MAX } from "../report.ts";
@@ -23,7 +24,7 @@ const PRECEDENCE: readonly Effect[] = [
 
 /** The text of a key, from its `byteText`. */
 export function keyText(name: string): string {
-  return printable(Buffer.from(name, "latin1"));
+  return printable(byteBuffer(name));
 }
 
 /** Lower for the keys that an operator must see first. */

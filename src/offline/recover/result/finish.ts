@@ -1,5 +1,6 @@
 // Makes the database of an attempt fit for the program on top, and finds out what it lacks.
 
+import { byteBuffer } from "../../../base/text.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import { OfflineState } from "../../../state/apply/offline-state.ts";
@@ -100,7 +101,7 @@ function mend(trial: Trial, result: Result, mending: Mending): Finished {
   later.comparePages(revision);
   if (lastWrites !== null) later.compareLog(lastWrites, mayHaveHoles ? 0 : index);
   for (const name of objects.suspects()) {
-    const kv = keyAt(store, Buffer.from(name, "latin1"))!;
+    const kv = keyAt(store, byteBuffer(name))!;
     if (evidence.puts.firstEntryOf(kv) === 0) affected.add(name, "doubtful", false, kv.modRevision);
   }
   listDoubts(trial, result, affected);
@@ -171,7 +172,7 @@ function replaceDamaged(
     affected.add(name, older === null ? "leftOut" : "olderVersion", true, damaged.modRevision);
     const home = objects.homes.get(name);
     if (home !== undefined) {
-      const exists = keyAt(trial.state.store, Buffer.from(home, "latin1")) !== null;
+      const exists = keyAt(trial.state.store, byteBuffer(home)) !== null;
       affected.add(home, exists ? "outdated" : "missing", false, damaged.modRevision);
     }
     removed.push(damaged);
@@ -197,7 +198,7 @@ function fillFromLog(
     // If the last put may have failed, the one before it is the best that is known.
     const taken = writes.isProven(last) || last.isDeletion ? last : last.before;
     if (taken?.run !== run || !writes.isProven(taken)) continue;
-    const key = Buffer.from(name, "latin1");
+    const key = byteBuffer(name);
     const put = taken.isDeletion ? null : writes.putOf(key, taken);
     if (put !== null && (writes.mayBeUndone(key, taken) || writes.mayBeUndone(key, last))) continue;
     const live = keyAt(state.store, key);
@@ -211,13 +212,13 @@ function fillFromLog(
 
 function listDoubts({ state, findings }: Trial, result: Result, affected: AffectedKeys): void {
   const revisionOf = (name: string): number =>
-    keyAt(state.store, Buffer.from(name, "latin1"))?.modRevision ?? 0;
+    keyAt(state.store, byteBuffer(name))?.modRevision ?? 0;
   // A doubt about most keys of a large store tells nothing about one of them.
   const isGeneral =
     findings.keysInDoubt.size > Math.max(DOUBTED_KEYS_MIN, result.contents.keys / 2);
   affected.isCut ||= isGeneral;
   for (const name of findings.keysInDoubt) {
-    const kv = keyAt(state.store, Buffer.from(name, "latin1"));
+    const kv = keyAt(state.store, byteBuffer(name));
     if (isGeneral && kv !== null && kv.value.length < BLOCK_BYTES) continue;
     affected.add(name, "doubtful", false, kv?.modRevision);
   }

@@ -1,6 +1,6 @@
 // Compares a result with what the files tell about later writes, and names the keys that differ.
 
-import { byteText } from "../../../base/text.ts";
+import { byteBuffer, byteText } from "../../../base/text.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import { copiesOf } from "../../../storage/salvage/merge.ts";
 import { isClean } from "../copy-base.ts";
@@ -65,7 +65,7 @@ export class LaterTraces {
   compareLog(lastWrites: LastWrites, index: number): void {
     for (const [name, write] of lastWrites.byKey) {
       if (write.index <= index) continue;
-      const key = Buffer.from(name, "latin1");
+      const key = byteBuffer(name);
       const live = keyAt(this.#trial.state.store, key);
       if (live !== null && !lastWrites.isAfter(write, live)) continue;
       const put = write.isDeletion ? null : lastWrites.putOf(key, write);

@@ -1,7 +1,7 @@
 // Finds the objects whose key has a damaged byte. An API server stores an object at
 // `FOLDER/NAMESPACE/NAME`, and all objects of one type in one folder, whatever its prefix is.
 
-import { byteText } from "../../../base/text.ts";
+import { byteBuffer, byteText } from "../../../base/text.ts";
 import { builtInFolderOf, type InspectedObject } from "../../../kubernetes/inspect.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
 import { storedRange } from "../../snapshot-reader.ts";
@@ -27,8 +27,8 @@ export function onlyDifference(a: string, b: string): number {
 function isAloneInSegment(store: KvStore, key: string, at: number): boolean {
   const start = key.slice(0, key.indexOf("/", at + 1));
   const range = {
-    key: Buffer.from(`${start}/`, "latin1"),
-    rangeEnd: Buffer.from(`${start}0`, "latin1"),
+    key: byteBuffer(`${start}/`),
+    rangeEnd: byteBuffer(`${start}0`),
   };
   for (const other of storedRange(store, range, store.currentRevision)) {
     if (byteText(other.key) !== key) return false;

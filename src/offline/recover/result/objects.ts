@@ -2,7 +2,7 @@
 // flipped bit inside a string still decodes.
 
 import { printable } from "../../../base/terminal/escape.ts";
-import { byteText } from "../../../base/text.ts";
+import { byteBuffer, byteText } from "../../../base/text.ts";
 import { builtInKindAt, type InspectedObject, inspectValue } from "../../../kubernetes/inspect.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "../../../kubernetes/keys.ts";
 import { hasKubernetesMagic, isEncrypted, isOpaque } from "../../../kubernetes/recognize.ts";
@@ -127,8 +127,7 @@ export class LiveObjects {
       odd.push(name);
       if (home !== null) this.homes.set(name, home);
     }
-    for (const name of odd)
-      this.damaged.set(name, copyOf(keyAt(store, Buffer.from(name, "latin1"))!));
+    for (const name of odd) this.damaged.set(name, copyOf(keyAt(store, byteBuffer(name))!));
     // No disk damages most values and spares their leaves. Another program has written these.
     const soundCount = this.decodedCount + this.encryptedCount;
     if (this.damaged.size > Math.max(soundCount, FEW_DAMAGED)) this.damaged.clear();
@@ -190,7 +189,7 @@ export class LiveObjects {
   /** The custom objects whose type is unique, undefined, and one bit from a sibling's. */
   *#withUndefinedType(store: KvStore): Generator<string> {
     for (const [resource, types] of this.#customTypes) {
-      const key = Buffer.from(`${DEFINITIONS}/${definitionOf(resource)}`, "latin1");
+      const key = byteBuffer(`${DEFINITIONS}/${definitionOf(resource)}`);
       const definition = byteText(keyAt(store, key)?.value ?? new Uint8Array());
       // A definition lists its kind and its versions. Its name has the group.
       const isDefined = (type: string): boolean => {

@@ -7,6 +7,7 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
+import { bufferText, byteBuffer } from "../../../base/text.ts";
 
 /** An entry in the library's table of names, and its replacement of the same length. */
 const GLIBC_NAME = "\0fcntl64\0";
@@ -49,12 +50,12 @@ export function loadForMusl(failure: unknown): { tryLock(fd: number): boolean } 
 }
 
 function loadRenamed(library: URL): Binding {
-  const bytes = readFileSync(library, "latin1").replace(GLIBC_NAME, MUSL_NAME);
+  const bytes = bufferText(readFileSync(library)).replace(GLIBC_NAME, MUSL_NAME);
   // Only this user can write to the new folder.
   const dir = mkdtempSync(join(tmpdir(), "skein-lock-"));
   try {
     const copy = join(dir, "lock.node");
-    writeFileSync(copy, bytes, "latin1");
+    writeFileSync(copy, byteBuffer(bytes));
     const addon = { exports: {} };
     // With lazy binding, a missing function would crash the process at its first call.
     process.dlopen(addon, copy, constants.dlopen.RTLD_NOW);

@@ -1,6 +1,6 @@
 // The functions that Go's text/template predefines.
 
-import { fromByteString } from "../../../base/go/go-text.ts";
+import { lossyText } from "../../../base/text.ts";
 import { sprint, sprintf } from "./fmt.ts";
 import {
   ArgumentError,
@@ -102,7 +102,7 @@ function escaper(escape: (text: string) => string): Functions[string] {
 
 function escapeForJs(rune: string): string {
   if ("\\'\"".includes(rune)) return `\\${rune}`;
-  const char = fromByteString(rune);
+  const char = lossyText(rune);
   const isSafe = /^(?![<>&=])[ \x7f\p{L}\p{M}\p{N}\p{P}\p{S}]/u.test(char);
   return isSafe ? rune : `\\u${hex(char.codePointAt(0)!, 4)}`;
 }

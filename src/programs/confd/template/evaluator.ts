@@ -1,7 +1,8 @@
 // Executes a parsed template. It is asynchronous, because functions may look up names in DNS.
 
 import { setImmediate } from "node:timers/promises";
-import { goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
+import { toByteString } from "../../../base/text.ts";
 import { BUILTINS } from "./builtins.ts";
 import { sprint } from "./fmt.ts";
 import {

@@ -1,7 +1,8 @@
 // Go's `fmt.Sprint` and `fmt.Sprintf`, for the values of templates: https://pkg.go.dev/fmt
 // Not supported: %b, %x and the flag # for floats.
 
-import { fromByteString, goQuote, toByteString } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
+import { byteBuffer, lossyText, toByteString } from "../../../base/text.ts";
 import { formatFloat } from "./float.ts";
 import { isNil, runes, GoSlice, sortedEntries, Struct, typeName, type Value } from "./values.ts";
 
@@ -142,21 +143,20 @@ function padWithSpaces(text: string, directive: Directive): string {
 function formatString(value: string, directive: Directive, verb: string): string | undefined {
   const { flags, precision } = directive;
   if (verb === "x" || verb === "X") {
-    const pairs = Buffer.from(value.slice(0, precision), "latin1").toString("hex").match(/../g);
+    const pairs = byteBuffer(value.slice(0, precision)).toString("hex").match(/../g);
     const prefix = flags.includes("#") ? "0x" : "";
     const text = pairs === null ? "" : prefix + pairs.join(flags.includes(" ") ? ` ${prefix}` : "");
     return pad(verb === "X" ? text.toUpperCase() : text, directive);
   }
   const text = precision === undefined ? value : runes(value).slice(0, precision).join("");
   if (verb !== "q") return verb === "s" ? pad(text, directive) : undefined;
-  const isRaw =
-    flags.includes("#") && !/[\0-\x08\n-\x1f`\x7f\ufeff\ufffd]/.test(fromByteString(text));
+  const isRaw = flags.includes("#") && !/[\0-\x08\n-\x1f`\x7f\ufeff\ufffd]/.test(lossyText(text));
   return pad(isRaw ? `\`${text}\`` : quote(text, flags), directive);
 }
 
 function quote(text: string, flags: string): string {
   if (!flags.includes("+")) return goQuote(text);
-  return fromByteString(goQuote(text)).replace(/[^\0-\x7f]/gu, (char) => {
+  return lossyText(goQuote(text)).replace(/[^\0-\x7f]/gu, (char) => {
     const digits = char.codePointAt(0)!.toString(16);
     return digits.length > 4 ? `\\U${digits.padStart(8, "0")}` : `\\u${digits.padStart(4, "0")}`;
   });

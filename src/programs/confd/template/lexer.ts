@@ -64,7 +64,7 @@ class Lexer {
 
   #comment(): void {
     if (this.#take(COMMENT) === undefined) this.#fail("unclosed comment");
-    if (!/^(\}\}|\s-)/.test(this.#take(CLOSE) ?? "")) {
+    if (!/^(\}\}|[ \t\r\n]-)/.test(this.#take(CLOSE) ?? "")) {
       this.#fail("comment ends before closing delimiter");
     }
   }

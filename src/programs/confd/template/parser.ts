@@ -1,7 +1,8 @@
 // Parses the language of Go's text/template: https://pkg.go.dev/text/template
 
 import { parseInt64 } from "../../../base/go/go-number.ts";
-import { fromByteString, goQuote, goUnquote } from "../../../base/go/go-text.ts";
+import { goQuote, goUnquote } from "../../../base/go/go-text.ts";
+import { lossyText, trimSpaceBytes } from "../../../base/text.ts";
 import { type Token, tokenize } from "./lexer.ts";
 import { runes, TemplateError } from "./values.ts";
 
@@ -289,14 +290,14 @@ class Parser {
 }
 
 function isBlank(nodes: readonly Node[]): boolean {
-  return nodes.every((node) => node.kind === "text" && node.text.trim() === "");
+  return nodes.every((node) => node.kind === "text" && trimSpaceBytes(node.text) === "");
 }
 
 function character(literal: string): bigint | undefined {
   const body = literal.slice(1, -1);
   const bytes = body === '"' ? body : body === "\\'" ? "'" : goUnquote(`"${body}"`);
   if (bytes === null || runes(bytes).length !== 1) return undefined;
-  return BigInt(bytes.length === 1 ? bytes.charCodeAt(0) : fromByteString(bytes).codePointAt(0)!);
+  return BigInt(bytes.length === 1 ? bytes.charCodeAt(0) : lossyText(bytes).codePointAt(0)!);
 }
 
 function number(literal: string): bigint | number | undefined {

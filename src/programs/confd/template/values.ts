@@ -3,6 +3,8 @@
 // Invariant: every string is a byte string, with one character for each byte. So lengths, order and
 // values that are not UTF-8 are as in Go.
 
+import { lossyText } from "../../../base/text.ts";
+
 /**
  * `bigint` is Go's `int`, and `number` is `float64`. `null` is a nil interface, such as JSON's
  * null. `undefined` is no value at all, such as a missing map entry.
@@ -87,7 +89,7 @@ export class TemplateError extends Error {
 
   /** `template` is ordinary text, and `problem` is a byte string. */
   constructor(template: string, line: number, problem: string) {
-    super(`${template}:${line}: ${Buffer.from(problem, "latin1").toString()}`);
+    super(`${template}:${line}: ${lossyText(problem)}`);
   }
 }
 

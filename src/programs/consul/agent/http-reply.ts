@@ -1,6 +1,7 @@
 // Reads the reply to an HTTP check. Many such replies come from shell scripts, and Node's parser
 // refuses much that Consul accepts. The connection is used once, so no reply can be smuggled.
 
+import { bufferText, lossyText, trimAscii } from "../../../base/text.ts";
 import { OUTPUT_CHARACTERS_MAX } from "../store/records.ts";
 
 /** They bound the work for a hostile server. The rest of a longer line is dropped. */
@@ -37,7 +38,7 @@ class ReplyInput {
     while (this.#rest === "") {
       const next = await this.#chunks.next();
       if (next.done === true) throw new Error("unexpected EOF");
-      this.#rest = next.value.toString("latin1");
+      this.#rest = bufferText(next.value);
     }
     const part = this.#rest.slice(0, Math.min(count, this.#rest.indexOf("\n") + 1 || Infinity));
     this.#rest = this.#rest.slice(part.length);
@@ -68,7 +69,7 @@ async function readHeaders(input: ReplyInput): Promise<Map<string, string>> {
     const match = /^(location|content-length|transfer-encoding):(.*)$/is.exec(line);
     if (match === null) continue;
     const name = match[1].toLowerCase();
-    const value = match[2].trim();
+    const value = trimAscii(match[2]);
     if (!headers.has(name)) headers.set(name, value);
     if (name === "content-length" && headers.get(name) !== value)
       throw new Error("the Content-Length headers differ");
@@ -89,7 +90,7 @@ async function readBody(input: ReplyInput, length: number | "chunked"): Promise<
   } catch {
     // As in Consul, the status counts even if the body is broken, or never ends.
   }
-  return Buffer.from(body, "latin1").toString();
+  return lossyText(body);
 }
 
 /** Reads the reply to a request with `method`. @throws Error if its head is broken. */

@@ -6,7 +6,7 @@ import net from "node:net";
 import { addAbortSignal } from "node:stream";
 import { urlToHttpOptions } from "node:url";
 import { splitHostPort } from "../../../base/go-url.ts";
-import { toByteString } from "../../../base/go/go-text.ts";
+import { byteBuffer, toByteString } from "../../../base/text.ts";
 import { Client, type TlsOptions } from "../../../client/index.ts";
 import {
   decodeHealthCheckResponse,
@@ -115,7 +115,7 @@ async function askHttp(
   try {
     await once(socket, isSecure ? "secureConnect" : "connect", { signal });
     if (socket.destroyed) throw socket.errored ?? new Error("the connection was closed");
-    socket.write(request, "latin1");
+    socket.write(byteBuffer(request));
     return await readReply(socket, definition.Method);
   } finally {
     socket.destroy();

@@ -1,18 +1,19 @@
 // The language of `?filter`, such as `Service.Meta.version == 2 and canary not in Service.Tags`.
 
+import { trimAscii } from "../../../base/text.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { notSupported } from "../model/definitions.ts";
 import { type Shape, shapeAt } from "./filter-shapes.ts";
 
 /** Bounds the depth of an expression and its work for each row. */
 const FILTER_CHARACTERS_MAX = 1024;
-const TOKEN = /"(?:[^"\\]|\\.)*"|`[^`]*`|[=!]=|[\w./-]+|\S/g;
+const TOKEN = /"(?:[^"\\]|\\.)*"|`[^`]*`|[=!]=|[\w./-]+|[^ \t\r\n]/g;
 
 type Test = (item: unknown) => boolean;
 
 /** Null for an empty filter. @throws HttpError 400 */
 export function parseFilter(text: string, shape: Shape): Test | null {
-  if (text.trim() === "") return null;
+  if (trimAscii(text) === "") return null;
   if (text.length > FILTER_CHARACTERS_MAX) refuse(`at most ${FILTER_CHARACTERS_MAX} characters`);
   const tokens: string[] = text.match(TOKEN)!;
   const test = parseOr(tokens, shape);

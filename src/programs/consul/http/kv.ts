@@ -1,8 +1,9 @@
 // `/v1/kv` and `/v1/txn`.
 
 import { parseUint64 } from "../../../base/go/go-number.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { bufferText, byteBuffer, lossyText, toByteString } from "../../../base/text.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
+import { requestText } from "../../common/query.ts";
 import { notSupported } from "../model/definitions.ts";
 import {
   applyKeyOp,
@@ -79,7 +80,7 @@ function rollBackFor(outcomes: readonly KeyOutcome[]): void {
 function pairView(pair: Pair, revision = 0) {
   return {
     LockIndex: pair.LockIndex,
-    Key: fromByteString(pair.Key),
+    Key: lossyText(pair.Key),
     Flags: rawJSON(pair.Flags),
     Value: btoa(pair.Value) || null,
     Session: pair.Holder?.ID,
@@ -89,11 +90,11 @@ function pairView(pair: Pair, revision = 0) {
 }
 
 function getKeys(request: ConsulRequest): Promise<Reply> {
-  const { params, nameBytes } = request;
+  const { params, paramBytes, nameBytes } = request;
   const prefix = params.has("keys") || params.has("recurse");
   if (!prefix) request.required("key name");
   const key = keyIn(VALUES, nameBytes);
-  const separator = toByteString(params.get("separator") ?? params.get("seperator") ?? "");
+  const separator = paramBytes.get("separator") ?? paramBytes.get("seperator") ?? "";
   const shortened = (name: string): string => {
     const at = separator === "" ? -1 : name.indexOf(separator, nameBytes.length);
     return at < 0 ? name : name.slice(0, at + separator.length);
@@ -121,12 +122,10 @@ function getKeys(request: ConsulRequest): Promise<Reply> {
     view,
     reply(rows) {
       if (params.has("keys") && (rows.length > 0 || nameBytes === "")) {
-        return streamed(
-          items(new Set(rows.map(([value]) => shortened(nameOf(value)))), fromByteString),
-        );
+        return streamed(items(new Set(rows.map(([value]) => shortened(nameOf(value)))), lossyText));
       }
       if (rows.length === 0) return NOT_FOUND;
-      if (!prefix && params.has("raw")) return plain(200, Buffer.from(rows[0][0].record, "latin1"));
+      if (!prefix && params.has("raw")) return plain(200, byteBuffer(rows[0][0].record));
       return streamed(items(rows, view));
     },
   });
@@ -180,14 +179,14 @@ async function writeKey(
   params.delete("token");
   params.sort();
   if (chosen.length > 1) throw new HttpError(400, `Conflicting flags: ${params.toString()}`);
-  if (chosen[0] !== "recurse") request.required("key name");
+  if (chosen[0] !== "recurse" && request.nameBytes === "") request.required("key name");
   const op: KeyOp = {
     Verb: verbs[chosen[0]] ?? plainVerb,
     Key: request.nameBytes,
     Flags: String(numberParam(request, "flags")),
     Index: Number(numberParam(request, "cas")),
     Session: params.get("acquire") ?? params.get("release") ?? "",
-    Value: (await request.body(BODY_BYTES_MAX)).toString("latin1"),
+    Value: bufferText(await request.body(BODY_BYTES_MAX)),
   };
   try {
     await runOps(request, [op]);
@@ -200,7 +199,13 @@ async function writeKey(
 }
 
 function parseTxn(body: Buffer): KeyOp[] {
-  const given = decodeJson(TXN, body.toString().replace(/("flags"\s*:\s*)(\d+)/gi, '$1"$2"'));
+  const given = decodeJson(
+    TXN,
+    requestText(bufferText(body), "The body").replace(
+      /("flags"[ \t\r\n]*:[ \t\r\n]*)(\d+)/gi,
+      '$1"$2"',
+    ),
+  );
   if (given.length > TXN_OPS_MAX) {
     throw new HttpError(
       413,
@@ -215,6 +220,7 @@ function parseTxn(body: Buffer): KeyOp[] {
         "Failed to parse body: Value must be base64, and Index not negative",
       );
     }
+    if (!KV.Key.isWellFormed()) throw new HttpError(400, "A key has half of a surrogate pair");
     return { ...KV, Key: toByteString(KV.Key), Value: atob(KV.Value) };
   });
 }

@@ -1,6 +1,6 @@
 // One request of the HTTP API: its parameters, its caller, and its way to write.
 
-import { fromByteString } from "../../../base/go/go-text.ts";
+import { bufferText, lossyText } from "../../../base/text.ts";
 import type { ClientPlatform } from "../../../client/index.ts";
 import {
   type Answer,
@@ -9,6 +9,8 @@ import {
   SMALL_BODY_BYTES,
 } from "../../../edge/http/exchange.ts";
 import { clientOf } from "../../../platform/sched/fair-share.ts";
+import { queryBytes, requestText, unescapeBytes } from "../../common/query.ts";
+import { loginText } from "../../common/tokens.ts";
 import type { LocalNode } from "../agent/local-node.ts";
 import type { AgentMembership } from "../agent/membership.ts";
 import { notSupported } from "../model/definitions.ts";
@@ -53,10 +55,11 @@ const idOf = ({ action, prefix, key }: Need): string => `${action} ${prefix === 
 export class ConsulRequest implements ConsulCaller, Requester {
   readonly parts: ApiParts;
   readonly exchange: Exchange;
+  /** The parameters as byte strings, and as text. */
+  readonly paramBytes: URLSearchParams;
   readonly params: URLSearchParams;
-  /** The rest of the path as a byte string, and as text. */
+  /** The rest of the path as a byte string. */
   readonly nameBytes: string;
-  readonly name: string;
   readonly login: string | undefined;
   readonly address: string;
   /** The result of the last `grant`: null without authentication, undefined before the first. */
@@ -71,16 +74,21 @@ export class ConsulRequest implements ConsulCaller, Requester {
     const { headers, remoteAddress } = exchange.request;
     this.parts = parts;
     this.exchange = exchange;
-    this.params = new URLSearchParams(query);
-    this.nameBytes = rest.replace(/%([\da-f]{2})/gi, (_, hex: string) =>
-      String.fromCharCode(parseInt(hex, 16)),
-    );
-    this.name = fromByteString(this.nameBytes);
+    this.paramBytes = queryBytes(query);
+    this.params = new URLSearchParams();
+    for (const [name, value] of this.paramBytes) this.params.append(name, lossyText(value));
+    this.nameBytes = unescapeBytes(rest);
     this.address = remoteAddress;
     const header =
       headers.get("x-consul-token") ||
       /^Bearer (.*)$/i.exec(headers.get("authorization") ?? "")?.[1];
-    this.login = this.params.get("token") || fromByteString(header ?? "") || parts.defaultLogin;
+    this.login = loginText(this.paramBytes.get("token") || (header ?? "")) || parts.defaultLogin;
+  }
+
+  /** The rest of the path as text. @throws HttpError 400 for a write, unless it is UTF-8. */
+  get name(): string {
+    const isRead = this.exchange.request.method === "GET";
+    return isRead ? lossyText(this.nameBytes) : requestText(this.nameBytes, "The name");
   }
 
   /** The name of this agent's node. */
@@ -149,7 +157,7 @@ export class ConsulRequest implements ConsulCaller, Requester {
   /** The body as JSON. */
   async json<T>(decode: Decoder<T>): Promise<T> {
     const body = await this.body(JSON_BYTES_MAX);
-    return this.step(() => decodeJson(decode, body.toString()));
+    return this.step(() => decodeJson(decode, requestText(bufferText(body), "The body")));
   }
 
   /** See `ConsulPermissions.denial` for `isNamed`. */

@@ -41,6 +41,7 @@ function parseFile(name: string, json: string): Definitions {
   try {
     if (name.endsWith(".hcl"))
       throw new Error("HCL is not supported; write the definitions in JSON");
+    // Text: the file was decoded as UTF-8, and may begin with a BOM.
     const value: unknown = JSON.parse(json.trim() || "{}", unwrapBlock);
     const file = FILE(value, "the file");
     const other = Object.keys(value ?? {}).find((key) => !Object.hasOwn(file, key.toLowerCase()));

@@ -1,7 +1,8 @@
 // Consul's operations on keys, for `/v1/kv` and `/v1/txn`. Names and values are byte strings.
 
 import { isDeepStrictEqual } from "node:util";
-import { fromByteString, goQuote } from "../../../base/go/go-text.ts";
+import { goQuote } from "../../../base/go/go-text.ts";
+import { lossyText } from "../../../base/text.ts";
 import { type Need, PENDING, type WritePlan } from "../store/plan.ts";
 import type { KeyMeta } from "../store/records.ts";
 import { NS_PER_MS } from "../store/schema.ts";
@@ -83,7 +84,7 @@ function write(
 }
 
 function quote(bytes: string): string {
-  return fromByteString(goQuote(bytes));
+  return lossyText(goQuote(bytes));
 }
 
 /** The permission on its key that an operation needs. */

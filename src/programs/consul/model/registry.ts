@@ -3,7 +3,7 @@
 
 import { joinHostPort } from "../../../base/address.ts";
 import { splitHostPort } from "../../../base/go-url.ts";
-import { fromByteString, toByteString } from "../../../base/go/go-text.ts";
+import { lossyText, toByteString } from "../../../base/text.ts";
 import type { WritePlan } from "../store/plan.ts";
 import { AGENT_CHECK, OWN_SERVICE, type ServiceRecord } from "../store/records.ts";
 import type { ConsulState, Stored } from "../store/state.ts";
@@ -32,7 +32,7 @@ export function pathsOf(state: ConsulState, entry: Stored): string[] {
 
 /** Brings the copy of the instance at `path` up to date, on whichever side the copy is. */
 export function copyInstance(plan: WritePlan, path: string): void {
-  const id = fromByteString(path);
+  const id = lossyText(path);
   if (!/^[^/]+\/./.test(path) || toByteString(id) !== path) return;
   const keys = [keyIn(REGISTRY, path), keyIn(FAILURES, path)] as const;
   const listed = plan.get(keys[0])?.record;

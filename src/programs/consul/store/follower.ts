@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
+import { byteBuffer } from "../../../base/text.ts";
 import type { Client, WatchEvent } from "../../../client/index.ts";
 import { FollowError, HistoryError, RESTORED } from "../../common/follow/failure.ts";
 import { PrefixFollower } from "../../common/follow/follower.ts";
@@ -67,7 +68,7 @@ export class StateFollower extends FollowLink {
   async load(previous: ConsulState, serializable = false): Promise<void> {
     const { client, prefixes, nowMs } = this.#options;
     for (const text of [prefixes.own, prefixes.registry].filter(Boolean)) {
-      const prefix = Buffer.from(text, "latin1");
+      const prefix = byteBuffer(text);
       const scan = client.kv.scan(prefix, {
         prefix: true,
         serializable,

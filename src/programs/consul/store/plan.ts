@@ -1,6 +1,7 @@
 // A change that is computed from the state in memory, and becomes one transaction of the cluster.
 
 import { isDeepStrictEqual } from "node:util";
+import { byteBuffer } from "../../../base/text.ts";
 import { compare, type Op, ops, prefixEnd, type TxnParts } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { type ConsulState, RECORD_BYTES_MAX, type Stored } from "./state.ts";
@@ -149,7 +150,7 @@ export class WritePlan {
     if (tableOf(key) !== VALUES) return ops.put(target, JSON.stringify(record), { lease });
     // The end of a session must fit into one request, however large the values of its locks are.
     if (record === this.state.get(key)?.record) return ops.put(target, "", { ignoreValue: true });
-    return ops.put(target, Buffer.from(record as string, "latin1"));
+    return ops.put(target, byteBuffer(record as string));
   }
 
   #need(key: string, record: unknown): void {

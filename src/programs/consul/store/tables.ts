@@ -1,8 +1,7 @@
 // Where each kind of record is stored, how it is found, and which permission protects it.
 // Keys are byte strings (one character per byte), relative to the program's prefix.
 
-import { toByteString } from "../../../base/go/go-text.ts";
-import { byteText } from "../../../base/text.ts";
+import { byteBuffer, byteText, toByteString } from "../../../base/text.ts";
 import { AGENT, CHECK, checksOfSession, FAILING, KEY_META, LISTED } from "./records.ts";
 import { DEADLINE, HANDOVER_PAGE, NODE, SERVICE, SESSION } from "./records.ts";
 import { type Decoder, integer, struct, text } from "./schema.ts";
@@ -203,7 +202,7 @@ export interface Prefixes {
 /** The key in the cluster for a relative key. */
 export function clusterKey({ own, registry }: Prefixes, key: string): Buffer {
   const isRegistry = key.startsWith(REGISTRY.dir);
-  return Buffer.from(isRegistry ? registry + key.slice(REGISTRY.dir.length) : own + key, "latin1");
+  return byteBuffer(isRegistry ? registry + key.slice(REGISTRY.dir.length) : own + key);
 }
 
 /** The reverse of `clusterKey`. Null for a key that belongs to no table. */

@@ -1,6 +1,7 @@
 // The framing of ZooKeeper's snapshots and transaction logs, as version 3.9 writes them.
 
 import { gunzipSync } from "node:zlib";
+import { bufferText } from "../../../base/text.ts";
 import { JuteReader } from "../protocol/jute.ts";
 import { unsnappy } from "./snappy.ts";
 
@@ -65,7 +66,7 @@ export function* transactionsOf(file: Buffer, warn: (text: string) => void): Gen
 }
 
 function checkMagic(bytes: Buffer, magic: string): void {
-  if (bytes.toString("latin1", 0, magic.length) !== magic) throw new Error("its header is unknown");
+  if (bufferText(bytes, 0, magic.length) !== magic) throw new Error("its header is unknown");
 }
 
 function lengthWithoutZeros(file: Buffer): number {

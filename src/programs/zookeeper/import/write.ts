@@ -2,6 +2,7 @@
 // replaces it by the checkpoint, without which no instance starts. A second import takes over by
 // writing the marker again; each transaction compares its revision, so the first one then stops.
 
+import { byteBuffer } from "../../../base/text.ts";
 import {
   type Client,
   compare,
@@ -83,7 +84,7 @@ function* batchesOf(prefix: string, records: ImportedTree["records"]): Generator
   let bytes = 0;
   for (const record of records) {
     const key = Buffer.from(prefix + Key.tree + record.path);
-    const value = Buffer.from(encodeNode(record), "latin1");
+    const value = byteBuffer(encodeNode(record));
     if (batch.length === TXN_OPS_MAX || bytes + key.length + value.length > TXN_BYTES) {
       yield batch.splice(0);
       bytes = 0;

@@ -1,5 +1,7 @@
 // Jute, the encoding of ZooKeeper's records: big-endian numbers, and lengths before contents.
 
+import { bufferText, writeByteString } from "../../../base/text.ts";
+
 const TWO_32 = 2 ** 32;
 /** Most replies fit, and Node takes a buffer of this size from its pool. */
 const CAPACITY_MIN_BYTES = 256;
@@ -52,7 +54,7 @@ export class JuteReader {
   /** A buffer as a string with one character for each byte. */
   data(): string | null {
     const length = this.int();
-    return length === -1 ? null : this.#bytes.toString("latin1", this.#advance(length), this.#at);
+    return length === -1 ? null : bufferText(this.#bytes, this.#advance(length), this.#at);
   }
 
   /** UTF-8 text. Null is read as the empty string, because some clients send that as null. */
@@ -119,7 +121,7 @@ export class JuteWriter {
   data(value: string | null): this {
     if (value === null) return this.int(-1);
     this.int(value.length);
-    this.length += this.#reserve(value.length).write(value, this.length, "latin1");
+    this.length += writeByteString(this.#reserve(value.length), value, this.length);
     return this;
   }
 

@@ -1,5 +1,6 @@
 // The bytes of one client connection: frames, flow control, memory, and the end of the socket.
 
+import { bufferText } from "../../../base/text.ts";
 import { hostOf } from "../../../base/address.ts";
 import { logRequestFault } from "../../../platform/logger.ts";
 import type { ByteSocket, SocketHandler } from "../../../platform/network.ts";
@@ -251,7 +252,7 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
       this.#start = start + length;
       return this.#handler.onFrame(this.#input.subarray(start, this.#start), nowMs);
     }
-    const word = this.#input.toString("latin1", this.#start, start);
+    const word = bufferText(this.#input, this.#start, start);
     const text = this.received === 1 ? this.#context.answerWord(word) : null;
     if (text === null) throw new JuteError("a frame is too long");
     this.out.raw(Buffer.from(text));

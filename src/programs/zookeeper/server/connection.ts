@@ -4,6 +4,7 @@
 // writes and before its later ones, because it runs as soon as the write before it is applied.
 
 import { hash } from "node:crypto";
+import { bufferText } from "../../../base/text.ts";
 import { assert } from "../../../base/assert.ts";
 import { Queue } from "../../../base/queue.ts";
 import type { ByteSocket } from "../../../platform/network.ts";
@@ -214,7 +215,7 @@ export class ZkConnection implements FrameHandler, Watcher {
     if (id === 0) {
       // The id has 52 random bits, so that it is a safe integer.
       id = 2 ** 52 + (platform.random.uint32() >>> 12) * 2 ** 32 + platform.random.uint32();
-      password = randomBytes(platform.random, PASSWORD_BYTES).toString("latin1");
+      password = bufferText(randomBytes(platform.random, PASSWORD_BYTES));
     }
     const reads = new ZkReads(service, this, id, this.channel.out);
     const writes = new ZkWrites(service, this.channel);

@@ -1,6 +1,7 @@
 // Authenticates one connection. The state machine trusts the identities that this file finds.
 
 import { hash, timingSafeEqual } from "node:crypto";
+import { bufferText, byteBuffer, exactText, toByteString } from "../../../base/text.ts";
 import { hostName } from "../../../base/address.ts";
 import { canonicalIp, withoutZone } from "../../../base/ip.ts";
 import type { ByteSocket } from "../../../platform/network.ts";
@@ -16,7 +17,7 @@ const REALM = "zk-sasl-md5";
 const NONCE_BYTES = 24;
 /** RFC 2831 §2.1.2. */
 const RESPONSE_BYTES_MAX = 4095;
-const DIRECTIVE = /[\s,]*([\w-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s",]*))/gy;
+const DIRECTIVE = /[\t-\r ,]*([\w-]+)[\t-\r ]*=[\t-\r ]*(?:"((?:[^"\\]|\\.)*)"|([^\t-\r ",]*))/gy;
 
 /** The identities of a connection. After a failure, the connection must be closed. */
 export class ZkLogin {
@@ -79,11 +80,12 @@ export class ZkLogin {
       fields.set(key.toLowerCase(), plain ?? quoted.replace(/\\(.)/g, "$1"));
     }
     const sentName = fields.get("username") ?? "";
-    const name = Buffer.from(sentName, "latin1").toString();
+    const name = exactText(sentName);
+    if (name === null) return null;
     const password = this.#settings.users.get(name);
     if (password === undefined || (fields.get("authzid") ?? sentName) !== sentName) return null;
     // The RFC hashes a text as Latin-1 if that is possible. Many clients always use UTF-8.
-    for (const encode of [toLatin1IfPossible, toUtf8]) {
+    for (const encode of [toLatin1IfPossible, toByteString]) {
       const secret = `${encode(name)}:${fields.get("realm") ?? ""}:${encode(password)}`;
       const proof = (method: string): string => proofOf(secret, nonce, fields, method);
       if (!isSameSecret(fields.get("response") ?? "", proof("AUTHENTICATE"))) continue;
@@ -115,21 +117,16 @@ function proofOf(
   fields: ReadonlyMap<string, string>,
   method: string,
 ): string {
-  const md5 = (text: string, encoding: "hex" | "binary" = "hex"): string =>
-    hash("md5", Buffer.from(text, "latin1"), encoding);
+  const md5 = (bytes: string): string => hash("md5", byteBuffer(bytes), "hex");
   const cnonce = fields.get("cnonce") ?? "";
   const authzid = fields.has("authzid") ? `:${fields.get("authzid")}` : "";
-  const a1 = `${md5(secret, "binary")}:${nonce}:${cnonce}${authzid}`;
+  const a1 = `${bufferText(Buffer.from(md5(secret), "hex"))}:${nonce}:${cnonce}${authzid}`;
   const a2 = `${method}:${fields.get("digest-uri") ?? ""}`;
   return md5(`${md5(a1)}:${nonce}:00000001:${cnonce}:auth:${md5(a2)}`);
 }
 
-function toUtf8(text: string): string {
-  return Buffer.from(text).toString("latin1");
-}
-
 function toLatin1IfPossible(text: string): string {
-  return /[\u0100-\uffff]/.test(text) ? toUtf8(text) : text;
+  return /[\u0100-\uffff]/.test(text) ? toByteString(text) : text;
 }
 
 function isSameSecret(a: string, b: string): boolean {

@@ -1,5 +1,6 @@
 // Answers the requests that need no log entry, and sets their watches.
 
+import { trimAscii } from "../../../base/text.ts";
 import { Code, EventType, Op, Perm } from "../protocol/codes.ts";
 import type { JuteWriter } from "../protocol/jute.ts";
 import { beginReply, endParts, writeAnswer, writePart, writeStat } from "../protocol/replies.ts";
@@ -140,7 +141,7 @@ export class ZkReads {
 
   #ephemerals(prefix: string): string[] {
     const paths = this.#machine.tree.ownedBy(this.#session).map(({ record }) => record.path);
-    return prefix.trim() === "" ? paths : paths.filter((path) => path.startsWith(prefix));
+    return trimAscii(prefix) === "" ? paths : paths.filter((path) => path.startsWith(prefix));
   }
 
   /** Fires each one-shot watch whose change the client has missed, and sets all others again. */

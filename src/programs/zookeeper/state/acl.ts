@@ -122,7 +122,7 @@ export function isValidIdentity({ scheme, id }: Identity): boolean {
     case "ip":
       return parseNetwork(id) !== null;
     case "x509":
-      return /^\s*[\w.]+\s*=/.test(id);
+      return /^[\t-\r ]*[\w.]+[\t-\r ]*=/.test(id);
     default:
       return scheme === "sasl";
   }

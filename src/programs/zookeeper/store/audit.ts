@@ -1,6 +1,7 @@
 // Compares the keys of nodes and sessions with the state in memory. Nothing else reads them until
 // the next start, so a write of another program would otherwise stop the service much later.
 
+import { bufferText } from "../../../base/text.ts";
 import { asBuffer } from "../protocol/jute.ts";
 import { type Checkpoint, Key, recordIdOf, type RecordId, recordKey } from "./formats.ts";
 import { storedValue, TXN_BYTES } from "./formats.ts";
@@ -48,7 +49,7 @@ export class ZkAudit {
       if (id !== null) {
         // The tree's own string is remembered, so that the pass holds no second copy of each path.
         pass.seen.add(typeof id === "string" ? (tree.get(id)?.record.path ?? "") : id);
-        if (asBuffer(kv.value).toString("latin1") !== storedValue(log.machine, id)) report(id);
+        if (bufferText(asBuffer(kv.value)) !== storedValue(log.machine, id)) report(id);
       }
       bytes += kv.value.length;
       if (++keys < pageKeys && bytes < TXN_BYTES) continue;

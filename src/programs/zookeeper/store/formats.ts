@@ -1,5 +1,6 @@
 // The keys below the prefix, and their values. The README of the program has a table of them.
 
+import { bufferText } from "../../../base/text.ts";
 import { FollowError } from "../../common/follow/failure.ts";
 import { asBuffer, JuteError, JuteReader, JuteWriter } from "../protocol/jute.ts";
 import { decodeWrite } from "../protocol/requests.ts";
@@ -206,13 +207,13 @@ export function encodeNode(record: NodeRecord): string {
 export function decodeNode(path: string, value: Uint8Array, acls: AclTable): NodeRecord {
   const bytes = asBuffer(value);
   const end = bytes.indexOf("\n");
-  const line = bytes.toString("latin1", 0, end < 0 ? bytes.length : end);
+  const line = bufferText(bytes, 0, end < 0 ? bytes.length : end);
   const { acl: entries, ...fields } = parseObject<{ acl: [string, string, number][] }>(line);
   expect(Array.isArray(entries) && entries.every(isAclEntry), "its ACL is malformed");
   // An imported TTL or time may have been rounded to a number that is no safe integer.
   expect(Object.values(fields).every(Number.isInteger), "a field is not a number");
   const acl = acls.of(entries.map(([scheme, id, perms]) => ({ perms, scheme, id })));
-  const data = end < 0 ? null : bytes.toString("latin1", end + 1);
+  const data = end < 0 ? null : bufferText(bytes, end + 1);
   return nodeRecord({ ...fields, path, acl, data });
 }
 

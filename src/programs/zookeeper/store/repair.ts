@@ -3,6 +3,7 @@
 // The differences are staged as a delta, and one transaction commits them. So an interrupted
 // repair changes nothing, and the next janitor copies the delta like that of any checkpoint.
 
+import { bufferText } from "../../../base/text.ts";
 import { compare, EtcdError, type Op, ops } from "../../../client/index.ts";
 import { asBuffer } from "../protocol/jute.ts";
 import type { ZkMachine } from "../state/machine.ts";
@@ -90,7 +91,7 @@ async function differences(
   for await (const kv of link.store.kv.scan("", { prefix: true, revision, ...link.limits() })) {
     const id = recordIdOf(kv.keyText());
     if (id === null) continue;
-    if (asBuffer(kv.value).toString("latin1") === storedValue(machine, id)) ids.delete(id);
+    if (bufferText(asBuffer(kv.value)) === storedValue(machine, id)) ids.delete(id);
     else ids.add(id);
   }
   return [...ids].map((id) => [recordKey(id), storedValue(machine, id)]);

@@ -101,7 +101,7 @@ export class CommitWriter {
   }
 
   /** Call while no commit is in flight. Frees a large staging buffer that is no longer needed. */
-  trim(): void {
+  trimStaging(): void {
     if (this.#staging.length <= STAGING_KEPT_BYTES) return;
     const nowMs = this.#options.clock?.monotonicMs() ?? Number.POSITIVE_INFINITY;
     if (nowMs - this.#largeCommitMs < TRIM_INTERVAL_MS) return;

@@ -263,7 +263,7 @@ export class PageStore implements TreePages, PageSource {
    * Returns true if more remain to be examined.
    */
   release(runsMax = RELEASE_STEP_RUNS): boolean {
-    if (this.isIdle) this.#writer.trim();
+    if (this.isIdle) this.#writer.trimStaging();
     return this.#freed.release(this.durableBatch, runsMax, this.#onRelease);
   }
 
@@ -442,7 +442,7 @@ export class PageStore implements TreePages, PageSource {
       this.#options.onFailure(error);
       return;
     }
-    this.#writer.trim();
+    this.#writer.trimStaging();
     const { totalMs, lastSyncMs } = this.#options.disk.completedTimes();
     this.syncMs = Math.min(lastSyncMs, this.#lastSyncMs);
     this.#lastSyncMs = lastSyncMs;
