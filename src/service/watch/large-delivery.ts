@@ -69,13 +69,21 @@ export class LargeDelivery implements Task {
 
   constructor(options: LargeDeliveryOptions) {
     const { clock, store, watcher, delivery, fragmentBytes, head } = options;
-    const { eventMain: first, eventSub: firstSub, last, events, eventBytes, view } = delivery;
+    const {
+      eventMain: first,
+      eventSub: firstSub,
+      jumps,
+      last,
+      events,
+      eventBytes,
+      view,
+    } = delivery;
     this.watcher = watcher;
     this.#options = options;
     this.#eventBytes = eventBytes;
     // A view of its own, as new as possible, since compaction has to wait for it.
     this.#view = view!.another(Math.max(view!.revision, first - 1), clock.monotonicMs());
-    const revisions = { first, firstSub, last, prevFrom: this.#view.revision };
+    const revisions = { first, firstSub, jumps, last, prevFrom: this.#view.revision };
     this.#reader = new EventScan(store, watcher.spec, revisions);
     this.#eventsLeft = events;
     const isCut =

@@ -12,26 +12,36 @@ import { unlessDamaged } from "../../storage/bolt/pages/error.ts";
 const LARGE_EVENT_BYTES = 4 * 1024;
 
 /** The position of events that a full stream refused. */
-export type MissedEvents = Pick<
+export interface MissedEvents extends Pick<
   Delivery,
-  "eventMain" | "eventSub" | "lastEventMain" | "last" | "events" | "eventBytes"
->;
+  "eventMain" | "eventSub" | "jumps" | "lastEventMain" | "last" | "events" | "eventBytes"
+> {
+  /** The revision of a view in which they have the same prev_kv, and so the same size. */
+  readonly prevFrom: number;
+}
 
-/** Returns the position of a refused delivery, or null if catching up from history is cheap. */
-export function missedEvents(delivery: Delivery): MissedEvents | null {
-  const { eventMain, eventSub, lastEventMain, last, events, eventBytes } = delivery;
-  if (delivery.view === null || eventBytes < events * LARGE_EVENT_BYTES) return null;
-  return { eventMain, eventSub, lastEventMain, last, events, eventBytes };
+/**
+ * Returns the position of a refused delivery, or null if catching up from history is cheap.
+ * `isAlone` says that the stream has no other watcher.
+ */
+export function missedEvents(delivery: Delivery, isAlone: boolean): MissedEvents | null {
+  const { eventMain, eventSub, jumps, lastEventMain, last, events, eventBytes, view } = delivery;
+  if (view === null) return null;
+  // A stream's only watcher gets all the events that its catch-up reads, so none is read in vain.
+  const areLarge = eventBytes >= events * LARGE_EVENT_BYTES && !(isAlone && delivery.body !== null);
+  if (!areLarge && delivery.hasLargeRevision !== true) return null;
+  const prevFrom = Math.max(view.revision, eventMain - 1);
+  return { eventMain, eventSub, jumps, lastEventMain, last, events, eventBytes, prevFrom };
 }
 
 /** Reads remembered events again; null if they are too large or far apart, uncached or damaged. */
 export function readMissed(
   store: KvStore,
   spec: WatchSpec,
-  { eventMain, eventSub, last, events, eventBytes }: MissedEvents,
+  { eventMain, eventSub, jumps, last, events, eventBytes, prevFrom }: MissedEvents,
 ): Uint8Array | null {
   if (eventBytes > HELD_EVENT_BYTES_MAX) return null;
-  const revisions = { first: eventMain, firstSub: eventSub, last, prevFrom: eventMain - 1 };
+  const revisions = { first: eventMain, firstSub: eventSub, jumps, last, prevFrom };
   const scan = new EventScan(store, spec, revisions);
   const into = new Uint8Array(eventBytes);
   let at = 0;

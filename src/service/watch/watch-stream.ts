@@ -185,9 +185,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (this.#isClosed) return true;
     if (!this.#hasCapacity) {
-      // A stream's only watcher gets all that its catch-up reads, so nothing is scanned in vain.
-      const isAlone = this.#watchers.size === 1 && delivery.body !== null;
-      this.#parked.set(watcher as StreamWatcher, isAlone ? null : missedEvents(delivery));
+      this.#parked.set(watcher as StreamWatcher, missedEvents(delivery, this.#watchers.size === 1));
       return false;
     }
     this.#sendEvents(watcher as StreamWatcher, delivery);
@@ -480,20 +478,27 @@ export class WatchStream implements WatchOwner, BatchOwner {
     hub.resumeAll(this.#resuming());
   }
 
-  /** Yields parked watchers while the stream has capacity. The rest would be refused again. */
-  *#resuming(): Iterator<Watcher> {
+  /**
+   * Yields parked watchers while the stream has capacity. The rest would be refused again. A
+   * watcher that is still behind after its missed events waits until the others have got theirs,
+   * so that they share one scan of the later revisions. Null stands for such a watcher.
+   */
+  *#resuming(): Iterator<Watcher | null> {
     for (const [watcher, missed] of this.#parked) {
       if (!this.#hasCapacity) break;
       this.#parked.delete(watcher);
       if (missed !== null) this.#sendMissed(watcher, missed);
-      yield watcher;
+      const isBehind = missed !== null && missed.last < this.#context.store.currentRevision;
+      const waits = isBehind && this.#parked.size > 0;
+      if (waits) this.#parked.set(watcher, null);
+      yield waits ? null : watcher;
     }
     this.#isResuming = false;
   }
 
   #sendMissed(watcher: StreamWatcher, missed: MissedEvents): void {
     const { clock, store, hub } = this.#context;
-    const view = store.openView(missed.eventMain - 1, clock.monotonicMs());
+    const view = store.openView(missed.prevFrom, clock.monotonicMs());
     // The events are compacted: the hub will notice that, and report it.
     if (typeof view === "string") return;
     const body = readMissed(store, watcher.spec, missed);

@@ -128,7 +128,7 @@ export class ShardHub implements WatcherHub {
     this.#start(this.#removing({ [Symbol.iterator]: () => watchers }));
   }
 
-  resumeAll(watchers: Iterator<Watcher>): void {
+  resumeAll(watchers: Iterator<Watcher | null>): void {
     this.#start(this.#admitting({ [Symbol.iterator]: () => watchers }, "parked"));
   }
 
@@ -175,9 +175,9 @@ export class ShardHub implements WatcherHub {
   }
 
   /** Lets the watchers that are still in `state` catch up. */
-  *#admitting(watchers: Iterable<Watcher>, state: WatcherState): Sliced<void> {
+  *#admitting(watchers: Iterable<Watcher | null>, state: WatcherState): Sliced<void> {
     for (const watcher of watchers) {
-      if (watcher.state !== state) continue;
+      if (watcher?.state !== state) continue;
       if (watcher.from < this.#options.store.compactRevision) this.#cancel(watcher);
       else this.#catchUp(watcher);
       yield;

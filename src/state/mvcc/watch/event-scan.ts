@@ -2,7 +2,7 @@ import { type ByteSpan, compareSpans, newSpan } from "../../../base/span.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KvStore } from "../store/store.ts";
 import { EventEncoder, type CopyTarget } from "./event-encoder.ts";
-import { NO_END, WatchFlag, type WatchSpec } from "./watcher.ts";
+import { type Jump, NO_END, WatchFlag, type WatchSpec } from "./watcher.ts";
 
 /** Changes skipped before yielding: about 0.1 ms. */
 const CHANGES_PER_CALL = 512;
@@ -16,6 +16,8 @@ export interface ScannedRevisions {
    * How many changes of the first revision can be skipped, as they are no events for this watcher.
    */
   readonly firstSub?: number;
+  /** See `Delivery.jumps`. The scan must begin at that delivery's first event. */
+  readonly jumps?: readonly Jump[] | undefined;
   /** The revision of the view that protects them, as `EventEncoder.prevFrom`. */
   readonly prevFrom: number;
 }
@@ -31,9 +33,14 @@ export class EventScan {
   readonly #key: ByteSpan;
   readonly #end: ByteSpan | null;
   readonly #isSingle: boolean;
+  readonly #jumps: readonly Jump[];
+  #nextJump = 0;
+  /** The number of events that `next` has found. */
+  #events = 0;
 
   constructor(store: KvStore, { key, end, flags }: WatchSpec, revisions: ScannedRevisions) {
-    const { first, last, firstSub = 0, prevFrom } = revisions;
+    const { first, last, firstSub = 0, jumps = [], prevFrom } = revisions;
+    this.#jumps = jumps;
     this.#encoder = new EventEncoder(store, true);
     this.#encoder.prevFrom = prevFrom;
     this.#cursor = store.newChangeCursor();
@@ -63,6 +70,11 @@ export class EventScan {
   /** Advances to the next event. After "paused", call again in a later time slice. */
   next(): "event" | "paused" | "end" {
     const cursor = this.#cursor;
+    const jump = this.#jumps[this.#nextJump];
+    if (jump?.events === this.#events) {
+      cursor.seek(jump.main, jump.sub);
+      this.#nextJump += 1;
+    }
     for (let left = CHANGES_PER_CALL; left > 0; left -= 1) {
       if (!cursor.next() || cursor.main > this.#last) return "end";
       this.#encoder.load(cursor);
@@ -70,6 +82,7 @@ export class EventScan {
       left -= (cursor.value.end - cursor.value.start) >>> 10;
       if (!this.#isWanted()) continue;
       if (this.#withPrev) this.#encoder.loadPrev(cursor);
+      this.#events += 1;
       return "event";
     }
     return "paused";

@@ -51,10 +51,10 @@ export class WatchHub {
   /** Watchers of closed streams, removed in steps. */
   readonly #leaving = new Queue<Iterator<Watcher>>();
   /** Parked watchers whose owner has capacity again, resumed in steps. */
-  readonly #resuming = new Queue<Iterator<Watcher>>();
+  readonly #resuming = new Queue<Iterator<Watcher | null>>();
   readonly #removeOne = (watcher: Watcher): void => this.remove(watcher);
-  readonly #resumeOne = (watcher: Watcher): void => {
-    if (watcher.state === "parked") this.#arrive(watcher);
+  readonly #resumeOne = (watcher: Watcher | null): void => {
+    if (watcher?.state === "parked") this.#arrive(watcher);
   };
   /** The calls of `whenDelivered` that wait, oldest first. */
   readonly #due = new Queue<{ readonly revision: number; readonly done: OnDelivered }>();
@@ -178,8 +178,11 @@ export class WatchHub {
     this.#onWork();
   }
 
-  /** Resumes parked watchers, in steps, after their owner has regained capacity. */
-  resumeAll(watchers: Iterator<Watcher>): void {
+  /**
+   * Resumes parked watchers, in steps, after their owner has regained capacity. Null resumes
+   * nothing, and counts as work that the iterator has done.
+   */
+  resumeAll(watchers: Iterator<Watcher | null>): void {
     this.#resuming.push(watchers);
     this.#onWork();
   }
@@ -268,7 +271,7 @@ export class WatchHub {
   }
 
   /** Calls `act` for a batch of queued watchers. Returns false if the queue is empty. */
-  #stepQueue(iterators: Queue<Iterator<Watcher>>, act: (watcher: Watcher) => void): boolean {
+  #stepQueue<T>(iterators: Queue<Iterator<T>>, act: (watcher: T) => void): boolean {
     const iterator = iterators.peek();
     if (iterator === undefined) return false;
     for (let left = WATCHERS_PER_STEP; left > 0; left -= 1) {

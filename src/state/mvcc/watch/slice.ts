@@ -23,6 +23,13 @@ const COPY_BYTES_LOG2 = 12;
 /** Cost of starting a delivery that is read from the store, in small deliveries. */
 const LARGE_COST = 64;
 
+/** Searching a revision with fewer changes again costs about as much as filling a stream once. */
+const LARGE_REVISION_CHANGES = 256;
+/** A scan passes fewer changes faster than it seeks. */
+const JUMP_CHANGES_MIN = 64;
+/** Bounds the memory of a parked watcher. After its last jump, a scan reads every change. */
+const JUMPS_MAX = 16;
+
 /** The forms of an event: with and without prev_kv. */
 const FORMS = 2;
 
@@ -37,6 +44,8 @@ export class Slice implements Delivery {
   eventMain = 0;
   eventSub = 0;
   lastEventMain = 0;
+  jumps: Delivery["jumps"] = undefined;
+  hasLargeRevision = false;
   events = 0;
   eventBytes = 0;
   body: Uint8Array | null = null;
@@ -63,6 +72,8 @@ export class Slice implements Delivery {
   #subscriptionAt = 0;
   #watcherAt = 0;
   #lastRevision = 0;
+  /** The number of changes that were added. */
+  #changes = 0;
   /** The flag with which a watcher leaves out the current event. */
   #filter = 0;
   #awaitsPrev = false;
@@ -83,7 +94,8 @@ export class Slice implements Delivery {
     this.encoder.prevFrom = view.revision;
     this.last = 0;
     this.revisions = this.bytes = 0;
-    this.#lastRevision = 0;
+    this.#lastRevision = this.#changes = 0;
+    this.hasLargeRevision = false;
     this.#awaitsPrev = false;
     this.#subscriptionAt = this.#watcherAt = 0;
     this.#arena.reset();
@@ -95,6 +107,8 @@ export class Slice implements Delivery {
   add(cursor: ChangeCursor): void {
     const { encoder } = this;
     encoder.load(cursor);
+    this.#changes += 1;
+    this.hasLargeRevision ||= encoder.sub >= LARGE_REVISION_CHANGES;
     const found = this.#found;
     this.#subscriptions.match(encoder.key, found);
     if (found.length === 0) return;
@@ -133,7 +147,10 @@ export class Slice implements Delivery {
       this.#touched.push(subscription);
       subscription.eventMain = encoder.main;
       subscription.eventSub = encoder.sub;
+    } else if (this.#changes - subscription.lastChange > JUMP_CHANGES_MIN) {
+      this.#addJump(subscription);
     }
+    subscription.lastChange = this.#changes;
     subscription.lastEventMain = encoder.main;
     subscription.events += 1;
     subscription.eventBytes += this.#sizes[form]!;
@@ -154,6 +171,12 @@ export class Slice implements Delivery {
     if (subscription.lastLink === -1) subscription.firstLink = link;
     else this.#nextLinks[subscription.lastLink] = link;
     subscription.lastLink = link;
+  }
+
+  #addJump(subscription: Subscription): void {
+    const { events, jumps = [] } = subscription;
+    const { main, sub } = this.encoder;
+    if (jumps.length < JUMPS_MAX) subscription.jumps = [...jumps, { events, main, sub }];
   }
 
   #hasCapacity(form: number): boolean {
@@ -201,6 +224,7 @@ export class Slice implements Delivery {
   #done(subscription: Subscription): void {
     subscription.firstLink = subscription.lastLink = -1;
     subscription.events = subscription.eventBytes = 0;
+    subscription.jumps = undefined;
     subscription.isHeld = true;
     this.#subscriptions.removeHoles(subscription);
   }
@@ -210,6 +234,7 @@ export class Slice implements Delivery {
     this.eventMain = subscription.eventMain;
     this.eventSub = subscription.eventSub;
     this.lastEventMain = subscription.lastEventMain;
+    this.jumps = subscription.jumps;
     this.events = subscription.events;
     this.eventBytes = subscription.eventBytes;
     this.body = null;

@@ -34,6 +34,14 @@ export type WatcherState =
   | "compacted"
   | "gone";
 
+/** The position of an event that follows many changes which are no events for its watcher. */
+export interface Jump {
+  /** How many of the delivery's events come before it. */
+  readonly events: number;
+  readonly main: number;
+  readonly sub: number;
+}
+
 /** Events of one or more whole revisions for a watcher. Valid during the call only. */
 export interface Delivery {
   /**
@@ -45,6 +53,10 @@ export interface Delivery {
   /** The revision of the first event, and its index there. */
   readonly eventMain: number;
   readonly eventSub: number;
+  /** Where a scan for the later events may skip changes, in order. The array never changes. */
+  readonly jumps?: readonly Jump[] | undefined;
+  /** True if one of the searched revisions has so many changes that it should be searched once. */
+  readonly hasLargeRevision?: boolean;
   /** The revision of the last event. */
   readonly lastEventMain: number;
   /** How many events, and their bytes as elements of WatchResponse.events. */
@@ -137,6 +149,9 @@ export class Subscription {
   eventMain = 0;
   eventSub = 0;
   lastEventMain = 0;
+  /** The number of changes that the slice had at the last event. */
+  lastChange = 0;
+  jumps: readonly Jump[] | undefined = undefined;
   events = 0;
   eventBytes = 0;
   /** True while the encoded events are kept in memory. */
