@@ -39,7 +39,9 @@ export interface CallConnection {
   livenessCalls: number;
   /** The number of watch streams with a full output queue. Only `GrpcCall.setFull` changes it. */
   fullWatches: number;
-  scheduleFlush(): void;
+  /** True once a watch stream has been opened on it. */
+  hasWatched: boolean;
+  scheduleFlush(isReply?: boolean): void;
   makeRoom(bytes: number): void;
   chargeQueued(): void;
   suspendInput(isSuspended: boolean): void;

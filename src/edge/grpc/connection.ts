@@ -46,6 +46,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
   /** Open calls of the liveness lane, such as keep-alive streams. */
   livenessCalls = 0;
   fullWatches = 0;
+  hasWatched = false;
   flushDue = false;
   backlogged = false;
   readonly held: Uint8Array[] = [];
@@ -162,11 +163,14 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     this.scheduleFlush();
   }
 
-  /** Call when there may be output. It is sent at the end of this event-loop iteration. */
-  scheduleFlush(): void {
+  /**
+   * Call when there may be output. It is sent at the end of this event-loop iteration. Clients
+   * answer events with pings, so by default a watching connection's output counts as no reply.
+   */
+  scheduleFlush(isReply = !this.hasWatched): void {
     if (this.#ended) return;
     this.chargeQueued();
-    this.#core.flusher.add(this);
+    this.#core.flusher.add(this, isReply);
   }
 
   flush(untilMs: number): boolean {
@@ -294,7 +298,7 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
     const block = this.#core.blocks.trailersOnly(code, message, http);
     this.h2.sendHeaders(streamId, block, true);
     if (!ended) this.h2.sendReset(streamId, ErrorCode.noError);
-    this.scheduleFlush();
+    this.scheduleFlush(true);
   }
 
   // From here on: events of the HTTP/2 engine.

@@ -81,3 +81,26 @@ test("the small replies of a busy iteration all leave in it, but those of a floo
     assert.equal(order.length, sent);
   }
 });
+
+test("a reply goes before the events of other connections, also if its own has events", () => {
+  const { flusher, order, connection, iterate } = newRig();
+  const watching = Array.from({ length: 1000 }, (_, at) => connection(`events ${at}`, 1, 0.03));
+  for (const each of watching) flusher.add(each, false);
+  flusher.add(connection("reply", 1));
+  flusher.add(watching[900]!);
+  flusher.add(watching[900]!, false);
+  for (let i = 0; i < 20; i += 1) iterate();
+  const others = watching.map((_, at) => `events ${at}`).toSpliced(900, 1);
+  assert.deepEqual(order, ["reply", "events 900", ...others]);
+});
+
+test("under a flood of replies and of events, each kind gets about half of the time", () => {
+  const { flusher, order, connection, iterate } = newRig();
+  for (let i = 0; i < 2000; i += 1) {
+    flusher.add(connection("reply", 1, 0.01));
+    flusher.add(connection("events", 1, 0.01), false);
+  }
+  for (let i = 0; i < 5; i += 1) iterate();
+  const share = order.filter((name) => name === "events").length / order.length;
+  assert.ok(share > 0.4 && share < 0.6, `events got ${share} of the flushes`);
+});

@@ -22,14 +22,18 @@ const CLOCK_EVERY = 16;
 
 /**
  * Sends the output of all connections at the end of an event-loop iteration, so that each needs one
- * write for all its frames. Small replies go first. Backlogged connections follow round robin, at
- * a lower priority. A connection with a full watch stream also sends in the time slice of watches.
+ * write for all its frames. Small replies go first, and then the connections that have only watch
+ * events. Each kind can use half of the time slice, so neither starves the other. Backlogged
+ * connections follow round robin, at a lower priority. A connection with a full watch stream also
+ * sends in the time slice of watches. The order of the frames of one connection never changes.
  */
 export class Flusher {
   readonly #clock: Clock;
   readonly #scheduler: Scheduler;
   readonly #beforeFlush: () => void;
   readonly #small = new Queue<Flushable>();
+  /** The connections with little output and no reply, oldest first. */
+  readonly #withEvents = new Set<Flushable>();
   readonly #backlogged = new Queue<Flushable>();
   readonly #withFullWatches = new Set<Flushable>();
 
@@ -40,33 +44,50 @@ export class Flusher {
     this.#beforeFlush = beforeFlush;
   }
 
-  /** Queues `connection` for a flush. */
-  add(connection: Flushable): void {
+  /** Queues `connection` for a flush. Unless `isReply`, the replies of others may go before it. */
+  add(connection: Flushable, isReply = true): void {
     if (connection.fullWatches > 0) {
       this.#withFullWatches.add(connection);
       this.#scheduler.add(this.#flushWatches, "watch");
     }
-    if (connection.flushDue) return;
+    if (connection.flushDue) {
+      const overtakes = isReply && this.#withEvents.size > 0 && this.#withEvents.delete(connection);
+      if (overtakes) this.#small.push(connection);
+      return;
+    }
     connection.flushDue = true;
     if (connection.backlogged) {
       this.#backlogged.push(connection);
       this.#scheduler.add(this.#flushBacklogged, "bulk");
     } else {
-      this.#small.push(connection);
+      if (isReply) this.#small.push(connection);
+      else this.#withEvents.add(connection);
       this.#scheduler.add(this.#flushSmall, "output");
     }
   }
 
   readonly #flushSmall: Task = {
-    step: (deadlineMs) => {
+    step: (deadlineMs, nowMs) => {
       this.#beforeFlush();
+      const repliesUntilMs = this.#withEvents.size > 0 ? (nowMs + deadlineMs) / 2 : deadlineMs;
       for (let count = 1; this.#small.size > 0; count += 1) {
         this.#flush(this.#small.shift()!, 0);
-        if (count % CLOCK_EVERY === 0 && this.#clock.monotonicMs() >= deadlineMs) break;
+        if (count % CLOCK_EVERY === 0 && this.#clock.monotonicMs() >= repliesUntilMs) break;
       }
-      return this.#small.size === 0 ? "done" : "again";
+      if (this.#withEvents.size > 0) this.#flushEvents(deadlineMs);
+      return this.#small.size + this.#withEvents.size === 0 ? "done" : "again";
     },
   };
+
+  #flushEvents(deadlineMs: number): void {
+    let count = 0;
+    for (const connection of this.#withEvents) {
+      this.#withEvents.delete(connection);
+      this.#flush(connection, 0);
+      count += 1;
+      if (count % CLOCK_EVERY === 0 && this.#clock.monotonicMs() >= deadlineMs) return;
+    }
+  }
 
   readonly #flushBacklogged: Task = {
     step: (deadlineMs, nowMs) => {

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { data, headers } from "../../wire/h2/testing/raw-frames.ts";
+import { data, headers, ping } from "../../wire/h2/testing/raw-frames.ts";
 import { grpcBlock, grpcMessage } from "../testing/raw-client.ts";
 import { ServerRig } from "../testing/rig.ts";
 import { PATHS } from "../testing/stub-service.ts";
+import type { GrpcConnection } from "./connection.ts";
 
 const KIB = 1024;
 
@@ -81,3 +82,36 @@ for (const limit of ["memoryBytes", "connectionMemoryBytes"]) {
     assert.equal(proxy.outcome(801), "[q] 0");
   });
 }
+
+test("replies leave before the events and the pings of other connections", () => {
+  const rig = new ServerRig();
+  const { service } = rig;
+  const written: string[] = [];
+  /** A connection with these calls. It returns the id of the last. */
+  const calling = (name: string, ...paths: string[]) => {
+    const client = rig.client();
+    for (const [at, path] of paths.entries()) {
+      const id = 2 * at + 1;
+      client.send(
+        headers(id, grpcBlock(path), false),
+        data(id, grpcMessage("q"), path !== PATHS.watch),
+      );
+    }
+    rig.settle();
+    client.server.write = () => written.push(name) > 0;
+    return service.callIds.at(-1)!;
+  };
+  const events = calling("events", PATHS.watch);
+  const pinging = calling("ping", PATHS.watch);
+  const created = calling("created", PATHS.watch);
+  const besideWatch = calling("reply beside a watch", PATHS.watch, PATHS.range);
+  const plain = calling("reply", PATHS.range);
+  const event = grpcMessage("event");
+  service.sink.sendFramed(events, event, 0, event.length, 1);
+  (rig.server.core.findCall(pinging)!.connection as GrpcConnection).receive(ping());
+  service.send(created, "created");
+  service.reply(besideWatch, "reply");
+  service.reply(plain, "reply");
+  rig.settle();
+  assert.deepEqual(written, ["created", "reply beside a watch", "reply", "events", "ping"]);
+});

@@ -53,7 +53,7 @@ export class Replies implements FrontEnd {
     connection.h2.sendReply(streamId, parts);
     parts.bytes = NOTHING;
     if (!clientEnded) connection.h2.sendReset(streamId, ErrorCode.noError);
-    connection.scheduleFlush();
+    connection.scheduleFlush(true);
   }
 
   isUnderMemoryPressure(callId: CallId): boolean {
@@ -78,7 +78,8 @@ export class Replies implements FrontEnd {
     const more = connection.h2.sendMessage(call.streamId, this.#parts, false);
     this.#parts.bytes = NOTHING;
     if (!more) call.setFull(true);
-    connection.scheduleFlush();
+    // On a watch stream, this answers a request. Events come through here only to be compressed.
+    connection.scheduleFlush(!(call.isWatch && call.gzip));
     return more;
   }
 
@@ -103,7 +104,7 @@ export class Replies implements FrontEnd {
     const more = connection.h2.sendMessage(call.streamId, framed, false);
     framed.bytes = NOTHING;
     if (!more) call.setFull(true);
-    connection.scheduleFlush();
+    connection.scheduleFlush(!call.isWatch);
     return more;
   }
 
@@ -152,7 +153,7 @@ export class Replies implements FrontEnd {
     else if (code !== Code.ok) block = blocks.trailers(code, message);
     connection.h2.sendHeaders(streamId, block, true);
     if (!clientEnded) connection.h2.sendReset(streamId, ErrorCode.noError);
-    connection.scheduleFlush();
+    connection.scheduleFlush(true);
   }
 
   #openReply(call: GrpcCall): void {
@@ -202,13 +203,13 @@ export class Replies implements FrontEnd {
     const parts: SourceParts = { prefix: this.#prefix, totalBytes, source, trailerBlock: null };
     call.source = source;
     call.setFull(true);
-    const { streamId } = call;
+    const { streamId, isWatch } = call;
     source.wakeWith?.(() => {
       connection.h2.resumeSource(streamId);
-      connection.scheduleFlush();
+      connection.scheduleFlush(!isWatch);
     });
     connection.h2.sendSource(streamId, parts);
-    connection.scheduleFlush();
+    connection.scheduleFlush(!isWatch);
   }
 
   #fill(call: GrpcCall, bytes: Uint8Array, start: number, end: number): void {

@@ -84,6 +84,7 @@ export class Requests implements MessageHandler {
     call.kind = core.methods.kinds[methodId] ?? "unary";
     call.lane = core.dispatcher.methods[methodId]!.lane;
     call.isWatch = core.dispatcher.methods[methodId]!.name === "Watch";
+    connection.hasWatched ||= call.isWatch;
     if (call.lane === "liveness") connection.livenessCalls++;
     call.clientEnded = ended;
     call.gzip = head.gzip;
