@@ -32,6 +32,7 @@ import { consensusOf } from "./peers/consensus.ts";
 import { LateHeartbeats } from "./peers/late-heartbeats.ts";
 import { Peers } from "./peers/peers.ts";
 import { raftLogger } from "./peers/raft-logger.ts";
+import { SlowReadLog } from "./peers/slow-reads.ts";
 import { SnapshotTransfer } from "./snapshot/snapshot-transfer.ts";
 import type { MemberConfig } from "./config.ts";
 import { logFormerAlarms } from "./corruption/former-alarms.ts";
@@ -130,6 +131,7 @@ export class Replica implements Stores {
   readonly history: TermHistory;
   readonly forks: Peers["forks"];
   readonly lateHeartbeats: LateHeartbeats;
+  readonly #slowReads: SlowReadLog;
   /** Null if self-repair is off. */
   readonly selfCheck: SelfCheck | null;
   readonly #platform: ProcessPlatform;
@@ -160,7 +162,8 @@ export class Replica implements Stores {
     this.#events = events;
     this.start = opened.start;
     this.lessor = lessor;
-    this.lateHeartbeats = new LateHeartbeats(config.heartbeatIntervalMs);
+    this.lateHeartbeats = new LateHeartbeats(config.heartbeatIntervalMs, platform.logger);
+    this.#slowReads = new SlowReadLog(platform.logger, proposalTimeoutMs(config.electionTimeoutMs));
 
     // The replicated state, as the database has it.
     this.#restoreCluster(opened);
@@ -282,13 +285,16 @@ export class Replica implements Stores {
     const nowMs = this.#platform.clock.monotonicMs();
     // A leader sends heartbeats on each tick, except while its WAL buffer is full.
     if (group.isLeader && !storage.wal.isFull()) {
-      this.lateHeartbeats.sent(nowMs, Math.max(0, this.membership.list().length - 1));
+      const followers = this.membership.list().filter(({ id }) => id !== group.id);
+      this.lateHeartbeats.sent(nowMs, followers);
     }
     this.storage.expireFreeSpace();
     this.#peers.tick();
     // The writes of federations and shards take other ways, which the group does not judge.
     const { lasting, silentTicks } = group.availability;
     this.service.tick(this.#keySpace.appliesUnsynced ? lasting : null, silentTicks);
+    const { clusterReads, shared } = this.service;
+    this.#slowReads.tick(nowMs, group.troubles, clusterReads.expired + shared.keyReads.expired);
     this.#startAutoCompaction();
     this.storage.tick();
     this.selfCheck?.tick();
@@ -478,7 +484,7 @@ export class Replica implements Stores {
       memory: this.#platform.memory,
       clock,
       random,
-      logger: raftLogger(logger),
+      logger: raftLogger(logger.with({ logger: "raft" })),
       preVote,
       id: this.start.memberId,
       start: this.storage.logStart(),

@@ -22,6 +22,8 @@ export class PendingReads<S extends Scope = Scope> {
   readonly #reads = new Map<number, PendingRead>();
   readonly #numbers = new Map<CallId, number>();
   #lastNumber = 0;
+  /** Reads so far that `expire` has failed. */
+  expired = 0;
   /** When the read that is being run or failed began to wait; Infinity outside of that. */
   runningSinceMs = Number.POSITIVE_INFINITY;
 
@@ -76,6 +78,7 @@ export class PendingReads<S extends Scope = Scope> {
     for (const [number, read] of this.#reads) {
       if (read.startedMs >= beforeMs) return;
       this.#remove(number, read);
+      this.expired += 1;
       this.#call(read.fail, read);
     }
   }

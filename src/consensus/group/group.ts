@@ -22,12 +22,13 @@ import { Availability } from "./availability.ts";
 import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog, needsDurability } from "./durable-log.ts";
 import { EarlyElection, type LeaderLoss } from "./early-election.ts";
+import { LeaderChanges } from "./leader-changes.ts";
 import { tickLearner } from "./learner-tick.ts";
 import { appendWindow, newNode } from "./new-node.ts";
 import type { GroupOptions } from "./options.ts";
 import { DiskLag } from "./disk-lag.ts";
 import { Proposals, type Refusal } from "./proposals.ts";
-import { ReadRounds } from "./read-rounds.ts";
+import { ReadRounds, type RoundFigures } from "./read-rounds.ts";
 import { RecentLog } from "./recent-log.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 
@@ -42,8 +43,6 @@ const ENTRY_BYTES = 128;
 export class Group {
   readonly id: bigint;
   readonly recent: RecentLog;
-  /** How often this member has learnt of a new leader. */
-  leaderChanges = 0;
   readonly availability: Availability;
   readonly #options: GroupOptions;
   readonly #node: RawNode;
@@ -55,9 +54,7 @@ export class Group {
   readonly #election: EarlyElection;
   /** The latest term whose leader has shown that it supports fail-over. */
   #failoverTerm = 0;
-  /** The latest term in which this member has known a leader. */
-  #ledTerm = 0;
-  #lastLead = NONE;
+  readonly #leaders: LeaderChanges;
   #wasLeader = false;
   /** The last index at the latest membership change. Other members may have committed up to it. */
   #sharedUpTo = 0;
@@ -80,6 +77,7 @@ export class Group {
       snapshot: () => this.#snapshot(),
     });
     this.#catchUps = this.#newCatchUps(options);
+    this.#leaders = new LeaderChanges(options);
     this.#reads = new ReadRounds(random.uint32());
     this.#node = newNode(options, this.recent);
     this.availability = new Availability(this.#node);
@@ -183,10 +181,15 @@ export class Group {
     return this.#node.core.state === StateType.leader;
   }
 
-  /** Counts of slow and lost read-index rounds and of slow applies, for metrics. */
-  get troubles(): Record<"slowRounds" | "lostRounds" | "slowApplies", number> {
-    const { slowRounds, lostRounds } = this.#reads;
-    return { slowRounds, lostRounds, slowApplies: this.#applying.slowApplies };
+  /** How often this member has learnt of a new leader. */
+  get leaderChanges(): number {
+    return this.#leaders.count;
+  }
+
+  /** Figures of `ReadRounds`, and the count of slow applies, for metrics and the log. */
+  get troubles(): RoundFigures & { readonly slowApplies: number } {
+    const { slowRounds, lastSlow, lostRounds, ledMs } = this.#reads;
+    return { slowRounds, lastSlow, lostRounds, ledMs, slowApplies: this.#applying.slowApplies };
   }
 
   /** How often this member has begun an early election, by reason. */
@@ -548,13 +551,8 @@ export class Group {
   }
 
   #changeRole({ lead, state }: SoftState): void {
-    if (lead !== this.#lastLead) this.#reads.leaderChanged(this.#lastLead !== NONE);
-    // A leader that is heard again after a false alarm is not a new one.
-    if (lead !== NONE && this.term !== this.#ledTerm) {
-      this.#ledTerm = this.term;
-      this.leaderChanges += 1;
-    }
-    this.#lastLead = lead;
+    if (lead !== this.#leaders.lead) this.#reads.leaderChanged(this.#leaders.lead !== NONE);
+    this.#leaders.note(lead, this.term);
     const isLeader = state === StateType.leader;
     if (isLeader === this.#wasLeader) return;
     this.#wasLeader = isLeader;

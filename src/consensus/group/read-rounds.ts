@@ -1,7 +1,7 @@
 /**
  * After this time without an answer a round counts as lost, and another one begins (etcd: 500 ms).
  */
-const ROUND_MS = 500;
+export const ROUND_MS = 500;
 /**
  * Read rounds may overlap if one round takes at least this long. On a faster network they run one
  * at a time, which batches more reads.
@@ -22,6 +22,9 @@ const RISE_WEIGHT = 1 / 8;
 const CONTEXT_BYTES = 8;
 const TWO_32 = 2 ** 32;
 const NO_ROUND = 0;
+
+/** What metrics and the log read of the rounds. */
+export type RoundFigures = Pick<ReadRounds, "slowRounds" | "lastSlow" | "lostRounds" | "ledMs">;
 
 /** A round that was answered. */
 interface Confirmed {
@@ -60,6 +63,8 @@ export class ReadRounds {
   readonly #confirmed: Confirmed[] = [];
   /** Rounds so far that had no answer in time. */
   slowRounds = 0;
+  /** The number of the last such round. */
+  lastSlow = NO_ROUND;
   /** Rounds so far that were in flight when the leader changed. */
   lostRounds = 0;
 
@@ -88,8 +93,10 @@ export class ReadRounds {
   begin(nowMs: number): Uint8Array | null {
     const isInFlight = this.#inFlight !== NO_ROUND;
     const isGapOver = nowMs >= this.#startedMs + (this.gapMs ?? ROUND_MS);
-    if (isInFlight && nowMs - this.#startedMs >= ROUND_MS) this.slowRounds += 1;
-    else if (!this.#isWanted || (isInFlight && !isGapOver)) return null;
+    if (isInFlight && nowMs - this.#startedMs >= ROUND_MS) {
+      this.slowRounds += 1;
+      this.lastSlow = this.#inFlight;
+    } else if (!this.#isWanted || (isInFlight && !isGapOver)) return null;
     this.#inFlight = this.#next;
     this.#next += 1;
     this.#isWanted = false;

@@ -119,13 +119,14 @@ export class Peer {
     const { id, clock, events } = options;
     this.id = id;
     this.urls = new PeerUrls(options.urls);
-    this.log = new StreamLog(options.logger, options.identity, id);
+    this.log = new StreamLog(options.logger, clock, options.identity, id);
     this.#options = options;
     const { urls } = this;
     const onRemoved = (from: bigint | null): void => events.onRemoved(from ?? this.id);
     const onChange = (kind: StreamKind, isUp: boolean, reason: string, runId?: string): void => {
       this.failure = reason;
       if (isUp) this.log.established("reader", kind);
+      else this.log.lost("reader", kind, { error: reason });
       this.#noteActive(isUp, reason);
       if (isUp && kind === StreamKind.message) this.#noteRun(runId);
     };
@@ -277,11 +278,13 @@ export class Peer {
 
   /** The stream's connection is gone. */
   detach(body: ChunkedBody): void {
-    if (this.#append?.body === body) this.#append = null;
+    const kind = this.#append?.body === body ? StreamKind.append : StreamKind.message;
+    if (kind === StreamKind.append) this.#append = null;
     else if (this.#message?.body === body) {
       this.#message = null;
       this.#takesPosts = false;
     } else return;
+    this.log.lost("writer", kind);
     this.#noteActive(false, "a stream was closed");
     this.#options.events.onUnreachable(this.id);
   }
