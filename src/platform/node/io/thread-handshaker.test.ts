@@ -2,7 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import { EOF, TIMED_OUT } from "../tls/failures.ts";
-import { HANDSHAKE_TIMEOUT_MS, type HandshakeContext } from "../tls/handshake.ts";
+import {
+  HANDSHAKE_TIMEOUT_MS,
+  type HandshakeContext,
+  QUEUE_WAIT_MS_MAX,
+} from "../tls/handshake.ts";
 import type { HandshakeResult } from "../tls/handshaker.ts";
 import { ThreadOutbox } from "./outbox.ts";
 import { type Command, Kind, messageReceiver } from "./protocol.ts";
@@ -59,10 +63,12 @@ test("the threads get the files, each change of them, and the side of each live 
 });
 
 for (const side of ["accept", "connect"] as const) {
+  const timeoutMs = HANDSHAKE_TIMEOUT_MS + (side === "accept" ? QUEUE_WAIT_MS_MAX : 0);
+
   test(`${side}: a handshake times out although its thread is silent, and stays failed`, () => {
     const { clock, begin } = setUp();
     const { socket, results } = begin(side);
-    clock.runFor(HANDSHAKE_TIMEOUT_MS - 1);
+    clock.runFor(timeoutMs - 1);
     assert.equal(results.length, 0);
     clock.runFor(1);
     socket.onHandshake?.(null);
@@ -76,7 +82,7 @@ for (const side of ["accept", "connect"] as const) {
     const established = begin(side);
     established.socket.onHandshake!(null);
     handshaker.close();
-    clock.runFor(HANDSHAKE_TIMEOUT_MS);
+    clock.runFor(timeoutMs);
     assert.deepEqual(pending.results, [failure(EOF)]);
     assert.equal(pending.socket.isGone, true);
     assert.deepEqual(established.results, [established.socket]);

@@ -2,7 +2,11 @@ import { hostOf } from "../../../base/address.ts";
 import { assert } from "../../../base/assert.ts";
 import type { ByteSocket, TlsUse } from "../../network.ts";
 import { EOF, TIMED_OUT } from "../tls/failures.ts";
-import { HANDSHAKE_TIMEOUT_MS, type HandshakeContext } from "../tls/handshake.ts";
+import {
+  HANDSHAKE_TIMEOUT_MS,
+  type HandshakeContext,
+  QUEUE_WAIT_MS_MAX,
+} from "../tls/handshake.ts";
 import { HandshakeQueue, type Pending } from "../tls/handshake-queue.ts";
 import type { Handshaker, HandshakeResult, Reload } from "../tls/handshaker.ts";
 import { type Command, type HandshakeSide, sendMessage } from "./protocol.ts";
@@ -67,7 +71,8 @@ export class ThreadHandshaker implements Handshaker {
   #begin(socket: ThreadSocket, side: HandshakeSide, done: (result: HandshakeResult) => void): void {
     const { clock } = this.#context;
     // The thread's own timer begins only when the thread gets to this command.
-    const timer = clock.startTimer(HANDSHAKE_TIMEOUT_MS, () => abort(socket, TIMED_OUT));
+    const timeoutMs = HANDSHAKE_TIMEOUT_MS + ("use" in side ? QUEUE_WAIT_MS_MAX : 0);
+    const timer = clock.startTimer(timeoutMs, () => abort(socket, TIMED_OUT));
     this.#inFlight.add(socket);
     socket.onHandshake = (failure) => {
       if (failure === null && socket.isGone) return abort(socket, EOF);

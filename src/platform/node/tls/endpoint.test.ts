@@ -13,7 +13,7 @@ import { HANDSHAKE_BYTES_MAX } from "../../../x509/handshake/metered-input.ts";
 import { pemText } from "../../../x509/pem.ts";
 import type { ByteSocket } from "../../network.ts";
 import { CIPHER_SUITES, type TlsConfig, TlsFileError } from "../../tls.ts";
-import { HANDSHAKE_TIMEOUT_MS } from "./handshake.ts";
+import { HANDSHAKE_TIMEOUT_MS, QUEUE_WAIT_MS_MAX } from "./handshake.ts";
 import { TestAuthority } from "../testing/authority.ts";
 import { networkOf, testOfBothNetworks } from "../testing/implementations.ts";
 import { attach, TlsRig } from "../testing/tls-rig.ts";
@@ -368,7 +368,8 @@ both("stalled handshakes are evicted or time out, and established connections st
   assert.ok(await echoes(client));
   await Promise.all(closed.slice(0, 2));
   assert.match(rig.warnings.join(), /too many handshakes/);
-  await rig.advance(HANDSHAKE_TIMEOUT_MS);
+  // The rig has no control of the clock of an I/O thread, so the main thread's later limit acts.
+  await rig.advance(HANDSHAKE_TIMEOUT_MS + (t.io === undefined ? 0 : QUEUE_WAIT_MS_MAX));
   await Promise.all(closed);
   assert.match(rig.warnings.join(), /too many handshakes.*timed out/);
   assert.match(rig.limits.join(), /too many handshakes.*timed out/);

@@ -24,8 +24,10 @@ import { EOF, errorText, NO_CERTIFICATE, NOT_TLS, TIMED_OUT } from "./failures.t
 import { allowListError, remoteAddressError } from "./names.ts";
 import { SecureSocket } from "./socket.ts";
 
-/** The time from the TCP connection to the end of all checks, as in etcd. */
+/** The time from the TCP connection to the end of all checks, as in etcd, without the queue. */
 export const HANDSHAKE_TIMEOUT_MS = 10_000;
+/** The longest wait of a ClientHello for its start. By then, a gRPC client has given up. */
+export const QUEUE_WAIT_MS_MAX = 20_000;
 
 /** An unverified certificate can carry 100 KB of names, which must not reach the log. */
 const LOGGED_NAMES_MAX = 16;
@@ -70,7 +72,11 @@ export class Handshake {
   readonly host: string;
   readonly #context: HandshakeContext;
   readonly #raw: NodeSocket;
-  readonly #timer: TimerHandle;
+  #timer: TimerHandle;
+  /** When the connection was made, monotonic ms. */
+  readonly #beganMs: number;
+  /** The part of `HANDSHAKE_TIMEOUT_MS` that was left when the ClientHello arrived. */
+  #leftMs = HANDSHAKE_TIMEOUT_MS;
   #done: ((result: SystemSocket | string) => void) | null;
   #stream: TLSSocket | undefined;
   #hello: Buffer | undefined;
@@ -86,6 +92,7 @@ export class Handshake {
     this.#done = done;
     // A dual-stack listener reports IPv4 clients in IPv6 notation.
     this.host = raw.stream.remoteAddress?.replace(/^::ffff:(?=.*\.)/u, "") ?? "@";
+    this.#beganMs = context.clock.monotonicMs();
     this.#timer = context.clock.startTimer(HANDSHAKE_TIMEOUT_MS, () => this.fail(TIMED_OUT));
     raw.stream.on("end", () => this.fail(EOF)).on("close", () => this.fail(EOF));
   }
@@ -96,6 +103,8 @@ export class Handshake {
       if (chunk[0] === HANDSHAKE_RECORD) {
         this.#hello = Buffer.from(chunk);
         this.#raw.stream.pause().unshift(this.#hello);
+        this.#leftMs -= Math.floor(this.#context.clock.monotonicMs() - this.#beganMs);
+        this.#failAfter(QUEUE_WAIT_MS_MAX);
         arrived();
       } else if (use.allowsPlaintext) this.#finish(this.#raw);
       else this.fail(NOT_TLS);
@@ -105,6 +114,7 @@ export class Handshake {
   /** Runs the server's side, after `awaitHello`. `records` meters the established connection. */
   serve(use: TlsUse, takeTurn: TakeTurn, records: RecordMeter): void {
     if (this.#raw.stream.destroyed) return this.fail(EOF);
+    this.#failAfter(Math.max(0, this.#leftMs));
     const { serverContext, requiresClientCert } = this.#context.credentials;
     const stream = new TLSSocket(this.#raw.stream, {
       ...STREAM_OPTIONS,
@@ -180,6 +190,12 @@ export class Handshake {
         .slice(0, LOGGED_NAMES_MAX)
         .map((name) => name.slice(0, NAME_LENGTH_MAX)),
     };
+  }
+
+  #failAfter(delayMs: number): void {
+    const { clock } = this.#context;
+    clock.cancelTimer(this.#timer);
+    this.#timer = clock.startTimer(delayMs, () => this.fail(TIMED_OUT));
   }
 
   readonly #onFlood = (flood: RecordFlood): void =>
