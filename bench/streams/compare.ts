@@ -2,7 +2,7 @@
  * `npm run bench -- streams`: compares watches and leases of Skein and etcd. Each row runs on fresh
  * servers, in turn.
  */
-import { mkdirSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
@@ -10,7 +10,7 @@ import { buildStreams, load } from "../loader.ts";
 import { commitLine, machineLine, median } from "../proc.ts";
 import { writeSection } from "../report.ts";
 import { readResults, writeResults } from "../results.ts";
-import { requireServer, startServer, versionOf } from "../servers.ts";
+import { createCertificates, requireServer, startServer, versionOf } from "../servers.ts";
 import type { ServerName } from "../servers.ts";
 import { STREAMS_TITLE, streamsSection, streamsTable } from "./report.ts";
 import type { RecordedRow, RecordedStreams } from "./results.ts";
@@ -45,19 +45,22 @@ async function measureRow(
 ): Promise<RecordedRow["figures"]> {
   const found = new Map(servers.map((name): [ServerName, Figures[]] => [name, []]));
   const history = row.revisions === undefined ? "" : await makeHistory(baseDir, row.revisions);
+  const tlsDir = mkdtempSync(path.join(baseDir, "skein-certificates-"));
   try {
+    const tls = row.hasTls === true ? await createCertificates(tlsDir) : undefined;
     for (let round = 0; round < rounds; round += 1) {
       for (const name of round % 2 === 0 ? servers : servers.toReversed()) {
         const copy = history === "" ? {} : { copyOf: history };
-        const server = await startServer({ name, baseDir, ...copy });
+        const server = await startServer({ name, baseDir, tls, ...copy });
         try {
-          found.get(name)!.push(await row.measure(server));
+          found.get(name)!.push(await row.measure(server, tls));
         } finally {
           await server.stop();
         }
       }
     }
   } finally {
+    rmSync(tlsDir, { recursive: true, force: true });
     if (history !== "") rmSync(path.dirname(history), { recursive: true, force: true });
   }
   return Object.fromEntries([...found].map(([name, all]) => [name, medianFigures(all)]));

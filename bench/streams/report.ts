@@ -44,7 +44,8 @@ export function streamsSection(recorded: RecordedStreams): string {
   const { note = "" } = recorded;
   return `\`npm run bench -- streams\`: each row on fresh servers in turn, medians. Load from the
 same machine by \`test/compat/load/streams/skein-streams.c\`, which checks that all events
-arrive and that no lease expires early. CPU is user + system of the server.
+arrive and that no lease expires early. The rows deletion, put beside watchers and storm use
+etcd's Go client instead. CPU is user + system of the server.
 ${note}
 
 - Machine: ${recorded.machine}

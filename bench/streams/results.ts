@@ -61,6 +61,7 @@ const TARGETS: Readonly<Record<string, Target>> = {
     isMet: ({ [STALLED.ratio]: ratio = NaN, [STALLED.more]: more = NaN }) =>
       ratio <= 1.2 || more <= 1,
   },
+  deletion: { figure: "CPU seconds", text: "≤ etcd", isMet: (_, ratio) => ratio <= 1 },
   "idle-watchers": {
     figure: MEMORY,
     text: "≤ 150 MiB",

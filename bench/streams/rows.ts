@@ -6,7 +6,8 @@ import { Flag, FrameType } from "../../src/wire/h2/frames.ts";
 import { rawFrame } from "../../src/wire/h2/testing/raw-frames.ts";
 import { load } from "../loader.ts";
 import { median, memoryOf } from "../proc.ts";
-import type { Server } from "../servers.ts";
+import type { Server, TlsSettings } from "../servers.ts";
+import { crowd } from "./crowds.ts";
 import { measure, whileThere } from "./driver.ts";
 import type { StreamsResult } from "./driver.ts";
 
@@ -22,7 +23,9 @@ export interface StreamsRow {
    * Number of revisions in the server's history before the row starts, each a put of a small value.
    */
   readonly revisions?: number;
-  readonly measure: (server: Server) => Promise<Figures>;
+  /** True if the server requires mutual TLS. `measure` then gets the settings. */
+  readonly hasTls?: boolean;
+  readonly measure: (server: Server, tls?: TlsSettings) => Promise<Figures>;
 }
 
 const MS = 1000;
@@ -224,4 +227,21 @@ export const STREAMS_ROWS: readonly StreamsRow[] = [
     "100,000 watchers of as many keys on 100 connections; baseline after puts",
   ),
   memory("idle-leases", "100,000 leases; baseline after puts"),
+  {
+    name: "deletion",
+    what: "one request deletes 100,000 keys; 100 prefix watchers with prev_kv on one stream",
+    measure: crowd("deletion"),
+  },
+  {
+    name: "put beside watchers",
+    what: "other puts, while a key with 1,000 TLS watchers changes 40 times a second, for 7 s",
+    hasTls: true,
+    measure: crowd("crowd"),
+  },
+  {
+    name: "storm",
+    what: "4,000 clients with certificates connect at once, and try one call, once",
+    hasTls: true,
+    measure: crowd("storm"),
+  },
 ];

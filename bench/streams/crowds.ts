@@ -1,0 +1,39 @@
+/** The rows in which many of etcd's Go clients or watchers meet one server (crowds.go). */
+import { spawn } from "node:child_process";
+import { createInterface } from "node:readline";
+import { setTimeout as sleep } from "node:timers/promises";
+import { buildGenerator } from "../kubernetes/generator.ts";
+import { cpuSeconds } from "../proc.ts";
+import type { Server, TlsSettings } from "../servers.ts";
+
+type Figures = Readonly<Record<string, number>>;
+
+/** A run that takes longer than this hangs and is killed. */
+const RUN_MS = 120_000;
+/** Both servers have committed their changes after this time, and that work belongs to its row. */
+const COMMIT_MS = 1500;
+
+/** Returns the function that measures a row of crowds.go. It needs Go. */
+export function crowd(row: "deletion" | "crowd" | "storm") {
+  return async (server: Server, tls?: TlsSettings): Promise<Figures> => {
+    const flags = Object.entries({ row, addr: server.address, ...tls?.loadFlags });
+    const args = flags.map(([name, value]) => `--${name}=${value}`);
+    const child = spawn(buildGenerator("streams/crowds.go"), args, {
+      stdio: ["pipe", "pipe", "inherit"],
+      timeout: RUN_MS,
+    });
+    const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+    const nextLine = async (): Promise<string> => {
+      const line = await lines.next();
+      if (line.done === true) throw new Error(`${server.name}: the row ${row} has failed`);
+      return line.value;
+    };
+    await nextLine();
+    await sleep(COMMIT_MS);
+    const secondsBefore = cpuSeconds(server.pid);
+    child.stdin.end("\n");
+    const figures = JSON.parse(await nextLine()) as Figures;
+    await sleep(COMMIT_MS);
+    return { ...figures, "CPU seconds": cpuSeconds(server.pid) - secondsBefore };
+  };
+}
