@@ -1,6 +1,6 @@
 /** Builds the single executable: the running Node, with the files of the package as its assets. */
 import { execFileSync } from "node:child_process";
-import { globSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { globSync, readFileSync, mkdtempDisposableSync, renameSync } from "node:fs";
 import { symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 
@@ -27,7 +27,8 @@ export function writeExecutable(folder: string, target: string): void {
   const loader = path.join(import.meta.dirname, "bin/loader.cjs");
   const main = [loader, path.join(import.meta.dirname, "executable-main.cjs")];
   // A running server keeps its old file, because the new one replaces it by a rename.
-  const output = path.join(target, ".skein.new");
+  using scratch = mkdtempDisposableSync(path.join(target, ".skein-"));
+  const output = path.join(scratch.path, "skein");
   const config = {
     main: "main.cjs",
     output,
@@ -43,7 +44,7 @@ export function writeExecutable(folder: string, target: string): void {
   if (process.platform === "darwin") run("codesign", ["--force", "--sign", "-", output]);
   renameSync(output, path.join(target, "skein"));
   for (const tool of TOOLS) {
-    rmSync(path.join(target, tool), { force: true });
-    symlinkSync("skein", path.join(target, tool));
+    symlinkSync("skein", path.join(scratch.path, tool));
+    renameSync(path.join(scratch.path, tool), path.join(target, tool));
   }
 }

@@ -7,6 +7,10 @@ import { stageServer } from "./packages.ts";
 const { INIT_CWD = ".", PATH = "", npm_config_global_prefix: prefix = "/usr/local" } = process.env;
 const target = path.resolve(INIT_CWD, process.argv[2] ?? path.join(prefix, "bin"));
 
+if (process.argv[2] === "") {
+  console.error("The name of the folder is empty. Name a folder, or leave the argument out.");
+  process.exit(1);
+}
 try {
   mkdirSync(target, { recursive: true });
   accessSync(target, constants.W_OK);

@@ -47,17 +47,19 @@ export async function lockFile(world: World, request: OpenRequest): Promise<File
   if (!world.disk.existsSync(path)) refuseSharded(world, path);
   // Checked first, to have the error text of etcdutl.
   if (!world.disk.existsSync(path)) throw new DiskError("ENOENT", path, "stat");
-  const file = world.disk.openSync(path, { write });
-  try {
-    const deadlineMs = world.clock.monotonicMs() + (timeoutMs === 0 ? Infinity : timeoutMs);
-    while (!tryLock(world, file, request)) {
-      if (world.clock.monotonicMs() >= deadlineMs) throw lockedError(path);
-      await world.sleep(RETRY_MS);
+  const deadlineMs = world.clock.monotonicMs() + (timeoutMs === 0 ? Infinity : timeoutMs);
+  for (;;) {
+    // The holder may replace the file, as a defragmentation does. The old file's lock is then free.
+    const file = world.disk.openSync(path, { write });
+    let isLocked = false;
+    try {
+      isLocked = tryLock(world, file, request);
+      if (isLocked) return file;
+    } finally {
+      if (!isLocked) world.disk.closeSync(file);
     }
-    return file;
-  } catch (error) {
-    world.disk.closeSync(file);
-    throw error;
+    if (world.clock.monotonicMs() >= deadlineMs) throw lockedError(path);
+    await world.sleep(RETRY_MS);
   }
 }
 

@@ -85,6 +85,11 @@ function blocking(check: Check): void {
   check("directories", async ({ disk, dir }) => {
     disk.mkdirSync(`${dir}/x/y`);
     disk.mkdirSync(`${dir}/x/y`);
+    assert.throws(() => disk.mkdirExclusiveSync(`${dir}/x/y`), code("EEXIST"));
+    assert.throws(() => disk.mkdirExclusiveSync(`${dir}/x/no/z`), code("ENOENT"));
+    assert.throws(() => disk.rmdirSync(`${dir}/x`), code("ENOTEMPTY"));
+    disk.rmdirSync(`${dir}/x/y`);
+    disk.mkdirExclusiveSync(`${dir}/x/y`);
     for (const name of ["b", "a", "Z"]) {
       disk.closeSync(disk.openSync(`${dir}/x/${name}`, { write: true, create: true }));
     }

@@ -173,6 +173,10 @@ export interface Disk {
   listSync(path: string): string[];
   /** Creates the directory and its parents with mode 0700; does nothing if it exists. */
   mkdirSync(path: string): void;
+  /** Creates one directory with mode 0700, unless the name exists (EEXIST). */
+  mkdirExclusiveSync(path: string): void;
+  /** Removes a directory, unless it has entries (ENOTEMPTY). */
+  rmdirSync(path: string): void;
   renameSync(from: string, to: string): void;
   /**
    * Renames a file unless `to` exists (EEXIST), even if another process makes it at this moment. A
@@ -186,6 +190,7 @@ export interface Disk {
   /**
    * Tries to take an exclusive lock on the whole file; returns false if another open file holds it.
    * The lock is released when the file is closed or the process exits. `kind` defaults to "flock".
+   * The real disk also returns false if a rename has replaced the file since it was opened.
    * May spawn a child process, which takes milliseconds.
    * @throws DiskError ENOTSUP if the system lacks this kind of lock, ENOLCK if no tool to take it
    *   is installed.

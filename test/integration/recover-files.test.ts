@@ -45,7 +45,7 @@ for (const name of Object.values(PATHS)) {
         const result = recover(realWorld(), { dataDir: `${dir}/data`, base, output: `${dir}/out` });
         if (name === PATHS.sums) assert.equal((await result).verdict, "consistent");
         else await assert.rejects(result, new RegExp(`${name}: ${cause}`));
-        assert.equal(fs.existsSync(`${dir}/out.recovering`), false);
+        assert.doesNotMatch(fs.readdirSync(dir).join(), /recovering/u);
       });
     }
   });
@@ -60,7 +60,7 @@ for (const signal of ["SIGINT", "SIGKILL"] as const) {
       const tool = spawn(process.execPath, args, { cwd: dir, env: cleanEnv({}), detached: true });
       const closed = once(tool, "close");
       try {
-        await until(() => fs.existsSync(`${dir}/my out.recovering`));
+        await until(() => fs.readdirSync(dir).join().includes("my out.recovering"));
       } finally {
         // A terminal signals the whole process group.
         process.kill(-tool.pid!, signal);

@@ -2,11 +2,12 @@ import { mkdtempSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { NodeDisk } from "../../platform/node/disk.ts";
+import { resolvePath } from "../../platform/node/disk/resolve-path.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { KEYS, type Side } from "./controls.ts";
 import { commandHints } from "./hints.ts";
 import { newReaper } from "./reaper.ts";
-import { DEFAULT_CLIENT_PORT } from "./layout.ts";
+import { DEFAULT_CLIENT_PORT, layOut } from "./layout.ts";
 import type { LocalMember } from "./local-member.ts";
 import { type ClusterOptions, KEY_HELP } from "./options.ts";
 import { PeerProxy } from "./peer-proxy.ts";
@@ -31,9 +32,9 @@ export async function runCluster(options: ClusterOptions): Promise<StopSignal | 
   const etcdVersion = compares ? findEtcd() : null;
   if (compares && !canUseScreen())
     throw new ToolError(Exit.error, "--compare draws charts and reads keys; run it on a terminal");
-  if (dataDir !== null) makeDataDir(dataDir);
+  const ownDir = dataDir === null ? null : takeDataDir(dataDir);
   const ending = nextEnd();
-  const dir = dataDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
+  const dir = ownDir ?? mkdtempSync(path.join(tmpdir(), "skein-cluster-"));
   const reaper = newReaper(dataDir === null ? dir : null, enterRawMode());
   // The proxy can tell the callers apart only in etcd's peer protocol, without TLS.
   const isPlain = !options.usesTls && options.standbySize === 0 && options.shards === 0;
@@ -42,7 +43,9 @@ export async function runCluster(options: ClusterOptions): Promise<StopSignal | 
     const size = options.size + options.standbySize;
     const count = size === 1 ? "1 member" : `${size} members`;
     const servers = compares ? " each of Skein and etcd" : "";
-    process.stdout.write(`Starting ${count}${servers}, data in ${dir}\n`);
+    process.stdout.write(`Starting ${count}${servers}, data in ${dataDir ?? dir}\n`);
+    // This refuses the directory of another cluster, before certificates are written into it.
+    await layOut(options, dir);
     const security = await prepareSecurity(dir, options.usesTls);
     const run = { options, dir, security, reaper, proxy };
     return await runMembers(await newSides(run, etcdVersion), run, ending);
@@ -54,12 +57,17 @@ export async function runCluster(options: ClusterOptions): Promise<StopSignal | 
   }
 }
 
-function makeDataDir(dataDir: string): void {
+/** Creates the directory, and locks it until the process ends. Returns its resolved path. */
+function takeDataDir(dataDir: string): string {
+  const dir = resolvePath(dataDir);
+  const disk = new NodeDisk();
   try {
-    new NodeDisk().mkdirSync(path.resolve(dataDir));
+    disk.mkdirSync(dir);
+    if (disk.tryLockSync(disk.openSync(`${dir}/lock`, { write: true, create: true }))) return dir;
   } catch (error) {
     throw new ToolError(Exit.error, `--data-dir cannot be made: ${(error as Error).message}`);
   }
+  throw new ToolError(Exit.error, `another cluster runs in ${dataDir}; use another --data-dir`);
 }
 
 /** @throws ToolError with the end of the member's log if it exits before it is ready. */

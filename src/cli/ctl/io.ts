@@ -54,6 +54,8 @@ export interface ProgramEnd {
 
 /** A file that gets its name only when it is complete and durable. */
 export interface NewFile {
+  /** Its name until then. */
+  readonly temporaryPath: string;
   write(bytes: Uint8Array): void;
   /** Makes the file durable and gives it its name. */
   finish(): void;

@@ -4,6 +4,7 @@ import { hostname, networkInterfaces } from "node:os";
 import { splitHostPort } from "../../base/go-url.ts";
 import { toByteString } from "../../base/text.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
+import { resolvePath } from "../../platform/node/disk/resolve-path.ts";
 import { DiskError, syncParentIfAllowed } from "../../platform/disk.ts";
 import { ConsulAgent } from "../../programs/consul/consul.ts";
 import type { DnsResponder, DnsSettings } from "../../programs/consul/dns/responder.ts";
@@ -162,13 +163,14 @@ function reloadOnHangUp(
 
 /** Creates `--data-dir`, and locks it until the process ends. Returns "" if it is not set. */
 function lockDataDir({ platform: { disk } }: ProgramContext, flags: FlagSet): string {
-  const dir = flags.text("data-dir");
-  if (dir === "" && flags.flag("leave-on-terminate")) {
+  const given = flags.text("data-dir");
+  if (given === "" && flags.flag("leave-on-terminate")) {
     throw new UsageError(
       "--leave-on-terminate needs --data-dir, or a restart would lose all instances",
     );
   }
-  if (dir === "") return dir;
+  if (given === "") return given;
+  const dir = resolvePath(given);
   try {
     disk.mkdirSync(dir);
     syncParentIfAllowed(disk, dir);

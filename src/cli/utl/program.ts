@@ -6,6 +6,7 @@ import { NodeClock } from "../../platform/node/clock.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { NodeDisk } from "../../platform/node/disk.ts";
 import { removeAfterExit } from "../../platform/node/disk/remove-after-exit.ts";
+import { resolvePath } from "../../platform/node/disk/resolve-path.ts";
 import { withSlashes } from "../../platform/node/system.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
@@ -34,6 +35,8 @@ export function realWorld(disk = new NodeDisk()): World {
     newDigest,
     hashSeed: randomBytes(4).readUInt32LE(),
     sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
+    resolvePath,
+    removeAfterExit,
   };
 }
 
@@ -53,6 +56,6 @@ export async function main(): Promise<never> {
   if (programName("skeinutl") === "etcdutl") setProcessName("etcdutl");
   const { version } = ownManifest();
   const disk = new NodeDisk({ onCreate: fileModeWarner() });
-  const world: World = { ...realWorld(disk), removeAfterExit };
+  const world = realWorld(disk);
   exitProcess(await runUtl(args, world, version, isReadByPerson("skeinutl")));
 }

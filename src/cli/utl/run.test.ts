@@ -172,7 +172,7 @@ test("restore makes a directory, then refused; nothing is left of one that faile
   writeFile(machine.disk, "/bad", bad);
   const failed = await machine.run("snapshot", "restore", "/bad", ...flags);
   assert.match(failed.err, /^Error: expected sha256 \[/m);
-  assert.deepEqual(machine.disk.listSync("/data"), []);
+  assert.equal(machine.disk.existsSync("/data"), false);
   const done = await machine.run("snapshot", "restore", "/snap", ...flags);
   assert.equal(done.code, 0);
   assert.equal(done.out, "");

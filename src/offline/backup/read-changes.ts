@@ -1,7 +1,7 @@
 // Lists the changes of keys in a backup, with what the backup knows about their times.
 
-import { randomUUID } from "node:crypto";
 import { tmpdir } from "node:os";
+import { Creations } from "../creations.ts";
 import { removeIfPossible } from "../source/private-file.ts";
 import { type ByteSpan, copyOfSpan, newSpan } from "../../base/span.ts";
 import type { ChangeTime } from "../../programs/backup/change-time.ts";
@@ -66,7 +66,8 @@ export async function readChanges(
 ): Promise<{ revision: number; compactRevision: number }> {
   const { progress, repository, backup } = query;
   const world = withScratchKey(query.world);
-  const dir = `${query.tempDir || tmpdir()}/skein-${randomUUID()}`;
+  using made = new Creations(world);
+  const dir = made.scratch(`${query.tempDir || tmpdir()}/skein-`);
   const read = { revision: 0, compactRevision: 0 };
   const observe = (store: KvStore, time: ChangeTime): boolean => {
     if (read.revision === 0) {
@@ -80,7 +81,6 @@ export async function readChanges(
     if (first <= read.revision) report(query, store, first, time);
     return read.revision < query.toRevision;
   };
-  world.disk.mkdirSync(dir);
   try {
     const path = `${dir}/db`;
     const work = { world, progress, repository, backup, goal: END, path, observe };
@@ -88,6 +88,5 @@ export async function readChanges(
     return read;
   } finally {
     progress.end();
-    world.disk.removeTreeSync(dir);
   }
 }

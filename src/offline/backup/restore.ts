@@ -3,7 +3,8 @@
 import { type Backup, beforeHistoryOf, chainOf } from "../../programs/backup/catalog.ts";
 import { BackupError } from "../../programs/backup/target.ts";
 import { beginRestore } from "../../storage/restore/half-restored.ts";
-import { removeRestored, restore, type Restore } from "../../storage/restore/restore.ts";
+import { restore, type Restore } from "../../storage/restore/restore.ts";
+import { Creations } from "../creations.ts";
 import { type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
 import { timeText } from "./times.ts";
 
@@ -79,6 +80,8 @@ export async function restoreBackup(
   // In the data directory, which has capacity for a database and is as private as one.
   const replicaDir = work.restoreShards === undefined ? dataDir : `${dataDir}/shards/control`;
   const path = `${replicaDir}/member/replay.db`;
+  using made = new Creations({ ...work.world, disk });
+  made.member(destination, work.restoreShards !== undefined);
   try {
     disk.mkdirSync(`${replicaDir}/member`);
     beginRestore(disk, replicaDir);
@@ -88,11 +91,10 @@ export async function restoreBackup(
     const replayed = { ...destination, source: path, skipDigest: true, cluster };
     const clusterId = (work.restoreShards ?? restore)(replayed);
     disk.unlinkSync(path);
+    made.keep();
     return { ...rebuilt, clusterId };
-  } catch (error) {
+  } finally {
     progress.end();
-    removeRestored(destination);
-    throw error;
   }
 }
 

@@ -1,8 +1,5 @@
 // Opens the files that a recovery reads. Nothing here opens one for writing.
 
-import { existsSync, realpathSync } from "node:fs";
-import { dirname, resolve } from "node:path";
-import { isInside } from "../../platform/node/system.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { DiskError } from "../../platform/disk.ts";
 import { DAMAGED_FILE_REMEDY } from "../../storage/damage-remedy.ts";
@@ -37,10 +34,6 @@ function refusal(text: string): ToolError {
   return new ToolError(Exit.error, text);
 }
 
-function realPath(path: string): string {
-  return existsSync(path) ? realpathSync(path) : resolve(path);
-}
-
 /** True if `path` names a database file, and no directory. */
 export function isBareDatabase({ disk }: World, path: string): boolean {
   try {
@@ -69,25 +62,6 @@ export function checkDirectory({ disk }: World, { dataDir, walDir }: MemberDirs)
   if (!disk.existsSync(`${dataDir}/member/snap`) && listSegments(disk, walDir).length === 0)
     throw refusal(
       `${dataDir} is not a data directory. Give the directory that has the folder member in it.`,
-    );
-}
-
-/** @throws ToolError if one of `outputs` exists, or would be inside one of `inputs`. */
-export function checkOutputs(
-  { disk }: World,
-  inputs: readonly string[],
-  outputs: readonly string[],
-): void {
-  const output = outputs[0]!;
-  const taken = outputs.find((path) => disk.existsSync(path));
-  if (taken !== undefined) throw refusal(`${taken} exists already. Give the name of a new file.`);
-  const parent = dirname(output);
-  if (!disk.existsSync(parent))
-    throw refusal(`the directory ${parent} does not exist. Create it, or give another output.`);
-  const outer = inputs.find((dir) => isInside(realPath(parent), realPath(dir)));
-  if (outer !== undefined)
-    throw refusal(
-      `${output} is inside ${outer}, which must stay as it is. Give a file in another directory.`,
     );
 }
 

@@ -1,6 +1,5 @@
 // Gets the data out of a directory on which no server starts. See README.md for the steps.
 
-import { dirname } from "node:path";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { encodeKeyValueToBytes, type KeyValue } from "../../proto/gen/mvccpb.ts";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
@@ -11,13 +10,13 @@ import { scanSnapshot } from "../../storage/restore/snapshot-file.ts";
 import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
 import { DatabaseWriter } from "../../storage/salvage/database-writer.ts";
 import { PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
+import { Creations, newOutput } from "../creations.ts";
 import { toolErrorOf } from "../failure.ts";
 import { newProgress, type World } from "../world.ts";
 import { markCompacted, PAGE_BYTES, type Workplace } from "./attempt.ts";
 import { Evidence } from "./evidence.ts";
 import {
   checkDirectory,
-  checkOutputs,
   givenBase,
   isBareDatabase,
   openDatabase,
@@ -79,7 +78,8 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
     const isBare = isBareDatabase(world, dataDir);
     if (!isBare) checkDirectory(world, { dataDir, walDir });
     const damagedValues = `${output}.damaged-values`;
-    checkOutputs(world, [dataDir, walDir], [output, damagedValues]);
+    const outputPath = newOutput(world, output, [dataDir, walDir]);
+    const valuesPath = newOutput(world, damagedValues, []);
     const database = await openDatabase(world, dataDir, files);
     const segments = isBare && !recovery.walDir ? [] : openSegments(world, walDir, files);
     if (recovery.walDir && segments.length === 0)
@@ -87,7 +87,7 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
         Exit.error,
         `${walDir} has no WAL. Check --wal-dir, or leave it out if the WAL is lost.`,
       );
-    const scratch = makeScratch(world, output, files);
+    const scratch = files.use(new Creations(world)).scratch(`${outputPath}.recovering-`);
     const log = new DamagedLog(disk, segments, fromEntry, (done, total) =>
       progress.show("reading the WAL", done, total),
     );
@@ -120,30 +120,15 @@ export async function recover(world: World, recovery: Recovery): Promise<Recover
     }
     if (isOpen || (report.verdict === "partial" && !allowsPartial)) return report;
     const hasDamagedValues = result.removed.length > 0;
+    using made = new Creations(world);
     if (hasDamagedValues)
-      publish(place, writeValues(world, scratch, result.removed), damagedValues);
-    publish(place, result.path, output);
+      made.publish(withDigest(place, writeValues(world, scratch, result.removed)), valuesPath);
+    made.publish(withDigest(place, result.path), outputPath);
+    made.keep();
     return { ...report, output, damagedValues: hasDamagedValues ? damagedValues : null };
   } catch (error) {
     throw toolErrorOf(error);
   }
-}
-
-function makeScratch(
-  { disk, removeAfterExit }: World,
-  output: string,
-  files: DisposableStack,
-): string {
-  const dir = `${output}.recovering`;
-  if (disk.existsSync(dir))
-    throw new ToolError(
-      Exit.error,
-      `${dir} is left from another recovery. If that has ended, delete it.`,
-    );
-  files.use(removeAfterExit?.(dir));
-  disk.mkdirSync(dir);
-  files.defer(() => disk.removeTreeSync(dir));
-  return dir;
 }
 
 /** Stands in for a missing database. */
@@ -178,12 +163,8 @@ function writeValues({ disk }: World, dir: string, values: readonly KeyValue[]):
   return path;
 }
 
-/** Adds the digest of a snapshot to a database, and gives it its name once it is durable. */
-function publish(
-  { world: { disk, newDigest }, progress }: Workplace,
-  path: string,
-  output: string,
-): void {
+/** Adds the digest of a snapshot to a database, makes it durable, and returns its path. */
+function withDigest({ world: { disk, newDigest }, progress }: Workplace, path: string): string {
   const file = disk.openSync(path, { write: true });
   try {
     const { endPage, pageBytes } = newestMeta(disk, file, path).meta;
@@ -200,8 +181,7 @@ function publish(
   } finally {
     disk.closeSync(file);
   }
-  disk.renameExclusiveSync(path, output);
-  disk.syncDirSync(dirname(output));
+  return path;
 }
 
 function timeText(timeMs: number | null): string | null {

@@ -14,6 +14,7 @@ import {
   withDiskErrors,
   exists,
   listNames,
+  isReplaced,
   makeDirectories,
   openFile,
   posixCode,
@@ -225,6 +226,14 @@ export class NodeDisk implements Disk {
     withDiskErrors("mkdir", path, () => makeDirectories(path));
   }
 
+  mkdirExclusiveSync(path: string): void {
+    withDiskErrors("mkdir", path, () => fs.mkdirSync(path, { mode: 0o700 }));
+  }
+
+  rmdirSync(path: string): void {
+    withDiskErrors("remove", path, () => fs.rmdirSync(path));
+  }
+
   renameSync(from: string, to: string): void {
     withDiskErrors("rename", from, () => rename(from, to));
   }
@@ -250,7 +259,11 @@ export class NodeDisk implements Disk {
     // Windows has one kind of lock, and refuses it even to the file that holds it.
     if (IS_WINDOWS && open.isLocked) return true;
     const { fd, path } = open;
-    open.isLocked = withDiskErrors("lock", path, () => tryLock(fd, kind, path));
+    open.isLocked = withDiskErrors(
+      "lock",
+      path,
+      () => tryLock(fd, kind, path) && !isReplaced(fd, path),
+    );
     return open.isLocked;
   }
 

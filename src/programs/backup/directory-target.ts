@@ -2,6 +2,7 @@ import { randomBytes } from "node:crypto";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
 import path from "node:path";
 import { syncDirectoryInPool } from "../../platform/node/disk/posix.ts";
+import { resolvePath } from "../../platform/node/disk/resolve-path.ts";
 import { type Target, TargetError } from "./target.ts";
 
 /** Backups contain every key and all password hashes. */
@@ -14,7 +15,7 @@ export class DirectoryTarget implements Target {
   readonly location: string;
 
   constructor(directory: string) {
-    this.location = path.resolve(directory);
+    this.location = path.resolve(resolvePath(directory));
   }
 
   prepare(): Promise<void> {

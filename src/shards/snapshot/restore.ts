@@ -60,7 +60,7 @@ export function restoredSuffixOf({ routing, replicas }: RestoredShards): string 
 /**
  * Like `restore`, for a member of a new sharded cluster. The member gets the keys of its shards,
  * and the control group everything else. The snapshot is not copied, so the disk needs space only
- * for that share. After a failure, call `removeRestored`.
+ * for that share. The caller cleans up after a failure.
  *
  * Each group begins with an empty log. Its first replicas are equal because all members split the
  * same snapshot; a replica that is added later gets a Raft snapshot.

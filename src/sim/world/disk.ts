@@ -249,6 +249,17 @@ export class VirtualDisk implements Disk {
     this.#machine.tree.mkdir(path);
   }
 
+  mkdirExclusiveSync(path: string): void {
+    if (this.existsSync(path)) throw new DiskError("EEXIST", path, "mkdir");
+    this.#machine.tree.parent(path, "mkdir");
+    this.mkdirSync(path);
+  }
+
+  rmdirSync(path: string): void {
+    if (this.listSync(path).length > 0) throw new DiskError("ENOTEMPTY", path, "remove");
+    this.removeTreeSync(path);
+  }
+
   renameSync(from: string, to: string): void {
     this.#run({ op: "rename", from, to });
   }

@@ -1,6 +1,7 @@
 import { parentOf } from "../../base/parent-of.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { MemberDirs } from "../member-dirs.ts";
+import { lockSegment } from "../wal/segments.ts";
 import { checkFile, CONVERSION_TEMPORARY, databasePathOf, EncryptionError } from "./directory.ts";
 import { listMember, segmentPaths } from "./directory.ts";
 import { EncryptedDisk } from "./encrypted-disk.ts";
@@ -24,13 +25,20 @@ export interface Conversion extends MemberDirs {
  *
  * Invariant: the WAL is converted first and the database last. So `checkMember` refuses a directory
  * that is half converted, and the caller's lock holds until the last rename.
- * @throws EncryptionError before anything is changed; DiskError.
+ * @throws EncryptionError, WalError before anything is changed; DiskError.
  */
 export function convertMember(conversion: Conversion): number {
   const { disk, keys, direction, walDir } = conversion;
   const segments = segmentPaths(disk, conversion);
   if (segments.length === 0) {
     throw new EncryptionError(`${walDir} has no log`, "Give the member's --wal-dir.");
+  }
+  // The WAL directory may belong to another member, which still runs.
+  const last = disk.openSync(segments.at(-1)!, { write: true });
+  try {
+    lockSegment(disk, last, segments.at(-1)!);
+  } finally {
+    disk.closeSync(last);
   }
   const database = databasePathOf(disk, conversion);
   const { files, dirs } = listMember(disk, conversion);

@@ -197,6 +197,14 @@ export class EncryptedDisk implements Disk {
     this.inner.mkdirSync(path);
   }
 
+  mkdirExclusiveSync(path: string): void {
+    this.inner.mkdirExclusiveSync(path);
+  }
+
+  rmdirSync(path: string): void {
+    this.inner.rmdirSync(path);
+  }
+
   renameSync(from: string, to: string): void {
     this.inner.renameSync(from, to);
   }

@@ -110,6 +110,14 @@ export class BlockingDisk implements Disk {
     this.#disk.mkdirSync(path);
   }
 
+  mkdirExclusiveSync(path: string): void {
+    this.#disk.mkdirExclusiveSync(path);
+  }
+
+  rmdirSync(path: string): void {
+    this.#disk.rmdirSync(path);
+  }
+
   renameSync(from: string, to: string): void {
     this.#disk.renameSync(from, to);
   }

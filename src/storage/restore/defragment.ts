@@ -62,12 +62,15 @@ export function defragment(work: Defragmentation): Defragmented {
       writeMetaPage(copy, meta, writeChecksums(disk, checksumsPath, meta, checksums));
     // One sync is enough, because the file is not used until it is renamed.
     disk.syncSync(target);
+    // Otherwise a process that waits could take the new file before it has its checksums.
+    disk.tryLockSync(target);
   } catch (error) {
     disk.closeSync(target);
     disk.unlinkSync(temporary);
     throw error;
   }
-  disk.closeSync(target);
+  using files = new DisposableStack();
+  files.defer(() => disk.closeSync(target));
   if (original.hasChecksums) {
     // Beside the copy, the old checksums would look as if the disk had lost their last record.
     disk.unlinkSync(checksumsPath);

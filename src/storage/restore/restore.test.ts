@@ -20,7 +20,7 @@ import { decodeMetadata, readWal, validSnapshots, walExists } from "../wal/wal.t
 import { BlockingDisk } from "./blocking-disk.ts";
 import { SnapshotFileError } from "./snapshot-file.ts";
 import { lastMain } from "./last-revision.ts";
-import { removeRestored, restore, type Restore } from "./restore.ts";
+import { restore, type Restore } from "./restore.ts";
 import { makeDatabase, OLD_MEMBER } from "./testing/make-database.ts";
 import {
   bytesOf,
@@ -190,7 +190,7 @@ test("a snapshot that is not what its digest says, or has none, is refused in et
       () => restoreIn(rig.disk, rig),
       (error) => error instanceof SnapshotFileError && message.test(error.message),
     );
-    removeRestored({ disk: rig.disk, dataDir: "/data", walDir: WAL });
+    rig.disk.removeTreeSync("/data/member");
     assert.deepEqual(rig.disk.listSync("/data"), []);
   }
   writeFile(rig.disk, "/snap", good.slice(0, good.length - 32));

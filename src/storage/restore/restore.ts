@@ -11,7 +11,7 @@ import type { Backend } from "../backend/backend.ts";
 import { type BoltBackend, openingBolt } from "../bolt/tree/bolt-backend.ts";
 import { checkDatabase } from "../bolt/pages/check.ts";
 import { mainAt, REVISION_BYTES, writeRevisionKey } from "../bolt/pages/revision-key.ts";
-import { checksumsPathOf, DATA_FOLDERS } from "../member-dirs.ts";
+import { checksumsPathOf } from "../member-dirs.ts";
 import { type AlarmRecord, readAlarms, removeAlarm } from "../schema/alarms.ts";
 import { writeConsistentIndex } from "../schema/consistent-index.ts";
 import { readEntry, writeEntry } from "../schema/entry.ts";
@@ -64,7 +64,7 @@ export interface Restore {
   readonly sourceFile?: FileId | undefined;
   /** Missing or empty; `member/snap/` is made in it. */
   readonly dataDir: string;
-  /** Missing, or empty and in the data directory; the log is made there. */
+  /** Missing or empty; the log is made there. */
   readonly walDir: string;
   readonly cluster: RestoredCluster;
   /** Accept a file without a digest, and do not check one that is there. */
@@ -88,7 +88,7 @@ export interface Restore {
  * Creates the data directory for a member of a new cluster from a database snapshot. Keys, leases,
  * users, delete denials and the cluster version are kept. The membership is replaced, and a new WAL
  * begins with it. Alarms are about the former members, and go with them. The snapshot is not
- * modified, and the result is durable on return. After a failure, call `removeRestored`. Returns
+ * modified, and the result is durable on return. The caller cleans up after a failure. Returns
  * the cluster's id, which delete denials and alarms change.
  * @throws SnapshotFileError, BoltError, SchemaError, WalError, DiskError.
  */
@@ -148,16 +148,6 @@ function commitWithoutPast(disk: BlockingDisk, backend: BoltBackend, index: numb
   backend.zeroFreePages();
   // This replaces the other meta page, which still belongs to the snapshot.
   commit();
-}
-
-/** Deletes what a failed restore made: `member`, `shards/`, and the log when it is elsewhere. */
-export function removeRestored({
-  disk,
-  dataDir,
-  walDir,
-}: Pick<Restore, "disk" | "dataDir" | "walDir">): void {
-  for (const folder of DATA_FOLDERS) disk.removeTreeSync(`${dataDir}/${folder}`);
-  disk.removeTreeSync(walDir);
 }
 
 /** Copies the snapshot without its digest, and returns the length. The backend syncs it later. */

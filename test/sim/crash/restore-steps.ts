@@ -3,7 +3,7 @@ import { Prng } from "../../../src/base/prng.ts";
 import type { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { PageFile } from "../../../src/storage/bolt/pages/page-file.ts";
 import { isHalfRestored } from "../../../src/storage/restore/half-restored.ts";
-import { removeRestored, restore, type Restore } from "../../../src/storage/restore/restore.ts";
+import { restore, type Restore } from "../../../src/storage/restore/restore.ts";
 import { bytesOf, newDigest, writeFile } from "../../../src/storage/restore/testing/rig.ts";
 import { walExists } from "../../../src/storage/wal/wal.ts";
 import { DB_PATH } from "./bbolt.ts";
@@ -114,7 +114,8 @@ export function judgeRestore(
     if (found !== null && (isDone || !isRefused)) problems.push(`half restored: ${found}`);
   }
   if (isDone) return problems;
-  removeRestored(restoring(crash));
+  const { dataDir, walDir } = restoring(crash);
+  for (const dir of [`${dataDir}/member`, walDir]) disk.removeTreeSync(dir);
   restore(restoring(crash));
   const again = serve(crashNow(disk, { mode: "power", seed: 2 }), crash.ledger, options);
   if (again !== null) problems.push(`restored again: ${again}`);

@@ -73,7 +73,7 @@ async function save(invocation: Invocation, session: Session, path: string): Pro
   const client = await session.client();
   const file = io.newFile(fromByteString(path));
   try {
-    log(io, "info", "created temporary db file", { path: `${fromByteString(path)}.part` });
+    log(io, "info", "created temporary db file", { path: file.temporaryPath });
     const startMs = io.nowMs();
     log(io, "info", "fetching snapshot", { endpoint });
     // Unless the flag is given, a snapshot may take as long as it needs.

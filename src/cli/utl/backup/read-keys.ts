@@ -1,13 +1,12 @@
 // Reads keys from a backup without restoring a member, for `skeinctl undo --from`.
 
-import { randomUUID } from "node:crypto";
-import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
 import { compareBytes } from "../../../base/text.ts";
 import { choose, recordsRevision } from "../../../offline/backup/restore.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
 import { parseTime } from "../../../offline/backup/times.ts";
+import { Creations } from "../../../offline/creations.ts";
 import { newProgress } from "../../../offline/world.ts";
 import type { Backup } from "../../../programs/backup/catalog.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
@@ -78,12 +77,10 @@ export async function openBackupKeys(
     : goalOf(invocation.flags, world.clock.wallMs());
   const { repository, backups } = await openSource(invocation);
   const backup = chosen?.backup ?? chooseForReading(backups, goal);
-  const dir = `${textFlag(invocation.flags, "temp-dir") || tmpdir()}/skein-${randomUUID()}`;
-  const remove = (): void => rmSync(dir, { recursive: true, force: true });
-  const path = `${dir}/db`;
+  using made = new Creations(world);
+  const path = `${made.scratch(`${textFlag(invocation.flags, "temp-dir") || tmpdir()}/skein-`)}/db`;
   const progress = newProgress(world);
-  world.disk.mkdirSync(dir);
-  signal.addEventListener("abort", remove);
+  signal.addEventListener("abort", () => made[Symbol.dispose]());
   try {
     const rebuilt = await rebuild({ world, progress, repository, backup, goal, path });
     const revision = goal.revision === Infinity ? rebuilt.revision : goal.revision;
@@ -91,7 +88,6 @@ export async function openBackupKeys(
     return rebuilt.hasGap ? { ...keys, endMs: rebuilt.completeMs } : keys;
   } finally {
     progress.end();
-    remove();
   }
 }
 

@@ -16,6 +16,7 @@ import {
   clusterOfFlags,
   DESTINATION_FLAGS,
   destinationOf,
+  givenDirsOf,
   shardedRestoreOf,
 } from "../command/snapshot-restore.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
@@ -128,7 +129,7 @@ async function run(invocation: Invocation): Promise<number> {
   if (backup.isWatched) world.err(watchNote(backup, rebuilt.guessedLeases));
   if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
-  world.out(`Restored ${from} into ${destination.dataDir}.\n`);
+  world.out(`Restored ${from} into ${givenDirsOf(flags).dataDir}.\n`);
   world.out(`It has every change before ${complete}.\n`);
   world.out(`The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`);
   return Exit.ok;

@@ -1,7 +1,7 @@
-import { randomUUID } from "node:crypto";
 import { tmpdir } from "node:os";
 import { restoreBackup } from "../../../offline/backup/restore.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
+import { Creations } from "../../../offline/creations.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import type { Backup } from "../../../programs/backup/catalog.ts";
 import { CATALOG_COPY, type Repository } from "../../../programs/backup/repository.ts";
@@ -14,8 +14,10 @@ import { openSource, SOURCE_FLAGS } from "./source.ts";
 
 const PEER_URL = "http://localhost:2380";
 
-/** Restores a backup into `dataDir`, removes that, and describes what was checked. */
-async function drill(world: World, repository: Repository, backup: Backup, dataDir: string) {
+/** Restores a backup below `parent`, removes the result, and describes what was checked. */
+async function drill(world: World, repository: Repository, backup: Backup, parent: string) {
+  using made = new Creations(world);
+  const dataDir = made.scratch(`${parent}/skein-`);
   const { disk, clock, newDigest, crypto } = world;
   const progress = newProgress(world);
   const onProgress = (stage: string, done: number, all: number) => progress.show(stage, done, all);
@@ -32,7 +34,6 @@ async function drill(world: World, repository: Repository, backup: Backup, dataD
     return `restored revision ${revision}${hash}`;
   } finally {
     progress.end();
-    disk.removeTreeSync(dataDir);
   }
 }
 
@@ -44,7 +45,7 @@ async function run(invocation: Invocation): Promise<number> {
   await repository.read(CATALOG_COPY).catch((error) => problems.push(toolErrorOf(error).message));
   for (const backup of backups) {
     try {
-      const outcome = await drill(world, repository, backup, `${parent}/skein-${randomUUID()}`);
+      const outcome = await drill(world, repository, backup, parent);
       world.out(`${backup.id}: ok, ${outcome}\n`);
     } catch (error) {
       const { message } = toolErrorOf(error);

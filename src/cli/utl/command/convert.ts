@@ -1,5 +1,6 @@
 import { isInside } from "../../../platform/node/system.ts";
-import { newProgress } from "../../../offline/world.ts";
+import { resolved } from "../../../offline/creations.ts";
+import { newProgress, type World } from "../../../offline/world.ts";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
@@ -10,8 +11,10 @@ import { lockFile } from "../../../offline/open-database.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 
 /** All files in `dirs` are converted. A key that is encrypted with itself is lost. */
-function refuseKeyIn(dirs: readonly string[], keyFile: string): void {
-  const dir = dirs.find((each) => isInside(keyFile, each));
+function refuseKeyIn(world: World, dirs: readonly string[], keyFile: string): void {
+  const dir = dirs.find(
+    (each) => isInside(keyFile, each) || isInside(resolved(world, keyFile), resolved(world, each)),
+  );
   if (keyFile === "" || dir === undefined) return;
   const message = `the key file is inside ${dir}, whose files are all converted; move it out first`;
   throw new ToolError(Exit.error, message);
@@ -26,7 +29,7 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   const dataDir = textFlag(flags, "data-dir").replace(/\/+$/, "");
   const walDir = textFlag(flags, "wal-dir").replace(/\/+$/, "") || `${dataDir}/member/wal`;
   const dirs = [`${dataDir}/member`, `${dataDir}/shards`, walDir];
-  refuseKeyIn(dirs, textFlag(flags, "encryption-key-file"));
+  refuseKeyIn(world, dirs, textFlag(flags, "encryption-key-file"));
   const path = databasePathOf(world.disk, { dataDir, walDir });
   const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
   const progress = newProgress(world);

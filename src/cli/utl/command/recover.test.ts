@@ -36,7 +36,7 @@ test("the printed command restores the member as a new cluster", needs("POSIX pa
   assert.match(restore, /m7=http:\/\/host7:2380 .*token recovered-\w+ --bump-revision \d+ --mark-/);
   assert.equal((await run(world, restore.replace("skeinutl ", ""))).code, 0);
   assert.equal((await run(world, "check /out")).code, 0);
-  assert.equal(world.disk.existsSync("/out.recovering"), false);
+  assert.doesNotMatch(world.disk.listSync("/").join(), /recovering/u);
 });
 
 test("a member with peers is first told to rejoin them", async () => {

@@ -1,9 +1,10 @@
-import { dirname, resolve } from "node:path";
+import { resolve } from "node:path";
+import { Creations, newOutput } from "../../../offline/creations.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import { type Exported, ExportError, exportShards } from "../../../shards/export/export.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
-import type { MemberDirs } from "../../../storage/member-dirs.ts";
+import { type MemberDirs, shardsDirOf } from "../../../storage/member-dirs.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { fromByteString } from "../../../base/text.ts";
@@ -88,8 +89,9 @@ function write({ world, flags }: Invocation, path: string, scratchDir: string): 
       onProgress: (stage, done, total) => progress.show(stage, done, total),
     });
     disk.syncSync(file);
-    disk.renameSync(part, path);
-    disk.syncDirSync(dirname(path));
+    using made = new Creations(world);
+    made.publish(part, path);
+    made.keep();
     return exported;
   } catch (error) {
     throw error instanceof ExportError ? new ToolError(Exit.error, error.message) : error;
@@ -147,12 +149,8 @@ function gapsOf(exported: Exported): string[] {
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags, args } = invocation;
   const { disk } = world;
-  const path = args[0]!;
-  const scratchDir = `${args[0]}.part`;
-  const existing = [path, scratchDir].find((each) => disk.existsSync(each));
-  if (existing !== undefined) {
-    throw new ToolError(Exit.error, `${existing} exists. Remove it, or choose another name.`);
-  }
+  const inputs = membersOf(flags).flatMap((dirs) => [shardsDirOf(dirs), dirs.walDir]);
+  const path = newOutput(world, args[0]!, inputs);
   using cleanup = new DisposableStack();
   for (const member of membersOf(flags)) {
     requireSharded(world, member);
@@ -163,10 +161,9 @@ async function run(invocation: Invocation): Promise<number> {
     cleanup.adopt(await openLocked(world, lock), (file) => disk.closeSync(file));
     warnOfChecksums(world, databasePathOf(disk, member));
   }
-  disk.mkdirSync(scratchDir);
-  cleanup.defer(() => disk.removeTreeSync(scratchDir));
+  const scratchDir = cleanup.use(new Creations(world)).scratch(`${path}.part-`);
   const exported = write(invocation, path, scratchDir);
-  world.out(`Exported revision ${exported.revision} to ${path}.\n`);
+  world.out(`Exported revision ${exported.revision} to ${args[0]}.\n`);
   // Only the operator can tell that a directory is an old copy.
   for (const { dataDir, name, revision } of exported.sources) {
     world.out(`  ${dataDir}: member ${name}, revision ${revision}\n`);

@@ -2,8 +2,11 @@ import { byteBuffer } from "../../../base/text.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import { type Alarm, alarmName, AlarmType } from "../../../state/membership/alarms.ts";
 import { DiskError, type FileId } from "../../../platform/disk.ts";
-import { removeRestored, restore, type Restore } from "../../../storage/restore/restore.ts";
+import { Creations, resolved } from "../../../offline/creations.ts";
+import { isHalfRestored } from "../../../storage/restore/half-restored.ts";
+import { restore, type Restore } from "../../../storage/restore/restore.ts";
 import { snapshotShape } from "../../../storage/restore/snapshot-file.ts";
+import type { MemberDirs } from "../../../storage/member-dirs.ts";
 import { withoutUnit } from "../../common/size.ts";
 import { shardFlagsProblem } from "../../common/shard-flags.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
@@ -135,16 +138,19 @@ export function clusterOfFlags({ flags, world }: Invocation, tokenSuffix = ""): 
   });
 }
 
+/** The directories as the user has named them, for messages. */
+export function givenDirsOf(flags: FlagSet): MemberDirs {
+  const dataDir = withoutSlash(textFlag(flags, "data-dir") || `${textFlag(flags, "name")}.etcd`);
+  return { dataDir, walDir: withoutSlash(textFlag(flags, "wal-dir") || `${dataDir}/member/wal`) };
+}
+
 /** Where a restore writes, and how it reports. @throws ToolError if that would overwrite files. */
 export function destinationOf(
   invocation: Invocation,
 ): Omit<Restore, "source" | "skipDigest" | "bumpRevision"> {
   const { flags, world } = invocation;
-  const name = textFlag(flags, "name");
   const cluster = clusterOfFlags(invocation);
-  const dataDir = withoutSlash(textFlag(flags, "data-dir") || `${name}.etcd`);
-  const walDir = withoutSlash(textFlag(flags, "wal-dir") || `${dataDir}/member/wal`);
-  refuseExisting(world, dataDir, walDir);
+  const { dataDir, walDir } = unusedDirs(world, givenDirsOf(flags));
   const progress = newProgress(world);
   const { disk, clock, newDigest } = world;
   return {
@@ -186,16 +192,23 @@ function reportAlarms({ err }: World, cleared: readonly Alarm[]): void {
   err("etcdutl keeps alarms, so restore all members with skeinutl.\n");
 }
 
-/** Refuses to write over anything that exists. */
-function refuseExisting({ disk, err }: World, dataDir: string, walDir: string): void {
+/** Resolves the directories, and refuses to write over anything that exists. */
+function unusedDirs(world: World, given: MemberDirs): MemberDirs {
+  const { disk, err } = world;
+  const dataDir = resolved(world, given.dataDir);
+  const walDir = resolved(world, given.walDir);
   const found = disk.existsSync(dataDir) ? contentOf(disk, dataDir) : [];
   if (found?.length !== 0) {
     if (found?.every((name) => name.startsWith(".")) === true) {
-      err(`${dataDir} has hidden files, such as ${found[0]}. Move them aside.\n`);
+      err(`${given.dataDir} has hidden files, such as ${found[0]}. Move them aside.\n`);
+    } else if ([dataDir, `${dataDir}/shards/control`].some((dir) => isHalfRestored(disk, dir))) {
+      err(`${given.dataDir} has an unfinished restore. If that has ended, delete its files.\n`);
     }
-    throw new ToolError(Exit.error, `data-dir ${quoted(dataDir)} not empty or could not be read`);
+    const text = `data-dir ${quoted(given.dataDir)} not empty or could not be read`;
+    throw new ToolError(Exit.error, text);
   }
-  if (disk.existsSync(walDir)) throw new ToolError(Exit.error, `wal-dir ${quoted(walDir)} exists`);
+  if (!disk.existsSync(walDir)) return { dataDir, walDir };
+  throw new ToolError(Exit.error, `wal-dir ${quoted(given.walDir)} exists`);
 }
 
 /** Null if `dir` cannot be read. A mount point or a home directory is never quite empty. */
@@ -241,7 +254,8 @@ function stateOf({ disk, bumpRevision }: Restore, file: FileId): string {
 async function run(invocation: Invocation): Promise<number> {
   const { world } = invocation;
   const work = restoreOf(invocation);
-  const { source, dataDir, walDir } = work;
+  const { source } = work;
+  const { dataDir, walDir } = givenDirsOf(invocation.flags);
   const sharded = await shardedRestoreOf(invocation.flags);
   const paths = { path: source, "wal-dir": walDir, "data-dir": dataDir };
   const places = { ...paths, "snap-dir": `${dataDir}/member/snap` };
@@ -254,14 +268,11 @@ async function run(invocation: Invocation): Promise<number> {
     sharded === null
       ? work.cluster
       : clusterOfFlags(invocation, sharded.tokenSuffix + stateOf(work, opened.file));
-  let clusterId: bigint;
-  try {
-    clusterId = (sharded?.restore ?? restore)({ ...work, cluster, sourceFile: opened.file });
-  } catch (error) {
-    // A partially restored directory must not be left for a member to start from.
-    removeRestored(work);
-    throw error;
-  }
+  // A partially restored directory must not be left for a member to start from.
+  using made = new Creations(world);
+  made.member(work, sharded !== null);
+  const clusterId = (sharded?.restore ?? restore)({ ...work, cluster, sourceFile: opened.file });
+  made.keep();
   for (const { id, name, peerUrls } of cluster.members) {
     logInfo(world, "added member", {
       "cluster-id": clusterId.toString(16),

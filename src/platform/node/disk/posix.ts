@@ -140,6 +140,12 @@ export function rename(from: string, to: string): void {
   else fs.renameSync(from, to);
 }
 
+/** True if the open file has lost its name `path` to another file. */
+export function isReplaced(fd: number, path: string): boolean {
+  const { nlink, ino } = fs.fstatSync(fd);
+  return nlink === 0 && (fs.statSync(path, { throwIfNoEntry: false })?.ino ?? ino) !== ino;
+}
+
 /** Whether `path` exists. It shows no step of a `rename`. */
 export function exists(path: string): boolean {
   return IS_WINDOWS ? existsBetweenReplacements(path) : fs.existsSync(path);

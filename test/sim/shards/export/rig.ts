@@ -60,7 +60,7 @@ export async function exportFrom(files: Files, dirs: readonly string[], ...flags
   const args = [...dirs.map((dir) => `--data-dir=${dir}`), ...flags, "/out"];
   const code = await runUtl(["shard", "export", ...args], world, "9.9.9");
   for (const [path, bytes] of given) assert.ok(read(disk, path).equals(bytes), path);
-  assert.ok(!disk.existsSync("/out.part"));
+  assert.doesNotMatch(disk.listSync("/").join(), /out\.part/u);
   assert.equal(disk.existsSync("/out"), code === 0, said);
   if (code !== 0) return { said, snapshot: null };
   const file = read(disk, "/out");
