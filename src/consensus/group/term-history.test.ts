@@ -90,3 +90,20 @@ test("the committed log overrules the stored history", () => {
   ] as const)
     assert.equal(String(TermHistory.resume(stored, log as LogStart)), resumed);
 });
+
+test("joined evidence extends the stored text, and overrules one that contradicts it", () => {
+  const spans = [
+    { term: 2, first: 30, last: 40, digest: 0 },
+    { term: 3, first: 35, last: 35, digest: 0 },
+  ];
+  assert.equal(String(TermHistory.join(spans, "1-1-3-1,2-4-5-7")), "1-1-3-1,2-4-40-7");
+  assert.equal(String(TermHistory.join(spans, "1-1-3-1,4-4-5-7")), "2-30-40-0");
+});
+
+test("joined evidence keeps the oldest and the newest terms", () => {
+  const spans = Array.from({ length: 50 }, (_, at) => {
+    return { term: at + 1, first: at + 1, last: at + 1, digest: 0 };
+  });
+  const history = TermHistory.parse(String(TermHistory.join(spans, "")));
+  assert.match(String(history), /^1-1-1-0,.*,4-4-4-0,23-23-23-0,.*,50-50-50-0$/u);
+});

@@ -20,11 +20,12 @@ export const BOOTSTRAP_TERM = 1;
 const SPANS_MAX = 32;
 /** The bootstrap and the first leaders are never forgotten: they tell two clusters apart. */
 const OLDEST_SPANS_KEPT = 4;
-const UNKNOWN = 0;
+/** Stands for a digest or an origin that a member does not know. */
+export const UNKNOWN = 0;
 const SPAN = /^\d{1,15}(?:-\d{1,15}){3}$/u;
 
 /** The entries `first` to `last` are committed and have this term. The term may have more. */
-interface Span {
+export interface Span {
   readonly term: number;
   readonly first: number;
   last: number;
@@ -71,6 +72,19 @@ export class TermHistory {
     for (const span of history.#spans) span.last = Math.min(span.last, hardState.commit);
     if (stored === "" || history.hasForkedFrom(fromLog)) return fromLog;
     history.#addLog(start);
+    return history;
+  }
+
+  /**
+   * The history that `spans` and the `stored` text prove together. A span that contradicts earlier
+   * ones is left out, and so is the text if it contradicts the spans.
+   */
+  static join(spans: readonly Span[], stored: string): TermHistory {
+    const history = new TermHistory();
+    for (const span of spans) history.#merge(span);
+    const file = TermHistory.parse(stored);
+    if (!history.hasForkedFrom(file)) for (const span of file.#spans) history.#merge(span);
+    history.#spans.splice(OLDEST_SPANS_KEPT, Math.max(0, history.#spans.length - SPANS_MAX));
     return history;
   }
 
@@ -139,6 +153,16 @@ export class TermHistory {
   /** Term, first index, last index and digest of each span, as in `1-1-3-1,2-4-58-37363`. */
   toString(): string {
     return this.#spans.map((at) => `${at.term}-${at.first}-${at.last}-${at.digest}`).join();
+  }
+
+  #merge(span: Span): void {
+    if (this.#spans.some((own) => excludes(own, span))) return;
+    const same = this.#spans.find(({ term }) => term === span.term) ?? span;
+    const first = Math.min(same.first, span.first);
+    const last = Math.max(same.last, span.last);
+    const digest = same.digest === UNKNOWN ? span.digest : same.digest;
+    const others = this.#spans.filter((own) => own !== same);
+    this.#spans = [...others, { ...span, first, last, digest }].sort((a, b) => a.term - b.term);
   }
 
   #addLog({ applied, entries, hardState }: LogStart): void {

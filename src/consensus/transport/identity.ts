@@ -36,6 +36,17 @@ export const HISTORY_FIELD = "x-skein-history";
  */
 export const VOTERS_FIELD = "x-skein-voters";
 
+/** This keeps VOTERS_FIELD near 1 KiB. Without the field, a peer assumes that it has voted. */
+const VOTERS_MAX = 64;
+
+/** The value of VOTERS_FIELD for a cluster of `members`. */
+export function votersText(
+  members: readonly { id: bigint; isLearner: boolean; isDemoted?: true }[],
+): string {
+  const voters = members.filter(({ isLearner, isDemoted }) => !isLearner || isDemoted === true);
+  return voters.length > VOTERS_MAX ? "" : voters.map(({ id }) => id.toString(16)).join();
+}
+
 /** The ids in VOTERS_FIELD; null if the field is missing, empty or malformed. */
 export function readVoters(fields: ReadonlyMap<string, string>): readonly bigint[] | null {
   const ids = (fields.get(VOTERS_FIELD) ?? "").split(",");

@@ -1,9 +1,7 @@
 // How a member without usable files finds its cluster, and a healthy majority in it.
 
-import { TermHistory } from "../../consensus/group/term-history.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
-import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { NONE } from "../../raft/types.ts";
 import type { Reporter } from "../../service/maintenance/hash-messages.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
@@ -11,10 +9,8 @@ import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import { readMemberList } from "../../replica/bootstrap/member-list.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
-import type { MemberConfig } from "../../replica/config.ts";
-import { readHistory } from "../../replica/storage/history-file.ts";
 import { hasMajorityWithout, isRepairPlanned } from "../../replica/repair/damage.ts";
-import type { Routine, Steps } from "../../replica/repair/routine.ts";
+import type { Steps } from "../../replica/repair/routine.ts";
 import {
   collectHashes,
   completeHashes,
@@ -25,6 +21,7 @@ import {
   type MemberHash,
   requestHash,
 } from "../../replica/repair/member-hashes.ts";
+import { type PastContext, requireSameHistory } from "./own-past.ts";
 
 /**
  * How many election timeouts to wait for a majority. It is enough for a cluster whose members all
@@ -33,10 +30,7 @@ import {
 const PATIENCE_ELECTIONS = 20;
 
 /** The platform, configuration and peer port that a repair needs. */
-export interface RepairContext {
-  readonly platform: ProcessPlatform;
-  readonly config: MemberConfig;
-  readonly routine: Routine;
+export interface RepairContext extends PastContext {
   /** True if `--rejoin` has asked for this repair, and false if damage has caused it. */
   readonly isRequested: boolean;
   /** Reports why the repair waits, for the log and the health signals. Empty if it goes on. */
@@ -85,11 +79,14 @@ export interface HealthyCluster extends ClusterView {
 
 /**
  * Asks all contacts about the cluster. Returns the first answer, or the reason why there is none.
+ * Every step of a repair begins here, so none acts on a cluster with another history.
+ * @throws RepairRefused, StartError.
  */
 export function* viewCluster(
-  { config, routine }: RepairContext,
+  context: RepairContext,
   { clusterId, urls, ids }: Contacts,
 ): Steps<ClusterView | string> {
+  const { config, routine } = context;
   if (urls.length === 0) throw new RepairRefused("no other member is known");
   const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
   let unable = 0;
@@ -112,7 +109,9 @@ export function* viewCluster(
     const request = { method: "GET", path: "/members", timeoutMs } as const;
     tryUrls(platform, { ...request, urls: [first.reporterUrl] }, read, done);
   });
-  return members === null ? "no other member lists the cluster" : { ...first, members };
+  if (members === null) return "no other member lists the cluster";
+  yield* requireSameHistory(context, members, first.reporter);
+  return { ...first, members };
 }
 
 /**
@@ -138,25 +137,22 @@ export function* findMajority(
 }
 
 function* compare(
-  { platform: { disk }, config, routine, isRequested }: RepairContext,
+  context: RepairContext,
   view: ClusterView,
   isOwn: (member: ClusterMember) => boolean,
 ): Steps<HealthyCluster | string> {
+  const { platform, config, routine, isRequested } = context;
   const { members, reporter, revision } = view;
   const own = members.find(isOwn);
   if (own === undefined && !isRequested) {
     throw new RepairRefused("the cluster does not list this member");
-  }
-  const history = TermHistory.parse(readHistory(disk, config.dataDir));
-  if (history.hasForkedFrom(TermHistory.parse(reporter.history))) {
-    throw new RepairRefused("the other members have another history than this data directory");
   }
   if (!hasMajorityWithout(members, own?.id ?? NONE)) {
     throw new RepairRefused("the other members are too few for a majority");
   }
   const requestMs = proposalTimeoutMs(config.electionTimeoutMs);
   const timeoutMs = hashTimeoutMs(requestMs, reporter.databaseBytes);
-  const isPlanned = isRepairPlanned(disk, config.dataDir);
+  const isPlanned = isRepairPlanned(platform.disk, config.dataDir);
   const gaps = isPlanned ? "unreadable" : [];
   const query = { clusterId: reporter.clusterId, revision, gaps, timeoutMs } as const;
   const others = members.filter((member) => member !== own);
@@ -175,6 +171,10 @@ function* compare(
       if (found !== null || isComplete) done(found ?? hashes);
     });
   });
+  // The history of the first reporter may have a gap where the two differ.
+  for (const { reporter: other } of answers) {
+    if (other !== null) yield* requireSameHistory(context, members, other);
+  }
   const hashes = yield* completeHashes(routine, answers, query);
   const majority = majorityOf(hashes);
   return majority === null ? whyNoMajority(members, hashes) : { ...view, own, majority };

@@ -8,7 +8,6 @@ import { type PeerResponse, sendRequest } from "../../consensus/transport/http-c
 import { identityFields } from "../../consensus/transport/identity.ts";
 import { encodeMessage } from "../../consensus/transport/message-codec.ts";
 import { PeerAnswer } from "../../consensus/transport/removal.ts";
-import type { Disk } from "../../platform/disk.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { Message, MessageType } from "../../raft/message.ts";
@@ -16,11 +15,7 @@ import { NO_DATA, NONE } from "../../raft/types.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import { type ClusterMember, encodeMemberContext } from "../../state/membership/membership.ts";
-import { BoltError } from "../../storage/bolt/pages/error.ts";
-import { PageFile } from "../../storage/bolt/pages/page-file.ts";
-import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
-import { SchemaError } from "../../storage/schema/error.ts";
-import { encodeMember, readMembers } from "../../storage/schema/members.ts";
+import { encodeMember } from "../../storage/schema/members.ts";
 import { createWal, DAMAGED_DIRECTORY, encodeMetadata } from "../../storage/wal/wal.ts";
 import { saveJoining } from "../../replica/bootstrap/joining.ts";
 import { readMemberList } from "../../replica/bootstrap/member-list.ts";
@@ -41,8 +36,6 @@ import { replacementId, replacesVoter } from "../../replica/repair/replacement-i
 import type { Steps } from "../../replica/repair/routine.ts";
 import { requestHash } from "../../replica/repair/member-hashes.ts";
 
-/** The page cache can be small, because only the member list is read from the old database. */
-const CACHE_BYTES = 1024 * 1024;
 /** An election or another change can swallow a few proposals. These take about three seconds. */
 const QUIET_REMOVALS = 7;
 
@@ -133,10 +126,10 @@ function urlsKey(urls: readonly string[]): string {
  * `.snap` files and `--initial-cluster`.
  */
 function contactsOf(
-  { platform: { disk }, config }: RepairContext,
+  { platform: { disk }, config, past }: RepairContext,
   isOwn: (member: ClusterMember) => boolean,
 ): Contacts {
-  const stored = storedMembers(disk, `${config.dataDir}/member/snap/db`);
+  const stored = past.members;
   const known = stored.length > 0 ? stored : snapFileMembers(disk, config.dataDir);
   // A single member may have got another address. It must not wait for its old one.
   const isAlone = known.length === 1 && known[0]!.name === config.name;
@@ -145,19 +138,6 @@ function contactsOf(
   const urls = [...others, ...(stored.length > 0 ? [] : named)].flatMap((m) => m.peerUrls);
   const ids = stored.length > 0 ? new Set(others.map(({ id }) => id)) : null;
   return { clusterId: null, urls: [...new Set(urls)], ids };
-}
-
-function storedMembers(disk: Disk, path: string): readonly ClusterMember[] {
-  if (!disk.existsSync(path)) return [];
-  const file = disk.openSync(path, {});
-  try {
-    return readMembers(new ReadOnlyBackend(new PageFile(disk, file, path, CACHE_BYTES)));
-  } catch (error) {
-    if (error instanceof BoltError || error instanceof SchemaError) return [];
-    throw error;
-  } finally {
-    disk.closeSync(file);
-  }
 }
 
 function hasLearnerCapacity(

@@ -4,7 +4,13 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
 import { readJoining } from "../../replica/bootstrap/joining.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { replacementId, replacesVoter } from "../../replica/repair/replacement-id.ts";
-import { FORK, member, type PeerState, RepairRig } from "../../replica/repair/testing/rig.ts";
+import {
+  FORK,
+  HISTORY,
+  member,
+  type PeerState,
+  RepairRig,
+} from "../../replica/repair/testing/rig.ts";
 import { DamageError, MissingDataError, StartError } from "../../replica/start-error.ts";
 import { makeDurableDirectory } from "../../replica/storage/directories.ts";
 import { saveHistory } from "../../replica/storage/history-file.ts";
@@ -174,16 +180,6 @@ const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
     /rejoining is damaged/u,
     { prepare: ({ marks }) => marks.set("rejoining", "c1 1 x\n[]") },
   ],
-  [
-    "a fork",
-    /another history/u,
-    {
-      prepare: (rig) =>
-        rig.wait<boolean>((done) =>
-          saveHistory({ disk: rig.disk, dataDir: "data" }, FORK, "own", done),
-        ),
-    },
-  ],
 ];
 for (const [name, reason, each] of REFUSALS) {
   test(`with ${name}, a repair changes neither the cluster nor the files`, () => {
@@ -197,6 +193,51 @@ for (const [name, reason, each] of REFUSALS) {
     assert.equal(rig.disk.existsSync(OLD_SEGMENT), true);
   });
 }
+
+function saveOwnHistory(rig: RepairRig, text: string): void {
+  rig.wait<boolean>((done) => saveHistory({ disk: rig.disk, dataDir: "data" }, text, "own", done));
+}
+
+const withHistory = (history: string) => ({ 2: { history }, 3: { history } });
+/** A majority that has forgotten the elections in which it differs from the member. */
+const WITH_GAP = "1-1-3-1,40-90-99-5";
+
+for (const [name, own, peers] of [
+  ["another digest", FORK, {}],
+  ["another term at a committed index", HISTORY, withHistory("1-1-3-1,2-4-9-7,3-10-25-5")],
+  ["a shorter log", "2-30-30-0", {}],
+  ["a fork that only the second answer shows", FORK, { 2: { history: WITH_GAP } }],
+] as const) {
+  test(`a majority with ${name} repairs nothing, also when later elections hide that`, () => {
+    const { rig, cure } = damaged({ peers });
+    saveOwnHistory(rig, own);
+    assert.throws(cure, /another history/u);
+    rig.peers = withHistory(WITH_GAP);
+    assert.throws(cure, /another history/u);
+    assert.deepEqual(rig.membership.removed, []);
+    assert.ok(rig.disk.existsSync(OLD_SEGMENT));
+  });
+}
+
+test("a gap alone is no dispute, and the right majority ends one", () => {
+  for (const wasDisputed of [false, true]) {
+    const { rig, cure } = damaged({ peers: withHistory(FORK) });
+    saveOwnHistory(rig, HISTORY);
+    if (wasDisputed) assert.throws(cure, /another history/u);
+    rig.peers = withHistory(wasDisputed ? HISTORY : WITH_GAP);
+    cure();
+    assert.deepEqual(rig.membership.removed, [1n]);
+    assert.ok(!rig.marks.has("disputed"));
+  }
+});
+
+test("a plan does not go on with a majority that has gone back since", () => {
+  const { rig, cure } = damaged({ peers: withHistory(FORK) });
+  saveOwnHistory(rig, HISTORY);
+  rig.marks.set("rejoining", waiting().rig.marks.read("rejoining"));
+  assert.throws(cure, /another history/u);
+  assert.deepEqual(rig.membership.removed, []);
+});
 
 test("a repair waits 20 election timeouts for a majority, and logs the wait once", () => {
   const { rig, cure } = damaged({ peers: { 2: { isDown: true } } });

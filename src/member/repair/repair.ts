@@ -10,6 +10,7 @@ import {
 } from "../../replica/start-error.ts";
 import { damagedPart, reasonOf } from "../../replica/repair/damage.ts";
 import { type RepairContext, RepairRefused } from "./find-majority.ts";
+import { readingPast } from "./own-past.ts";
 import { rejoin } from "./rejoin.ts";
 import { replaceDatabase } from "./replace-database.ts";
 import type { Steps } from "../../replica/repair/routine.ts";
@@ -52,11 +53,12 @@ export class Repairs {
   /**
    * Repairs what made a start fail with `cause`, if there is a cause. If the routine is stopped,
    * the next start continues the repair.
-   * @throws `cause` if no repair is allowed or possible; DiskError.
+   * @throws `cause` if no repair is allowed or possible; StartError for another history; DiskError.
    */
   *cure(config: MemberConfig, cause: Error | null): Steps<void> {
     if (cause === null) return;
-    const { logger } = this.#parts.platform;
+    const { platform, routine, peerPort } = this.#parts;
+    const { logger } = platform;
     const isRequested = config.rejoin && cause instanceof MissingDataError;
     const part = isRequested ? "log" : damagedPart(cause);
     const isAllowed = config.selfRepair !== "off" && !config.forceNewCluster;
@@ -68,7 +70,9 @@ export class Repairs {
     this.#isRunning = true;
     this.#onRepair();
     try {
-      yield* this.#repair({ ...this.#parts, config, isRequested, onWait: this.#onWait }, part);
+      const past = yield* routine.sliced(readingPast(platform.disk, config));
+      const onWait = this.#onWait;
+      yield* this.#repair({ platform, routine, peerPort, config, past, isRequested, onWait }, part);
     } catch (error) {
       if (!(error instanceof RepairRefused)) throw error;
       logger.log("warn", "cannot repair this member", { reason: error.message });
@@ -77,7 +81,7 @@ export class Repairs {
       this.#isRunning = false;
       this.obstacle = "";
     }
-    this.#parts.routine.throwIfStopped();
+    routine.throwIfStopped();
   }
 
   readonly #onWait = (message: string, reason: string): void => {

@@ -2,7 +2,7 @@
 
 import { trimAscii } from "../../base/text.ts";
 import { assert } from "../../base/assert.ts";
-import { BOOTSTRAP_TERM, TermHistory } from "../../consensus/group/term-history.ts";
+import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
 import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import {
@@ -33,7 +33,7 @@ import {
 import { readJoining } from "../../replica/bootstrap/joining.ts";
 import { verifyingSnapshot } from "../../replica/snapshot/verify-snapshot.ts";
 import { DamageError } from "../../replica/start-error.ts";
-import { readHistory, saveHistory } from "../../replica/storage/history-file.ts";
+import { saveHistory } from "../../replica/storage/history-file.ts";
 import { reasonOf, setDatabaseAside } from "../../replica/repair/damage.ts";
 import { type Contacts, findMajority, type RepairContext, RepairRefused } from "./find-majority.ts";
 import { Marks } from "../../replica/repair/marks.ts";
@@ -195,11 +195,10 @@ interface Transfer {
 }
 
 function receive(
-  { platform: { disk, random }, config, routine, peerPort }: RepairContext,
+  { platform: { disk, random }, config, routine, peerPort, past }: RepairContext,
   { memberId, clusterId }: OwnLog,
   donor: ClusterMember,
 ): Steps<Transfer> {
-  const ownHistory = String(TermHistory.parse(readHistory(disk, config.dataDir)));
   return routine.request<Transfer>((platform, done) => {
     let hasBegun = false;
     const fail = (result: string): void => {
@@ -237,7 +236,7 @@ function receive(
       fields: [
         ["X-Server-From", memberId.toString(16)],
         ["X-Etcd-Cluster-ID", clusterId.toString(16)],
-        [HISTORY_FIELD, ownHistory],
+        [HISTORY_FIELD, String(past.history)],
       ],
       timeoutMs: proposalTimeoutMs(config.electionTimeoutMs),
     } as const;

@@ -13,7 +13,7 @@
 
 import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory } from "../../consensus/group/term-history.ts";
-import { HISTORY_FIELD, VOTERS_FIELD } from "../../consensus/transport/identity.ts";
+import { HISTORY_FIELD, VOTERS_FIELD, votersText } from "../../consensus/transport/identity.ts";
 import { beforeCreating, isStalled } from "../../platform/disk.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
@@ -31,8 +31,6 @@ import { readFormerTerm } from "./lone-member.ts";
 
 /** More unknown peers than this are not remembered: they outnumber any majority already. */
 const STRANGERS_MAX = 16;
-/** This keeps VOTERS_FIELD near 1 KiB. Without the field, a peer assumes that it has voted. */
-const VOTERS_MAX = 64;
 
 export interface ForkGuardOptions {
   readonly platform: Pick<Platform, "clock" | "disk" | "logger">;
@@ -149,9 +147,7 @@ export class ForkGuard {
 
   /** The value of VOTERS_FIELD. It needs no removed members: this member never dials them. */
   votersText(): string {
-    const members = this.#options.membership.list();
-    const voters = members.filter(({ isLearner, isDemoted }) => !isLearner || isDemoted === true);
-    return voters.length > VOTERS_MAX ? "" : voters.map(({ id }) => id.toString(16)).join();
+    return votersText(this.#options.membership.list());
   }
 
   /** Like `admits`, but also decides who stops. `voters` are those that the peer has presented. */

@@ -6,6 +6,7 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `needs-repair`: a running member found damage that the next start might not see.
  * - `copied`: the database came from another member, and no comparison has confirmed it since.
  * - `rejoining`: this member is being replaced in the membership, and must not run until then.
+ * - `disputed`: a repair has met a majority with this other history.
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
  * - `other-history`, `new-cluster`: see `lone-member.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
@@ -15,6 +16,7 @@ export type Mark =
   | "needs-repair"
   | "copied"
   | "rejoining"
+  | "disputed"
   | "separate-wal"
   | "other-history"
   | "new-cluster"

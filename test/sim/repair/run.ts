@@ -17,6 +17,7 @@ import { SILENT } from "../sim-member.ts";
 import { accidentSimulation } from "./accidents.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { CANARY, readableFiles } from "./damage.ts";
+import { witnessSimulation } from "./damaged-witness.ts";
 import { DamageFaults } from "./faults.ts";
 import { OperatorSimulation } from "./operator-run.ts";
 
@@ -231,9 +232,16 @@ function newWorld(prng: Prng, logger: Logger = SILENT): ClusterWorld {
   return new ClusterWorld(prng.uint32(), size, { config, logger, diskMs: { min: 0.5, max: 8 } });
 }
 
+/** The simulations of particular accidents, by the remainder of the seed after a division by 12. */
+const SCRIPTED: Readonly<Partial<Record<number, typeof accidentSimulation>>> = {
+  0: accidentSimulation,
+  6: accidentSimulation,
+  8: witnessSimulation,
+};
+
 /**
- * Runs one simulation: odd seeds have damage, and even seeds have operators' events. In a third of
- * the even seeds, these are accidents of one member at a time. The plan determines everything that
+ * Runs one simulation: odd seeds have damage, and even seeds have operators' events. For some even
+ * seeds, these are the accidents of SCRIPTED. The plan determines everything that
  * happens. `log` gets all log lines.
  */
 export function runPlan(plan: Plan, log?: (line: string) => void): Outcome {
@@ -241,8 +249,8 @@ export function runPlan(plan: Plan, log?: (line: string) => void): Outcome {
   const world: ClusterWorld = newWorld(prng, log && loggerOf(log, () => world.clock.monotonicMs()));
   world.isEncrypted = isEncryptedSeed(plan.seed, []);
   const Simulation = plan.seed % 2 === 1 ? RepairSimulation : OperatorSimulation;
-  const simulation =
-    plan.seed % 6 === 0 ? accidentSimulation(plan, prng, world) : new Simulation(plan, prng, world);
+  const scripted = SCRIPTED[plan.seed % 12];
+  const simulation = scripted?.(plan, prng, world) ?? new Simulation(plan, prng, world);
   let wrong: ViolationKind | null = null;
   let message = "";
   try {

@@ -25,6 +25,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       "grown from one member",
       "majority kept serving",
       "wiped in turn",
+      "damaged witness kept",
     ],
   };
   return runSeeds(suite, options);
