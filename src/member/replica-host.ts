@@ -16,6 +16,7 @@ import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
 import { openingReplica, type Replica, type ReplicaTuning } from "../replica/replica.ts";
 import type { ReplicaEvents } from "../replica/replica-events.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
+import { refusalOfOutsider } from "../replica/repair/outsiders.ts";
 import { forkReadGate } from "../replica/peers/read-gate.ts";
 import { DiskMonitor, type WithoutDisk } from "./disk-monitor.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
@@ -287,6 +288,7 @@ export class ReplicaHost {
       repairHelper: replica.selfCheck,
       versions: () => this.versions(),
       isRemoved: (id) => membership.isRemoved(id),
+      refusalOf: (message) => refusalOfOutsider(membership, message),
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),
     });

@@ -6,7 +6,7 @@ import type { PeerPort } from "../edge/peer/peer-port.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { Joining } from "../replica/bootstrap/joining.ts";
 import { noteNewCluster, refuseOtherHistory } from "../replica/peers/lone-member.ts";
-import { listenForMembers } from "./bootstrap/callers.ts";
+import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
 import { checkRestoredAlone, checkRestoredStart } from "./bootstrap/first-start.ts";
 import { joinCluster, UnreachedError } from "./bootstrap/join.ts";
@@ -34,9 +34,6 @@ import { prepareDirectories } from "../replica/storage/directories.ts";
 import { walExists } from "../storage/wal/wal.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 import { Marks } from "../replica/repair/marks.ts";
-
-/** After a power loss of this machine, the other members take over 5 s to notice and dial again. */
-const CALLERS_WAIT_MS = 10_000;
 
 export interface StartSequenceOptions {
   readonly platform: ProcessPlatform;

@@ -55,6 +55,7 @@ import { seedPathOf } from "./storage/seed.ts";
 import { restoreDowngrade } from "./storage/version-mark.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { lastOldEntryIndex } from "../state/apply/v2-entry.ts";
+import { readSuccessors } from "../storage/schema/members.ts";
 import { readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
@@ -351,6 +352,7 @@ export class Replica implements Stores {
   #restoreCluster({ schema, backend, start }: OpenedStorage): void {
     if (schema === null) return;
     this.membership.restore(schema);
+    for (const id of readSuccessors(backend)) this.membership.successors.add(id);
     restoreDowngrade(this.membership, schema);
     this.membership.features = readSettings(backend).features;
     this.membership.settingsIndex = lastSettingsIndex(start.entries, schema.consistentIndex);

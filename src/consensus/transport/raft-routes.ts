@@ -42,6 +42,8 @@ export interface RaftRoutesOptions {
   readonly transport: Transport;
   /** Whether member `id` was removed from the cluster. */
   readonly isRemoved: (id: bigint) => boolean;
+  /** Why a posted message must not reach Raft, or null. */
+  readonly refusalOf?: (message: Message) => string | null;
   readonly clock: Clock;
   readonly disk: Disk;
   readonly logger: Logger;
@@ -218,8 +220,11 @@ export class RaftRoutes {
       this.#refuse(exchange, 400, "error unmarshalling raft message");
     } else if (this.#accepts(exchange, message)) {
       // A member may forward a proposal from a member that has since been removed.
-      if (!this.#isRemoved(message.from))
+      if (!this.#isRemoved(message.from)) {
+        const refusal = this.#options.refusalOf?.(message) ?? null;
+        if (refusal !== null) return this.#refuse(exchange, 409, refusal);
         this.#transport.receive(message, supportsFailover(exchange));
+      }
       exchange.reply({ status: 204, headers: [this.#clusterField()], body: "" });
     }
   }

@@ -9,6 +9,8 @@ import { readPeerUrls } from "../../state/membership/peer-urls.ts";
 
 /** Skein and etcd dial a lost peer ten times a second, so all that run are heard in this time. */
 const ROUND_MS = 500;
+/** After a power loss of this machine, the other members take over 5 s to notice and dial again. */
+export const CALLERS_WAIT_MS = 10_000;
 /** More callers than this are not needed to find a cluster. */
 const CALLERS_MAX = 16;
 
@@ -25,11 +27,13 @@ export interface CallingMember {
 /**
  * Listens on the peer port, which no replica may be using, and refuses all requests. Returns the
  * callers after half a second. If there are none, it goes on listening for up to `patienceMs`.
+ * With `wantedId`, only the callers that dial that member count.
  */
 export function* listenForMembers(
   routine: Routine,
   peerPort: Pick<PeerPort, "attach" | "detach">,
   patienceMs: number,
+  wantedId?: bigint,
 ): Steps<readonly CallingMember[]> {
   const callers = new Map<bigint, CallingMember>();
   peerPort.attach((exchange, connection) => {
@@ -37,7 +41,8 @@ export function* listenForMembers(
     const id = callerOf(exchange.request);
     const clusterId = headers.get("x-etcd-cluster-id") ?? "";
     const peerUrls = readPeerUrls((headers.get("x-peerurls") ?? "").split(","));
-    if (id !== null && peerUrls !== null && callers.size < CALLERS_MAX) {
+    const isWanted = wantedId === undefined || headers.get("x-raft-to") === wantedId.toString(16);
+    if (isWanted && id !== null && peerUrls !== null && callers.size < CALLERS_MAX) {
       callers.set(id, { id, clusterId, peerUrls, voters: readVoters(headers) });
     }
     return UNAVAILABLE(exchange, connection);

@@ -2,7 +2,6 @@
 
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
-import { NONE } from "../../raft/types.ts";
 import type { Reporter } from "../../service/maintenance/hash-messages.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
@@ -45,6 +44,9 @@ export interface RepairContext extends PastContext {
 /** A repair is impossible now. The message says why. */
 export class RepairRefused extends Error {}
 
+/** A repair is refused because this process has no proof that it is a member. */
+export class NoMemberRefusal extends RepairRefused {}
+
 /** What this member's own files say about its cluster. */
 export interface Contacts {
   /** Null if the log is lost. */
@@ -69,11 +71,8 @@ export interface ClusterView {
 
 /** A cluster in which a healthy majority agrees. */
 export interface HealthyCluster extends ClusterView {
-  /**
-   * This member's entry in the member list. If there is none, only a repair that `--rejoin` has
-   * requested goes on.
-   */
-  readonly own: ClusterMember | undefined;
+  /** This member's entry in the member list. */
+  readonly own: ClusterMember;
   readonly majority: readonly MemberHash[];
 }
 
@@ -144,10 +143,15 @@ function* compare(
   const { platform, config, routine, isRequested } = context;
   const { members, reporter, revision } = view;
   const own = members.find(isOwn);
-  if (own === undefined && !isRequested) {
-    throw new RepairRefused("the cluster does not list this member");
+  if (own === undefined) {
+    const hasName = members.some(({ name }) => name === config.name);
+    throw new NoMemberRefusal(
+      hasName
+        ? "the cluster lists this member with other peer URLs"
+        : "the cluster does not list this member",
+    );
   }
-  if (!hasMajorityWithout(members, own?.id ?? NONE)) {
+  if (!hasMajorityWithout(members, own.id)) {
     throw new RepairRefused("the other members are too few for a majority");
   }
   const requestMs = proposalTimeoutMs(config.electionTimeoutMs);

@@ -11,7 +11,6 @@ import { PeerAnswer } from "../../consensus/transport/removal.ts";
 import { type ConfChange, ConfChangeType } from "../../raft/conf-change.ts";
 import { encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { Message, MessageType } from "../../raft/message.ts";
-import { NO_DATA, NONE } from "../../raft/types.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import { type ClusterMember, encodeMemberContext } from "../../state/membership/membership.ts";
@@ -26,10 +25,13 @@ import {
   type ClusterView,
   type Contacts,
   findMajority,
+  NoMemberRefusal,
   type RepairContext,
   RepairRefused,
   viewCluster,
 } from "./find-majority.ts";
+import { CALLERS_WAIT_MS, listenForMembers } from "../bootstrap/callers.ts";
+import { NO_SUCCESSOR } from "../../replica/repair/outsiders.ts";
 import { Marks } from "../../replica/repair/marks.ts";
 import { snapFileMembers } from "./replace-database.ts";
 import { replacementId, replacesVoter } from "../../replica/repair/replacement-id.ts";
@@ -38,6 +40,8 @@ import { requestHash } from "../../replica/repair/member-hashes.ts";
 
 /** An election or another change can swallow a few proposals. These take about three seconds. */
 const QUIET_REMOVALS = 7;
+const NOT_DIALLED =
+  "no member reaches this process at its peer URLs. Check --listen-peer-urls and the network";
 
 /**
  * The plan to replace this member's id, as stored in the mark `rejoining`. Every step of the plan
@@ -45,9 +49,6 @@ const QUIET_REMOVALS = 7;
  */
 interface Plan {
   readonly clusterId: bigint;
-  /**
-   * The id to remove. NONE if an earlier attempt has already removed it, and then lost its plan.
-   */
   readonly oldId: bigint;
   readonly newId: bigint;
   /** The membership after the replacement. */
@@ -62,12 +63,13 @@ interface Plan {
 export function* rejoin(context: RepairContext): Steps<void> {
   const { platform, config } = context;
   const marks = new Marks(platform.disk, config.dataDir);
-  const plan = marks.has("rejoining") ? readPlan(marks) : yield* makePlan(context, marks);
+  const isResumed = marks.has("rejoining");
+  const plan = isResumed ? readPlan(marks) : yield* makePlan(context, marks);
   platform.logger.log("warn", "replacing this member by a learner with a new id", {
     "old-member-id": plan.oldId.toString(16),
     "new-member-id": plan.newId.toString(16),
   });
-  const members = yield* replaceMember(context, plan);
+  const members = yield* replaceMember(context, plan, !isResumed);
   assert(!members.some(({ id }) => id === plan.oldId), "repair: the old id is still a member");
   // A member that has published its URLs has run under the new id, so its files are in use.
   const hasRun = members.some(({ id, clientUrls }) => id === plan.newId && clientUrls.length > 0);
@@ -86,10 +88,7 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
     isOwn,
   );
   const { clusterId } = reporter;
-  const oldId = own?.id ?? NONE;
-  if (own === undefined && members.some(({ name }) => name === config.name)) {
-    throw new RepairRefused("the cluster lists this member with other peer URLs");
-  }
+  const oldId = own.id;
   if (!hasLearnerCapacity(context, members, oldId)) {
     throw new RepairRefused("the cluster has --max-learners learners already");
   }
@@ -98,7 +97,8 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
     requestHash(scoped, peerUrls, query, done);
   });
   if (rival !== null) throw new RepairRefused("another process serves this member's peer URLs");
-  const isForVoter = own?.isLearner !== true || (replacesVoter(oldId) && own.isDemoted !== true);
+  if (!(yield* isDialled(context, oldId, CALLERS_WAIT_MS))) throw new RepairRefused(NOT_DIALLED);
+  const isForVoter = !own.isLearner || (replacesVoter(oldId) && own.isDemoted !== true);
   const newId = replacementId(platform.random, isForVoter);
   // A demoted member stays demoted under its new id.
   const learner = { ...own, id: newId, name: "", peerUrls, clientUrls: [], isLearner: true };
@@ -106,6 +106,14 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
   const ids = [clusterId, oldId, newId].map((id) => id.toString(16)).join(" ");
   marks.set("rejoining", `${ids}\n[${after.map(encodeMember).join(",")}]\n`);
   return { clusterId, oldId, newId, members: after };
+}
+
+/**
+ * Whether a member dials this process to reach member `id`. Flags can claim any peer URL, but only
+ * this shows that the URL in the membership leads here.
+ */
+function* isDialled(context: RepairContext, id: bigint, patienceMs: number): Steps<boolean> {
+  return (yield* listenForMembers(context.routine, context.peerPort, patienceMs, id)).length > 0;
 }
 
 function readPlan(marks: Marks): Plan {
@@ -149,16 +157,25 @@ function hasLearnerCapacity(
   return learners.length < config.maxLearners;
 }
 
-/** Proposes to remove the old id and then to add the new id, until the cluster lists the new id. */
-function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly ClusterMember[]> {
+/**
+ * Proposes to remove the old id and then to add the new id, until the cluster lists the new id.
+ * `wasDialled` is the result of an earlier `isDialled` in this process.
+ */
+function* replaceMember(
+  context: RepairContext,
+  plan: Plan,
+  wasDialled: boolean,
+): Steps<readonly ClusterMember[]> {
   const { config, routine } = context;
   const { clusterId, oldId, newId } = plan;
   const learner = plan.members.find(({ id }) => id === newId)!;
   const { peerUrls } = learner;
   const urls = plan.members.filter(({ id }) => id !== newId).flatMap((member) => member.peerUrls);
-  const removal = { type: ConfChangeType.removeNode, nodeId: oldId, context: NO_DATA };
   const type = ConfChangeType.addLearnerNode;
   const addition = { type, nodeId: newId, context: encodeMemberContext(learner) };
+  // The removal names the learner, so that the cluster can tell it from an operator's.
+  const removal = { type: ConfChangeType.removeNode, nodeId: oldId, context: addition.context };
+  let isOwnUrl = wasDialled;
   let removals = 0;
   for (let attempt = 1; ; attempt += 1) {
     const view = yield* viewCluster(context, { clusterId, urls, ids: null });
@@ -171,9 +188,11 @@ function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly Clus
       const holder = view.members.find((member) => urlsKey(member.peerUrls) === urlsKey(peerUrls));
       if (holder?.id === newId) return view.members;
       if (holder !== undefined && holder.id !== oldId) {
-        abandon(context, "another member id has taken this member's peer URLs");
+        abandon(context, new RepairRefused("another member id has taken this member's peer URLs"));
       }
-      if (hasLearnerCapacity(context, view.members, oldId)) {
+      isOwnUrl ||= holder !== undefined && (yield* isDialled(context, oldId, 0));
+      if (holder !== undefined && !isOwnUrl) obstacle = NOT_DIALLED;
+      else if (hasLearnerCapacity(context, view.members, oldId)) {
         removals = holder === undefined ? 0 : removals + 1;
         if (removals > QUIET_REMOVALS) obstacle = removalObstacle(config);
         yield* propose(context, plan, view, holder === undefined ? addition : removal);
@@ -187,7 +206,9 @@ function* replaceMember(context: RepairContext, plan: Plan): Steps<readonly Clus
 /** Only `MembershipRules.canLose` refuses the removal for good. */
 function removalObstacle(config: MemberConfig): string {
   const refusal = "the cluster does not remove this member's old id";
-  if (config.clusterLayout === "") return `${refusal}. Remove it with skeinctl member remove`;
+  if (config.clusterLayout === "") {
+    return `${refusal}. Remove it with skeinctl member remove, and add this member again`;
+  }
   return (
     `${refusal}, because some keys have no majority without its old data. If you still have ` +
     `its old data directory, start it on that. Otherwise ${majorityRecovery(config)}`
@@ -215,14 +236,17 @@ function* propose(
   });
   if (answer === null) return;
   if (new PeerAnswer(answer.status, answer.fields).addBody(answer.body).saysRemoved(clusterId)) {
-    abandon(context, "its new member id has been removed");
+    abandon(context, new NoMemberRefusal("its new member id has been removed"));
+  }
+  if (answer.status === 409 && new TextDecoder().decode(answer.body).startsWith(NO_SUCCESSOR)) {
+    abandon(context, new NoMemberRefusal(NO_SUCCESSOR));
   }
 }
 
 /** Forgets a plan that can never succeed, so that the next start decides anew. */
-function abandon({ platform, config }: RepairContext, reason: string): never {
+function abandon({ platform, config }: RepairContext, refusal: RepairRefused): never {
   new Marks(platform.disk, config.dataDir).clear("rejoining");
-  throw new RepairRefused(reason);
+  throw refusal;
 }
 
 /** Sets all data files aside, and creates the empty log of the new id. */

@@ -33,15 +33,18 @@ interface Case {
   readonly members?: ClusterMember[];
   readonly peers?: Record<number, PeerState>;
   readonly cause?: Error;
+  /** False if the member's peer URL leads to another machine. */
+  readonly isDialled?: boolean;
   readonly prepare?: (rig: RepairRig) => void;
 }
 
 /** Member 1, which has --rejoin, and by default a damaged log. */
-function damaged({ flags, members, peers = {}, cause = DAMAGE, prepare }: Case = {}) {
+function damaged({ flags, members, peers = {}, cause = DAMAGE, isDialled, prepare }: Case = {}) {
   const rig = new RepairRig({ rejoin: true, ...flags }, members);
   const { platform, routine, peerPort, config } = rig;
   const repairs = new Repairs({ platform, routine, peerPort }, () => {});
   rig.peers = peers;
+  if (isDialled !== false) rig.keepDialling();
   makeDurableDirectory(rig.disk, config.walDir);
   writeTextFile(rig.disk, OLD_SEGMENT, "old");
   prepare?.(rig);
@@ -109,7 +112,6 @@ test("the new id becomes a voter only in the place of a voter", () => {
   const id = replacementId(new SeededRandom(9), true);
   for (const [former, isForVoter] of [
     [[member(1)], true],
-    [[], true],
     [[member(1, { isLearner: true })], false],
     [[member(1, { id, isLearner: true })], true],
     [[member(1, { id, isLearner: true, isDemoted: true })], false],
@@ -173,6 +175,8 @@ const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
     /other peer URLs/u,
     { members: [member(4, { name: "m1" }), ...OTHERS], cause: MISSING },
   ],
+  ["a stranger's --rejoin", /does not list this member/u, { members: OTHERS, cause: MISSING }],
+  ["the URL of a member that is down", /no member reaches/u, { isDialled: false, cause: MISSING }],
   ["no learner place", /--max-learners/u, { members: [member(1), ...OTHERS, LEARNER] }],
   ["a second process", /another process/u, { prepare: (rig) => rig.serve(1, rig.peerPort) }],
   [
@@ -299,6 +303,27 @@ test("a plan that can never succeed is forgotten", () => {
     assert.match(ends[0]!.message, reason);
     assert.ok(!rig.marks.has("rejoining") && rig.disk.existsSync(OLD_SEGMENT));
   }
+});
+
+test("a plan is no proof for a member that an operator has removed, or that was never one", () => {
+  const plan = waiting().rig.marks.read("rejoining");
+  for (const wasMember of [true, false]) {
+    const { rig, cure } = damaged({ members: OTHERS });
+    if (wasMember) rig.membership.remove(1n);
+    rig.marks.set("rejoining", plan);
+    assert.throws(cure, (error) => /member add/u.test((error as StartError).remedy));
+    assert.deepEqual(rig.membership.list(), OTHERS);
+    assert.ok(!rig.marks.has("rejoining"));
+  }
+});
+
+test("a plan removes no member whose peer URL leads to another machine", () => {
+  const { rig, repairs } = damaged({ isDialled: false });
+  rig.marks.set("rejoining", waiting().rig.marks.read("rejoining"));
+  rig.routine.run(repairs.cure(rig.config, DAMAGE), assert.ifError);
+  rig.clock.runFor(5000);
+  assert.match(repairs.obstacle, /no member reaches/u);
+  assert.deepEqual(rig.membership.removed, []);
 });
 
 test("a later start continues the plan, and keeps the files of a new id that has run", () => {

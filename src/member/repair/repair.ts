@@ -9,7 +9,7 @@ import {
   StartError,
 } from "../../replica/start-error.ts";
 import { damagedPart, reasonOf } from "../../replica/repair/damage.ts";
-import { type RepairContext, RepairRefused } from "./find-majority.ts";
+import { NoMemberRefusal, type RepairContext, RepairRefused } from "./find-majority.ts";
 import { readingPast } from "./own-past.ts";
 import { rejoin } from "./rejoin.ts";
 import { replaceDatabase } from "./replace-database.ts";
@@ -76,6 +76,8 @@ export class Repairs {
     } catch (error) {
       if (!(error instanceof RepairRefused)) throw error;
       logger.log("warn", "cannot repair this member", { reason: error.message });
+      // A damaged database is replaced under the old id, and its repair may be postponed.
+      if (error instanceof NoMemberRefusal && part === "log") throw noMember(error.message);
       throw isRequested ? cannotRejoin(config, error.message) : cause;
     } finally {
       this.#isRunning = false;
@@ -107,6 +109,16 @@ export class Repairs {
     const kept = `${context.config.dataDir}/member/damaged`;
     logger.log("warn", "repaired this member; check its disk", { part, took, "old-files": kept });
   }
+}
+
+function noMember(reason: string): StartError {
+  return new StartError(
+    `this member cannot rejoin its cluster: ${reason}`,
+    "Only a member of the cluster can rejoin, at the peer URLs that skeinctl member list shows. " +
+      "Check --initial-advertise-peer-urls. If it is not listed, add it with skeinctl member " +
+      "add, move its data directory aside, and start it with the flags that this command " +
+      "prints, without --rejoin.",
+  );
 }
 
 function cannotRejoin(config: MemberConfig, reason: string): StartError {

@@ -5,7 +5,7 @@ import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { type ConfState, type Entry, EntryType, NONE } from "../../raft/types.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { writeConfState } from "../../storage/schema/conf-state.ts";
-import { removeMember, writeMember } from "../../storage/schema/members.ts";
+import { removeMember, writeMember, writeSuccessor } from "../../storage/schema/members.ts";
 import { compareVersions, parseVersion, type Version } from "../../storage/schema/version.ts";
 import type { RequestError } from "../kv/errors.ts";
 
@@ -80,6 +80,11 @@ export class MembershipEntries {
     // A change without a request id was made by `--force-new-cluster`.
     const isForced = id === 0n;
     removeMember(backend, nodeId, isForced);
+    const successor = decodeMemberContext(change.context);
+    if (successor !== null) {
+      writeSuccessor(backend, nodeId, successor.id);
+      membership.successors.add(successor.id);
+    }
     if (isForced) membership.forceRemovedSinceStart.add(nodeId);
   }
 }

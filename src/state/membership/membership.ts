@@ -41,6 +41,8 @@ export class Membership {
   readonly #removed = new Set<bigint>();
   /** The members whose removal by `--force-new-cluster` was applied since the start. */
   readonly forceRemovedSinceStart = new Set<bigint>();
+  /** The new ids that members have named when they removed themselves to rejoin. */
+  readonly successors = new Set<bigint>();
   /** Major and minor with patch 0, as `3.7.0`; null before it is decided. */
   clusterVersion: string | null = null;
   /** The target of the enabled downgrade, as `3.6.0`; null if none is enabled. */

@@ -14,6 +14,8 @@ const REMOVED = "removed";
  * in the old cluster.
  */
 const FORCE_REMOVED = "forsaken";
+/** Begins the value stored for a member that has removed itself to rejoin. Its new id follows. */
+const REPLACED = "replaced by ";
 /** The id of a member in hexadecimal: at most 16 digits, the first of them not 0. */
 const ID_KEY = /^[1-9a-f][0-9a-f]{0,15}$/u;
 
@@ -64,6 +66,21 @@ export function readForceRemovedMembers(reader: BackendReader): ReadonlySet<bigi
     return value !== null && byteText(value) === FORCE_REMOVED;
   };
   return new Set(readRemovedMembers(reader).filter(isForceRemoved));
+}
+
+/** The successors of `writeSuccessor`. Throws like `readRemovedMembers`. */
+export function readSuccessors(reader: BackendReader): bigint[] {
+  return readRemovedMembers(reader).flatMap((id) => {
+    const value = byteText(readEntry(reader, { bucket: "members_removed", key: keyOfId(id) })!);
+    const successor = value.startsWith(REPLACED) ? value.slice(REPLACED.length) : "";
+    return ID_KEY.test(successor) ? [BigInt(`0x${successor}`)] : [];
+  });
+}
+
+/** Records that the removed member `id` may return as `successor`, in the open batch. */
+export function writeSuccessor(backend: Backend, id: bigint, successor: bigint): void {
+  const place = { bucket: "members_removed", key: keyOfId(id) } as const;
+  writeEntry(backend, place, REPLACED + successor.toString(16));
 }
 
 /**

@@ -176,13 +176,17 @@ export class OperatorSimulation {
     host.setAside.clear();
   }
 
-  /** Beside a healthy majority, --rejoin on a new directory always makes the member a voter. */
+  /** Beside a healthy majority, --rejoin on a new directory makes a listed member a voter. */
   #followRemedy(host: RepairHost): void {
     const { cluster } = this;
     let hasRejoined = false;
     for (let round = 0; round < SETTLE_ROUNDS_MAX; round += 1) {
       cluster.run(SETTLE_MS, () => cluster.isWhole() && host.isServing);
       if (cluster.isWhole() && host.isServing) return cluster.tally.count("remedy followed");
+      // It has lost its directory between its removal and its addition, and so all proof.
+      if (host.exit?.message.includes("does not list") && this.#operator.add(host)) {
+        hasRejoined = false;
+      }
       if (hasRejoined || (host.exit === null && !replicaOf(host)?.forks.isOutnumbered)) continue;
       hasRejoined = true;
       this.#operator.rejoin(host);

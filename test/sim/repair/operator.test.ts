@@ -144,7 +144,7 @@ test("a follower on an older copy of its directory stops with a remedy", () => {
   assert.match(refusalOf(hosts[1]), /its log ends before.*aside.*--rejoin/u);
 });
 
-for (const step of ["removed", "added", "published"] as const) {
+for (const step of ["added", "published"] as const) {
   test(`a member that is wiped again when it was just ${step} becomes a voter`, () => {
     const { cluster, operator, hosts, old, until, serve, refusalOf } = started();
     const [leader, host] = hosts;
@@ -153,7 +153,7 @@ for (const step of ["removed", "added", "published"] as const) {
     operator.rejoin(host);
     host.start();
     until(() => own() === undefined);
-    if (step !== "removed") until(() => own()?.name === (step === "added" ? "" : host.name));
+    until(() => own()?.name === (step === "added" ? "" : host.name));
     assert.notEqual(own()?.isLearner, false);
     operator.mount(host);
     for (const state of STATES) {

@@ -97,6 +97,15 @@ export class Operator {
     host.flags = { rejoin: true };
   }
 
+  /** Follows the remedy for a member that is not listed. Returns false if the cluster refuses. */
+  add(host: RepairHost): boolean {
+    const { machines, world } = this.#cluster;
+    const via = machines.find((other) => other !== host && other.isServing);
+    const addition = { peerURLs: [peerUrl(host.name)], isLearner: false };
+    const request = pb.encodeMemberAddRequestToBytes(addition);
+    return via !== undefined && world.call(via.machine, "Cluster/MemberAdd", request).ok;
+  }
+
   /** Copies the directory at one moment, as a snapshot of a volume does. */
   copy(host: RepairHost): Volume {
     const { disk } = host.machine;

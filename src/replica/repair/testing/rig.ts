@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { MetricsRegistry } from "../../../base/metrics/registry.ts";
+import { sendRequest } from "../../../consensus/transport/http-client.ts";
 import { decodeMessage } from "../../../consensus/transport/message-codec.ts";
 import { PeerPort } from "../../../edge/peer/peer-port.ts";
 import type { HttpReply, HttpRequest } from "../../../platform/http.ts";
@@ -22,10 +23,12 @@ import { VirtualResolver } from "../../../sim/world/resolver.ts";
 import { applyChange, refusalOfChange } from "../../../state/membership/changes.ts";
 import { type ClusterMember, Membership } from "../../../state/membership/membership.ts";
 import { encodeMember } from "../../../storage/schema/members.ts";
+import { errorReply } from "../../../wire/http1/reply.ts";
 import { wholeBody } from "../../../wire/http1/whole-body.ts";
 import { httpUrl, type MemberConfig, memberConfig } from "../../config.ts";
 import { makeDurableDirectory } from "../../storage/directories.ts";
 import { Marks } from "../marks.ts";
+import { refusalOfOutsider } from "../outsiders.ts";
 import { Routine, type Steps } from "../routine.ts";
 
 /** The cluster's history. */
@@ -34,6 +37,7 @@ export const HISTORY = "1-1-3-1,2-4-20-7";
 export const FORK = "1-1-3-1,2-4-9-8";
 const PEER_PORT = 2380;
 const RUN_MS = 60_000;
+const DIAL_MS = 100;
 const BODY_BYTES_MAX = 4096;
 const HEALTHY = {
   hash: 1,
@@ -126,6 +130,20 @@ export class RepairRig {
     return results[0]!;
   }
 
+  /** From now on, member 2 dials the member that the cluster lists at member 1's URL. */
+  keepDialling(): void {
+    const [url] = member(1).peerUrls as [string];
+    const id = this.membership.list().find(({ peerUrls }) => peerUrls.includes(url))?.id ?? 0n;
+    const fields = [
+      ["X-Server-From", "2"],
+      ["X-PeerURLs", member(2).peerUrls.join()],
+      ["X-Raft-To", id.toString(16)],
+    ] as const;
+    const request = { url, method: "GET", path: "/raft", fields, timeoutMs: DIAL_MS } as const;
+    sendRequest(this.platform, request, () => {});
+    this.clock.startTimer(DIAL_MS, () => this.keepDialling());
+  }
+
   /** Answers the requests to `port` as member `n`. */
   serve(n: number, port: PeerPort): void {
     port.attach(({ request, reply }) =>
@@ -161,9 +179,13 @@ export class RepairRig {
         return { status: 200, headers: isPlain ? [] : [[REPORTER_FIELD, reporter]], body: answer };
       }
       case "POST /raft": {
-        const change = decodeV1(decodeMessage(body, 0, body.length)!.entries[0]!.data);
+        const message = decodeMessage(body, 0, body.length)!;
+        const refusal = refusalOfOutsider(membership, message);
+        if (refusal !== null && peer.raftStatus === 204) return errorReply(409, refusal);
+        const change = decodeV1(message.entries[0]!.data);
         const isTaken = peer.raftStatus === 204 && refusalOfChange(membership, change, 9) === null;
         if (isTaken) applyChange(membership, change);
+        if (isTaken) membership.successors.add(message.from);
         return {
           status: peer.raftStatus,
           headers: [["X-Etcd-Cluster-ID", cluster]],
