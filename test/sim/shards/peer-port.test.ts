@@ -5,6 +5,7 @@ import * as pb from "../../../src/proto/gen/shardpb.ts";
 import { messageOf } from "../../../src/proto/testing/arbitrary.ts";
 import { loadCodecs, parseSchema } from "../../../src/proto/testing/model.ts";
 import { DAMAGE, damaged } from "../../../src/proto/testing/mutate.ts";
+import { ProtoError } from "../../../src/proto/wire.ts";
 import type { Machine } from "../cluster/world.ts";
 import { shardedWorld, shardingOf } from "./world.ts";
 
@@ -34,6 +35,17 @@ function requestWith(number: number, bytes: Uint8Array): Uint8Array {
   return faultTarget(2, faultTarget(number, bytes));
 }
 
+/** Whether `bytes` are a valid request to freeze a shard, which then takes no writes by design. */
+function isFreeze(bytes: Uint8Array): boolean {
+  try {
+    const { body } = pb.decodeMessage(bytes, 0, bytes.length);
+    return body?.case === "request" && body.value.kind?.case === "freeze";
+  } catch (error) {
+    if (error instanceof ProtoError) return false;
+    throw error;
+  }
+}
+
 test(`no request, answer or forwarded command of a peer stops a member (SEED=${SEED})`, () => {
   const world = shardedWorld(SEED, { members: 2, config: { shards: 1 } });
   world.start();
@@ -46,7 +58,7 @@ test(`no request, answer or forwarded command of a peer stops a member (SEED=${S
     peer!.send(leader!.id, message);
     world.clock.runFor(2);
   };
-  for (const message of samples("Message")) send(message);
+  for (const message of samples("Message")) if (!isFreeze(message)) send(message);
   const kinds = {
     WriteBatch: 3,
     Read: 4,
