@@ -105,6 +105,10 @@ table("a running member must serve, keep up, and match the others", [
   ["two-voters", factsOf([{}, {}])],
   ["?members", factsOf([{}, {}], { listError: "x" })],
   ["!other-cluster", factsOf([{}], { foreignEndpoints: ["x:1"] })],
+  [
+    "!split-cluster",
+    factsOf([{}, {}, { contact: "unreachable", state: null }], { splitEndpoints: ["a:1", "x:1"] }),
+  ],
   ["", factsOf([{}], { federation: { isServing: true, problem: "" } })],
   ["federation", factsOf([{}], { federation: { isServing: true, problem: "x" } })],
   ["!federation", factsOf([{}], { federation: { isServing: false, problem: "" } })],

@@ -64,6 +64,8 @@ export interface Facts {
   readonly listError: string;
   /** Given endpoints that belong to another cluster. */
   readonly foreignEndpoints: readonly string[];
+  /** Empty, or endpoints with this cluster's id that are not one cluster, as after a force. */
+  readonly splitEndpoints: readonly string[];
   readonly certificates: readonly CertificateFacts[];
   /** The TLS addresses whose certificates could not be read. */
   readonly unreadCertificates: readonly string[];

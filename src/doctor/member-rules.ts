@@ -57,6 +57,8 @@ export function memberFindings(facts: Facts): Finding[] {
   if (!lacksQuorum && members.every(({ contact }) => contact !== "answers")) {
     return [critical("no-answer", { error: members[0]!.error }, health), ...certificates];
   }
+  // All other advice rests on the member list of one side, which may be the wrong one.
+  if (facts.splitEndpoints.length > 0) return [split(facts), ...certificates];
   return [
     ...(lacksQuorum ? [missingLeader(facts)] : []),
     ...members.flatMap((member) =>
@@ -71,6 +73,13 @@ export function memberFindings(facts: Facts): Finding[] {
     ...slowPeers(facts),
     ...certificates,
   ];
+}
+
+function split({ splitEndpoints }: Facts): Finding {
+  const lists = splitEndpoints.map((endpoints) => {
+    return { words: ["member", "list", "--consistency=s"], flags: { endpoints } };
+  });
+  return critical("split-cluster", { endpoints: splitEndpoints.join(", ") }, ...lists);
 }
 
 /** The cluster has no leader only if the voters that did not say so are too few to elect one. */

@@ -28,6 +28,12 @@ give it up, restart the only other voter once with --force-new-cluster.`,
     "{endpoints} belongs to another cluster",
     "Clients with these endpoints see two different stores. Correct their endpoints.",
   ],
+  "split-cluster": [
+    "The members at {endpoints} have one cluster id, but are not one cluster",
+    `One was removed, started with --force-new-cluster, or formed a cluster of its own. Each side \
+may have writes that the other lacks. Compare their member lists. Stop the side that you give up, \
+and keep its data directories.`,
+  ],
   corrupt: [
     "Alarm CORRUPT: the data of {name} differs from that of the others",
     "Compare the hashes. Remove the member that differs, keep its directory, and disarm the alarm.",

@@ -129,6 +129,7 @@ async function gatewayFacts(): Promise<Facts> {
     members,
     listError: "",
     foreignEndpoints: [],
+    splitEndpoints: [],
     certificates: [],
     unreadCertificates: secure.map(({ name }) => name),
     spareReplicas: spares === undefined ? null : Math.min(...spares),

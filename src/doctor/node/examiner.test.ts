@@ -26,6 +26,8 @@ interface Server extends Partial<Record<"status" | "list" | "read", EtcdError>> 
   readonly id: number;
   readonly clusterId?: bigint;
   readonly index?: number;
+  /** The ids in its member list, if that lacks some. */
+  readonly lists?: readonly number[];
 }
 
 function clientOf(server: Server | undefined): Client {
@@ -33,6 +35,7 @@ function clientOf(server: Server | undefined): Client {
   const header = { memberId: BigInt(id), clusterId };
   const answer = (value: object, error?: EtcdError) => () =>
     server && !error ? Promise.resolve({ header, ...value }) : Promise.reject(error ?? TIMEOUT);
+  const members = MEMBERS.filter((each) => server?.lists?.includes(Number(each.id)) ?? true);
   const shards = [
     [1, 2, 3],
     [1, 2],
@@ -44,7 +47,7 @@ function clientOf(server: Server | undefined): Client {
         server?.status,
       ),
     },
-    cluster: { memberList: answer({ members: id === 0 ? [{ id: 0n }] : MEMBERS }, server?.list) },
+    cluster: { memberList: answer({ members: id === 0 ? [{ id: 0n }] : members }, server?.list) },
     kv: { range: answer({}, server?.read) },
     shards: { status: answer({ shards }) },
     federation: {
@@ -171,4 +174,16 @@ test("a bug is not taken for the right to read all keys", async () => {
 
 test("a bug is not taken for a malformed URL", () => {
   assert.throws(() => dialable(["http://a"], [null!]), TypeError);
+});
+
+test("members with one cluster id and different lists are a split, in any order", async () => {
+  const forced = { 1: { id: 1, lists: [1] }, 2: { id: 2 } };
+  for (const given of [[1, 2], [2, 1], [2]]) {
+    const { splitEndpoints } = await examine(given, forced);
+    assert.deepEqual(splitEndpoints.toSorted(), [url(1), url(2)], given.join());
+  }
+  const copy = await examine([3, 1], { 1: { id: 1 }, 3: { id: 1, lists: [1] } });
+  assert.deepEqual(copy.splitEndpoints, [url(3), url(1)]);
+  const whole = await examine([1, 3], { 1: { id: 1 }, 2: { id: 2, list: TIMEOUT }, 3: { id: 1 } });
+  assert.deepEqual(whole.splitEndpoints, []);
 });

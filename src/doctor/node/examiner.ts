@@ -67,6 +67,13 @@ function idOf(look: Look): string | undefined {
   return statusOf(look)?.header.memberId.toString(16) ?? memberIdOf(look.metrics ?? new Map());
 }
 
+/** Whether two processes answer as one member, as single members with equal flags do. */
+function hasTwins(looks: readonly Look[]): boolean {
+  const startOf = ({ metrics }: Look) => metrics?.get("process_start_time_seconds");
+  const started = looks.filter(startOf);
+  return started.some((a) => started.some((b) => idOf(a) === idOf(b) && startOf(a) !== startOf(b)));
+}
+
 /**
  * The advertised URLs that may be dialled. A user who has connected with TLS does not expect the
  * password to be sent without it.
@@ -144,11 +151,12 @@ export class Examiner implements Disposable {
       ? await Promise.all(list.members.map((member) => this.#find(member, own)))
       : own.map(unlisted);
     const committed = Math.max(...found.map(({ look }) => statusOf(look)?.raftIndex ?? 0));
-    const [members, certificates, extensions, revisions] = await Promise.all([
+    const [members, certificates, extensions, revisions, splitEndpoints] = await Promise.all([
       Promise.all(found.map((each) => this.#examineMember(each, committed))),
       this.#certificates(found),
       this.#extensions(own.find(statusOf)),
       this.#revisions(found),
+      this.#splitEndpoints([...new Set([...own, ...found.flatMap(({ look }) => look ?? [])])]),
     ]);
     return {
       nowMs: Date.now(),
@@ -156,12 +164,37 @@ export class Examiner implements Disposable {
       members: members.sort((a, b) => a.name.localeCompare(b.name)),
       listError: hasList ? "" : list.grpcMessage,
       foreignEndpoints: given.filter((look) => !own.includes(look)).map((look) => look.endpoint),
+      splitEndpoints,
       ...certificates,
       ...extensions,
       // A cluster that does not serve may be replacing its data, one member after the other.
       revisions: extensions.federation?.isServing === false ? NO_REVISIONS : revisions,
       hashes: null,
     };
+  }
+
+  /** The endpoints of `looks` that answer, if they are not one cluster despite their cluster id. */
+  async #splitEndpoints(looks: readonly Look[]): Promise<string[]> {
+    const answering = looks.filter(statusOf);
+    if (answering.length < 2) return [];
+    // A change of the membership between two answers looks like a split, but only once.
+    const isSplit =
+      hasTwins(answering) ||
+      ((await this.#disagree(answering)) && (await this.#disagree(answering)));
+    return isSplit ? answering.map(({ endpoint }) => endpoint) : [];
+  }
+
+  /** Whether a quorum leaves out a member that answers, or that another quorum lists. */
+  async #disagree(looks: readonly Look[]): Promise<boolean> {
+    const request = { timeoutMs: this.#options.timeoutMs };
+    const asked = looks
+      .filter((look) => statusOf(look)!.leader !== 0n)
+      .map(({ endpoint }) => this.client(endpoint).cluster.memberList(request).catch(asValue));
+    const lists = (await Promise.all(asked)).flatMap((list) =>
+      list instanceof EtcdError ? [] : [list.members.map(({ id }) => id)],
+    );
+    const ids = [...looks.map((look) => statusOf(look)!.header.memberId), ...lists.flat()];
+    return lists.some((list) => ids.some((id) => !list.includes(id)));
   }
 
   async #revisions(found: readonly Found[]): Promise<Revisions> {

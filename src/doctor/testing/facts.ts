@@ -67,6 +67,7 @@ export function factsOf(members: Patch[] = [{}, {}, {}], more: Partial<Facts> = 
     members: members.map((patch, at) => memberOf(ids[at]!, patch)),
     listError: "",
     foreignEndpoints: [],
+    splitEndpoints: [],
     certificates: [],
     unreadCertificates: [],
     spareReplicas: null,
