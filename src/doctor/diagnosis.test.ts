@@ -106,7 +106,7 @@ table("a running member must serve, keep up, and match the others", [
   ["?members", factsOf([{}, {}], { listError: "x" })],
   ["!other-cluster", factsOf([{}], { foreignEndpoints: ["x:1"] })],
   [
-    "!split-cluster",
+    "!split-cluster ?status",
     factsOf([{}, {}, { contact: "unreachable", state: null }], { splitEndpoints: ["a:1", "x:1"] }),
   ],
   ["", factsOf([{}], { federation: { isServing: true, problem: "" } })],

@@ -6,7 +6,7 @@ import type { MetricsRegistry } from "../base/metrics/registry.ts";
 import type { Sliced } from "../base/sliced.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Versions } from "../edge/http/health-source.ts";
-import { type PeerPort, UNAVAILABLE } from "../edge/peer/peer-port.ts";
+import type { PeerPort } from "../edge/peer/peer-port.ts";
 import { refuseFork } from "../edge/peer/fork-gate.ts";
 import { PeerRoutes } from "../edge/peer/peer-routes.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
@@ -150,18 +150,6 @@ export class ReplicaHost {
     const { replica } = this;
     const { beforeRun = (_replica, run) => run() } = this.#options;
     if (this.#isStopping) return;
-    // A forced member serves no peers while it is alone, but it must hear of a later history.
-    this.#options.peerPort.attach((exchange, connection) => {
-      const { group, start, forks } = replica;
-      if (!group.readNow()) return UNAVAILABLE(exchange, connection);
-      const refusal = refuseFork(exchange, start.clusterId, forks);
-      if (refusal !== null) return refusal;
-      // Blank members ask for this list. Without an answer, they would form an empty cluster.
-      const isList = exchange.request.target === "/members";
-      return isList
-        ? this.#newRoutes().serve(exchange, connection)
-        : UNAVAILABLE(exchange, connection);
-    });
     beforeRun(replica, () => replica.run());
   }
 
@@ -287,7 +275,8 @@ export class ReplicaHost {
       reads: service.clusterReads,
       repairHelper: replica.selfCheck,
       versions: () => this.versions(),
-      isRemoved: (id) => membership.isRemoved(id),
+      // A forced start serves peers before it has applied its removals.
+      isRemoved: (id) => membership.isRemoved(id) || replica.forks.hasLeftBehind(id),
       refusalOf: (message) => refusalOfOutsider(membership, message),
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),

@@ -1,14 +1,19 @@
 // What a member does between binding its listeners and serving clients, and after a fatal fault.
 // It runs on callbacks, so the simulator runs this same code in virtual time.
 
+import { assert } from "../base/assert.ts";
 import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { Joining } from "../replica/bootstrap/joining.ts";
+import { PendingForceError } from "../replica/bootstrap/forced-cluster.ts";
+import { refuseFinalStop } from "../replica/peers/final-stop.ts";
+import { noteFormerMembers } from "../replica/peers/rivals.ts";
 import { noteNewCluster, refuseOtherHistory } from "../replica/peers/lone-member.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
 import { checkRestoredAlone, checkRestoredStart } from "./bootstrap/first-start.ts";
+import { checkForce } from "./bootstrap/force-check.ts";
 import { joinCluster, UnreachedError } from "./bootstrap/join.ts";
 import { checkPeerReleases, peersToCheck } from "./bootstrap/old-peers.ts";
 import { publish } from "./bootstrap/publish.ts";
@@ -102,6 +107,7 @@ export class StartSequence {
     this.abort(error);
     this.wantsRestart = host.fail(config, error);
     if (error instanceof RemovedError) {
+      logger.log("warn", "server error", { error: error.message });
       logger.log("warn", "data-dir used by this member must be removed", { error: error.message });
     } else if (this.wantsRestart) {
       logger.log("error", "member stops serving to repair itself", { error: reasonOf(error) });
@@ -116,7 +122,9 @@ export class StartSequence {
     const { platform, config, host } = this.#options;
     this.#routine.throwIfStopped();
     prepareDirectories(platform.disk, config);
-    if (!config.forceNewCluster) refuseOtherHistory(platform.disk, config);
+    refuseFinalStop(platform.disk, config);
+    if (config.forceNewCluster) yield* this.#checkForce();
+    else refuseOtherHistory(platform.disk, config);
     const isPostponed = yield* this.#repairPending();
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     yield* this.#openReplica(yield* this.#findCluster());
@@ -129,6 +137,20 @@ export class StartSequence {
     host.run();
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     yield* publish(this.#routine, host, config, boundUrls);
+  }
+
+  /** Reads the member's files without changing them, and asks the members that they name. */
+  *#checkForce(): Steps<void> {
+    const { platform, config, host, peerPort } = this.#options;
+    if (!walExists({ disk: platform.disk, dir: config.walDir })) return;
+    const reading = { ...config, stopsBeforeForce: true };
+    const stop = yield* this.#routine.wait<Error | null>((done) => host.open(reading, done));
+    assert(stop !== null, "member: a forced start was not checked");
+    this.#routine.throwIfStopped();
+    // The next opening meets any other error again, and handles it.
+    if (!(stop instanceof PendingForceError)) return;
+    yield* checkForce({ platform, routine: this.#routine, peerPort }, stop.former);
+    noteFormerMembers(platform.disk, config.dataDir, stop.former.members);
   }
 
   /**

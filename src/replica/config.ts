@@ -98,6 +98,8 @@ export interface MemberConfig {
   readonly advertiseClientUrls: readonly MemberUrl[];
   readonly strictReconfigCheck: boolean;
   readonly forceNewCluster: boolean;
+  /** Set by the start, and by no flag: opening the storage ends with a `PendingForceError`. */
+  readonly stopsBeforeForce?: boolean;
   readonly maxLearners: number;
   /** As a learner, this member serves linearizable reads and watches. */
   readonly learnerReads: boolean;

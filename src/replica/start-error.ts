@@ -85,11 +85,12 @@ export class OtherLayoutError extends StartError {
 
 /** Ends a member that was removed from its cluster. */
 export class RemovedError extends StartError {
-  constructor() {
+  constructor(remedy?: string) {
     super(
       // Start scripts wait for this text.
       "the member has been permanently removed from the cluster",
-      "To let it take part again, move its data directory aside, and add it as a new member.",
+      remedy ??
+        "To let it take part again, move its data directory aside, and add it as a new member.",
     );
   }
 }

@@ -7,6 +7,7 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 export interface HistoryJudge {
   hear(id: bigint, history: string, voters: readonly bigint[] | null): boolean;
   dialledBy(id: bigint): void;
+  noteCaller(id: bigint, peerUrls: string): void;
   hasLeftBehind(id: bigint): boolean;
 }
 
@@ -19,18 +20,23 @@ export function refuseFork(
   clusterId: bigint,
   guard: HistoryJudge,
 ): ReturnType<Serve> | null {
-  const { target, headers } = exchange.request;
+  const { headers } = exchange.request;
   if (headers.get("x-etcd-cluster-id") !== clusterId.toString(16)) return null;
   const id = callerOf(exchange.request) ?? 0n;
-  const history = headers.get(HISTORY_FIELD);
-  if (guard.hasLeftBehind(id)) return refuse(exchange);
-  // etcd presents no history, but it dials the streams only of its cluster's members.
-  if (history === undefined && target === `/raft/stream/message/${id.toString(16)}`)
-    guard.dialledBy(id);
-  if (history === undefined || history === "" || guard.hear(id, history, readVoters(headers)))
-    return null;
+  if (!guard.hasLeftBehind(id) && fitsHistory(exchange, id, guard)) return null;
   // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
-  return target.startsWith("/raft") ? null : refuse(exchange);
+  return exchange.request.target.startsWith("/raft") ? null : refuse(exchange);
+}
+
+function fitsHistory({ request }: Exchange, id: bigint, guard: HistoryJudge): boolean {
+  const { target, headers } = request;
+  const history = headers.get(HISTORY_FIELD);
+  const isDial = target === `/raft/stream/message/${id.toString(16)}`;
+  // etcd presents no history, but it dials the streams only of its cluster's members.
+  if (history === undefined && isDial) guard.dialledBy(id);
+  const fits = !history || guard.hear(id, history, readVoters(headers));
+  if (isDial) guard.noteCaller(id, headers.get("x-peerurls") ?? "");
+  return fits;
 }
 
 function refuse(exchange: Exchange): ReturnType<Serve> {

@@ -1,5 +1,6 @@
 import { applyChange, refusalOfChange } from "../../state/membership/changes.ts";
 import {
+  type ClusterMember,
   encodeMemberContext,
   encodePromoteContext,
   Membership,
@@ -13,10 +14,32 @@ import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Joining } from "./joining.ts";
 import { RemovedError, StartError } from "../start-error.ts";
-import type { StartState } from "../storage/open-log.ts";
+import type { FoundLog, StartState } from "../storage/open-log.ts";
 
 /** The term of the bootstrap entries. */
 const FIRST_TERM = 1;
+
+/** The cluster of a member that is about to be forced, as its own files describe it. */
+export interface FormerCluster {
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
+  /** The member itself is among them, unless its log ends before its addition. */
+  readonly members: readonly ClusterMember[];
+}
+
+/** Ends an opening with `MemberConfig.stopsBeforeForce`, before it has changed the log. */
+export class PendingForceError extends Error {
+  readonly former: FormerCluster;
+
+  /** @throws RemovedError if the member was removed. */
+  constructor(log: FoundLog, schema: SchemaState | null, config: MemberConfig) {
+    super("the forced start has not been checked yet");
+    const { membership } = keptLog(log, schema, config);
+    const reported = log.joining?.members.filter(({ id }) => membership.get(id) === undefined);
+    const members = [...membership.list(), ...(reported ?? [])];
+    this.former = { memberId: log.memberId, clusterId: log.clusterId, members };
+  }
+}
 
 /**
  * `--force-new-cluster`: makes this member the only one of its cluster. It keeps its id and data.
@@ -144,7 +167,7 @@ function removesKnown(removal: Entry, { members }: Joining): boolean {
  * @throws RemovedError when such a removal is committed.
  */
 function keptLog(
-  { entries, hardState, memberId }: StartState,
+  { entries, hardState, memberId }: FoundLog,
   schema: SchemaState | null,
   { maxLearners }: MemberConfig,
 ): { readonly entries: readonly Entry[]; readonly membership: Membership } {

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TermHistory } from "../../consensus/group/term-history.ts";
 import { readVoters } from "../../consensus/transport/identity.ts";
+import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import { refuseFork } from "../../edge/peer/fork-gate.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
@@ -61,6 +62,8 @@ function guarded(members = THREE, isJoining = false) {
       reconnect: () => actions.push("reconnect"),
       raiseAlarm: (id) => actions.push(`alarm ${id.toString(16)}`),
       stop: (id) => actions.push(`stop ${id}`),
+      giveWay: (id) => actions.push(`give way to ${id}`),
+      examineCaller: (id, urls) => actions.push(`examine ${id} at ${urls.join()}`),
     },
   );
   const hear = (id: bigint, text: string, voters: readonly bigint[] | null = null): string => {
@@ -205,20 +208,46 @@ test("reads stop at the first sign of a loss, and while the cluster has its alar
   assert.ok(stopsAfter(5000));
 });
 
-test("a member that a forced start has left behind never reaches the answer of removal", () => {
-  const { rig, guard } = guarded();
-  rig.membership.forceRemovedSinceStart.add(6n);
-  const statuses = [6n, 7n, REMOVED, 2n].map((id) => {
+test("a member that a force has left behind reaches only Raft's routes, which stop it", () => {
+  const { rig, guard, actions } = guarded();
+  rig.membership.forceRemovedSinceStart.add(3n);
+  const statusOf = (id: bigint, target: string, history: string): number | null => {
     const fields = { "x-etcd-cluster-id": "c1", "x-server-from": String(id) };
-    const request: Partial<Exchange["request"]> = {
-      target: "/raft",
-      headers: new Map(Object.entries(fields)),
-    };
+    const headers = new Map([...Object.entries(fields), [HISTORY_FIELD, history]]);
+    const request: Partial<Exchange["request"]> = { target, headers };
     let status = 0;
     const reply: Exchange["reply"] = (answer) => void (status = answer.status);
     return refuseFork({ request, reply } as Exchange, 0xc1n, guard) && status;
-  });
-  assert.deepEqual(statuses, [409, 409, null, null]);
+  };
+  for (const id of [3n, 7n]) {
+    assert.equal(statusOf(id, "/raft", FORK), null);
+    assert.equal(statusOf(id, "/members/hashkv", HISTORY), 409);
+  }
+  assert.equal(statusOf(2n, "/members/hashkv", HISTORY), null);
+  assert.deepEqual(actions, [], "its history raises no alarm before its removal is applied");
+});
+
+test("a caller is examined only if it cannot be a member whose addition is not applied", () => {
+  for (const [members, id, history, isExamined] of [
+    [[member(1)], UNKNOWN, HISTORY, true],
+    [[member(1)], REMOVED, FORK, false],
+    [THREE, UNKNOWN, HISTORY, false],
+    [THREE, UNKNOWN, FORK, true],
+  ] as const) {
+    const { guard, actions, hear } = guarded([...members]);
+    hear(id, history);
+    guard.noteCaller(id, "http://x:1");
+    assert.deepEqual(actions, isExamined ? [`examine ${id} at http://x:1`] : []);
+  }
+});
+
+test("the only voter gives way to a rival, and one voter of several raises the alarm", () => {
+  const alone = guarded([member(1)]);
+  alone.guard.meetRival(7n);
+  assert.deepEqual(alone.actions, ["give way to 7"]);
+  const grown = guarded();
+  grown.guard.meetRival(7n);
+  assert.deepEqual(grown.actions, ["alarm c1", "alarm 7"]);
 });
 
 test("a member refuses clients while peers with another history leave it no quorum", () => {

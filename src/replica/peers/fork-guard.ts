@@ -4,9 +4,10 @@
 //   a member                           one of us has voted in its history   our side raises CORRUPT
 //   a member                           none of us has                       we go on without it
 //   unknown, but it knows this member  this member is the only voter        this member stops
-//   one that answers "removed"         this member is the only voter        this member stops
 //   unknown                            there are other voters               we go on without it
-//   removed                                                                 we go on without it
+//   removed, or left behind by a force                                      it is told, and stops
+//   of a rival (rivals.ts)             this member is the only voter        this member stops
+//   of a rival                         there are other voters               our side raises CORRUPT
 //
 // etcd serves reads under CORRUPT. A side that may lack acknowledged writes must not, so it raises
 // the alarm for the cluster's id too. That reaches all its members, and outlasts their restarts.
@@ -21,6 +22,7 @@ import { EntryType } from "../../raft/types.ts";
 import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
+import { readPeerUrls } from "../../state/membership/peer-urls.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { MemberConfig } from "../config.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
@@ -64,6 +66,10 @@ export interface ForkActions {
   readonly raiseAlarm: (id: bigint) => void;
   /** Ends this member, and keeps it from starting again on this data. */
   readonly stop: (peer: bigint) => void;
+  /** The same, for a peer of a rival. */
+  readonly giveWay: (peer: bigint) => void;
+  /** See `Rivals.examineCaller`. */
+  readonly examineCaller: (peer: bigint, peerUrls: readonly string[]) => void;
 }
 
 /**
@@ -111,10 +117,7 @@ export class ForkGuard {
     return this.#lossMs !== null || this.#hasAlarm();
   }
 
-  /**
-   * True if `--force-new-cluster` has removed member `id`. Its own cluster has not, and may still
-   * be a healthy majority, so it must never get the answer "removed".
-   */
+  /** True if `--force-new-cluster` has removed member `id`, also before that is applied. */
   hasLeftBehind(id: bigint): boolean {
     const { start, membership } = this.#options;
     return start.forceRemoved?.has(id) === true || membership.forceRemovedSinceStart.has(id);
@@ -163,22 +166,25 @@ export class ForkGuard {
 
   /** Peer `id` counts this member as part of its cluster, and shows no history that fits. */
   dialledBy(id: bigint, theirs = new TermHistory()): void {
-    if (this.#knows(id) || !this.#decidesAlone()) return;
+    if (this.knows(id) || !this.#decidesAlone()) return;
     // After a forced start or a restore, only a peer that has joined since then counts.
     const term = this.#formerTerm();
     if (term === null || this.#options.history.sharesTermAfter(term, theirs))
       this.#actions.stop(id);
   }
 
-  /**
-   * Call when peer `id` says that this member was removed. An only voter cannot have been removed
-   * in its own history, and would serve alone after its next start. So it is stopped for good, and
-   * the result is true.
-   */
-  stopsIfRemovedBy(id: bigint): boolean {
-    if (!this.#decidesAlone()) return false;
-    this.#actions.stop(id);
-    return true;
+  /** Call after `hear` or `dialledBy` when peer `id` dials, with its header field `X-PeerURLs`. */
+  noteCaller(id: bigint, peerUrls: string): void {
+    // Without one of these proofs, the caller may be a member whose addition is not applied yet.
+    if (this.knows(id) || !(this.#strangers.has(id) || this.#decidesAlone())) return;
+    const urls = readPeerUrls(peerUrls.split(","));
+    if (urls !== null) this.#actions.examineCaller(id, urls);
+  }
+
+  /** Peer `id` belongs to a rival. The stop of one voter of several would not stop this side. */
+  meetRival(id: bigint): void {
+    if (this.#decidesAlone()) this.#actions.giveWay(id);
+    else this.#raiseAlarm(id);
   }
 
   /** Read at the first use, because the start writes the file after this guard is built. */
@@ -229,7 +235,7 @@ export class ForkGuard {
     if (this.#strangers.size > 0 && this.#strangers.has(message.from)) return false;
     // etcd presents no history. But the only voter knows every member, so it follows no other. A
     // learner that rejoins proposes under its new id.
-    const isUnknown = message.type !== MessageType.prop && !this.#knows(message.from);
+    const isUnknown = message.type !== MessageType.prop && !this.knows(message.from);
     if (isUnknown && this.#decidesAlone()) return false;
     const isForked = this.#forked.size > 0 && this.#forked.has(message.from);
     if (!isForked && !this.#showsFork(message)) return true;
@@ -298,7 +304,7 @@ export class ForkGuard {
    * counts for this side, because its successor has copied this side's data.
    */
   #mayHaveLost(id: bigint, theirs: TermHistory, voters: readonly bigint[] | null): boolean {
-    if (voters?.some((voter) => voter !== id && this.#knows(voter)) === false) return false;
+    if (voters?.some((voter) => voter !== id && this.knows(voter)) === false) return false;
     if (theirs.lastElectedIndex > 0) return true;
     // The peer was restored, and nobody has voted since. Its revision may be bumped, so a higher
     // one shows a loss only if this side has begun without the peer. A follower may be too far
@@ -308,7 +314,8 @@ export class ForkGuard {
     return isLeader && appliedTerm === term && theirs.origin > this.#options.revision();
   }
 
-  #knows(id: bigint): boolean {
+  /** Whether `id` is or was a member of this cluster. */
+  knows(id: bigint): boolean {
     const { membership } = this.#options;
     return membership.get(id) !== undefined || membership.isRemoved(id);
   }

@@ -9,8 +9,10 @@ import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Group } from "../../consensus/group/group.ts";
 import type { TermHistory } from "../../consensus/group/term-history.ts";
 import type { Lessor } from "../../state/lease/lessor.ts";
-import type { Platform } from "../../platform/platform.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../proto/gen/membershippb.ts";
+import { ConfChangeType } from "../../raft/conf-change.ts";
+import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { EMULATED_VERSION } from "../../state/membership/emulated-version.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
@@ -23,11 +25,13 @@ import { CorruptionMonitor, raiseCorrupt } from "../corruption/monitor.ts";
 import { DamageError, OLDER_DATA_REMEDY, RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
+import { noteFinalStop } from "./final-stop.ts";
 import { ForkGuard } from "./fork-guard.ts";
 import { LeaderPolicy } from "./leader-policy.ts";
 import { pollPeers } from "../../service/cluster/peer-poll.ts";
 import { noteOtherHistory } from "./lone-member.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
+import { Rivals } from "./rivals.ts";
 import { SelfPromotion } from "./self-promotion.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 
@@ -41,7 +45,7 @@ const UNSKIPPED_TICKS = 2;
 const WARNING_INTERVAL_MS = 10_000;
 
 export interface PeersOptions {
-  readonly platform: Platform;
+  readonly platform: ProcessPlatform;
   readonly transport: Transport;
   readonly config: MemberConfig;
   readonly start: StartState;
@@ -71,6 +75,7 @@ export class Peers {
   /** The operations that membership changes use. */
   readonly control: ClusterControl;
   readonly forks: ForkGuard;
+  readonly #rivals: Rivals;
   readonly #versions: VersionMonitor;
   readonly #corruption: CorruptionMonitor;
   readonly #promotion: SelfPromotion;
@@ -136,6 +141,7 @@ export class Peers {
       onMismatch: options.onMismatch,
     });
     this.forks = this.#newForkGuard();
+    this.#rivals = this.#newRivals();
     this.#promotion = new SelfPromotion({ platform, config, memberId, membership, service });
     this.#versions = this.#newVersionMonitor(isLeader);
     this.#policy = this.#newLeaderPolicy();
@@ -191,6 +197,23 @@ export class Peers {
           if (this.#isRunning) onFatal(noteOtherHistory(platform.disk, config, id));
         });
       },
+      giveWay: (id) => onFatal(noteFinalStop(platform.disk, config, "rival", id)),
+      examineCaller: (id, peerUrls) => this.#rivals.examineCaller(id, peerUrls),
+    });
+  }
+
+  #newRivals(): Rivals {
+    const { platform, config, membership, transport } = this.#options;
+    const isConnected = ({ id }: ClusterMember): boolean => transport.activeSinceMs(id) !== null;
+    return new Rivals({
+      platform,
+      dataDir: config.dataDir,
+      identity: () => transport.identity,
+      hasLeftBehind: (id) => this.forks.hasLeftBehind(id),
+      knows: (id) => this.forks.knows(id),
+      isConnectedTo: (url) =>
+        membership.list().some((each) => each.peerUrls.includes(url) && isConnected(each)),
+      onRival: (id) => this.forks.meetRival(id),
     });
   }
 
@@ -224,6 +247,7 @@ export class Peers {
       onRemoved: (teller) => this.#toldRemoved(teller),
     });
     this.changed();
+    this.#rivals.start();
   }
 
   get #isRunning(): boolean {
@@ -294,7 +318,7 @@ export class Peers {
     const { memberId } = this.#options.start;
     if (!this.#isRunning) return;
     const members = this.#members();
-    if (this.#phase === "started" && members.length > 0 && !this.#isForcedAlone(members)) {
+    if (this.#phase === "started" && members.length > 0) {
       this.#phase = "serving";
       onPeerService(true);
     }
@@ -317,22 +341,12 @@ export class Peers {
     return [...membership.list(), ...reported].filter(({ id }) => forceRemoved?.has(id) !== true);
   }
 
-  /**
-   * True from --force-new-cluster until a member is added. The members left behind may still run as
-   * the old cluster, under the same cluster id. Their messages must not reach this member, and the
-   * answer "removed" would shut them down.
-   */
-  #isForcedAlone(members: readonly ClusterMember[]): boolean {
-    const { memberId, forceRemoved } = this.#options.start;
-    if (forceRemoved === undefined || forceRemoved.size === 0) return false;
-    return members.every(({ id }) => id === memberId);
-  }
-
   /** Disconnects, and releases the transport. Idempotent. */
   stop(): void {
     const wasRunning = this.#isRunning;
     this.#phase = "stopped";
     this.forks.close();
+    this.#rivals.stop();
     this.leases.stop();
     if (!wasRunning) return;
     this.transport.stop();
@@ -340,23 +354,33 @@ export class Peers {
   }
 
   /**
-   * Stops this member when a peer says that it was removed. If a membership change is not applied
-   * here yet, it waits a moment, so that it can answer the client that asked for the removal.
+   * Stops this member for good when a peer says that it was removed. If it is about to apply its
+   * removal, it waits a moment, so that it can answer the client that asked for that.
    */
   #toldRemoved(teller: bigint): void {
     // A member of the former cluster may still run at the URL of a member that was added since.
-    if (this.forks.hasLeftBehind(teller)) return;
-    if (this.forks.stopsIfRemovedBy(teller)) return;
-    const { platform, group } = this.#options;
-    const isApplying = group()
+    // `Rivals` finds out whether it has a quorum.
+    if (this.forks.hasLeftBehind(teller) || !this.#isRunning) return;
+    const { platform, config, start, membership, group, onFatal } = this.#options;
+    if (membership.isRemoved(start.memberId)) return this.#removed();
+    const stop = (): void => {
+      if (this.#isRunning) onFatal(noteFinalStop(platform.disk, config, "removed", teller));
+    };
+    const isRemoving = group()
       .unapplied()
-      .some(({ type }) => type !== EntryType.normal);
-    if (isApplying) platform.clock.startTimer(REMOVED_STOP_MS, () => this.#removed());
-    else this.#removed();
+      .some((entry) => isRemovalOf(entry, start.memberId));
+    if (isRemoving) platform.clock.startTimer(REMOVED_STOP_MS, stop);
+    else stop();
   }
 
   #removed(): void {
     if (!this.#isRunning) return;
     this.#options.onFatal(new RemovedError());
   }
+}
+
+function isRemovalOf({ type, data }: Entry, memberId: bigint): boolean {
+  if (type !== EntryType.confChange) return false;
+  const change = decodeV1(data);
+  return change.type === ConfChangeType.removeNode && change.nodeId === memberId;
 }

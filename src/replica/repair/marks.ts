@@ -9,6 +9,8 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `disputed`: a repair has met a majority with this other history.
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
  * - `other-history`, `new-cluster`: see `lone-member.ts`.
+ * - `removed`, `rival`: see `final-stop.ts`.
+ * - `former-members`: see `rivals.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
  * - `history`: see `history-file.ts`.
  */
@@ -20,6 +22,9 @@ export type Mark =
   | "separate-wal"
   | "other-history"
   | "new-cluster"
+  | "removed"
+  | "rival"
+  | "former-members"
   | "joined"
   | "history";
 

@@ -36,7 +36,12 @@ import {
   type MemberDirectories,
   removeReceivedSnapshots,
 } from "../snapshot/adopt-snapshot.ts";
-import { forcedAlone, forceRemovedBefore, refuseHalfForced } from "../bootstrap/forced-cluster.ts";
+import {
+  forcedAlone,
+  forceRemovedBefore,
+  PendingForceError,
+  refuseHalfForced,
+} from "../bootstrap/forced-cluster.ts";
 import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
@@ -107,6 +112,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     const restored = yield* restoringIndex(file, { sink, indexFile, known });
     const schema = stored === null ? null : withTrueMembers(stored, v2);
     start = yield* openingLog(platform, config, log, choice, function* (found) {
+      if (config.stopsBeforeForce === true) throw new PendingForceError(found, schema, config);
       if (file === null || stored === null || schema === null) return;
       const about = { path, walDir: wal.dir, wasOurs, isForced: config.forceNewCluster };
       if (wasOurs || !isReceivedAhead(found, schema)) refuseDatabaseAhead(found, schema, about);

@@ -31,6 +31,14 @@ function isAlone(world: ClusterWorld, machine: Machine): boolean {
   return world.clock.runUntil(alone, LONG_MS) && membership.list().length === 1;
 }
 
+/** Asserts that exactly `machines` have stopped, and for their removal. Ends their processes. */
+function assertRemoved(world: ClusterWorld, machines: readonly Machine[]): void {
+  const messages = world.fatal.splice(0).map(({ message }) => message);
+  const removed = "the member has been permanently removed from the cluster";
+  assert.deepEqual(messages, Array(machines.length).fill(removed));
+  for (const machine of machines) world.kill(machine, "kill");
+}
+
 /**
  * Three members that lose power right after one follower acknowledged a write. Returns that
  * follower.
@@ -67,7 +75,7 @@ test("the last member of three goes on alone, with all that was acknowledged", (
   assert.deepEqual(world.fatal, []);
 });
 
-test("it has nothing to do with the members it left, and takes new ones", FULL_TIER, () => {
+test("it takes nothing from the members that it has left, and takes new ones", FULL_TIER, () => {
   const { world, left } = survivor(42);
   const others = world.machines.filter((machine) => machine !== left);
   world.start(others);
@@ -78,8 +86,7 @@ test("it has nothing to do with the members it left, and takes new ones", FULL_T
   assert.ok(world.put(left, "ours", "1").ok);
   world.clock.runFor(LONG_MS);
   assert.equal(world.get(left, "theirs"), undefined);
-  assert.equal(world.get(others[0]!, "ours"), undefined);
-  for (const machine of others) world.kill(machine, "kill");
+  assertRemoved(world, others);
   const added = { peerURLs: [peerUrl("m3")], isLearner: false };
   assert.ok(world.call(left, "Cluster/MemberAdd", encodeMemberAddRequestToBytes(added)).ok);
   const fresh = world.newMachine();
@@ -89,11 +96,9 @@ test("it has nothing to do with the members it left, and takes new ones", FULL_T
   assert.deepEqual(world.fatal, []);
 });
 
-test("those it left serve on also when it starts again without the flag", () => {
+test("the members that it has left stop, also after it has started again", () => {
   const { world, left } = survivor(45);
   const others = world.machines.filter((machine) => machine !== left);
-  world.start(others);
-  world.newLeader();
   force(world, left);
   assert.ok(isAlone(world, left));
   // First, the log contains the new cluster; later, the saved state does.
@@ -102,10 +107,12 @@ test("those it left serve on also when it starts again without the flag", () => 
     if (isForced) force(world, left);
     else world.start([left]);
     assert.ok(isAlone(world, left));
+    // `start` leaves out the checks of a process, and so ignores the record of the stop.
+    world.start(others);
     world.clock.runFor(SETTLED_MS);
-    assert.deepEqual(world.fatal, []);
+    assertRemoved(world, others);
   }
-  assert.ok(world.put(others[0]!, "theirs", "1").ok);
+  assert.ok(world.put(left, "ours", "1").ok);
 });
 
 test("the power fails at any moment of the forced start: the next one goes on", FULL_TIER, () => {
@@ -221,8 +228,7 @@ test("a forced start that was cut off is not left half done by one without the f
   assert.ok(isAlone(world, left));
   assert.equal(world.get(left, "k9"), "1");
   world.clock.runFor(SETTLED_MS);
-  assert.ok(world.put(others[0]!, "theirs", "1").ok);
-  assert.deepEqual(world.fatal, []);
+  assertRemoved(world, others);
 });
 
 /** Adds a member, which loses power when the leader's entries are in its log and nowhere else. */
@@ -255,7 +261,8 @@ test("a forced start that was cut off is noticed on a newcomer, too", () => {
   world.kill(fresh, "kill");
   force(world, fresh);
   assert.ok(isAlone(world, fresh));
-  assert.deepEqual(world.fatal, []);
+  world.clock.runFor(SETTLED_MS);
+  assertRemoved(world, world.machines.slice(0, -1));
 });
 
 test("a forced start whose log cannot be written can be repeated", () => {

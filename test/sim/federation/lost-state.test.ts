@@ -467,6 +467,8 @@ for (const kept of ["majority", "forced member"]) {
     east.config = config;
     world.clock.runFor(3000);
     calls.put(w, "forced member", "1");
+    // The majority would stop if it reached the forced member.
+    world.cut([e], majority);
     world.start(majority);
     world.until("the standby's fence", () => statusOf(w)!.fenced);
     world.clock.runFor(2000);

@@ -5,6 +5,7 @@ import { ClusterWorld } from "../cluster/world.ts";
 import { shardedWorld } from "../shards/world.ts";
 import { Accidents } from "./accidents.ts";
 import { RepairCluster } from "./cluster.ts";
+import { Forces } from "./forces.ts";
 import type { RepairHost } from "./host.ts";
 
 function founded(shape: "grown" | "static" | "sharded") {
@@ -25,7 +26,6 @@ for (const [shape, kind, frozenStarts, exit] of [
   ["grown", "roll back", 3, /another history/u],
   ["grown", "restore", 0, /was restored from a snapshot/u],
   ["grown", "restore", 2, /^runs$/u],
-  ["static", "force", 0, /^runs$/u],
   ["static", "restore", 1, /^runs$/u],
 ] as const) {
   test(`a ${shape} cluster outlives "${kind}" with ${frozenStarts} unheard starts`, () => {
@@ -46,23 +46,16 @@ for (const shape of ["static", "sharded"] as const) {
   });
 }
 
-test("a forced member does not stop a cluster from which a member was removed earlier", () => {
-  const { accidents, hosts } = founded("static");
-  accidents.rejoin(hosts[1]);
-  accidents.requireWrites(hosts);
-  accidents.strike(hosts[0], "force", 2);
-  assert.ok(hosts.every(({ isServing }) => isServing));
-});
-
-test("a forced start keeps the data of a stopped member, and no peer stops it again", () => {
+test("a forced start keeps the data of a stopped member, and no minority stops it again", () => {
   const { cluster, accidents, hosts } = founded("grown");
   const [host] = hosts;
   accidents.strike(host, "wipe", 1);
+  hosts[2].crash("kill");
   for (const forceNewCluster of [true, false]) {
     host.crash("kill");
     host.flags = { forceNewCluster };
     host.start();
-    cluster.run(1000);
+    cluster.run(8000);
     assert.ok(host.isServing && host.machine.member!.replica.store.currentRevision > 1);
   }
 });
@@ -91,7 +84,9 @@ for (const kind of ["restore", "force"] as const) {
   test(`members that have joined after a ${kind} stop the first one when it is rolled back`, () => {
     const { cluster, accidents: former, hosts } = founded("grown");
     const [first] = hosts;
-    former.strike(first, kind, 1);
+    if (kind === "restore") former.strike(first, kind, 1);
+    else new Forces(former, first).play({ absence: "dead", unseen: "nothing", meanwhile: [] });
+    cluster.hub.heal();
     first.crash("kill");
     first.flags = {};
     for (const host of hosts.slice(1)) former.operator.mount(host);
@@ -133,5 +128,5 @@ test("an only voter that a learner calls removed takes no writes after its next 
   accidents.rejoin(hosts[0]);
   // The second copy has the member's former id, and one learner.
   accidents.strike(hosts[0], "roll back", 1, 1);
-  assert.match(hosts[0].exit?.message ?? "runs", /another history/u);
+  assert.match(hosts[0].exit?.message ?? "runs", /permanently removed/u);
 });

@@ -1,19 +1,20 @@
 // Accidents of one member at a time. The other members are a majority that has lost nothing, so the
 // oracle is strict: they keep taking writes, and keep every write that they have acknowledged.
+// A force is no such accident, unless it is refused; see `forces.ts`.
 
 import type { Prng } from "../../../src/base/prng.ts";
-import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
-import { type ClusterWorld, peerUrl, putBytes } from "../cluster/world.ts";
+import { type ClusterWorld, putBytes } from "../cluster/world.ts";
 import { probe } from "../probe.ts";
 import type { Plan } from "../seeds/plan.ts";
 import { Violation } from "../seeds/violation.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
+import { drawForce, Forces } from "./forces.ts";
 import type { RepairHost } from "./host.ts";
 import { Operator, type Volume } from "./operator.ts";
 
 /** What can happen to the member. A sharded cluster has only the first two. */
 const ACCIDENTS = ["wipe", "roll back", "restore", "force"] as const;
-export type Accident = (typeof ACCIDENTS)[number];
+export type Accident = Exclude<(typeof ACCIDENTS)[number], "force">;
 
 /** Time for an election, and for every member to hear from the others. */
 const SETTLE_MS = 3000;
@@ -66,8 +67,7 @@ export class Accidents {
     const others = cluster.machines.filter((other) => other !== host);
     host.crash("kill");
     host.mayStop = true;
-    if (kind === "force") host.flags = { forceNewCluster: true };
-    else if (kind === "restore") operator.restore(host, operator.snapshot(others[0]!), BUMP);
+    if (kind === "restore") operator.restore(host, operator.snapshot(others[0]!), BUMP);
     else if (kind === "wipe") operator.mount(host);
     else operator.mount(host, this.#copies.get(host)!.splice(copyAt, 1)[0]);
     for (let start = 0; start < frozenStarts; start += 1) this.#startUnheard(host, others);
@@ -75,9 +75,8 @@ export class Accidents {
     host.start();
     cluster.run(SETTLE_MS);
     this.requireWrites(others);
-    if (kind === "force") this.#growForced(host, others);
-    // These two are the operator's command to begin a new cluster.
-    if (kind === "force" || (kind === "restore" && frozenStarts > 0)) return;
+    // This is the operator's command to begin a new cluster.
+    if (kind === "restore" && frozenStarts > 0) return;
     // A write that the member acknowledges from now on must reach the cluster.
     this.#acknowledged.push(...this.#write([host]));
     if (host.exit !== null && frozenStarts > 0) {
@@ -127,27 +126,6 @@ export class Accidents {
     if (lost !== undefined) throw new Violation("answer", `${name} lacks ${lost}`);
   }
 
-  /** With a second member, the forced `host` answers on its peer port again. */
-  #growForced(host: RepairHost, others: readonly RepairHost[]): void {
-    const { cluster } = this;
-    const request = pb.encodeMemberAddRequestToBytes({
-      peerURLs: [peerUrl("new")],
-      isLearner: true,
-    });
-    const added = cluster.world.call(host.machine, "Cluster/MemberAdd", request);
-    if (!added.ok) throw new Violation("liveness", "the forced member adds no member");
-    cluster.run(SETTLE_MS / 3);
-    others[0]!.crash("kill");
-    others[0]!.start();
-    this.requireWrites(others);
-    const { id } = pb.decodeMemberAddResponse(added.message, 0, added.message.length).member!;
-    cluster.world.call(
-      host.machine,
-      "Cluster/MemberRemove",
-      pb.encodeMemberRemoveRequestToBytes({ id }),
-    );
-  }
-
   /** Freezes `others`, and restarts `host`. Returns the keys that it then acknowledges. */
   #startUnheard(host: RepairHost, others: readonly RepairHost[]): string[] {
     for (const other of others) other.stall();
@@ -166,6 +144,7 @@ export class Accidents {
       if (!host.isServing) continue;
       host.machine.member!.call("Put", putBytes(key, ""), ({ ok }) => ok && keys.push(key));
     }
+    this.cluster.clock.startTimer(SETTLE_MS / 6, () => {});
     this.cluster.run(SETTLE_MS / 6);
     return [...keys];
   }
@@ -191,7 +170,11 @@ function live(cluster: RepairCluster, plan: Plan, prng: Prng): void {
     const frozenStarts = prng.below(4);
     const copyAt = prng.below(3);
     if (plan.without.includes(kind)) continue;
-    accidents.strike(host, kind, frozenStarts, copyAt);
+    if (kind === "force") {
+      const forces = new Forces(accidents, host);
+      if (frozenStarts > 0) return forces.play(drawForce(prng));
+      forces.byMistake();
+    } else accidents.strike(host, kind, frozenStarts, copyAt);
     accidents.rejoin(host);
     accidents.requireWrites(machines);
     tally.count("majority kept serving");

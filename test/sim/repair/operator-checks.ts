@@ -53,13 +53,12 @@ export class OperatorChecks {
     this.#look();
   }
 
-  /** A forced member that is still alone answers no peer. */
   #remember({ name, id: lastId }: RepairHost): Replica[] {
     const replicas = this.#cluster.machines.flatMap((host) => replicaOf(host) ?? []);
-    return replicas.filter(({ membership, start, group }) => {
+    return replicas.filter(({ membership, group }) => {
       const known = membership.get(lastId);
       const hasRun = known?.peerUrls[0] === peerUrl(name) && known.clientUrls.length > 0;
-      return hasRun && group.leader !== 0n && start.forceRemoved?.size === 0;
+      return hasRun && group.leader !== 0n;
     });
   }
 

@@ -158,6 +158,9 @@ for (const part of ["database", "log"]) {
   test(`a forced new cluster does not fetch its ${part} from the members left behind`, () => {
     const { world, wait, count, hosts } = started();
     const [, forced] = hosts;
+    // The others must not hear of the force, or they would stop.
+    const others = hosts.filter((host) => host !== forced).map(({ name }) => name);
+    world.network.partition([forced.name], others);
     world.config = { ...world.config, forceNewCluster: true };
     restart(forced, () => {});
     world.config = { ...world.config, forceNewCluster: false };
@@ -165,6 +168,7 @@ for (const part of ["database", "log"]) {
     assert.ok(world.put(forced.machine, "newer", "write").ok);
     world.clock.runFor(500);
     restart(forced, () => forced.marks.set("needs-repair", `${part}\nfor the test\n`));
+    world.network.heal();
     assert.ok(wait(() => count("repair refused") > 0));
     assert.equal(count("database replaced") + count("rejoined"), 0);
   });

@@ -46,16 +46,19 @@ for (const status of [200, 204, 403, 404, 409, 410, 412]) {
   }
 }
 
-test("a forced member outlasts the answer of its former cluster, which has removed it", () => {
+test("a forced member outlasts the answer of a former member that has no quorum", () => {
   const cluster = new RepairCluster(new ClusterWorld(1, 3));
   const [forced, former] = cluster.machines as [RepairHost, RepairHost];
   const accidents = new Accidents(cluster);
   accidents.found(false);
-  accidents.strike(forced, "force", 0);
-  // Another forced start would clear the mark that stops the member.
-  forced.flags = {};
+  forced.crash("kill");
   cluster.run(7000);
   const removal = pb.encodeMemberRemoveRequestToBytes({ id: forced.id });
   assert.ok(cluster.world.call(former.machine, "Cluster/MemberRemove", removal).ok);
+  cluster.machines[2]!.crash("kill");
+  forced.flags = { forceNewCluster: true };
+  forced.start();
+  forced.flags = {};
+  accidents.awaitReady(forced);
   addAndOutlast(cluster, forced, former.name);
 });

@@ -26,6 +26,8 @@ export function run(options: LongOptions): Promise<LongResult> {
       "majority kept serving",
       "wiped in turn",
       "damaged witness kept",
+      "force refused",
+      "one side of a force serves",
     ],
   };
   return runSeeds(suite, options);

@@ -1,0 +1,170 @@
+// Members that `--force-new-cluster` has left behind dial the forced member, hear that they were
+// removed, and stop. A rival is a cluster with the same id that does not stop in this way:
+//
+//   it never dials the forced member    because it was forced too, or had removed that member
+//   it is not told that it was removed  because its majority joined after the forced log ends
+//
+// The forced member looks for both kinds, and gives way to one that has a quorum (ADR 0108).
+
+import { type Identity, identityFields } from "../../consensus/transport/identity.ts";
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import { PeerAnswer } from "../../consensus/transport/removal.ts";
+import type { Disk } from "../../platform/disk.ts";
+import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import { encodeMember } from "../../storage/schema/members.ts";
+import type { HeadField } from "../../wire/http1/head.ts";
+import { readMemberList } from "../bootstrap/member-list.ts";
+import { tryUrls } from "../bootstrap/try-urls.ts";
+import { Marks } from "../repair/marks.ts";
+import { quorumOf } from "../repair/member-hashes.ts";
+import { Routine, type Steps } from "../repair/routine.ts";
+import { confirmQuorum } from "./live-quorum.ts";
+
+/** The pause between two questions to one peer, and the time that it has for an answer. */
+const ASK_MS = 1000;
+/** Unknown callers that are examined at a time. Any one member of a rival is enough. */
+const CALLERS_MAX = 16;
+/** The former members that are remembered over several forced starts. The oldest are dropped. */
+const FORMER_MEMBERS_MAX = 64;
+/** The limit for an answer. It holds the list of some thousand members. */
+const ANSWER_BYTES_MAX = 1024 * 1024;
+
+/** Records the members before a forced start, the forced one included. @throws DiskError. */
+export function noteFormerMembers(
+  disk: Disk,
+  dataDir: string,
+  members: readonly ClusterMember[],
+): void {
+  const earlier = readFormerMembers(disk, dataDir) ?? [];
+  const added = members.filter(({ id }) => !earlier.some((each) => each.id === id));
+  const kept = [...earlier, ...added].slice(-FORMER_MEMBERS_MAX);
+  new Marks(disk, dataDir).set("former-members", `[${kept.map(encodeMember).join(",")}]`);
+}
+
+/** Null if no forced start has run on the directory. @throws DiskError. */
+function readFormerMembers(disk: Disk, dataDir: string): readonly ClusterMember[] | null {
+  const marks = new Marks(disk, dataDir);
+  return marks.has("former-members") ? readMemberList(marks.read("former-members")) : null;
+}
+
+export interface RivalsOptions {
+  readonly platform: ProcessPlatform;
+  readonly dataDir: string;
+  readonly identity: () => Identity;
+  /** Whether a forced start has removed member `id`. */
+  readonly hasLeftBehind: (id: bigint) => boolean;
+  /** Whether `id` is or was a member of this cluster. */
+  readonly knows: (id: bigint) => boolean;
+  /** Whether this member is connected to a member of its cluster at this peer URL. */
+  readonly isConnectedTo: (url: string) => boolean;
+  /** Member `id` belongs to a rival. This is called again for as long as it does. */
+  readonly onRival: (id: bigint) => void;
+}
+
+/** Looks for rivals of a member that has run with `--force-new-cluster`. Others do nothing. */
+export class Rivals {
+  readonly #options: RivalsOptions;
+  /** By the id of the peer that each routine asks. */
+  readonly #routines = new Map<bigint, Routine>();
+  /** Null unless this member was forced, and runs. */
+  #former: readonly ClusterMember[] | null = null;
+
+  constructor(options: RivalsOptions) {
+    this.#options = options;
+  }
+
+  /** Begins to ask the members that were left behind. @throws DiskError. */
+  start(): void {
+    const { platform, dataDir, hasLeftBehind } = this.#options;
+    this.#former = readFormerMembers(platform.disk, dataDir);
+    for (const peer of this.#former ?? []) {
+      if (hasLeftBehind(peer.id)) this.#run(peer.id, (routine) => this.#watch(routine, peer));
+    }
+  }
+
+  /** Examines peer `id`, which dials this member, and is certainly no member of its cluster. */
+  examineCaller(id: bigint, urls: readonly string[]): void {
+    if (this.#former === null || this.#routines.has(id)) return;
+    if (this.#routines.size >= this.#former.length + CALLERS_MAX) return;
+    this.#run(id, (routine) => this.#examine(routine, id, urls));
+  }
+
+  /** Ends all requests. */
+  stop(): void {
+    this.#former = null;
+    for (const routine of this.#routines.values()) routine.stop();
+  }
+
+  #run(id: bigint, steps: (routine: Routine) => Steps<void>): void {
+    const routine = new Routine(this.#options.platform);
+    this.#routines.set(id, routine);
+    routine.run(steps(routine), (error) => {
+      this.#routines.delete(id);
+      if (error !== null) throw error;
+    });
+  }
+
+  *#watch(routine: Routine, peer: ClusterMember): Steps<void> {
+    for (;;) {
+      if (yield* this.#servesWithoutUs(routine, peer)) this.#options.onRival(peer.id);
+      yield* routine.sleep(ASK_MS);
+    }
+  }
+
+  /** Whether `peer` has a quorum, and has removed this member. */
+  *#servesWithoutUs(routine: Routine, { id, peerUrls }: ClusterMember): Steps<boolean> {
+    if (peerUrls.some(this.#options.isConnectedTo)) return false;
+    const identity = this.#options.identity();
+    const isUs = (member: ClusterMember): boolean => member.id === identity.memberId;
+    const theirs = yield* this.#membersAt(routine, peerUrls);
+    if (theirs === null || theirs.some(isUs)) return false;
+    // A copy that was forced at another address has nothing to do with the original's cluster.
+    const formerUrls = this.#former!.find(isUs)?.peerUrls ?? [];
+    if (!(yield* this.#membersAt(routine, formerUrls))?.some(isUs)) return false;
+    if (!(yield* this.#hasQuorum(routine, peerUrls))) return false;
+    // The list alone proves nothing: the peer may have been wiped, and never have known us.
+    const path = `/raft/stream/message/${identity.memberId.toString(16)}`;
+    const fields: HeadField[] = [...identityFields(identity), ["X-Raft-To", id.toString(16)]];
+    const answer = yield* get(routine, peerUrls, path, fields);
+    if (answer === null) return false;
+    const verdict = new PeerAnswer(answer.status, answer.fields).addBody(answer.body);
+    return verdict.saysRemoved(identity.clusterId);
+  }
+
+  *#examine(routine: Routine, id: bigint, urls: readonly string[]): Steps<void> {
+    const { identity, knows, onRival } = this.#options;
+    const theirs = (yield* this.#membersAt(routine, urls)) ?? [];
+    // The members that this one knows stop by themselves, and their quorum may end with them.
+    const unknown = theirs.filter((member) => !member.isLearner && !knows(member.id));
+    const listsUs = theirs.some((member) => member.id === identity().memberId);
+    if (listsUs && unknown.length >= quorumOf(theirs) && (yield* this.#hasQuorum(routine, urls))) {
+      onRival(id);
+    }
+    yield* routine.sleep(ASK_MS);
+  }
+
+  /** The member list of the peer at `urls`; null if it is silent, or has another cluster id. */
+  *#membersAt(routine: Routine, urls: readonly string[]): Steps<readonly ClusterMember[] | null> {
+    const answer = yield* get(routine, urls, "/members", []);
+    const clusterId = this.#options.identity().clusterId.toString(16);
+    if (answer?.fields.get("x-etcd-cluster-id") !== clusterId) return null;
+    return readMemberList(new TextDecoder().decode(answer.body));
+  }
+
+  *#hasQuorum(routine: Routine, urls: readonly string[]): Steps<boolean> {
+    const { clusterId } = this.#options.identity();
+    return yield* routine.request((scoped, done) => confirmQuorum(scoped, urls, clusterId, done));
+  }
+}
+
+function* get(
+  routine: Routine,
+  urls: readonly string[],
+  path: string,
+  fields: readonly HeadField[],
+): Steps<PeerResponse | null> {
+  const limits = { timeoutMs: ASK_MS, responseBytesMax: ANSWER_BYTES_MAX };
+  const request = { urls, method: "GET", path, fields, ...limits } as const;
+  return yield* routine.request((scoped, done) => tryUrls(scoped, request, (got) => got, done));
+}

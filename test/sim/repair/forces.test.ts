@@ -1,0 +1,166 @@
+import assert from "node:assert/strict";
+import { hash } from "node:crypto";
+import { test } from "node:test";
+import { encodeMemberRemoveRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import { httpUrl } from "../../../src/replica/config.ts";
+import { listMember } from "../../../src/storage/encryption/directory.ts";
+import { ClusterWorld } from "../cluster/world.ts";
+import { Accidents } from "./accidents.ts";
+import { RepairCluster, replicaOf } from "./cluster.ts";
+import { contentOf, DIRECTORIES } from "./files.ts";
+import { type Force, Forces } from "./forces.ts";
+import type { RepairHost } from "./host.ts";
+
+const SETTLE_MS = 8000;
+const REMOVED = /permanently removed from the cluster/u;
+const RIVAL = /another cluster with the same id/u;
+
+function founded(isGrown = false) {
+  const config = { snapshotCount: 5, snapshotCatchupEntries: 1 };
+  const world = new ClusterWorld(1, 3, { config });
+  world.tuning = { ...world.tuning, walSegmentBytes: 32 * 1024 };
+  const cluster = new RepairCluster(world);
+  const accidents = new Accidents(cluster);
+  accidents.found(isGrown);
+  const hosts = cluster.machines as [RepairHost, RepairHost, RepairHost];
+  return { cluster, accidents, hosts, forces: new Forces(accidents, hosts[0]) };
+}
+
+function start(host: RepairHost, flags: RepairHost["flags"]): void {
+  host.crash("kill");
+  host.mayStop = true;
+  host.flags = flags;
+  host.start();
+}
+
+for (const force of [
+  { absence: "dead", meanwhile: [] },
+  { absence: "frozen", meanwhile: ["restart with the flag"] },
+  { absence: "partitioned", meanwhile: ["compact", "restart", "grow"] },
+] satisfies Omit<Force, "unseen">[]) {
+  test(`members that were ${force.absence} stop for good`, () => {
+    const { forces, hosts } = founded();
+    forces.play({ ...force, unseen: "nothing" });
+    for (const host of hosts.slice(1)) assert.match(String(host.exit), REMOVED);
+  });
+}
+
+for (const unseen of ["removed it", "replaced themselves"] as const) {
+  test(`a forced member gives way to a quorum of members that have ${unseen}`, () => {
+    const { forces, hosts } = founded();
+    forces.play({ absence: "partitioned", unseen, meanwhile: ["restart"] });
+    assert.match(String(hosts[0].exit), RIVAL);
+  });
+
+  test(`a forced cluster that has grown raises CORRUPT beside members that have ${unseen}`, () => {
+    const { forces, hosts } = founded();
+    forces.play({ absence: "partitioned", unseen, meanwhile: ["grow"] });
+    assert.ok(replicaOf(hosts[0])!.forks.mayLackWrites);
+  });
+
+  test(`a forced member goes on beside a minority that has ${unseen}`, () => {
+    const { cluster, accidents, forces, hosts } = founded();
+    const [forced, returning, lost] = hosts;
+    // From the force on, only one of the two others comes back.
+    lost.onStart = () => {
+      if (replicaOf(forced)?.membership.list().length !== 1) return;
+      cluster.hub.partition([lost.name], [forced.name, returning.name]);
+    };
+    forces.play({ absence: "dead", unseen, meanwhile: [] });
+    accidents.requireWrites([forced]);
+  });
+}
+
+test("of two forced members one stops, although the flag stays", () => {
+  const { forces, hosts } = founded();
+  forces.play({ absence: "partitioned", unseen: "forced too", meanwhile: [] });
+  assert.ok(hosts.slice(0, 2).some(({ exit }) => RIVAL.test(String(exit))));
+});
+
+test("the operator lifts the stop by deleting the file that its remedy names", () => {
+  const { cluster, accidents, forces, hosts } = founded();
+  const [forced, ...others] = hosts;
+  forces.play({ absence: "dead", unseen: "nothing", meanwhile: [] });
+  forced.crash("kill");
+  start(others[0], { forceNewCluster: true });
+  cluster.run(SETTLE_MS);
+  assert.match(String(others[0].exit), REMOVED, "the flag does not lift it");
+  for (const host of others) {
+    const { remedy } = host.exit as Error & { remedy: string };
+    assert.match(remedy, /Keep this data directory/u);
+    host.disk.unlinkSync(/delete the file (.+)$/u.exec(remedy)![1]!);
+    start(host, {});
+  }
+  accidents.requireWrites(others);
+  accidents.requireKeys(others[0]);
+});
+
+for (const role of ["leader", "follower"]) {
+  test(`the flag is refused at a ${role} while the others have a quorum`, () => {
+    const { cluster, accidents, hosts } = founded();
+    const host = hosts.find((each) => (each === cluster.leader()) === (role === "leader"))!;
+    new Forces(accidents, host).byMistake();
+  });
+}
+
+test("a refused force changes no file", () => {
+  const { cluster, hosts } = founded();
+  const [host] = hosts;
+  host.crash("kill");
+  host.marks.set("needs-repair", "database\nfor the test\n");
+  const files = () =>
+    listMember(host.disk, DIRECTORIES).files.map((path) => [
+      path,
+      hash("md5", contentOf(host.disk, path)),
+    ]);
+  const before = files();
+  start(host, { forceNewCluster: true });
+  cluster.run(SETTLE_MS, () => host.exit !== null);
+  assert.match(String(host.exit), /--force-new-cluster is refused/u);
+  assert.deepEqual(files(), before);
+});
+
+test("the flag is refused on a copy from the time when the member was alone", () => {
+  const { cluster, accidents, hosts } = founded(true);
+  accidents.strike(hosts[0], "roll back", 0);
+  start(hosts[0], { forceNewCluster: true });
+  cluster.run(SETTLE_MS);
+  assert.match(String(hosts[0].exit), /--force-new-cluster is refused/u);
+});
+
+test("the flag is refused beside a member that was forced before", () => {
+  const { cluster, accidents, hosts } = founded();
+  for (const host of hosts) host.crash("kill");
+  start(hosts[0], { forceNewCluster: true });
+  accidents.requireWrites([hosts[0]]);
+  start(hosts[1], { forceNewCluster: true });
+  cluster.run(SETTLE_MS);
+  assert.match(String(hosts[1].exit), /--force-new-cluster is refused/u);
+  accidents.requireWrites([hosts[0]]);
+});
+
+test("silent peers, or one without a leader, delay a forced start by five seconds at most", () => {
+  const { cluster, hosts } = founded();
+  hosts[1].stall();
+  const startMs = cluster.clock.monotonicMs();
+  start(hosts[0], { forceNewCluster: true });
+  cluster.run(2 * SETTLE_MS, () => hosts[0].isServing);
+  assert.ok(hosts[0].isServing);
+  assert.ok(cluster.clock.monotonicMs() - startMs < 5000);
+});
+
+test("a copy that is forced at another address starts, and neither side stops the other", () => {
+  const { cluster, accidents, hosts } = founded();
+  const [copy, ...others] = hosts;
+  const elsewhere = [httpUrl(copy.name, 12_380)];
+  start(copy, { forceNewCluster: true, listenPeerUrls: elsewhere });
+  cluster.run(SETTLE_MS, () => copy.isServing);
+  assert.ok(copy.isServing, String(copy.exit));
+  accidents.requireWrites(others);
+  const removal = encodeMemberRemoveRequestToBytes({ id: copy.id });
+  cluster.run(SETTLE_MS);
+  assert.ok(cluster.world.call(others[0].machine, "Cluster/MemberRemove", removal).ok);
+  cluster.run(SETTLE_MS);
+  accidents.requireWrites(others);
+  accidents.requireWrites([copy]);
+});
