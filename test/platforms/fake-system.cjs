@@ -2,7 +2,7 @@
 //
 //   FAKE_SYSTEM=macos NODE_OPTIONS="--require $PWD/test/platforms/fake-system.cjs" npm test
 //
-// FAKE_SYSTEM is "macos" or "alpine". With ",no-ffi" after it, Node lacks `node:ffi`, as 24 does.
+// FAKE_SYSTEM is "macos", "alpine" or "none". With ",no-ffi" after it, Node lacks `node:ffi`, as 24 does.
 // A fake shows which way our code takes. The system calls are still those of Linux.
 "use strict";
 const childProcess = require("node:child_process");
@@ -58,6 +58,12 @@ function fakeMacOs() {
 function fakeAlpine() {
   // By this file, fs-native-extensions decides that none of its libraries fits.
   changeArguments(fs, "existsSync", (file) => [file === "/etc/alpine-release" ? "/" : file]);
+  // By the libraries of its process, Skein decides that it runs on musl.
+  const { readFileSync } = fs;
+  fs.readFileSync = (file, ...rest) =>
+    file === "/proc/self/maps"
+      ? Buffer.from("/lib/ld-musl-x86_64.so.1\n")
+      : readFileSync(file, ...rest);
 }
 
 // Node 20 lacks `getCallSites`. It only runs npm and the setup, which must install for Linux.

@@ -1,5 +1,5 @@
 // A member with a data directory on a faked macOS, on a faked Alpine, and on a real Node for musl.
-// None of them finds Perl, and only Alpine finds a `flock`, which acts as that of BusyBox.
+// None of them finds Perl, and macOS finds no `flock`. Elsewhere it acts as that of BusyBox.
 
 import assert from "node:assert/strict";
 import { closeSync, globSync, mkdirSync, openSync, writeFileSync } from "node:fs";
@@ -22,7 +22,7 @@ exit 1
 const REQUEST_TIMEOUT_MS = 60_000;
 
 /** A value of FAKE_SYSTEM; see fake-system.cjs. */
-type Fake = `${"macos" | "alpine"}${"" | ",no-ffi"}`;
+type Fake = "none" | `${"macos" | "alpine"}${"" | ",no-ffi"}`;
 
 /** Whether a process on plain Linux finds this lock held. etcd takes the same kinds of lock. */
 function isHeld(file: string, kind: LockKind): boolean {
@@ -37,7 +37,7 @@ function isHeld(file: string, kind: LockKind): boolean {
 function environmentOf(fake: Fake, dir: string): NodeJS.ProcessEnv {
   const bin = path.join(dir, "bin");
   mkdirSync(bin);
-  if (fake.startsWith("alpine")) {
+  if (!fake.startsWith("macos")) {
     writeFileSync(path.join(bin, "flock"), BUSYBOX_FLOCK, { mode: 0o755 });
   }
   const preload = path.join(import.meta.dirname, "fake-system.cjs");
@@ -124,5 +124,10 @@ export const UNIX_SCENARIOS: readonly Scenario[] = [
     name: "real musl: a data directory has the locks of Linux",
     whyNot: ({ muslNode }) => (muslNode === undefined ? "needs --musl-node" : undefined),
     run: ({ dir, muslNode }) => useDataDirectory(muslNode!, "alpine", dir, AS_ON_LINUX),
+  },
+  {
+    name: "real musl, without the files of Alpine: a data directory has the locks of Linux",
+    whyNot: ({ muslNode }) => (muslNode === undefined ? "needs --musl-node" : undefined),
+    run: ({ dir, muslNode }) => useDataDirectory(muslNode!, "none", dir, AS_ON_LINUX),
   },
 ];

@@ -3,7 +3,7 @@ import { DiskError } from "../../disk.ts";
 import type { LockKind } from "../../disk.ts";
 import { callLibc } from "../libc.ts";
 import { IS_WINDOWS } from "../system.ts";
-import { loadForMusl } from "./musl.ts";
+import { loadLockLibrary, runsOnMusl } from "./musl.ts";
 import { posixCode } from "./posix.ts";
 import { LOCKED_BYTE } from "./windows.ts";
 
@@ -65,15 +65,15 @@ export interface NativeLock {
 /** The package, or else the next best way to take the kind of lock that it takes on this system. */
 function loadNative(kind: LockKind, path: string): NativeLock {
   try {
-    return loadModule("fs-native-extensions") as NativeLock;
-  } catch (error) {
-    if (kind === "flock") return { tryLock: (fd) => tryLockByChild(fd, kind, path) };
+    if (kind === "flock" || !runsOnMusl()) return loadModule("fs-native-extensions") as NativeLock;
+  } catch {
     // The single executable has no native packages, and may run where there is no Perl.
-    return {
-      tryLock: (fd) =>
-        tryRecordLock(fd) ?? loadForMusl(error)?.tryLock(fd) ?? tryLockByChild(fd, kind, path),
-    };
   }
+  if (kind === "flock") return { tryLock: (fd) => tryLockByChild(fd, kind, path) };
+  return {
+    tryLock: (fd) =>
+      tryRecordLock(fd) ?? loadLockLibrary()?.tryLock(fd) ?? tryLockByChild(fd, kind, path),
+  };
 }
 
 /** Returns null if this Node cannot call fcntl(2). */
