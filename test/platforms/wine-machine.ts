@@ -83,10 +83,16 @@ export class WineMachine implements Disposable {
     linux(dir, "tar", "-xf", archive, "-C", folder, ...args);
   }
 
-  /** Runs `npm WORDS` in the clone. cmd.exe opens the output: Wine cannot use Linux's pipes. */
-  npm(words: string): Running {
+  /**
+   * Runs `npm WORDS` in a folder of the clone. cmd.exe opens the output, because Wine cannot use
+   * Linux's pipes.
+   */
+  npm(words: string, folder = "."): Running {
     const file = path.join(this.dir, `command-${++this.#commands}`);
-    writeFileSync(`${file}.bat`, `@call npm ${words} <NUL >"${windowsPath(file)}.txt" 2>&1\r\n`);
+    writeFileSync(
+      `${file}.bat`,
+      `@cd ${folder}\r\n@call npm ${words} <NUL >"${windowsPath(file)}.txt" 2>&1\r\n`,
+    );
     const options = { cwd: this.clone, env: this.#env, stdio: "ignore" } as const;
     const child = spawn(WINE, ["cmd", "/c", `..\\${path.basename(file)}.bat`], options);
     const output = (): string =>
@@ -103,8 +109,8 @@ export class WineMachine implements Disposable {
   }
 
   /** Runs npm to its end, and returns its output. @throws Error unless it exits with 0. */
-  async succeeds(words: string): Promise<string> {
-    const running = this.npm(words);
+  async succeeds(words: string, folder = "."): Promise<string> {
+    const running = this.npm(words, folder);
     assert.equal(await running.exitCode, 0, running.output());
     return running.output();
   }

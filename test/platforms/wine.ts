@@ -74,6 +74,20 @@ async function place(machine: WineMachine, name: string): Promise<Place> {
 }
 
 const SCENARIOS: Readonly<Record<string, (machine: WineMachine) => Promise<void>>> = {
+  // This is the first scenario, because it begins with a clone that is not set up.
+  async "cmd.exe runs no part of an argument, from whichever folder npm is started"(machine) {
+    const given = ["a&echo", "b|c", "d>e", "h i&j", "(k)"];
+    writeFileSync(`${machine.clone}/args.cjs`, 'console.log(process.argv.slice(2).join(";"))');
+    const words = `run -s node -- args.cjs ${given.map((arg) => `"${arg}"`).join(" ")}`;
+    const early = machine.npm(words, "docs");
+    assert.equal(await early.exitCode, 1);
+    assert.match(early.output(), /skein: run your first npm command in the top folder.*\s*$/);
+    for (const folder of [".", "docs"]) {
+      const lines = (await machine.succeeds(words, folder)).trim().split(/\r?\n/);
+      assert.equal(lines.at(-1), given.join(";"), folder);
+    }
+  },
+
   async "npm start serves etcdctl, keeps a second server out, and survives a kill"(machine) {
     const member = await place(machine, "killed");
     await member.withSkein(async (running) => {
