@@ -12,7 +12,7 @@ const LEFT_OUT = path.join(ROOT, "playground/worker/left-out.ts");
 /** The imports that `worker/node.ts` answers. */
 const NEEDS_NODE = [
   /^node:/,
-  /src\/platform\/node\/(assets|host|process-metrics)\.ts$/,
+  /src\/platform\/node\/(assets|host|process-metrics|process\/stdio)\.ts$/,
   /src\/client\/(tls|node-socket)\.ts$/,
 ];
 /** The lazy imports that stay: the commands in `engine/terminal.ts`, and their advice. */

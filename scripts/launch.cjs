@@ -2,6 +2,9 @@
 // old Node, to say that it is too old. The figures behind the server's options are in
 // docs/decisions/0008-one-process-and-its-memory.md.
 "use strict";
+// Without a listener, this signal opens Node's debugger to every local user.
+process.on("SIGUSR1", () => {});
+const fs = require("node:fs");
 const path = require("node:path");
 
 const ROOT = path.join(__dirname, "..");
@@ -27,23 +30,48 @@ function requireNode(program, oldest) {
 }
 
 /**
+ * Makes the folder `dir`, and returns its real path. Returns nothing if a user other than this one
+ * and root can change what is in it, as after `HOME=/tmp`, or after `sudo` has kept a user's HOME.
+ */
+function privateFolder(dir) {
+  if (process.platform === "win32") return dir;
+  const isPrivate = (folder) => {
+    const { uid, mode } = fs.lstatSync(folder);
+    const parent = path.dirname(folder);
+    const isOwn = (uid === 0 || uid === process.geteuid()) && (mode & 0o022) === 0;
+    return isOwn && (parent === folder || isPrivate(parent));
+  };
+  try {
+    let existing = path.resolve(dir);
+    while (!fs.existsSync(existing)) existing = path.dirname(existing);
+    const real = fs.realpathSync(existing);
+    if (!isPrivate(real)) return undefined;
+    const folder = path.join(real, path.relative(existing, dir));
+    fs.mkdirSync(folder, { recursive: true, mode: 0o700 });
+    return folder;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
  * Keeps compiled code for the next start, and returns the folder, if any. Node's default folder is
- * in /tmp, where another user could plant code.
+ * in /tmp, where another user could plant code. A user who can write below `ROOT` can change the
+ * program anyway.
  */
 function enableCompileCache() {
-  const modules = require("node:module");
+  const enable = (dir) => dir && require("node:module").enableCompileCache?.(dir).directory && dir;
   const { XDG_CACHE_HOME, LOCALAPPDATA, HOME } = process.env;
   const userCache = XDG_CACHE_HOME || LOCALAPPDATA || (HOME && path.join(HOME, ".cache"));
-  for (const cache of [path.join(ROOT, "node_modules", ".cache"), userCache]) {
-    const directory = cache && modules.enableCompileCache?.(path.join(cache, "skein")).directory;
-    if (directory) return path.join(cache, "skein");
-  }
-  return undefined;
+  return (
+    enable(path.join(ROOT, "node_modules", ".cache", "skein")) ||
+    enable(userCache && privateFolder(path.join(userCache, "skein")))
+  );
 }
 
 /** True in the single executable and in the image, which bring their compiled code. */
 function hasCompiledCode() {
-  return "skeinLoader" in globalThis || require("node:fs").existsSync(path.join(ROOT, "compiled"));
+  return "skeinLoader" in globalThis || fs.existsSync(path.join(ROOT, "compiled"));
 }
 
 /** Runs a file of the package's `dist`, and returns its exports. */
@@ -109,10 +137,14 @@ function heapOptions() {
 function knownToV8(options, argumentsFor) {
   const lacking = TESTED_V8[process.versions.v8.split(".", 2).join(".")];
   if (lacking) return options.filter((option) => !lacking.includes(option.split("=")[0]));
-  // `NO_DEBUGGER` tells the single executable not to come here again.
-  const args = [...argumentsFor([...options, NO_DEBUGGER, "--version"]), "--version"];
+  const args = [...argumentsFor([...options, "--version"]), "--version"];
   const { stderr } = require("node:child_process").spawnSync(process.execPath, args);
   return options.filter((option) => !String(stderr).includes(option));
+}
+
+/** True in the Node that `execServer` has started, and in the trial of `knownToV8`. */
+function hasServerOptions() {
+  return process.execArgv.some((option) => option.startsWith("--initial-old-space-size="));
 }
 
 /**
@@ -129,7 +161,6 @@ function helpersOption() {
  * out. `endIfSignalled` in src/cli/common/process-one.ts explains the check.
  */
 function endIfSignalled() {
-  const fs = require("node:fs");
   if (process.pid !== 1 || !fs.existsSync("/proc/self/status")) return;
   const status = fs.readFileSync("/proc/self/status", "latin1");
   const handled = parseInt(/^SigCgt:\s*\w*(\w{4})$/m.exec(status)?.[1] ?? "0", 16);
@@ -176,4 +207,11 @@ function execServer(argumentsFor) {
   process.execve(process.execPath, args, env);
 }
 
-module.exports = { execServer, loadProgram, NO_DEBUGGER, requireNode, runInPlace };
+module.exports = {
+  enableCompileCache,
+  execServer,
+  hasServerOptions,
+  loadProgram,
+  requireNode,
+  runInPlace,
+};

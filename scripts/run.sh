@@ -12,4 +12,5 @@ wait $! || exit
 trap - HUP INT TERM
 
 # A shell remembers where it has found a program, and `env` searches again.
-exec env node "$@"
+# Without the option, SIGUSR1 opens Node's debugger to every local user.
+exec env node --disable-sigusr1 "$@"

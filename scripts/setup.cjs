@@ -103,6 +103,8 @@ function npmCommand(firstFolders) {
 async function runNpm(firstFolders) {
   const folders = process.env.PATH.split(path.delimiter).filter((each) => !hasPackagedNode(each));
   const env = { ...process.env, PATH: [...firstFolders, ...folders].join(path.delimiter) };
+  // npm would load code from a cache in /tmp, which another user can prepare.
+  env.NODE_DISABLE_COMPILE_CACHE = "1";
   const options = { cwd: ROOT, env, stdio: ["ignore", 2, 2] };
   remove(NPM_MARKER);
   const [program, ...args] = [...npmCommand(firstFolders), ...INSTALL, ...INSTALL_SETTINGS];
@@ -161,7 +163,9 @@ function updateConsole() {
     fs.readdirSync(dir, { recursive: true }).map((name) => path.join(dir, name)),
   );
   if ([MARKER, build, ...inputs].every((file) => changedMs(file) <= builtMs)) return;
-  if (spawnSync(clonesNode(), [build], { stdio: ["ignore", 2, 2] }).status !== 0) {
+  if (
+    spawnSync(clonesNode(), ["--disable-sigusr1", build], { stdio: ["ignore", 2, 2] }).status !== 0
+  ) {
     say("the web console could not be built; starting without it");
   }
 }
@@ -199,6 +203,8 @@ async function setUp(option, onLock = () => {}) {
 
 module.exports = { clonesNode, setUp };
 if (require.main === module) {
+  // Without a listener, this signal opens Node's debugger to every local user.
+  process.on("SIGUSR1", () => {});
   const option = process.argv.find((word) => word.startsWith("--"));
   void setUp(option, () => endWithCaller(Number(process.argv[2]) || process.ppid));
 }

@@ -49,7 +49,7 @@ function unavailable(): never {
 }
 
 export {
-  unavailable as fstatSync,
+  unavailable as isTerminal,
   unavailable as nodePlatform,
   unavailable as processVars,
   unavailable as readAsset,

@@ -9,7 +9,9 @@ const TOOLS = ["skeinctl", "skeinutl"];
 
 /** Runs a program, and shows only its standard error. Throws if it fails. */
 export function run(command: string, args: readonly string[], cwd?: string): void {
-  execFileSync(command, args, { cwd, stdio: ["ignore", "pipe", 2] });
+  // npm would load code from a cache in /tmp, which another user can prepare.
+  const env = { ...process.env, NODE_DISABLE_COMPILE_CACHE: "1" };
+  execFileSync(command, args, { cwd, env, stdio: ["ignore", "pipe", 2] });
 }
 
 /** Writes `skein` and the links to it into `target`, from the unpacked package in `folder`. */
@@ -33,6 +35,8 @@ export function writeExecutable(folder: string, target: string): void {
     main: "main.cjs",
     output,
     disableExperimentalSEAWarning: true,
+    // Covers the time before a program has installed its own SIGUSR1 listener.
+    execArgv: ["--disable-sigusr1"],
     // The server starts itself again with `--node-options`.
     execArgvExtension: "cli",
     assets: Object.fromEntries(files.map((file) => [path.relative(folder, file), file])),

@@ -7,6 +7,7 @@ import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 import { Program } from "../integration/program.ts";
 import { ProcessOne } from "../integration/programs/process-one.ts";
+import { checkStartAndExit } from "../integration/programs/start-and-exit.ts";
 import { whyNoNamespaces } from "../namespaces.ts";
 import { freePorts } from "../integration/server-process.ts";
 
@@ -64,6 +65,7 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
       new Program([path.join(bin, "skeinctl"), "console", ...ctlFlags], env, cwd),
     );
     await checkProcessOne(bin, cwd, env, ctlFlags);
+    await checkStartAndExit(bin, url, cwd, env);
     await ctl("snapshot", "save", "saved.db");
     const status = await tool("skeinutl", "snapshot", "status", "saved.db", "-w", "json");
     assert.match(status, /"revision":2\b/);

@@ -1,16 +1,16 @@
 #!/usr/bin/env node
 import { endBySignal, exitProcess } from "../../platform/node/host.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
-import { HelpRequest, UsageError } from "../common/flags.ts";
-import { HELP, readOptions } from "./options.ts";
-import { runCluster } from "./run.ts";
+import { startProgram } from "../common/start.ts";
+
+startProgram();
+const { HelpRequest, UsageError } = await import("../common/flags.ts");
+const { HELP, readOptions } = await import("./options.ts");
+const { runCluster } = await import("./run.ts");
 
 try {
   const signal = await runCluster(readOptions(process.argv.slice(2)));
-  if (signal !== null) {
-    process.removeAllListeners(signal);
-    endBySignal(signal);
-  }
+  if (signal !== null) endBySignal(signal);
   exitProcess(Exit.ok);
 } catch (error) {
   if (error instanceof HelpRequest) {

@@ -3,9 +3,11 @@
  * partition. The member exits when the input closes.
  */
 import { nodePlatform } from "../../platform/node/platform.ts";
+import { startProgram } from "../common/start.ts";
 import { runProgram } from "../server/program.ts";
 import { CuttableNetwork } from "./cuttable-network.ts";
 
+startProgram();
 await runProgram((logger, disk, io) => {
   const platform = nodePlatform(logger, disk, io);
   const network = new CuttableNetwork(platform.network);

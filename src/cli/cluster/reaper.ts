@@ -2,6 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { rmSync } from "node:fs";
 import { removeAfterExit } from "../../platform/node/disk/remove-after-exit.ts";
+import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
 import { HAS_SHELL } from "../../platform/node/system.ts";
 import { LEAVE_SCREEN, type TerminalModes } from "./terminal.ts";
 
@@ -69,11 +70,13 @@ class ShellReaper implements Reaper {
 
   constructor(temporaryDir: string | null, modes: TerminalModes | null) {
     const args = [temporaryDir ?? "", modes?.original ?? "", modes?.raw ?? "", LEAVE_SCREEN];
-    this.#shell = spawn("/bin/sh", ["-c", SCRIPT, "reaper", ...args], {
-      // A signal for our process group must not reach the shell.
-      detached: true,
-      stdio: ["pipe", "inherit", "ignore", modes === null ? "ignore" : process.stdin.fd],
-    });
+    this.#shell = keepingStdioFlags(() =>
+      spawn("/bin/sh", ["-c", SCRIPT, "reaper", ...args], {
+        // A signal for our process group must not reach the shell.
+        detached: true,
+        stdio: ["pipe", "inherit", "ignore", modes === null ? "ignore" : process.stdin.fd],
+      }),
+    );
     this.#shell.stdin!.on("error", () => {});
     this.#ended = once(this.#shell, "exit");
   }

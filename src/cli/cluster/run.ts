@@ -4,6 +4,7 @@ import path from "node:path";
 import { NodeDisk } from "../../platform/node/disk.ts";
 import { resolvePath } from "../../platform/node/disk/resolve-path.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
+import { isIgnored } from "../common/start.ts";
 import { KEYS, type Side } from "./controls.ts";
 import { commandHints } from "./hints.ts";
 import { newReaper } from "./reaper.ts";
@@ -51,7 +52,6 @@ export async function runCluster(options: ClusterOptions): Promise<StopSignal | 
     return await runMembers(await newSides(run, etcdVersion), run, ending);
   } finally {
     proxy?.close();
-    // Node restores the terminal only at a normal exit, not after a signal or `exitProcess`.
     if (process.stdin.isTTY) process.stdin.setRawMode(false);
     await reaper.close();
   }
@@ -128,7 +128,8 @@ function hintsOf({ members }: Side, run: Run): string[] {
 /** Resolves when the cluster should end: with a signal, or with null for the key. */
 function nextEnd(): Promise<StopSignal | null> {
   return new Promise((resolve) => {
-    for (const signal of STOP_SIGNALS) process.once(signal, () => resolve(signal));
+    for (const signal of STOP_SIGNALS)
+      if (!isIgnored(signal)) process.once(signal, () => resolve(signal));
     if (!process.stdin.isTTY) return;
     // A terminal can close without sending its signal to this process.
     const hangUp = (): void => resolve("SIGHUP");

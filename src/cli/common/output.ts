@@ -1,5 +1,6 @@
-import { writeSync } from "node:fs";
+import { write, writeSync } from "node:fs";
 import { exitProcess } from "../../platform/node/host.ts";
+import { isTerminal } from "../../platform/node/process/stdio.ts";
 import { FILE_MODES_WARNING, HAS_FILE_MODES } from "../../platform/node/system.ts";
 import { Exit } from "../../base/terminal/exit.ts";
 
@@ -8,6 +9,8 @@ const STDERR = 2;
 const EXIT_PIPE = 141;
 /** How soon to try again when a pipe is full and does not block, ms. */
 const RETRY_MS = 1;
+/** More than this is dropped if the reader takes nothing. It holds thousands of lines. */
+const QUEUED_BYTES_MAX = 1024 * 1024;
 const SLEEP_CELL = new Int32Array(new SharedArrayBuffer(4));
 
 /**
@@ -21,11 +24,40 @@ export function writeOut(descriptor: number, bytes: Uint8Array): void {
     try {
       rest = rest.subarray(writeSync(descriptor, rest));
     } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
-      if (code === "EPIPE") exitProcess(EXIT_PIPE);
-      if (code !== "EAGAIN") giveUp(descriptor, (error as Error).message);
+      if ((error as NodeJS.ErrnoException).code !== "EAGAIN") giveUp(descriptor, error as Error);
       Atomics.wait(SLEEP_CELL, 0, 0, RETRY_MS);
     }
+  }
+}
+
+/**
+ * Like `writeOut`, but another thread waits for a full pipe or a stopped terminal. A failure of
+ * standard error only loses the text.
+ */
+export class QueuedOutput {
+  /** Resolves when all that has been queued so far is written. */
+  written = Promise.resolve();
+  readonly #descriptor: number;
+  #queuedBytes = 0;
+
+  constructor(descriptor: number) {
+    this.#descriptor = descriptor;
+  }
+
+  write(bytes: Uint8Array): void {
+    if (this.#queuedBytes > QUEUED_BYTES_MAX) return;
+    this.#queuedBytes += bytes.length;
+    this.written = this.written.then(() => new Promise((done) => this.#send(bytes, done)));
+  }
+
+  #send(bytes: Uint8Array, done: () => void): void {
+    write(this.#descriptor, bytes, (error, count) => {
+      if (error?.code === "EAGAIN") return void setTimeout(() => this.#send(bytes, done), RETRY_MS);
+      if (error !== null && this.#descriptor !== STDERR) giveUp(this.#descriptor, error);
+      const rest = bytes.subarray(error === null ? count : bytes.length);
+      this.#queuedBytes -= bytes.length - rest.length;
+      return rest.length > 0 ? this.#send(rest, done) : done();
+    });
   }
 }
 
@@ -40,12 +72,13 @@ export function fileModeWarner(): () => void {
 
 /** True if standard error is a terminal that understands cursor movements. */
 export function stderrIsTerminal(): boolean {
-  return process.env["TERM"] !== "dumb" && process.getBuiltinModule("node:tty").isatty(STDERR);
+  return process.env["TERM"] !== "dumb" && isTerminal(STDERR);
 }
 
-function giveUp(descriptor: number, reason: string): never {
+function giveUp(descriptor: number, { code, message }: NodeJS.ErrnoException): never {
+  if (code === "EPIPE") exitProcess(EXIT_PIPE);
   if (descriptor !== STDERR) {
-    writeOut(STDERR, Buffer.from(`Error: the output cannot be written: ${reason}\n`));
+    writeOut(STDERR, Buffer.from(`Error: the output cannot be written: ${message}\n`));
   }
   exitProcess(Exit.error);
 }

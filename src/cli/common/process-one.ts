@@ -3,7 +3,8 @@
 
 import { readFileSync } from "node:fs";
 import { bufferText, toByteString } from "../../base/text.ts";
-import { exitProcess } from "../../platform/node/host.ts";
+import { endBySignal, exitProcess } from "../../platform/node/host.ts";
+import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
 
 /** The signals with which people and supervisors end a process, and their numbers in POSIX. */
 const ENDING_SIGNALS = { SIGHUP: 1, SIGINT: 2, SIGQUIT: 3, SIGTERM: 15 } as const;
@@ -13,12 +14,6 @@ const SIGNAL_NAMES = Object.keys(ENDING_SIGNALS) as EndingSignal[];
 const EXIT_SIGNAL_BASE = 128;
 /** Tells a tool that its parent is the same tool, waiting in `runAsChild`. */
 const CHILD_VARIABLE = "SKEIN_CHILD_OF_PROCESS_1";
-
-/** Ends the process by `signal`, or else with the exit code that a shell would show for that. */
-export function endBySignal(signal: EndingSignal): void {
-  if (process.pid === 1) exitProcess(EXIT_SIGNAL_BASE + ENDING_SIGNALS[signal]);
-  process.kill(process.pid, signal);
-}
 
 /**
  * Ends process 1 if it got SIGINT or SIGTERM while Node started. Node has a handler for each from
@@ -47,7 +42,14 @@ function endIfSignalled(): void {
 export function emulateDefaultSignals(): void {
   if (process.pid !== 1) return;
   endIfSignalled();
-  for (const signal of SIGNAL_NAMES) process.on(signal, endUnlessHandled);
+  restoreStdioAtSignals();
+}
+
+/** Lets a signal that has no other listener end the process through `endBySignal`. */
+export function restoreStdioAtSignals(): void {
+  for (const signal of SIGNAL_NAMES) {
+    process.off(signal, endUnlessHandled).on(signal, endUnlessHandled);
+  }
 }
 
 function endUnlessHandled(signal: EndingSignal): void {
@@ -74,11 +76,13 @@ export function runAsChild(): Promise<never> {
   endIfSignalled();
   // No listener runs before the child exists.
   for (const signal of SIGNAL_NAMES) process.on(signal, () => child.kill(signal));
-  const child = spawn(process.execPath, [...script, ...process.argv.slice(2)], {
-    argv0: process.argv0,
-    env: { ...process.env, [CHILD_VARIABLE]: "1" },
-    stdio: "inherit",
-  });
+  const child = keepingStdioFlags(() =>
+    spawn(process.execPath, [...script, ...process.argv.slice(2)], {
+      argv0: process.argv0,
+      env: { ...process.env, [CHILD_VARIABLE]: "1" },
+      stdio: "inherit",
+    }),
+  );
   return new Promise((_resolve, reject) => {
     child.on("error", reject);
     child.on("exit", (code, signal) => exitProcess(code ?? EXIT_SIGNAL_BASE + signals[signal!]));

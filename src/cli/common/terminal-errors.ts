@@ -1,17 +1,15 @@
 // On a terminal, an error ends with its cause and with what to type. Scripts and etcd's own tests
 // rely on etcd's output, so pipes, exit codes and programs under etcd's names are not affected.
 
-import { fstatSync } from "node:fs";
 import { programName } from "../../platform/node/host.ts";
+import { isTerminal } from "../../platform/node/process/stdio.ts";
 import { maskControls } from "../../base/terminal/escape.ts";
 
 const STDERR = 2;
 
 /** True if standard error is a terminal, and the program was started under its own name. */
 export function isReadByPerson(own: "skein" | "skeinctl" | "skeinutl"): boolean {
-  // `node:tty` loads Node's streams, which a probe without a terminal need not pay for.
-  if (programName(own) !== own || !fstatSync(STDERR).isCharacterDevice()) return false;
-  return process.getBuiltinModule("node:tty").isatty(STDERR);
+  return programName(own) === own && isTerminal(STDERR);
 }
 
 /**

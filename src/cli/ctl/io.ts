@@ -41,6 +41,11 @@ export interface Io {
   runProgram(words: readonly string[], env: Readonly<Record<string, string>>): Promise<ProgramEnd>;
   /** Returns a signal that aborts on the first SIGINT or SIGTERM. A later one ends the process. */
   interruption(): AbortSignal;
+  /**
+   * Call it before renewing a lease. From then on `out` and `err` never wait for their reader, and
+   * no signal ends or suspends the tool during `runProgram`.
+   */
+  readonly protectRenewals?: () => void;
   /** With `--allow-damaged`: prints a warning now and at the end, and sets the exit code. */
   readonly onDamagedFile?: (warning: string) => void;
 }

@@ -1,7 +1,8 @@
 #!/usr/bin/env node
-import { enableCompileCache } from "node:module";
+import { createRequire } from "node:module";
 
 // Keeps compiled code for the next run: short commands then start in a third of the time.
-enableCompileCache();
-const { main } = await import("./program.ts");
-await main();
+const launch: unknown = createRequire(import.meta.url)("../../../scripts/launch.cjs");
+(launch as { enableCompileCache(): void }).enableCompileCache();
+(await import("../common/start.ts")).startProgram();
+await (await import("./program.ts")).main();

@@ -2,7 +2,7 @@ import { closeSync, fsyncSync, lstatSync, openSync, rmSync, statSync, writeSync 
 import { basename, dirname } from "node:path";
 import { getSystemErrorMap } from "node:util";
 import type { NewFile } from "./io.ts";
-import { endBySignal } from "../common/process-one.ts";
+import { endBySignal } from "../../platform/node/host.ts";
 import { posixCode, rename } from "../../platform/node/disk/posix.ts";
 import { removeAfterExit } from "../../platform/node/disk/remove-after-exit.ts";
 import { resolvePath } from "../../platform/node/disk/resolve-path.ts";

@@ -1,7 +1,12 @@
+import { accessSync, constants, statSync } from "node:fs";
 import { getSystemErrorMessage } from "node:util";
-import { USER_SHELL } from "../../platform/node/system.ts";
+import { endBySignal } from "../../platform/node/host.ts";
+import { bindLibc } from "../../platform/node/libc.ts";
+import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
+import { HAS_SIGNALS, USER_SHELL } from "../../platform/node/system.ts";
 import { goQuote } from "../../base/go/go-text.ts";
 import { fromByteString, toByteString } from "../../base/text.ts";
+import { isIgnored } from "../common/start.ts";
 import type { ProgramEnd } from "./io.ts";
 
 /** Exit code for a program that cannot be started, as for any error of a Go program. */
@@ -32,6 +37,16 @@ const SIGNAL_TEXTS: Readonly<Record<string, string>> = {
  * both send it.
  */
 const DUPLICATE_SIGNAL_MS = 500;
+/** The signals that end a Go program, and that a process can catch. */
+const ENDING_SIGNALS = "HUP INT QUIT ILL TRAP ABRT BUS FPE SEGV TERM STKFLT SYS BREAK"
+  .split(" ")
+  .map((name) => `SIG${name}` as NodeJS.Signals);
+/** The signals with which a terminal suspends a process group. */
+const SUSPENDING_SIGNALS = ["SIGTSTP", "SIGTTIN", "SIGTTOU"] as const;
+/** How long a job stays suspended, ms. A job that reads the terminal is soon suspended again. */
+const SUSPENDED_MS = 200;
+/** Linux's numbers. Node can neither listen for a real-time signal nor ignore a signal. */
+const LINUX = { SIG_IGN: 1n, SIGTTOU: 22, SIGRTMIN: 34, SIGRTMAX: 64 };
 
 /** Node starts no batch file by itself, because cmd.exe would interpret its arguments. */
 const BATCH_FILE_HINT = "; to run npm or another .cmd file, put cmd /c before it";
@@ -54,13 +69,38 @@ function endOf(exitCode: number | null, signal: string | null): ProgramEnd {
   return { exitCode: EXIT_SIGNALLED, error: `signal: ${SIGNAL_TEXTS[signal ?? ""] ?? signal}` };
 }
 
+/** True if the system would find an executable file for the command `name`. */
+function isExecutable(name: string): boolean {
+  const folders = (process.env["PATH"] ?? "/usr/bin:/bin").split(":");
+  const files = name.includes("/") ? [name] : folders.map((folder) => `${folder || "."}/${name}`);
+  return files.some((file) => {
+    try {
+      accessSync(file, constants.X_OK);
+      return statSync(file).isFile();
+    } catch {
+      return false;
+    }
+  });
+}
+
+/**
+ * Node gives a child the default action for each signal, so only `nohup` can pass on that SIGHUP is
+ * ignored. A command that cannot start is left as it is, to fail with its own error.
+ */
+function inheritingHangUp(command: string[]): string[] {
+  if (!HAS_SIGNALS || !isIgnored("SIGHUP") || !isExecutable(command[0]!)) return command;
+  const nohup = ["/usr/bin/nohup", "/bin/nohup", "nohup"].find(isExecutable);
+  return nohup === undefined ? command : [nohup, ...command];
+}
+
 /** See `Io.runProgram`. */
 export async function runProgram(
   words: readonly string[],
   env: Readonly<Record<string, string>>,
 ): Promise<ProgramEnd> {
   const { spawn } = await import("node:child_process");
-  const [name = "", ...args] = words;
+  const [name = "", ...rest] = words;
+  const [program, ...args] = inheritingHangUp([name, ...rest].map(fromByteString));
   const settings = Object.entries(env).map(([key, value]) => [key, fromByteString(value)]);
   return new Promise((resolve) => {
     const fail = (error: unknown): void => {
@@ -68,10 +108,12 @@ export async function runProgram(
       resolve(USER_SHELL === "cmd" ? { ...end, error: end.error + BATCH_FILE_HINT } : end);
     };
     try {
-      const child = spawn(fromByteString(name), args.map(fromByteString), {
-        env: { ...process.env, ...(Object.fromEntries(settings) as Record<string, string>) },
-        stdio: ["ignore", "inherit", "inherit"],
-      });
+      const child = keepingStdioFlags(() =>
+        spawn(program!, args, {
+          env: { ...process.env, ...(Object.fromEntries(settings) as Record<string, string>) },
+          stdio: ["ignore", "inherit", "inherit"],
+        }),
+      );
       child.on("error", fail);
       child.on("close", (exitCode, signal) => resolve(endOf(exitCode, signal)));
     } catch (error) {
@@ -81,22 +123,55 @@ export async function runProgram(
   });
 }
 
-/** See `Io.interruption`. */
-export function interruption(): AbortSignal {
-  const interrupt = new AbortController();
-  let interruptedMs = 0;
-  const onSignal = (signal: NodeJS.Signals): void => {
-    if (!interrupt.signal.aborted) {
-      interruptedMs = performance.now();
-      interrupt.abort();
-      return;
-    }
-    if (performance.now() - interruptedMs < DUPLICATE_SIGNAL_MS) return;
-    process.off("SIGINT", onSignal);
-    process.off("SIGTERM", onSignal);
-    process.kill(process.pid, signal);
+/** How skeinctl reacts to signals. */
+export class Signals {
+  readonly #warn: (text: string) => void;
+  readonly #interrupt = new AbortController();
+  #interruptedMs = 0;
+  #hasJob = false;
+  #resumeTimer: NodeJS.Timeout | undefined;
+
+  constructor(warn: (text: string) => void) {
+    this.#warn = warn;
+  }
+
+  /** See `Io.interruption`. */
+  interruption(signals: readonly string[] = ["SIGINT", "SIGTERM"]): AbortSignal {
+    for (const signal of signals) process.off(signal, this.#onEnd).on(signal, this.#onEnd);
+    return this.#interrupt.signal;
+  }
+
+  /** Runs the job of a lock. Until it has ended, no signal ends or suspends this process. */
+  async outlast(job: () => Promise<ProgramEnd>): Promise<ProgramEnd> {
+    this.interruption(ENDING_SIGNALS.filter((signal) => !isIgnored(signal)));
+    for (const signal of SUSPENDING_SIGNALS) process.on(signal, this.#onSuspend);
+    ignoreSignals(LINUX.SIGRTMIN, LINUX.SIGRTMAX);
+    this.#hasJob = true;
+    const end = await job();
+    this.#hasJob = false;
+    for (const signal of SUSPENDING_SIGNALS) process.off(signal, this.#onSuspend);
+    return end;
+  }
+
+  readonly #onEnd = (signal: NodeJS.Signals): void => {
+    if (!this.#interrupt.signal.aborted) this.#interruptedMs = performance.now();
+    if (performance.now() - this.#interruptedMs < DUPLICATE_SIGNAL_MS) this.#interrupt.abort();
+    else if (this.#hasJob) this.#warn("holding the lock until the program ends; end the program");
+    else endBySignal(signal);
   };
-  process.on("SIGINT", onSignal);
-  process.on("SIGTERM", onSignal);
-  return interrupt.signal;
+
+  /** A terminal has suspended the job too. Its shell waits for us, so we must resume the job. */
+  readonly #onSuspend = (signal: NodeJS.Signals): void => {
+    // A write from the background would otherwise raise this signal again and again.
+    if (signal === "SIGTTOU") ignoreSignals(LINUX.SIGTTOU, LINUX.SIGTTOU);
+    if (this.#resumeTimer === undefined) this.#warn("not suspending, as the lock would expire");
+    this.#resumeTimer ??= setTimeout(() => process.kill(0, "SIGCONT"), SUSPENDED_MS);
+    this.#resumeTimer.refresh();
+  };
+}
+
+/** Ignores the signals with the numbers `first` to `last`, if this Node can call the C library. */
+function ignoreSignals(first: number, last: number): void {
+  const libc = bindLibc("signal");
+  for (let signal = first; signal <= last; signal += 1) libc?.signal(signal, LINUX.SIG_IGN);
 }

@@ -1,11 +1,19 @@
 import { ownManifest } from "../../platform/node/assets.ts";
-import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
-import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
-import { rawArguments, rawEnvironment, runAsChild } from "../common/process-one.ts";
+import { endBySignal, exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
+import { isTerminal } from "../../platform/node/process/stdio.ts";
+import { fileModeWarner, QueuedOutput, stderrIsTerminal, writeOut } from "../common/output.ts";
+import {
+  rawArguments,
+  rawEnvironment,
+  restoreStdioAtSignals,
+  runAsChild,
+} from "../common/process-one.ts";
+import { startProgram } from "../common/start.ts";
 import { bufferText, byteBuffer } from "../../base/text.ts";
 import type { Io } from "./io.ts";
+import { log } from "./log.ts";
 import { newFile } from "./new-file.ts";
-import { interruption, runProgram } from "./processes.ts";
+import { runProgram, Signals } from "./processes.ts";
 import { runCtl } from "./run.ts";
 import { isReadByPerson } from "../common/terminal-errors.ts";
 
@@ -74,6 +82,7 @@ async function promptSecret(input: StandardInput, prompt: string): Promise<strin
     process.stdout.write(`${prompt}\n`);
     return ((await input.readLine()) ?? (await input.readAll())).replace(/\r?\n$/, "");
   }
+  restoreStdioAtSignals();
   process.stdin.setRawMode(true);
   // Prompt only now that echo is off.
   process.stdout.write(prompt);
@@ -85,18 +94,26 @@ async function promptSecret(input: StandardInput, prompt: string): Promise<strin
   }
   process.stdin.setRawMode(false);
   process.stdout.write("\n");
-  if (key === INTERRUPT_KEY) process.kill(process.pid, "SIGINT");
+  if (key === INTERRUPT_KEY) endBySignal("SIGINT");
   return key === "\r" || key === "\n" ? typed : "";
 }
 
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
+  startProgram();
   if (process.pid === 1) return runAsChild();
   const input = new StandardInput();
   const warnOfFileModes = fileModeWarner();
+  let holdsLease = false;
+  const signals = new Signals((text) => log(io, "warn", text));
+  const queues = { 1: new QueuedOutput(1), 2: new QueuedOutput(2) };
+  const write = (descriptor: 1 | 2, text: string): void => {
+    if (holdsLease) queues[descriptor].write(byteBuffer(text));
+    else writeOut(descriptor, byteBuffer(text));
+  };
   const io: Io = {
-    out: (text) => writeOut(1, byteBuffer(text)),
-    err: (text) => writeOut(2, byteBuffer(text)),
+    out: (text) => write(1, text),
+    err: (text) => write(2, text),
     get isTerminal() {
       return stderrIsTerminal();
     },
@@ -112,14 +129,18 @@ export async function main(): Promise<never> {
       return newFile(path);
     },
     promptSecret: (prompt) => promptSecret(input, prompt),
-    runProgram,
-    interruption,
+    runProgram: (words, env) =>
+      holdsLease ? signals.outlast(() => runProgram(words, env)) : runProgram(words, env),
+    interruption: () => signals.interruption(),
+    protectRenewals: () => void (holdsLease = true),
   };
   // A new name overwrites the raw arguments, so they are read first.
   const argv = rawArguments();
   if (programName("skeinctl") === "etcdctl") setProcessName("etcdctl");
   const exitCode = await runCtl(argv, io, ownManifest().version);
-  if (performance.now() > SHORT_RUN_MS) exitProcess(exitCode);
+  await Promise.all([queues[1].written, queues[2].written]);
+  // `process.exit` would also undo the modes that a pager has given the terminal meanwhile.
+  if (performance.now() > SHORT_RUN_MS || [0, 1, 2].some(isTerminal)) exitProcess(exitCode);
   // This also ends the process when standard input is still open.
   process.exit(exitCode);
 }

@@ -1,13 +1,12 @@
 // The life cycle of a tool: logger, platform, signals and graceful shutdown.
 
-import { exitProcess, notifyReady } from "../../platform/node/host.ts";
+import { endBySignal, exitProcess, notifyReady } from "../../platform/node/host.ts";
 import { createNodeLogger, type NodeLogger } from "../../platform/node/logger.ts";
 import { nodePlatform } from "../../platform/node/platform.ts";
 import { type ProcessPlatform, withResources } from "../../platform/sched/resources.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
-import { endBySignal } from "../common/process-one.ts";
-import { exitWithSignal, ignoreUserSignals, nextStopSignal } from "../server/signals.ts";
+import { exitWithSignal, nextStopSignal } from "../server/signals.ts";
 import { applyVariables } from "./client-flags.ts";
 import { flag } from "./command.ts";
 import type { PagePolicy } from "../../edge/http/origin.ts";
@@ -66,7 +65,6 @@ export async function runUntilSignal(
   main: (context: ProgramContext) => Promise<number | void>,
   env = process.env,
 ): Promise<number> {
-  ignoreUserSignals();
   const variables = applyVariables(flags, env);
   const logger = openLog(flags);
   if (variables.length > 0) logger.log("info", "using environment variables", { variables });

@@ -1,8 +1,10 @@
 import { emulateDefaultSignals } from "../common/process-one.ts";
+import { startProgram } from "../common/start.ts";
 import { SUBCOMMANDS } from "./subcommands.ts";
 
 // Both branches import dynamically: a tool does not load the server, nor the server a tool.
 async function main(): Promise<void> {
+  startProgram();
   emulateDefaultSignals();
   const subcommand = SUBCOMMANDS.find(({ name }) => name === process.argv[2]);
   if (subcommand === undefined) {

@@ -12,6 +12,7 @@ import { type Member, startMember } from "../../member/member.ts";
 import { RemovedError } from "../../replica/start-error.ts";
 import type { NodeLogger } from "../../platform/node/logger.ts";
 import { createNodeLogger } from "../../platform/node/logger.ts";
+import { LineSinks } from "../../platform/node/logger-sinks.ts";
 import {
   type NodePlatform,
   type nodePlatform,
@@ -24,12 +25,7 @@ import { monitorCpuQuota, quotaCores } from "./cpu-quota.ts";
 import type { LogSettings } from "./flags/interpret.ts";
 import type { Note } from "./flags/note.ts";
 import { startCollections } from "./garbage-collection.ts";
-import {
-  exitWithSignal,
-  ignoreUserSignals,
-  restoreDefaultSignals,
-  nextStopSignal,
-} from "./signals.ts";
+import { exitWithSignal, restoreDefaultSignals, nextStopSignal } from "./signals.ts";
 import { explainFault, explainStartFailure, type StartFailure } from "./start-failure.ts";
 import { adviseIoThreads } from "./thread-advice.ts";
 import { ownVersion } from "./versions.ts";
@@ -104,10 +100,9 @@ export async function runServer(
   { config, enableV2, ioThreads, log, notes }: ServerSettings,
   newPlatform: typeof nodePlatform,
 ): Promise<void> {
-  ignoreUserSignals();
   const logger = await openLog(log);
-  // A closed stdout pipe must not stop the server.
-  process.stdout.on("error", () => {});
+  // A closed pipe or terminal must not stop the server.
+  for (const stream of [process.stdout, process.stderr]) stream.on("error", () => {});
   process.on("uncaughtException", (error) => crash(error, config, logger));
   for (const note of notes) logger.log(note.level, note.message, note.fields);
   logger.log("info", "starting an etcd server", startFields(config));
@@ -135,7 +130,9 @@ export async function runServer(
   if ((isForPeople() || log.format === "console") && !log.outputs.includes("stdout")) {
     const fromNpm = IS_NPM_START;
     const { clientUrls } = member;
-    process.stdout.write(bannerText({ version: ownVersion(), config, clientUrls, fromNpm }));
+    const banner = bannerText({ version: ownVersion(), config, clientUrls, fromNpm });
+    // Unlike `process.stdout`, this does not wait for a full pipe.
+    new LineSinks(["stdout"], null, null).write(banner);
   }
   notifyReady(logger);
   startCollections(platform.clock, {

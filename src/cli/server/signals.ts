@@ -1,4 +1,3 @@
-import { isatty } from "node:tty";
 import { endBySignal, exitProcess } from "../../platform/node/host.ts";
 import { restoreDefaultAction } from "../common/process-one.ts";
 
@@ -6,27 +5,6 @@ const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
 /** A signal that asks the program to stop. */
 export type StopSignal = (typeof STOP_SIGNALS)[number];
-
-/** Go programs survive these. SIGUSR1 would open Node's debugger, and the others would end Node. */
-const IGNORED_SIGNALS = [
-  "SIGUSR1",
-  "SIGUSR2",
-  "SIGALRM",
-  "SIGVTALRM",
-  "SIGXCPU",
-  "SIGIO",
-  "SIGPWR",
-];
-
-/** Ignores the signals that etcd ignores. Also ignores SIGHUP, unless output goes to a terminal. */
-export function ignoreUserSignals(): void {
-  for (const signal of IGNORED_SIGNALS) process.on(signal, () => {});
-  // V8's profiler samples with SIGPROF. One that starts later replaces this listener while it runs.
-  const nodeOptions = `${process.execArgv.join(" ")} ${process.env["NODE_OPTIONS"]}`;
-  if (!/--(?:cpu-)?prof\b/u.test(nodeOptions)) process.on("SIGPROF", () => {});
-  // Node resets the disposition that nohup sets, so the only trace of nohup is redirected output.
-  if (!isatty(1) && !isatty(2)) process.on("SIGHUP", () => {});
-}
 
 /**
  * Resolves with the first signal that asks the program to stop. Another one then ends the program

@@ -11,6 +11,7 @@ import { withSlashes } from "../../platform/node/system.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
 import { rawArguments, runAsChild } from "../common/process-one.ts";
+import { startProgram } from "../common/start.ts";
 import { runUtl } from "./run.ts";
 import { isReadByPerson } from "../common/terminal-errors.ts";
 
@@ -50,6 +51,7 @@ function withSlashesInPaths(args: readonly string[]): string[] {
 
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
+  startProgram();
   if (process.pid === 1) return runAsChild();
   // A new name overwrites the raw arguments, so they are read first.
   const args = withSlashesInPaths(rawArguments());

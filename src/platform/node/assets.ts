@@ -60,14 +60,16 @@ export function bundleFileOf(name: string): string {
 export function startWorker(name: string, options: WorkerOptions = {}): Worker {
   const threads = process.getBuiltinModule("node:worker_threads");
   const file = IS_BUNDLE ? `dist/${bundleFileOf(name)}` : name;
+  // Our threads print nothing. To forward their output, Node would make ours non-blocking.
+  const all = { execArgv: [], stdout: true, stderr: true, ...options };
   if (executable() === undefined) {
     const own = path.join(PACKAGE_ROOT, file);
-    if (!IS_BUNDLE || existsSync(own)) return new threads.Worker(own, { execArgv: [], ...options });
-    return new threads.Worker(loadModule(name) as string, { execArgv: [], ...options, eval: true });
+    if (!IS_BUNDLE || existsSync(own)) return new threads.Worker(own, all);
+    return new threads.Worker(loadModule(name) as string, { ...all, eval: true });
   }
   const loader = String(readAsset("dist/loader.cjs"));
   const script = `${loader}\nskeinLoader.load(${JSON.stringify(bundleFileOf(name))});`;
-  return new threads.Worker(script, { execArgv: [], ...options, eval: true });
+  return new threads.Worker(script, { ...all, eval: true });
 }
 
 /**

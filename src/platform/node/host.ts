@@ -5,6 +5,7 @@ import { closeSync, readFileSync, writeFileSync } from "node:fs";
 import modules from "node:module";
 import type { Logger } from "../logger.ts";
 import { callLibc } from "./libc.ts";
+import { restoreStdio } from "./process/stdio.ts";
 import { HAS_SIGNALS } from "./system.ts";
 
 const AF_UNIX = 1;
@@ -18,15 +19,21 @@ const NOTIFY_TIMEOUT_MS = 5000;
  * no supervisor restarts a process that is still alive.
  */
 export function exitProcess(code: number): never {
+  restoreStdio();
   // Node 20, which can run skeinctl, has no compile cache.
   modules.flushCompileCache?.();
   callLibc("_exit", code);
   process.exit(code);
 }
 
-/** Ends the process as `signal` would by default. It must have no listener for that signal. */
-export function endBySignal(signal: "SIGHUP" | "SIGINT" | "SIGTERM"): void {
-  if (HAS_SIGNALS) process.kill(process.pid, signal);
+/**
+ * Ends the process as `signal` would by default, whatever listens for it. Windows and process 1 of
+ * a container have no such default, and exit with the code that a shell would show for it.
+ */
+export function endBySignal(signal: NodeJS.Signals): void {
+  restoreStdio();
+  if (HAS_SIGNALS && process.pid !== 1)
+    process.removeAllListeners(signal).kill(process.pid, signal);
   else exitProcess(128 + process.getBuiltinModule("node:os").constants.signals[signal]);
 }
 

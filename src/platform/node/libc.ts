@@ -1,7 +1,6 @@
 // System calls that Node has no API for, made through `node:ffi`. That module is experimental and
 // older Nodes lack it, so every caller has a fallback.
 
-import { getSystemErrorName } from "node:util";
 import { withoutWarnings } from "./warnings.ts";
 
 type Argument = number | bigint | Uint8Array;
@@ -27,6 +26,7 @@ const SIGNATURES = {
   mincore: { arguments: ["u64", "u64", "pointer"], return: "i32" },
   mmap: { arguments: ["u64", "u64", "i32", "i32", "i32", "i64"], return: "i64" },
   munmap: { arguments: ["u64", "u64"], return: "i32" },
+  signal: { arguments: ["i32", "u64"], return: "i64" },
   socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
   sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },
 };
@@ -46,7 +46,9 @@ export function callLibc(name: keyof typeof SIGNATURES, ...args: Argument[]): nu
     const errnoPointer = functions[errnoFunction]!();
     const result = Number(functions[name]!(...args));
     if (result >= 0) return result;
-    const code = getSystemErrorName(-ffi.getInt32(errnoPointer));
+    const errno = ffi.getInt32(errnoPointer);
+    // An `import` of this module would come before `guardStdio`.
+    const code = process.getBuiltinModule("node:util").getSystemErrorName(-errno);
     throw Object.assign(new Error(`${name}: ${code}`), { code });
   } finally {
     lib.close();

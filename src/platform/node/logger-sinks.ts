@@ -1,6 +1,7 @@
 import fs from "node:fs";
 import type { LogRotation } from "../log-file.ts";
 import { NodeLogFile, openLogFile } from "./log-file.ts";
+import { openNonBlocking } from "./process/stdio.ts";
 import { clearTimeout, queueMicrotask, setTimeout } from "../../base/node/real-time.ts";
 
 /** Maximum characters queued per output. Further lines are dropped. */
@@ -69,11 +70,8 @@ function openOutput(output: string, rotation: LogRotation | null): NodeLogFile {
       ? new NodeLogFile(fs.openSync(output, "a"))
       : openLogFile(output, rotation);
   }
-  // Using `process.stdout` makes writes to a full pipe fail instead of block. A blocked thread
-  // would keep the process from ending.
-  const stream = standard === 1 ? process.stdout : process.stderr;
-  stream.on("error", () => {});
-  return new NodeLogFile(standard);
+  // A thread that waits for a full pipe would keep the process from ending.
+  return new NodeLogFile(openNonBlocking(standard));
 }
 
 /**

@@ -66,3 +66,8 @@ export async function startTool(
   await program.saw(ready);
   return { program, port };
 }
+
+/** Matches the last log line of a subcommand's start. */
+export function toolReady(name: string): RegExp {
+  return TOOLS[name]![2];
+}

@@ -44,6 +44,7 @@ export function withOwner(
   work: (session: Session, context: Context) => Promise<void>,
 ): Promise<number> {
   return withContext(invocation, async (context, timeoutMs) => {
+    invocation.io.protectRenewals?.();
     const session = await Session.open(context.client, { ttl, signal: context.interrupted });
     session.lease.on("lost", ({ message }) =>
       log(invocation.io, "warn", "the session was lost, along with its locks", { error: message }),

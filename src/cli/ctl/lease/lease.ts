@@ -110,6 +110,7 @@ async function runKeepAlive(invocation: Invocation): Promise<number> {
 
 /** Renews the lease until it is gone. */
 async function keepAlive(id: bigint, { client, printer }: Work, { io }: Invocation): Promise<void> {
+  io.protectRenewals?.();
   for (;;) {
     let waitMs = RETRY_MS;
     try {

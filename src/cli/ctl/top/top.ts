@@ -46,6 +46,8 @@ async function refresh(io: Io, poller: Poller, first: ClusterView, intervalMs: n
   // Not `Promise.race` with one long-lived promise, which would keep every view in memory.
   let next = Promise.withResolvers<ClusterView | null>();
   signal.addEventListener("abort", () => next.resolve(null));
+  // These would otherwise leave the terminal in raw mode, on the alternate screen.
+  for (const name of ["SIGHUP", "SIGQUIT"]) process.once(name, () => quit.abort());
   let view: ClusterView | null = first;
   const draw = (): void => {
     if (view === null) return;

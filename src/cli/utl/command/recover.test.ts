@@ -72,6 +72,13 @@ test("in a clone, the printed command goes through npm", async () => {
   assert.match(text, /^ {2}npm run -s skeinutl -- snapshot restore /m);
 });
 
+test("the printed command keeps npm's cache switched off", needs("a POSIX shell"), async () => {
+  const world = worldWith({ db: fill(new Recording(), 5).commit() });
+  const env = { npm_lifecycle_event: "skeinutl", NODE_DISABLE_COMPILE_CACHE: "1" };
+  const { text } = await run({ ...world, env }, RECOVER);
+  assert.match(text, /^ {2}env NODE_DISABLE_COMPILE_CACHE=1 npm run -s skeinutl -- snapshot /m);
+});
+
 test("a wrong path is answered with the flag to correct", async () => {
   const { text } = await run(worldWith({}), "recover --data-dir /typo /out");
   assert.match(text, /typo does not exist. Give the --data-dir/);

@@ -1,3 +1,4 @@
+import { keepingStdioFlags } from "../process/stdio.ts";
 import { HAS_SHELL } from "../system.ts";
 
 /** Waits until the other end of its input is closed, and then removes the directory `$1`. */
@@ -16,11 +17,13 @@ export function removeAfterExit(dir: string): Disposable {
   const [program, ...args] = HAS_SHELL
     ? ["/bin/sh", "-c", SCRIPT, "sh", dir]
     : [process.execPath, "-e", NODE_SCRIPT, "--", dir];
-  const child = spawn(program, args, {
-    detached: true,
-    windowsHide: true,
-    stdio: ["pipe", "ignore", "inherit"],
-  });
+  const child = keepingStdioFlags(() =>
+    spawn(program, args, {
+      detached: true,
+      windowsHide: true,
+      stdio: ["pipe", "ignore", "inherit"],
+    }),
+  );
   // On a machine without a shell, the directory stays, and the next run names it.
   child.on("error", () => {});
   return {

@@ -1,0 +1,41 @@
+// The start that all programs share; see docs/decisions/0103-one-start-and-one-exit.md. The shared
+// exit is `exitProcess` and `endBySignal`. A library calls none of them.
+
+import { guardStdio, isTerminal } from "../../platform/node/process/stdio.ts";
+
+/** Go programs survive these. SIGUSR1 would open Node's debugger, and the others would end Node. */
+const IGNORED_SIGNALS = [
+  "SIGUSR1",
+  "SIGUSR2",
+  "SIGALRM",
+  "SIGVTALRM",
+  "SIGXCPU",
+  "SIGIO",
+  "SIGPWR",
+];
+
+function ignore(): void {}
+
+/** True if `startProgram` has made this process ignore `signal`. */
+export function isIgnored(signal: NodeJS.Signals): boolean {
+  return process.listeners(signal).includes(ignore);
+}
+
+/**
+ * Protects a program and its caller from Node's defaults. It ignores the signals that etcd ignores,
+ * and also SIGHUP unless output goes to a terminal. A second call does nothing.
+ */
+export function startProgram(): void {
+  if (isIgnored("SIGUSR1")) return;
+  for (const signal of IGNORED_SIGNALS) process.on(signal, ignore);
+  // Node resets the disposition that nohup sets, so the only trace of nohup is redirected output.
+  if (!isTerminal(1) && !isTerminal(2)) process.on("SIGHUP", ignore);
+  guardStdio();
+  const nodeOptions = `${process.execArgv.join(" ")} ${process.env["NODE_OPTIONS"]}`;
+  // V8's profiler samples with SIGPROF. One that starts later replaces this listener while it runs.
+  if (!/--(?:cpu-)?prof\b/u.test(nodeOptions)) process.on("SIGPROF", ignore);
+  // Closes the debugger that a signal has opened while Node started, but not one that is wanted.
+  if (process.features.inspector && !/--disable-sigusr1|--inspect|js-debug/u.test(nodeOptions)) {
+    process.getBuiltinModule("node:inspector").close();
+  }
+}

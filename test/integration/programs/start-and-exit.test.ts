@@ -1,0 +1,159 @@
+// One table of all programs, with their signals and the flags of their descriptors.
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { after, describe, test } from "node:test";
+import { needs } from "../../../src/base/testing/needs.ts";
+import { SUBCOMMANDS } from "../../../src/cli/server/subcommands.ts";
+import { testMember } from "../../../src/embed/testing.ts";
+import { toolArgs, toolReady } from "../abuse/tools.ts";
+import { cleanEnv, ROOT } from "../program.ts";
+import { freePort } from "../server-process.ts";
+import {
+  Called,
+  endLongRun,
+  type LongRun,
+  longRuns,
+  STATUS,
+  type Wiring,
+} from "./start-and-exit.ts";
+
+const node = (file: string): string[] => [process.execPath, path.join(ROOT, file)];
+const COMMANDS = {
+  skein: node("scripts/start.cjs"),
+  skeinctl: node("src/cli/ctl/main.ts"),
+  skeinutl: node("src/cli/utl/main.ts"),
+};
+const CLUSTER = node("src/cli/cluster/main.ts");
+const OPTIONS = { ...needs("/proc", "Linux's tools"), concurrency: 3 };
+
+const dir = mkdtempSync(path.join(tmpdir(), "skein-test-"));
+const member = await testMember();
+after(async () => {
+  await member.close();
+  rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
+});
+await member.client.kv.put("a", "1");
+const endpoint = new URL(member.endpoints[0]!).host;
+const ctl = (...args: string[]): string[] => [
+  ...COMMANDS.skeinctl,
+  `--endpoints=${endpoint}`,
+  "--command-timeout=60s",
+  "--dial-timeout=60s",
+  ...args,
+];
+
+const RUNS: Record<string, LongRun> = {
+  ...longRuns(COMMANDS, endpoint),
+  cluster: { command: [...CLUSTER, "1"], ready: /m1: leader/ },
+  top: { command: ctl("top"), ready: /q quits/ },
+  "a prompt": { command: ctl("--user=root", "get", "a"), ready: /Password/ },
+};
+for (const { name } of SUBCOMMANDS) {
+  const args = toolArgs(name, { endpoint, dir }, await freePort());
+  RUNS[name] = { command: [...COMMANDS.skein, ...args], ready: toolReady(name) };
+}
+
+/** A program, its descriptors, the signal that ends it, and its status if that is unusual. */
+const SIGNALLED: readonly (readonly [string, Wiring, keyof typeof STATUS, number?])[] = [
+  ...SUBCOMMANDS.map(({ name }) => [name, "pipes", "SIGTERM"] as const),
+  ["gateway", "sockets", "SIGINT"],
+  ["skein", "pipes", "SIGKILL"],
+  ["skein", "sockets", "SIGTERM"],
+  ["skein", "a terminal", "SIGHUP"],
+  ["skeinctl", "pipes", "SIGQUIT"],
+  ["skeinctl", "sockets", "SIGKILL"],
+  ["skeinctl", "a terminal", "SIGHUP"],
+  ["skeinutl", "pipes", "SIGQUIT"],
+  ["cluster", "pipes", "SIGTERM"],
+  ["top", "a terminal", "SIGQUIT", 0],
+  ["a prompt", "a terminal", "SIGQUIT"],
+  ["a prompt", "a terminal", "SIGTERM"],
+  ["a prompt", "pipes", "SIGKILL"],
+];
+
+/** A program that ends by itself, its descriptors, and its exit code. */
+const SHORT_RUNS: readonly (readonly [string, readonly string[], Wiring, number])[] = [
+  ["skein, refused", [...COMMANDS.skein, "--initial-cluster=x"], "sockets", 1],
+  ["skein gateway --help", [...COMMANDS.skein, "gateway", "--help"], "pipes", 0],
+  ["skeinctl get", ctl("get", "a"), "pipes", 0],
+  ["skeinctl lock", ctl("lock", "short", "true"), "non-blocking pipes", 0],
+  ["skeinutl snapshot status", [...COMMANDS.skeinutl, "snapshot", "status", "none"], "pipes", 1],
+  ["skeinutl version", [...COMMANDS.skeinutl, "version"], "non-blocking pipes", 0],
+  ["cluster --help", [...CLUSTER, "--help"], "pipes", 0],
+];
+
+describe("a program leaves its caller's descriptors as it found them", OPTIONS, () => {
+  for (const [name, wiring, signal, status = STATUS[signal]] of SIGNALLED) {
+    test(`${name}, with ${wiring}, ends only at ${signal}`, async () => {
+      const { command, ready } = RUNS[name]!;
+      using called = new Called(command, wiring, dir);
+      assert.equal(await endLongRun(called, { ready, wiring }, signal), status);
+    });
+  }
+  for (const [name, command, wiring, code] of SHORT_RUNS) {
+    test(`${name}, with ${wiring}, loads no cache from TMPDIR`, async () => {
+      const temporary = mkdtempSync(path.join(dir, "tmp-"));
+      const env = { ...cleanEnv({ TMPDIR: temporary }), NODE_COMPILE_CACHE: undefined };
+      using called = new Called(command, wiring, dir, env);
+      assert.equal(await called.status(), code);
+      assert.deepEqual(readdirSync(temporary), []);
+    });
+  }
+});
+
+test("a debugger that opened before a program's first line is closed", OPTIONS, () => {
+  const script = `const inspector = require("node:inspector");
+    inspector.open(0);
+    require("node:module").flushCompileCache = process.exit = () => {
+      require("node:fs").writeSync(1, "debugger: " + inspector.url());
+      process.reallyExit(0);
+    };`;
+  writeFileSync(`${dir}/early.cjs`, script);
+  for (const [program, ...args] of [COMMANDS.skeinctl, COMMANDS.skeinutl, CLUSTER]) {
+    const words = ["--require", `${dir}/early.cjs`, ...args, "--help"];
+    const output = execFileSync(program!, words, { env: cleanEnv(), stdio: "pipe" });
+    assert.match(String(output), /debugger: undefined$/, args[0]);
+  }
+});
+
+test("a package that is read-only keeps no cache where other users can write", OPTIONS, () => {
+  const root = mkdtempSync(path.join(dir, "package-"));
+  mkdirSync(`${root}/dist`);
+  copyFileSync(path.join(ROOT, "scripts/launch.cjs"), `${root}/dist/launch.cjs`);
+  // Not even root can make the package's own cache then.
+  writeFileSync(`${root}/node_modules`, "");
+  writeFileSync(`${root}/dist/program.cjs`, "");
+  const shared = mkdtempSync(path.join(dir, "shared-"));
+  chmodSync(shared, 0o1777);
+  const script = `require("${root}/dist/launch.cjs").loadProgram("program.cjs");
+    console.log(require("node:module").getCompileCacheDir());`;
+  for (const name of ["HOME", "XDG_CACHE_HOME"]) {
+    const output = execFileSync(process.execPath, ["-e", script], { env: { [name]: shared } });
+    assert.equal(String(output), "undefined\n", name);
+  }
+});
+
+test("the libraries change nothing in the user's process", OPTIONS, () => {
+  const script = `
+    const state = () => [
+      process.eventNames().map((name) => [name, process.listenerCount(name)]),
+      ["stdin", "stdout", "stderr"].map((name) => Object.getOwnPropertyDescriptor(process, name)),
+      fs.readFileSync("/proc/self/fdinfo/1", "utf8"), process.title, Object.keys(process.env),
+      require("node:module").getCompileCacheDir(),
+    ];
+    const before = state();
+    require("./src/index.ts").startMember({ dataDir: "${dir}/embedded" }).then(async (member) => {
+      await member.client().kv.put("a", "1");
+      assert.deepEqual(state(), before);
+      await member.close();
+    });`;
+  execFileSync(process.execPath, ["-e", script], {
+    cwd: ROOT,
+    env: { NODE_COMPILE_CACHE: process.env["NODE_COMPILE_CACHE"] },
+    stdio: "pipe",
+  });
+});
