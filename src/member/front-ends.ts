@@ -200,6 +200,7 @@ function openGrpc(
       pingMinIntervalMs: config.grpcKeepaliveMinTimeMs,
       pingAfterMs: config.grpcKeepaliveIntervalMs,
       pingTimeoutMs: config.grpcKeepaliveTimeoutMs,
+      hasKeepaliveOverTls: plain === undefined,
     }),
   });
 }

@@ -147,6 +147,23 @@ test("too many pings", () => {
   assertAlive(rig);
 });
 
+test("where pings are not counted, a flood of them still ends its connection", () => {
+  const rig = setUp({ hasKeepaliveOverTls: false });
+  const client = rig.connect(undefined, { commonName: null });
+  client.hello();
+  for (let i = 0; i < 100; i++) {
+    client.send(ping());
+    rig.run(10);
+  }
+  assert.equal(client.goaway, null);
+  client.send(...Array.from({ length: 10_000 }, () => ping()));
+  rig.settle();
+  const debug = "too many frames without content";
+  assert.deepEqual(client.goaway, { code: enhanceYourCalm, debug });
+  assert.ok(client.frames.length < 2500, `${client.frames.length} answers`);
+  assertAlive(rig);
+});
+
 test("readers with a closed window: queued replies are bounded, then requests refused", () => {
   const rig = setUp();
   const client = rig.client([4, 0]);

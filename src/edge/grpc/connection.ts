@@ -95,7 +95,9 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
       timeoutMs: limits.pingTimeoutMs,
       withoutStream: true,
     };
-    const ownPings = limits.pingAfterMs > 0 && limits.pingTimeoutMs > 0;
+    const hasKeepalive =
+      httpOnly === undefined && (socket.tls === undefined || limits.hasKeepaliveOverTls);
+    const ownPings = hasKeepalive && limits.pingAfterMs > 0 && limits.pingTimeoutMs > 0;
     this.h2 = new H2Connection(
       "server",
       {
@@ -105,9 +107,9 @@ export class GrpcConnection implements CallConnection, H2Handler, Flushable, Inp
         connectionWindowBytes: connectionWindowBytes(core.memory.capBytes),
         outputHighWaterBytes: OUTPUT_HIGH_WATER_BYTES,
         streamHighWaterBytes: STREAM_HIGH_WATER_BYTES,
-        pingRule: pings,
         headerBudget: core.headerBudget,
         buffers: core.buffers,
+        ...(hasKeepalive ? { pingRule: pings } : {}),
         ...(ownPings ? { keepalive } : {}),
         ...(limits.maxConcurrentStreams === undefined
           ? {}

@@ -20,6 +20,12 @@ export interface GrpcLimits {
   readonly pingAfterMs: number;
   /** If it is not answered within this time the connection is closed, ms. */
   readonly pingTimeoutMs: number;
+  /**
+   * False if the three limits above do not hold over TLS. etcd applies them only where grpc-go runs
+   * the connection. On a TLS port that also serves HTTP, Go's HTTP/2 server does, which neither
+   * counts nor sends pings. The budget for frames without content bounds a flood everywhere.
+   */
+  readonly hasKeepaliveOverTls: boolean;
 }
 
 /** max-request-bytes of etcd, 1.5 MiB. */
@@ -44,6 +50,7 @@ export const DEFAULT_GRPC_LIMITS: GrpcLimits = {
   pingMinIntervalMs: 5000,
   pingAfterMs: 7_200_000,
   pingTimeoutMs: 20_000,
+  hasKeepaliveOverTls: true,
 };
 
 /** The default limits with `changes`. `maxRequestBytes` is the value of `--max-request-bytes`. */

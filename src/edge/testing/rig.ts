@@ -9,7 +9,7 @@ import { type GrpcLimits, grpcLimits } from "../grpc/limits.ts";
 import { socketPair } from "../../platform/memory-socket.ts";
 import { RawClient } from "./raw-client.ts";
 import { StubService, dispatcherFor } from "./stub-service.ts";
-import type { ByteSocket } from "../../platform/network.ts";
+import type { ByteSocket, TlsSession } from "../../platform/network.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { Scheduler } from "../../platform/sched/scheduler.ts";
 
@@ -56,8 +56,9 @@ export class ServerRig {
   }
 
   /** A client whose connection was accepted, and that has not sent anything. */
-  connect(address?: string): RawClient {
+  connect(address?: string, tls?: Partial<TlsSession>): RawClient {
     const client = new RawClient(this.clock, address);
+    if (tls !== undefined) Object.assign(client.server, { tls });
     this.#accept(client.server);
     return client;
   }

@@ -111,9 +111,14 @@ export const MEMBER_FLAGS = section("Member", [
     "grpc-keepalive-min-time",
     "duration",
     "5s",
-    "A client that pings more often than this is disconnected.",
+    "A client that pings more often is disconnected, except on a TLS port that also serves HTTP.",
   ],
-  ["grpc-keepalive-interval", "duration", "2h", "Idle time before the server pings; 0 disables."],
+  [
+    "grpc-keepalive-interval",
+    "duration",
+    "2h",
+    "Idle time before the server pings, except on a TLS port that also serves HTTP; 0 disables.",
+  ],
   [
     "grpc-keepalive-timeout",
     "duration",
