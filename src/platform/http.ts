@@ -40,6 +40,11 @@ export interface HttpResponse {
   begin(status: number, headers: HttpHeaders): void;
   /** Queues one chunk. Returns false if the producer should wait for `onWritable`. */
   write(chunk: HttpBody): boolean;
+  /**
+   * Makes one HTTP chunk or one WebSocket frame of the next writes. They must be one line of
+   * exactly `bytes` bytes, with its newline. HTTP/2 lacks this, as no client sees its frames.
+   */
+  announceLine?(bytes: number): void;
   end(): void;
   /** Breaks the response off, so that the client sees that it is incomplete. */
   abort(): void;

@@ -47,13 +47,13 @@ export class MemorySocket implements ByteSocket {
     this.other?.pump();
   }
 
-  write(bytes: Uint8Array): boolean {
+  write(bytes: Uint8Array, highWaterBytes = this.highWaterBytes): boolean {
     if (this.destroyed || this.#ending) return true;
     // Not `slice`, which shares the memory of a Buffer.
     this.#queue.push(new Uint8Array(bytes));
     this.#queuedBytes += bytes.length;
     this.pump();
-    const full = this.queuedBytes() > this.highWaterBytes;
+    const full = this.queuedBytes() > highWaterBytes;
     this.#needDrain ||= full;
     return !full;
   }

@@ -69,9 +69,9 @@ export interface ByteSocket {
   attach(handler: SocketHandler): void;
   /**
    * Queues bytes, which must not change afterwards. False when the queue is above its high-water
-   * mark.
+   * mark. A caller that is short of memory can pass a lower mark.
    */
-  write(bytes: Uint8Array): boolean;
+  write(bytes: Uint8Array, highWaterBytes?: number): boolean;
   /** Bytes that are queued, and not passed to the operating system yet. */
   queuedBytes(): number;
   /** Stops the calls of `onData` until `resume`. */

@@ -68,6 +68,10 @@ export class PartsSource implements ByteSource {
     this.#onRelease = onRelease;
   }
 
+  repeat(): void {
+    this.#parts = [...this.#parts, ...this.#parts];
+  }
+
   read(into: Uint8Array, at: number, maxBytes: number): number {
     let done = 0;
     while (done < maxBytes) {

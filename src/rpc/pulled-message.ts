@@ -86,6 +86,11 @@ export class PulledMessage implements ByteSource {
     this.#wake = wake;
   }
 
+  repeat(): void {
+    this.remainingBytes *= 2;
+    this.#source?.repeat!();
+  }
+
   readonly #endWait = (): void => {
     if (this.#wait === null) return;
     this.#wait.forget(this.#endWait);

@@ -77,6 +77,11 @@ export interface ByteSource {
   readonly isWaiting?: boolean;
   /** True if the whole message is in memory, so that it can be completed without its service. */
   readonly isInMemory?: boolean;
+  /**
+   * Call before the first `read`. The source then yields its message twice in a row, so that the
+   * JSON gateway can measure it before it sends it. Each stream with a gateway path needs this.
+   */
+  repeat?(): void;
   read(into: Uint8Array, at: number, maxBytes: number): number;
   release(): void;
   readonly failure?: { readonly code: Code; readonly message: string } | undefined;

@@ -58,6 +58,11 @@ class BufferedSource implements ByteSource, Task {
     return this.#source.failure;
   }
 
+  repeat(): void {
+    this.#sourceBytes *= 2;
+    this.#source.repeat!();
+  }
+
   read(into: Uint8Array, at: number, maxBytes: number): number {
     if (this.#damage !== null) throw this.#damage;
     const piece = this.#pieces?.peek();

@@ -29,11 +29,8 @@ import {
 } from "./mapping.ts";
 import { type ReaderContext, RequestReader, type RequestReceiver } from "./request-reader.ts";
 
-/**
- * Some clients parse each HTTP chunk of a stream as one message. While memory allows, messages up
- * to this size are therefore sent whole: enough for an event with two values of the maximum size.
- */
-const WHOLE_MESSAGE_CHARACTERS_MAX = 4.25 * 1024 * 1024;
+/** The size of a piece of a large message while memory is short, in bytes. */
+const SMALL_PIECE_BYTES = 3 * 1024;
 /** With a shorter timeout than this, the deadline passes before anything can answer, in ms. */
 const TIMEOUT_LEAST_MS = 0.01;
 
@@ -59,13 +56,22 @@ export interface CallContext extends ReaderContext {
   leave(call: GatewayCall): void;
 }
 
-/** A large message that is converted as fast as the client reads it. */
+/**
+ * A large message that is converted as fast as the client reads it.
+ *
+ * Some clients parse each HTTP chunk or WebSocket frame of a stream as one message, as etcd allows.
+ * A chunk begins with its length, and the message may not fit in memory. So it is converted twice:
+ * the first pass only counts the bytes of its JSON.
+ */
 interface Pull {
   readonly source: ByteSource;
-  readonly encoder: JsonEncoder;
+  readonly totalBytes: number;
+  encoder: JsonEncoder;
+  /** What this pass has yet to read from the source. */
   remainingBytes: number;
-  /** Converted, but not written yet. */
-  json: string;
+  isMeasuring: boolean;
+  /** The bytes of JSON that were measured and are not written yet; null without a first pass. */
+  owedBytes: number | null;
   isPartlyWritten: boolean;
   /** The messages and the status that the service has sent meanwhile. */
   readonly nextLines: string[];
@@ -216,11 +222,15 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
 
   sendFrom(_callId: CallId, totalBytes: number, source: ByteSource): void {
     this.#countSent(totalBytes);
+    const isMeasuring = this.#method.kind !== "unary" && this.#response.announceLine !== undefined;
+    if (isMeasuring) source.repeat!();
     this.#pull = {
       source,
-      encoder: new JsonEncoder(messageDescriptors[this.#method.response]!, totalBytes),
+      totalBytes,
+      encoder: this.#newEncoder(totalBytes),
       remainingBytes: totalBytes,
-      json: this.#method.kind === "unary" ? "" : '{"result":',
+      isMeasuring,
+      owedBytes: isMeasuring ? 0 : null,
       isPartlyWritten: false,
       nextLines: [],
       status: null,
@@ -241,7 +251,10 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
     const response = this.#response;
     const isInMessage = this.#pull?.isPartlyWritten === true;
     this.#close(code);
-    if (isInMessage) return response.abort();
+    if (isInMessage) {
+      this.#context.limitLog.brokeOff(message, this.party, this.#method.path);
+      return response.abort();
+    }
     const isOk = code === Code.ok;
     if (!this.#hasBegunResponse) {
       const isStream = this.#method.kind !== "unary" && this.#startedMs >= 0;
@@ -271,7 +284,8 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
     if (pull === null) return "done";
     if (!this.#isWritable) return "asleep";
     const { scratch } = this.#context;
-    const wanted = Math.min(scratch.length, pull.remainingBytes);
+    const isShort = !pull.isMeasuring && this.#response.isUnderMemoryPressure;
+    const wanted = Math.min(isShort ? SMALL_PIECE_BYTES : scratch.length, pull.remainingBytes);
     const count = wanted === 0 ? 0 : pull.source.read(scratch, 0, wanted);
     if (count < 0) {
       // The end of a call also stops its source, which does not know the reason.
@@ -280,32 +294,44 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
       return "done";
     }
     if (count === 0 && wanted > 0) return pull.source.isWaiting === true ? "asleep" : "again";
+    const isFirst = pull.remainingBytes === pull.totalBytes;
     pull.remainingBytes -= count;
-    const piece = pull.encoder.push(scratch, 0, count);
-    pull.json += piece;
-    if (pull.remainingBytes === 0) {
-      this.#finishPull(pull);
-      return "done";
+    const isLast = pull.remainingBytes === 0;
+    let json = pull.encoder.push(scratch, 0, count);
+    if (this.#method.kind !== "unary") {
+      json = `${isFirst ? '{"result":' : ""}${json}${isLast ? "}\n" : ""}`;
     }
-    const staysWhole =
-      this.#method.kind !== "unary" &&
-      !pull.isPartlyWritten &&
-      pull.json.length < WHOLE_MESSAGE_CHARACTERS_MAX &&
-      !this.isUnderMemoryPressure();
-    if (staysWhole) this.#charge(pull, piece.length);
-    else {
-      this.#charge(pull, -Math.min(pull.chargedBytes, pull.json.length - piece.length));
-      pull.isPartlyWritten = true;
-      this.#write(pull.json);
-      pull.json = "";
+    if (pull.isMeasuring) this.#measurePiece(pull, json, isLast);
+    else this.#writePiece(pull, json, isLast);
+    return this.#pull === pull ? "again" : "done";
+  }
+
+  #measurePiece(pull: Pull, json: string, isLast: boolean): void {
+    pull.owedBytes! += Buffer.byteLength(json);
+    if (!isLast) return;
+    pull.isMeasuring = false;
+    pull.encoder = this.#newEncoder(pull.totalBytes);
+    pull.remainingBytes = pull.totalBytes;
+  }
+
+  #writePiece(pull: Pull, json: string, isLast: boolean): void {
+    if (pull.owedBytes !== null) {
+      this.#beginResponse();
+      if (!pull.isPartlyWritten) this.#response.announceLine!(pull.owedBytes);
+      pull.owedBytes -= Buffer.byteLength(json);
     }
-    return "again";
+    pull.isPartlyWritten = true;
+    // If the passes differed, the client would take bytes of the message for framing.
+    const isAsMeasured =
+      pull.owedBytes === null || (isLast ? pull.owedBytes === 0 : pull.owedBytes > 0);
+    if (!isAsMeasured) return this.#fail(BROKEN_SOURCE);
+    this.#write(json);
+    if (isLast) this.#finishPull(pull);
   }
 
   #finishPull(pull: Pull): void {
     const { dispatcher } = this.#context;
     const isUnary = this.#method.kind === "unary";
-    this.#write(isUnary ? pull.json : `${pull.json}}\n`);
     for (const line of pull.nextLines) this.#write(line);
     this.#releasePull();
     const status = isUnary ? OK : pull.status;
@@ -352,9 +378,17 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
     counters.sentBytes += bytes;
   }
 
-  #write(json: string): boolean {
+  #newEncoder(totalBytes: number): JsonEncoder {
+    return new JsonEncoder(messageDescriptors[this.#method.response]!, totalBytes);
+  }
+
+  #beginResponse(): void {
     if (!this.#hasBegunResponse) this.#response.begin(200, [...this.#cors, JSON_TYPE, GRPC_TYPE]);
     this.#hasBegunResponse = true;
+  }
+
+  #write(json: string): boolean {
+    this.#beginResponse();
     if (!this.#response.write(json)) this.#isWritable = false;
     return this.#isWritable;
   }

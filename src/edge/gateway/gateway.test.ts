@@ -17,12 +17,14 @@ import { grpcLimits } from "../grpc/limits.ts";
 import { Http1Server } from "../http/http1-server.ts";
 import { socketPair } from "../../platform/memory-socket.ts";
 import { dispatcherFor, StubService } from "../testing/stub-service.ts";
+import { FramingReader, webSocketRequest } from "../testing/framing.ts";
 import { Gateway } from "./gateway.ts";
 
 const MIB = 1024 * 1024;
 const KV = { key: "YQ==", value: "AAAA".repeat(MIB / 8) };
 const RANGE = JSON.stringify({ kvs: [KV, KV, KV], count: "3" });
 const EVENT = JSON.stringify({ events: [{ kv: KV }] });
+const HANDSHAKE = webSocketRequest("watch");
 
 function post(path: string, body = "", headers = ""): string {
   const length = `Content-Length: ${body.length}\r\n`;
@@ -41,6 +43,8 @@ function setUp(maxConcurrentStreams?: number, clock: VirtualClock = new VirtualC
   const memory = new MemoryBudget(Infinity, { http: MIB, gateway: 2 * MIB });
   const limitsReached: string[] = [];
   memory.limitLog.reached = (limit) => void limitsReached.push(limit);
+  const brokenOff: string[] = [];
+  memory.limitLog.brokeOff = (reason) => void brokenOff.push(reason);
   const resources = { clock, memory, scheduler: new Scheduler(clock) };
   const dispatcher = dispatcherFor(service, clock);
   const counters = new GrpcCounters(METHODS);
@@ -54,8 +58,11 @@ function setUp(maxConcurrentStreams?: number, clock: VirtualClock = new VirtualC
       socket.write(Buffer.from(text, "latin1"));
       clock.runFor(0);
     };
-    const client = { socket, write, text: "" };
-    const onData = (chunk: Uint8Array): void => void (client.text += Buffer.from(chunk).toString());
+    const client = { socket, write, text: "", pieces: [] as Buffer[] };
+    const onData = (chunk: Uint8Array): void => {
+      client.pieces.push(Buffer.from(chunk));
+      client.text += client.pieces.at(-1)!.toString();
+    };
     socket.attach({ onData, onDrain() {}, onEnd: () => socket.destroy(), onClose() {} });
     served.attach(
       server.accept(served, (head, response) => gateway.handle(head.target, head, response, []))!,
@@ -78,7 +85,18 @@ function setUp(maxConcurrentStreams?: number, clock: VirtualClock = new VirtualC
     assert.equal(dispatcher.calls.size, 0);
     assert.equal(dispatcher.calls.pulled.size, 0);
   };
-  return { limitsReached, clock, service, memory, server, dispatcher, connect, pull, assertFreed };
+  return {
+    limitsReached,
+    brokenOff,
+    clock,
+    service,
+    memory,
+    server,
+    dispatcher,
+    connect,
+    pull,
+    assertFreed,
+  };
 }
 
 test("a request may arrive byte by byte, and a small response leaves in one write", (t) => {
@@ -172,18 +190,134 @@ test("each message of a stream is one chunk, and nothing overtakes a large one",
   assertFreed();
 });
 
-test("stalled readers, heads and WebSocket messages are shed before an idle watch", async () => {
-  const { connect, clock, pull, memory, server, assertFreed } = setUp();
+/** The chunks or frames that a client has received. */
+function unitsOf({ pieces }: { readonly pieces: readonly Buffer[] }): string[] {
+  const reader = new FramingReader();
+  for (const piece of pieces) reader.push(piece);
+  return reader.units;
+}
+
+/** A watch response whose value has `valueBytes`, and whose text is not all ASCII. */
+function eventOf(valueBytes: number): string {
+  const value = Buffer.alloc(valueBytes, "v").toString("base64");
+  return JSON.stringify({ cancel_reason: "张é😀", events: [{ kv: { value } }] });
+}
+
+const TRANSPORTS = [
+  { name: "HTTP chunk", request: post("watch"), end: "\n" },
+  { name: "WebSocket frame", request: HANDSHAKE, end: "" },
+] as const;
+
+for (const { name, request, end } of TRANSPORTS) {
+  test(`a pulled message of any size is one ${name}`, () => {
+    const { connect, clock, pull, service, assertFreed } = setUp();
+    const client = connect(request);
+    const expected: string[] = [];
+    // The forms of a frame's length change at 126 and 65,536 bytes of JSON; a piece has 24 KiB.
+    const around = (bytes: number): number[] => [-9, -6, -3, 0, 3, 6, 9].map((by) => bytes + by);
+    for (const bytes of [...around(39), ...around(24_552), ...around(49_098), 5 * MIB]) {
+      service.send(service.callIds[0]!, "");
+      pull("Watch", eventOf(bytes));
+      clock.runFor(0);
+      expected.push(`{"result":{}}${end}`, `{"result":${eventOf(bytes)}}${end}`);
+    }
+    const units = unitsOf(client);
+    assert.equal(units.length, expected.length);
+    for (const [at, unit] of units.entries()) assert.ok(unit === expected[at], `message ${at}`);
+    assertFreed();
+  });
+
+  test(`many slow readers get each message as one ${name}, in little memory`, () => {
+    const { connect, clock, pull, memory, limitsReached, assertFreed } = setUp();
+    const event = eventOf(150_000);
+    const clients = Array.from({ length: 50 }, () => {
+      const client = connect(request);
+      client.socket.pause();
+      pull("Watch", event);
+      return client;
+    });
+    clock.runFor(1000);
+    assert.ok(memory.usedBytes <= MIB, `${memory.usedBytes} bytes`);
+    for (const { socket } of clients) socket.resume();
+    clock.runFor(0);
+    assert.deepEqual(limitsReached, []);
+    for (const client of clients) assert.ok(unitsOf(client)[0] === `{"result":${event}}${end}`);
+    assertFreed();
+  });
+
+  test(`a failure leaves its ${name} incomplete, and is logged`, () => {
+    const { connect, clock, pull, service, dispatcher, brokenOff, assertFreed } = setUp();
+    const client = connect(request);
+    client.socket.pause();
+    pull("Watch", EVENT);
+    clock.runFor(0);
+    dispatcher.calls.pulled.get(service.callIds[0]!)!.fail({ code: 14, message: "compacted" });
+    client.socket.resume();
+    clock.runFor(0);
+    assert.deepEqual(unitsOf(client), []);
+    assert.ok(client.text.endsWith("AAAA"));
+    assert.deepEqual(brokenOff, ["compacted"]);
+    assertFreed();
+  });
+
+  test(`a message that is not as long as it was measured completes no ${name}`, () => {
+    const name = "etcdserverpb.WatchResponse";
+    const short = encode(name, parse(name, '{"cancel_reason":"aa"}'));
+    const long = encode(name, parse(name, '{"cancel_reason":"\\n\\n"}'));
+    for (const passes of [
+      [short, long],
+      [long, short],
+    ]) {
+      const { connect, clock, service, brokenOff, assertFreed } = setUp();
+      const client = connect(request);
+      const source = Object.assign(new PartsSource(passes, () => {}), { repeat() {} });
+      service.sink.sendFrom(service.callIds[0]!, short.length, source);
+      clock.runFor(0);
+      assert.ok(!client.text.includes("result"));
+      assert.deepEqual(brokenOff, ["skein: reply broke off"]);
+      assertFreed();
+    }
+  });
+}
+
+test("pings in the middle of a WebSocket frame get one pong after it", async () => {
+  const { connect, clock, pull, assertFreed } = setUp();
+  const client = connect(HANDSHAKE);
+  await setImmediate();
+  client.socket.pause();
+  pull("Watch", EVENT);
+  clock.runFor(0);
+  for (const payload of "abc") client.write(`\x89\x81\0\0\0\0${payload}`);
+  await setImmediate();
+  client.socket.resume();
+  clock.runFor(0);
+  const [large, ...rest] = unitsOf(client);
+  assert.ok(large === `{"result":${EVENT}}`);
+  assert.deepEqual(rest, ["frame 8a: c"]);
+  assertFreed();
+});
+
+test("too many stalled readers are shed and logged, and an idle watch stays", () => {
+  const { connect, clock, pull, memory, server, limitsReached, assertFreed } = setUp();
   const watch = connect(post("watch"));
-  const handshake =
-    "GET /v3/watch HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n" +
-    `Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${"A".repeat(22)}==\r\n\r\n`;
-  for (let i = 0; i < 30; i++) {
+  for (let i = 0; i < 200; i++) {
     connect(post("kv/range")).socket.pause();
     pull("Range", RANGE);
+    clock.runFor(0);
+    assert.ok(memory.usedBytes <= MIB);
+  }
+  assert.ok(server.connections < 200 && !watch.socket.destroyed);
+  assert.deepEqual(new Set(limitsReached), new Set(["memory for http"]));
+  assertFreed();
+});
+
+test("stalled heads and WebSocket messages are shed before an idle watch", async () => {
+  const { connect, clock, memory, server, assertFreed } = setUp();
+  const watch = connect(post("watch"));
+  for (let i = 0; i < 30; i++) {
     connect(`POST / HTTP/1.1\r\nA: ${"a".repeat(60_000)}`);
     assert.match(
-      connect(`${handshake}\x81\xfe\xff\xff${"a".repeat(60_000)}`).text,
+      connect(`${HANDSHAKE}\x81\xfe\xff\xff${"a".repeat(60_000)}`).text,
       /^HTTP\/1.1 101/,
     );
     await setImmediate();

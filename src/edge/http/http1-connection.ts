@@ -30,6 +30,11 @@ const UNPARSED_BYTES_MAX = 16 * 1024;
 const SLICE_BYTES = 16 * 1024;
 /** Less output than this waits for the end of the event-loop iteration, to leave in one write. */
 const COALESCED_CHARACTERS_MAX = 16 * 1024;
+/**
+ * While memory is short, a producer waits once this many bytes are queued. The usual high-water
+ * marks of a few dozen slow readers would fill a small account, and some would be closed.
+ */
+const SHORT_QUEUE_BYTES = 4 * 1024;
 
 /** What a connection uses of its server. */
 export interface Http1Owner {
@@ -110,6 +115,12 @@ export class Http1Connection implements SocketHandler {
     return this.#socket.remoteAddress;
   }
 
+  /** See `HttpResponse.isUnderMemoryPressure`. */
+  get isUnderMemoryPressure(): boolean {
+    const { usedBytes, limitBytes } = this.owner.memory;
+    return usedBytes > limitBytes / 2;
+  }
+
   onData(chunk: Uint8Array): void {
     if (this.#isOver) return;
     const before = this.#unparsed;
@@ -171,7 +182,8 @@ export class Http1Connection implements SocketHandler {
     if (typeof data !== "string") this.#flush(data);
     else {
       this.#output += data;
-      if (this.#output.length > COALESCED_CHARACTERS_MAX) this.#flush();
+      const lengthMax = this.isUnderMemoryPressure ? SHORT_QUEUE_BYTES : COALESCED_CHARACTERS_MAX;
+      if (this.#output.length > lengthMax) this.#flush();
       else this.owner.scheduler.add(this.#outputTask, "output");
     }
     return !this.#isBlocked;
@@ -301,7 +313,8 @@ export class Http1Connection implements SocketHandler {
     const text = Buffer.from(this.#output);
     this.#output = "";
     const bytes = tail === undefined ? text : Buffer.concat([text, tail]);
-    if (!this.#socket.write(bytes)) this.#isBlocked = true;
+    const highWaterBytes = this.isUnderMemoryPressure ? SHORT_QUEUE_BYTES : undefined;
+    if (!this.#socket.write(bytes, highWaterBytes)) this.#isBlocked = true;
     this.charge();
   }
 
@@ -322,6 +335,8 @@ class Http1Response implements HttpResponse {
   readonly #hasBody: boolean;
   #keepsAlive: boolean;
   #isChunked = false;
+  /** What is missing of the chunk whose size was sent, in bytes. */
+  #owedBytes = 0;
 
   constructor(connection: Http1Connection, { line, fields }: Head) {
     this.connection = connection;
@@ -334,8 +349,7 @@ class Http1Response implements HttpResponse {
   }
 
   get isUnderMemoryPressure(): boolean {
-    const memory = this.connection?.owner.memory;
-    return memory !== undefined && memory.usedBytes > memory.limitBytes / 2;
+    return this.connection?.isUnderMemoryPressure ?? false;
   }
 
   send({ status, headers, body }: HttpReply): void {
@@ -355,9 +369,20 @@ class Http1Response implements HttpResponse {
     const { connection } = this;
     if (connection === null || !this.#hasBody || chunk.length === 0) return true;
     if (!this.#isChunked) return connection.write(chunk);
+    if (this.#owedBytes > 0) {
+      this.#owedBytes -= Buffer.byteLength(chunk);
+      const isWritable = connection.write(chunk);
+      return this.#owedBytes > 0 ? isWritable : connection.write("\r\n");
+    }
     const size = `${Buffer.byteLength(chunk).toString(16)}\r\n`;
     if (typeof chunk === "string") return connection.write(`${size}${chunk}\r\n`);
     return connection.write(Buffer.concat([Buffer.from(size), chunk, Buffer.from("\r\n")]));
+  }
+
+  announceLine(bytes: number): void {
+    if (!this.#isChunked) return;
+    this.#owedBytes = bytes;
+    this.connection?.write(`${bytes.toString(16)}\r\n`);
   }
 
   end(): void {

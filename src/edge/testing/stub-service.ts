@@ -141,10 +141,14 @@ export class LetterSource implements ByteSource {
   /** `read` gives up until this is over. */
   wait: DiskWait | null = null;
   failure = { code: 14 as const, message: "etcdserver: leader changed" };
-  readonly #totalBytes: number;
+  #totalBytes: number;
 
   constructor(totalBytes: number) {
     this.#totalBytes = totalBytes;
+  }
+
+  repeat(): void {
+    this.#totalBytes *= 2;
   }
 
   read(into: Uint8Array, at: number, maxBytes: number): number {

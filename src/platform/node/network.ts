@@ -217,7 +217,7 @@ export class NodeSocket implements SystemSocket {
    * later tick, which takes 8 % of the CPU time of a small request
    * (docs/decisions/0005-shared-read-buffer.md).
    */
-  write(bytes: Uint8Array): boolean {
+  write(bytes: Uint8Array, highWaterBytes = WRITE_HIGH_WATER_BYTES): boolean {
     const socket = this.#socket;
     if (!socket.writable) return true;
     if (this.traffic !== null) this.traffic.writes += 1;
@@ -228,7 +228,7 @@ export class NodeSocket implements SystemSocket {
       this.#inFlightBytes = bytes.length;
       socket._write(bytes, "buffer" as BufferEncoding, this.#written);
     }
-    this.#owesDrain ||= this.queuedBytes() > WRITE_HIGH_WATER_BYTES;
+    this.#owesDrain ||= this.queuedBytes() > highWaterBytes;
     return !this.#owesDrain;
   }
 

@@ -29,11 +29,20 @@ export class LimitLog {
 
   /** Call when a stream, or a request on it, is refused. `reason` must not quote the request. */
   refusedOnStream(reason: string, party: Party, method: string): void {
+    this.#logCall("refused a request on a stream", reason, party, method);
+  }
+
+  /** Call when a reply ends in the middle of a message, so that its client gets no `reason`. */
+  brokeOff(reason: string, party: Party, method: string): void {
+    this.#logCall("broke off a reply in the middle of a message", reason, party, method);
+  }
+
+  #logCall(text: string, reason: string, party: Party, method: string): void {
     if (this.#platform === null) return;
     const nowMs = this.#platform.clock.monotonicMs();
     const omitted = this.#refusalThrottle.admit(nowMs, method, `${clientOf(party)} ${reason}`);
     if (omitted === null) return;
-    this.#platform.logger.log("warn", "refused a request on a stream", {
+    this.#platform.logger.log("warn", text, {
       reason,
       remote: party.address,
       user: party.user ?? undefined,

@@ -35,6 +35,10 @@ export class StoredKeyValue implements ByteSource {
     this.totalBytes = options.head.length + options.kvBytes;
   }
 
+  repeat(): void {
+    // `read` begins again after the last byte.
+  }
+
   read(into: Uint8Array, at: number, maxBytes: number): number {
     const { store, clock, view, state, kvBytes, head } = this.#options;
     const span = this.#span;
@@ -44,7 +48,7 @@ export class StoredKeyValue implements ByteSource {
     const from = isHead ? this.#at : span.start + this.#at - head.length;
     const end = Math.min(isHead ? head.length : span.end, from + maxBytes);
     copyBytes(isHead ? head : span.bytes, from, end, into, at);
-    this.#at += end - from;
+    this.#at = (this.#at + end - from) % this.totalBytes;
     view.taken(end - from, clock.monotonicMs());
     return end - from;
   }

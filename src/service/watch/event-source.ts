@@ -33,6 +33,9 @@ export class EventSource implements ByteSource {
   /** How much of the present event is copied, and its size. */
   #eventAt = 0;
   #eventBytes = 0;
+  /** The position of the first event, once it is begun. */
+  #first: { readonly revision: number; readonly sub: number } | null = null;
+  #isRepeatDue = false;
 
   constructor(options: EventSourceOptions) {
     this.#options = options;
@@ -40,9 +43,15 @@ export class EventSource implements ByteSource {
     this.#bytesLeft = options.eventBytes;
   }
 
+  repeat(): void {
+    this.#isRepeatDue = true;
+  }
+
   read(into: Uint8Array, at: number, maxBytes: number): number {
     const { head, scan, isHeld, onTaken } = this.#options;
     if (!isHeld()) return -1;
+    const isAtEnd = this.#eventsLeft === 0 && this.#eventAt === this.#eventBytes;
+    if (isAtEnd && this.#isRepeatDue) this.#rewind();
     const fromHead = Math.min(head.length - this.#headAt, maxBytes);
     into.set(head.subarray(this.#headAt, this.#headAt + fromHead), at);
     this.#headAt += fromHead;
@@ -70,6 +79,15 @@ export class EventSource implements ByteSource {
     this.#options.onRelease();
   }
 
+  #rewind(): void {
+    const { scan, events, eventBytes } = this.#options;
+    scan.rewind(this.#first!.revision, this.#first!.sub);
+    this.#isRepeatDue = false;
+    this.#headAt = 0;
+    this.#eventsLeft = events;
+    this.#bytesLeft = eventBytes;
+  }
+
   /** A read that has written bytes must report them, so it pauses instead of giving up. */
   #next(hasWritten: boolean): ReturnType<EventScan["next"]> {
     try {
@@ -88,7 +106,9 @@ export class EventSource implements ByteSource {
 
   /** Begins the next event; false when it does not fit into the promised length. */
   #beginEvent(): boolean {
-    const bytes = this.#options.scan.size();
+    const { scan } = this.#options;
+    const bytes = scan.size();
+    this.#first ??= { revision: scan.revision, sub: scan.sub };
     this.#eventsLeft -= 1;
     this.#bytesLeft -= bytes;
     this.#eventAt = 0;

@@ -31,6 +31,8 @@ const TOO_MANY_ANSWERS = "skein: too many answers about watchers wait to be read
 
 /** Memory of a watcher without its keys, measured. A queued answer is charged the same overhead. */
 const WATCHER_BYTES = 700;
+/** Events up to this size are copied even while memory is short: a batch has as many bytes. */
+const ALWAYS_COPIED_BYTES = 8 * 1024;
 
 /** A watcher between two services. */
 interface SuspendedWatcher extends WatcherOptions {
@@ -375,13 +377,20 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.setLastResponse(watcher, "event", delivery.lastEventMain);
     onEvents(delivery.events);
     const revision = delivery.isLive ? delivery.last : store.currentRevision;
-    if (delivery.body === null) this.#deliverLarge(watcher, delivery, revision);
+    if (delivery.body === null || this.#isTooLargeToCopy(delivery))
+      this.#deliverLarge(watcher, delivery, revision);
     else if (watcher.fragment && delivery.view === null) {
       const { responses, fragmentBytes } = this.#context;
       for (const bytes of responses.fragments(revision, watcher, delivery.body, fragmentBytes)) {
         this.#send(bytes, bytes.length);
       }
     } else batch.events(this, revision, watcher, delivery.body);
+  }
+
+  /** Copies for many slow readers would fill the memory, and some would lose their streams. */
+  #isTooLargeToCopy({ view, eventBytes }: Delivery): boolean {
+    if (view === null || eventBytes <= ALWAYS_COPIED_BYTES) return false;
+    return this.#context.sink.isUnderMemoryPressure(this.callId);
   }
 
   #deliverLarge(watcher: StreamWatcher, delivery: Delivery, revision: number): void {

@@ -10,7 +10,7 @@ const PYTHON_CLIENT = "cslab-etcd3==0.12.1";
 const PYTHON_SOURCE = "cslab_etcd3-0.12.1.tar.gz";
 /** Python packages to install: the client, and what its own tests need. */
 const PYTHON_PACKAGES = [
-  ...["grpcio==1.85.1", PYTHON_CLIENT],
+  ...["grpcio==1.85.1", PYTHON_CLIENT, "etcd3gw==2.7.0"],
   ...["pytest==9.2.0", "hypothesis==6.177.1", "mock==5.2.0", "tenacity==9.2.1"],
 ] as const;
 export const MAVEN_COPY =
@@ -72,10 +72,12 @@ export function goClient(): ClientProgram {
 
 /**
  * A program around Python's grpcio: `interop.py` makes calls of all kinds, `methods.py` covers the
- * methods of the package etcd3, `own.py` runs the tests that come with that package. @throws Error
- * as `build`.
+ * methods of the package etcd3, `own.py` runs the tests that come with that package, and
+ * `gateway.py` watches with OpenStack's etcd3gw. @throws Error as `build`.
  */
-export function pythonClient(script: "interop.py" | "methods.py" | "own.py"): ClientProgram {
+export function pythonClient(
+  script: "interop.py" | "methods.py" | "own.py" | "gateway.py",
+): ClientProgram {
   const quiet = ["--quiet", "--disable-pip-version-check"];
   const source = ["--no-deps", "--no-binary", ":all:", PYTHON_CLIENT];
   const steps: Step[] = [

@@ -10,6 +10,7 @@ import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { variantsFor } from "../../sample.ts";
 import { type ServerProgram, skeinProgram, startServer } from "../ctl/servers.ts";
 import { oraclePath } from "../oracles/oracles.ts";
+import { runFramingCases } from "./node/framing.ts";
 import { runNodeClients } from "./node/main.ts";
 import {
   type ClientProgram,
@@ -69,10 +70,37 @@ const JUDGES: readonly Judge[] = [
     unserved: {},
     prepare: () => alone([javaClient()]),
   },
+  watchingWithEtcd3gw("deletion", "0"),
+  { ...watchingWithEtcd3gw("ten_watchers", "256MiB"), isLong: true },
+  { ...watchingWithEtcd3gw("sixty_watchers", "1GiB"), isLong: true },
+  {
+    title: "Node: pings and frames",
+    isListed: false,
+    unserved: {},
+    prepare: () => runFramingCases,
+  },
   surviving("Go", goClient),
   surviving("Node", nodeClient),
   surviving("Java", javaClient),
 ];
+
+/** A case of `gateway.py`. etcd3gw takes each HTTP chunk of a watch for one message. */
+function watchingWithEtcd3gw(name: string, memoryLimit: string): Judge {
+  return {
+    title: `Python: etcd3gw, ${name}`,
+    isListed: false,
+    unserved: {},
+    prepare: () => {
+      const program = pythonClient("gateway.py");
+      return (server) =>
+        withServer(
+          server,
+          (endpoint) => new RunningClient(program, [endpoint, name]).report(),
+          server.label === "skein" ? [`--memory-limit=${memoryLimit}`] : [],
+        );
+    },
+  };
+}
 
 /** A client that must keep its lease, lock and watch while connections and servers are lost. */
 function surviving(name: string, program: () => ClientProgram): Judge {
@@ -90,10 +118,12 @@ function surviving(name: string, program: () => ClientProgram): Judge {
 /**
  * Runs every client that can be built here against Skein and etcd. At CI size, runs only against
  * Skein: the Go client, and the clients of one other language, chosen by the seed.
+ * `--only TEXT` selects the clients whose titles contain TEXT.
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const languages = ["Go", ...variantsFor(["Node", "Python", "Java"], { seed, size })];
-  const ready = JUDGES.flatMap((each) => {
+  const only = args.includes("--only") ? args[args.indexOf("--only") + 1]! : "";
+  const ready = JUDGES.filter(({ title }) => title.includes(only)).flatMap((each) => {
     const isSampled = each.isLong !== true && languages.some((name) => each.title.startsWith(name));
     if (size === "ci" && !isSampled) return [];
     try {
@@ -143,8 +173,9 @@ function alone(programs: readonly ClientProgram[]): (server: ServerProgram) => P
 async function withServer(
   program: ServerProgram,
   use: (endpoint: string) => Promise<Report>,
+  flags: readonly string[] = [],
 ): Promise<Report> {
-  const server = await startServer(program, ["--bcrypt-cost=4"]);
+  const server = await startServer(program, ["--bcrypt-cost=4", ...flags]);
   try {
     return await use(server.endpoint);
   } finally {

@@ -52,6 +52,50 @@ const kindOf = ({ watchId, created, canceled, fragment, events }: WatchResponse)
   return `${watchId} ${kind}${events.length > 0 ? " events" : ""}`;
 };
 
+test("a message that is read twice is the same twice, whenever a compaction comes", () => {
+  for (const start of [inFlight, fragmentsInFlight]) {
+    const messagesOf = (readsTwice: boolean, takenBefore: number): Uint8Array[] => {
+      const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
+      world.sink.readsTwice = readsTwice;
+      const callId = start(world);
+      world.sink.take(callId, takenBefore);
+      if (start === inFlight) world.compact(world.revision);
+      world.clock.runFor(5000);
+      world.drain(callId);
+      assert.equal(world.reader(callId).end, null);
+      return world.reader(callId).messages.filter(({ length }) => length > 1000);
+    };
+    const expected = messagesOf(false, 0).flatMap((message) => [message, message]);
+    assert.ok(expected.length > 0);
+    for (const takenBefore of start === inFlight ? [0, 10, 300_000, 400_100, 700_000] : [0])
+      assert.deepEqual(messagesOf(true, takenBefore), expected, `after ${takenBefore} bytes`);
+  }
+});
+
+test("while memory is short, events of a medium size are read from the store, not queued", () => {
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
+  const callId = world.open();
+  for (const watchId of [5n, 6n]) world.watch(callId, "k", { prevKv: true, watchId });
+  world.drain(callId);
+  world.sink.isMemoryShort = true;
+  const values = ["a", "b", "c"].map((letter) => letter.repeat(50_000));
+  for (const value of values) world.put("k", value);
+  world.drain(callId);
+  assert.ok(world.reader(callId).queuedBytesMost < 1000);
+  for (const id of [5n, 6n]) {
+    const own = world.responses(callId).filter(({ watchId }) => watchId === id);
+    const events = own.flatMap((response) => response.events);
+    assert.deepEqual(
+      events.map(({ kv }) => Buffer.from(kv!.value).toString()),
+      values,
+    );
+    assert.deepEqual(
+      events.map(({ prevKv }) => prevKv?.value.length),
+      [undefined, 50_000, 50_000],
+    );
+  }
+});
+
 test("what was before an event is kept while its reader goes on, whatever is compacted", () => {
   for (const takenBefore of [0, 10, 300_000]) {
     const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });

@@ -11,6 +11,7 @@ interface Item {
   readonly bytes: Uint8Array;
   readonly source: ByteSource | null;
   taken: number;
+  readonly isFirstPass?: true;
 }
 
 /** The client's side of a call: the queue of messages for it, and those that it has received. */
@@ -39,6 +40,9 @@ export class StreamSink implements FrontEnd {
   /** Set by the test to the functions of the service. */
   writable: (callId: CallId) => void = () => {};
   cancel: (callId: CallId) => void = () => {};
+  /** If true, each pulled message is read twice, as by the JSON gateway, and so received twice. */
+  readsTwice = false;
+  isMemoryShort = false;
 
   reply(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const reader = this.readers.get(callId);
@@ -67,6 +71,10 @@ export class StreamSink implements FrontEnd {
 
   sendFrom(callId: CallId, totalBytes: number, source: ByteSource): void {
     const reader = this.readers.get(callId)!;
+    if (this.readsTwice) {
+      source.repeat!();
+      reader.queue.push({ bytes: new Uint8Array(totalBytes), source, taken: 0, isFirstPass: true });
+    }
     reader.queue.push({ bytes: new Uint8Array(totalBytes), source, taken: 0 });
     reader.wantsWritable = true;
   }
@@ -81,7 +89,7 @@ export class StreamSink implements FrontEnd {
   }
 
   isUnderMemoryPressure(): boolean {
-    return false;
+    return this.isMemoryShort;
   }
 
   metadata(): string | undefined {
@@ -107,7 +115,7 @@ export class StreamSink implements FrontEnd {
       item.taken += read;
       left -= read;
       if (item.taken < item.bytes.length) continue;
-      item.source?.release();
+      if (item.isFirstPass !== true) item.source?.release();
       reader.queue.shift();
       reader.messages.push(item.bytes);
     }

@@ -88,7 +88,7 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
     this.#deliverLater();
   }
 
-  write(bytes: Uint8Array): boolean {
+  write(bytes: Uint8Array, highWaterBytes?: number): boolean {
     if (this.#state !== "open") return true;
     // The thread makes one system call for each record.
     const isOneRecord = bytes.length > PAYLOAD_BYTES_MAX && this.#tryBurst(bytes);
@@ -96,7 +96,7 @@ export class ThreadSocket implements ByteSocket, WaitingWriter {
     const queuedBytes = this.queuedBytes();
     this.#hasQueued ||= queuedBytes > 0;
     const markBytes = this.isKeepingUp() ? WRITE_AHEAD_HIGH_WATER_BYTES : WRITE_HIGH_WATER_BYTES;
-    this.#owesDrain ||= queuedBytes > markBytes;
+    this.#owesDrain ||= queuedBytes > (highWaterBytes ?? markBytes);
     return !this.#owesDrain;
   }
 

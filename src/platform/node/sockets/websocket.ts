@@ -21,6 +21,17 @@ const FRAGMENTS_MAX = 4096;
 /** Close codes of RFC 6455 §7.4. */
 const CLOSE = { normal: 1000, internalError: 1011 } as const;
 const NEWLINE = Uint8Array.of(10);
+/** The first byte of a frame that holds a whole text message. */
+const WHOLE_TEXT = 0x81;
+
+/** The header of such a frame, which must have the shortest form of its length (RFC 6455 §5.2). */
+function frameHeader(bytes: number): Uint8Array {
+  if (bytes < 126) return Uint8Array.of(WHOLE_TEXT, bytes);
+  if (bytes < 2 ** 16) return Uint8Array.of(WHOLE_TEXT, 126, bytes >>> 8, bytes & 0xff);
+  const header = Buffer.of(WHOLE_TEXT, 127, 0, 0, 0, 0, 0, 0, 0, 0);
+  header.writeBigUInt64BE(BigInt(bytes), 2);
+  return header;
+}
 
 /**
  * Returns a handler for upgrade requests. `inner` receives each message as a line of the request
@@ -46,13 +57,19 @@ class Tunnel implements HttpListener, HttpResponse {
   #lastPieceBytes = 0;
   #isWritable = true;
   #isInMessage = false;
+  /** What is missing of an announced line, in bytes. `ws` cannot send a frame in pieces. */
+  #owedBytes = 0;
+  /** The newest control frame that waits for that line. Older pings need no answer (§5.5.3). */
+  #controlFrame: Uint8Array | null = null;
 
   constructor(raw: HttpResponse) {
     this.#raw = raw;
     this.#stream = new Duplex({
       read: () => {},
       writev: (chunks, done) => {
-        this.#isWritable = raw.write(Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer)));
+        const frame = Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer));
+        if (this.#owedBytes > 0) this.#controlFrame = frame;
+        else this.#isWritable = raw.write(frame);
         done();
       },
       final: (done) => {
@@ -134,8 +151,17 @@ class Tunnel implements HttpListener, HttpResponse {
     // The handshake was the head of the response.
   }
 
+  announceLine(bytes: number): void {
+    const webSocket = this.#webSocket!;
+    // No frame may follow a close frame. `ws` then drops what `write` passes to it.
+    if (webSocket.readyState !== webSocket.OPEN) return;
+    this.#owedBytes = bytes;
+    this.#raw.write(frameHeader(bytes - NEWLINE.length));
+  }
+
   write(chunk: HttpBody): boolean {
     const text = typeof chunk === "string" ? chunk : Buffer.from(chunk).toString();
+    if (this.#owedBytes > 0) return this.#continueFrame(text);
     const fin = text.endsWith("\n");
     this.#isInMessage = !fin;
     this.#webSocket!.send(fin ? text.slice(0, -1) : text, { fin });
@@ -153,6 +179,16 @@ class Tunnel implements HttpListener, HttpResponse {
 
   holdInput(isHeld: boolean): void {
     this.#raw.holdInput(isHeld);
+  }
+
+  #continueFrame(text: string): boolean {
+    this.#owedBytes -= Buffer.byteLength(text);
+    this.#isWritable = this.#raw.write(this.#owedBytes > 0 ? text : text.slice(0, -1));
+    if (this.#owedBytes === 0 && this.#controlFrame !== null) {
+      this.#isWritable = this.#raw.write(this.#controlFrame);
+      this.#controlFrame = null;
+    }
+    return this.#isWritable;
   }
 
   #close(code: number): void {

@@ -66,7 +66,7 @@ export class SecureSocket implements SystemSocket {
     });
   }
 
-  write(bytes: Uint8Array): boolean {
+  write(bytes: Uint8Array, highWaterBytes = WRITE_HIGH_WATER_BYTES): boolean {
     const stream = this.#stream;
     if (!stream.writable) return true;
     if (bytes.length === 0) return !this.#owesDrain;
@@ -74,7 +74,7 @@ export class SecureSocket implements SystemSocket {
     const isUncounted = stream.writableLength === 0 && bytes.length <= UNCOUNTED_BYTES_MAX;
     this.#queue.write(bytes);
     if (isUncounted) this.#uncountedBytes = stream.writableLength;
-    this.#owesDrain ||= this.#queue.bytes > WRITE_HIGH_WATER_BYTES;
+    this.#owesDrain ||= this.#queue.bytes > highWaterBytes;
     return !this.#owesDrain;
   }
 

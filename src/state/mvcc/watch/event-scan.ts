@@ -88,6 +88,11 @@ export class EventScan {
     return "paused";
   }
 
+  /** Goes back, so that `next` yields the event with this `revision` and `sub` again. */
+  rewind(revision: number, sub: number): void {
+    this.#cursor.seek(revision, sub);
+  }
+
   /** Encoded size of the event. Valid only in the same time slice as `next`. */
   size(): number {
     return this.#encoder.size(this.#withPrev);
