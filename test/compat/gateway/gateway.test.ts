@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import http2 from "node:http2";
 import { test, type TestContext } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
+import { startHardServer } from "../connections/servers.ts";
 import { type ServerProgram, skeinProgram, launchServer } from "../ctl/servers.ts";
 import { needOracle } from "../oracles/oracles.ts";
 import { CASES, mutate, post } from "./cases.ts";
@@ -70,6 +71,23 @@ test("the gateway answers like etcd's", async (t) => {
       await compare({ path, body: mutate(body, random) });
     }
   });
+});
+
+test("over TLS and with little memory, the gateway answers like etcd's", async (t) => {
+  const command = needOracle(t, "etcd");
+  if (command === undefined) return;
+  const flags = ["--cors=http://allowed.example:81", "--max-request-bytes=1572864"];
+  await using etcd = await startHardServer({ label: "etcd", command, prefix: [] }, flags);
+  await using skein = await startHardServer(skeinProgram(), flags);
+  const sessions = [etcd, skein].map(({ tlsUrl }) =>
+    http2.connect(tlsUrl, { rejectUnauthorized: false }).on("error", () => {}),
+  );
+  t.after(() => sessions.forEach((session) => session.destroy()));
+  for (const each of CASES) {
+    const [expected, actual] = await Promise.all(sessions.map((session) => send(session, each)));
+    const what = `${each.path} ${String(each.body).slice(0, 200)}`;
+    assert.equal(normalized(actual!), normalized(expected!), what);
+  }
 });
 
 test(`10,000 mutated bodies are answered and leave no memory behind, SEED=${SEED}`, async (t) => {
