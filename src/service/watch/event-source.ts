@@ -33,8 +33,8 @@ export class EventSource implements ByteSource {
   /** How much of the present event is copied, and its size. */
   #eventAt = 0;
   #eventBytes = 0;
-  /** The position of the first event, once it is begun. */
-  #first: { readonly revision: number; readonly sub: number } | null = null;
+  /** Moves the scan back to the first event; null until that is begun. */
+  #rewindScan: (() => void) | null = null;
   #isRepeatDue = false;
 
   constructor(options: EventSourceOptions) {
@@ -80,8 +80,8 @@ export class EventSource implements ByteSource {
   }
 
   #rewind(): void {
-    const { scan, events, eventBytes } = this.#options;
-    scan.rewind(this.#first!.revision, this.#first!.sub);
+    const { events, eventBytes } = this.#options;
+    this.#rewindScan!();
     this.#isRepeatDue = false;
     this.#headAt = 0;
     this.#eventsLeft = events;
@@ -108,7 +108,7 @@ export class EventSource implements ByteSource {
   #beginEvent(): boolean {
     const { scan } = this.#options;
     const bytes = scan.size();
-    this.#first ??= { revision: scan.revision, sub: scan.sub };
+    this.#rewindScan ??= scan.mark();
     this.#eventsLeft -= 1;
     this.#bytesLeft -= bytes;
     this.#eventAt = 0;

@@ -52,10 +52,25 @@ const kindOf = ({ watchId, created, canceled, fragment, events }: WatchResponse)
   return `${watchId} ${kind}${events.length > 0 ? " events" : ""}`;
 };
 
+/** Like `fragmentsInFlight`, with changes between the events that a scan jumps over. */
+function scatteredInFlight(world: WatchWorld): CallId {
+  const callId = world.open();
+  const isWatched = (at: number): boolean => at < 3500 || at % 300 >= 100;
+  const keys = Array.from({ length: 4500 }, (_, at) => `${isWatched(at) ? "k" : "a"}${at}`);
+  for (let at = 0; at < keys.length; at += 500)
+    world.putAll(keys.slice(at, at + 500), "v".repeat(1000));
+  world.watch(callId, "k", { ...ALL, prevKv: true, fragment: true });
+  world.drain(callId);
+  world.putAll(keys, "");
+  world.clock.runFor(500);
+  return callId;
+}
+
 test("a message that is read twice is the same twice, whenever a compaction comes", () => {
-  for (const start of [inFlight, fragmentsInFlight]) {
+  const config = { maxTxnOps: 5000 };
+  for (const start of [inFlight, fragmentsInFlight, scatteredInFlight]) {
     const messagesOf = (readsTwice: boolean, takenBefore: number): Uint8Array[] => {
-      const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
+      const world = new WatchWorld({ seed: SEED, msPerRead: 0.01, config });
       world.sink.readsTwice = readsTwice;
       const callId = start(world);
       world.sink.take(callId, takenBefore);

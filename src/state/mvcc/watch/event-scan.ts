@@ -88,9 +88,16 @@ export class EventScan {
     return "paused";
   }
 
-  /** Goes back, so that `next` yields the event with this `revision` and `sub` again. */
-  rewind(revision: number, sub: number): void {
-    this.#cursor.seek(revision, sub);
+  /** Returns a function that goes back, so that `next` yields the current event again. */
+  mark(): () => void {
+    const { main, sub } = this.#encoder;
+    const events = this.#events - 1;
+    const nextJump = this.#nextJump;
+    return () => {
+      this.#cursor.seek(main, sub);
+      this.#events = events;
+      this.#nextJump = nextJump;
+    };
   }
 
   /** Encoded size of the event. Valid only in the same time slice as `next`. */
