@@ -280,6 +280,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
       platform,
       keepAlives,
       closed: this.closed,
+      reconnections: () => pool.reconnections,
       connectionErrors: () => pool.connectionErrors(),
     };
     this.#all = new Namespace(parts, new KeySpace(new Uint8Array(0)));
@@ -477,6 +478,11 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   off(event: ConnectionEvent["type"], listener: ConnectionListener): this {
     this.#listeners.remove(event, listener);
     return this;
+  }
+
+  /** See `ClientView.reconnections`. */
+  get reconnections(): number {
+    return this.#pool.reconnections;
   }
 
   /** The last connection error of each unreachable endpoint; empty if there is none. */

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import { FULL_TIER } from "../base/testing/tier.ts";
 import * as pb from "../proto/gen/etcdserverpb.ts";
 import { createKeyValue } from "../proto/gen/mvccpb.ts";
-import { resumingWatch } from "./concurrency/resuming-watch.ts";
 import type { CallOptions, Client } from "./index.ts";
 import { follow } from "./recipes/follow.ts";
 import type { FakeCluster, SeenCall } from "./testing/fake-cluster.ts";
@@ -53,8 +52,6 @@ function history(client: Client): Promise<unknown> {
 }
 
 const hash = (client: Client) => client.maintenance.hashKv();
-const resuming = (client: Client) =>
-  resumingWatch(client, "k", { startRevision: 2, signal }).next();
 
 for (const [what, start, workMs, attempts] of [
   ["a hash", hash, 25_000, 1],
@@ -62,7 +59,6 @@ for (const [what, start, workMs, attempts] of [
   ["a hash", hash, 100_000, 3],
   ["a watch from the past", history, 25_000, 1],
   ["a watch from the past", history, 100_000, 3],
-  ["a resuming watch", resuming, 25_000, 3],
 ] as const) {
   test(
     `${what} that blocks a member for ${workMs} ms ends in attempt ${attempts}`,
@@ -106,19 +102,21 @@ test("a prefix that takes 25 s to read is read in attempt 3", async () => {
   client.close();
 });
 
-test("an idle resuming watch does not make each member read the same history", async () => {
-  const { cluster, client } = await rig(1);
-  const starts: number[] = [];
-  cluster.servers[0]!.behaviour = (call) => {
-    const request = requestOf(call);
-    if (request.case !== "createRequest") return send(call, { watchId: -1n });
-    starts.push(request.value.startRevision);
-    call.connection.headersOnly(call.streamId);
-    send(call, { created: true });
-  };
-  const result = outcome(resuming(client));
-  await cluster.advance(25_000);
-  assert.deepEqual(starts, [2, REVISION + 1, REVISION + 1]);
-  assert.equal(result.state, undefined, "the caller has not asked for reports");
+test("a recipe does not make each member read the same history", async () => {
+  const { cluster, client } = await rig(3);
+  const begun = blockFor(cluster, 25_000);
+  const revisions = [1, REVISION];
+  const read = () => Promise.resolve({ state: null, revision: revisions.shift() ?? REVISION });
+  const states = follow(client, { prefix: "k", read, apply: () => true }, signal);
+  await states.next();
+  const next = states.next();
+  await cluster.advance(11_000);
+  assert.equal((await next).value.revision, REVISION);
+  outcome(states.next());
+  await cluster.advance(100);
+  const starts = begun
+    .map(requestOf)
+    .map((each) => each.case === "createRequest" && each.value.startRevision);
+  assert.deepEqual(starts, [2, REVISION + 1]);
   client.close();
 });

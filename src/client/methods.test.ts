@@ -96,7 +96,7 @@ const REQUIRED_OPTIONS: Record<string, object> = {
 };
 /** `election.run` never fails for an outage; test/sim/client/lost-leases.test.ts has its rules. */
 const WITHOUT_OPTIONS =
-  /constructor|kv.txn|election.(resume|run)|client.(closed?|namespace|login|on|off|request.*|connection.*)$/;
+  /constructor|kv.txn|election.(resume|run)|client.(closed?|namespace|login|on|off|request.*|(re)?connection.*)$/;
 
 const METHODS = [READS, WRITES, REPEATABLE].flatMap((table) =>
   table.flatMap(([owner, names, ...args]) =>

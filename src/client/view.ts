@@ -17,6 +17,8 @@ export interface ClientView {
   readonly platform: ClientPlatform;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
+  /** How often an endpoint was connected again. Each time, it may lead to a restored store. */
+  readonly reconnections: number;
   /** The last connection error of each unreachable endpoint; empty if there is none. */
   connectionErrors(): string;
   watch(key: Bytes, options?: WatchOptions): AsyncGenerator<WatchBatch, void, undefined>;
@@ -34,6 +36,7 @@ export interface ViewParts {
   readonly platform: ClientPlatform;
   readonly keepAlives: KeepAlives;
   readonly closed: AbortSignal;
+  reconnections(): number;
   connectionErrors(): string;
 }
 
@@ -60,6 +63,10 @@ export class Namespace implements ClientView {
 
   get closed(): AbortSignal {
     return this.#parts.closed;
+  }
+
+  get reconnections(): number {
+    return this.#parts.reconnections();
   }
 
   connectionErrors(): string {

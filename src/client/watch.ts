@@ -55,6 +55,11 @@ export interface WatchOptions extends KeySelector {
   /** Yield an empty batch as soon as the server has created the watch. */
   readonly createdNotify?: boolean;
   /**
+   * If false, the loop ends when the watch is interrupted, instead of resuming it. The caller can
+   * then read again, which a copy of the keys needs after a restore. Default: true.
+   */
+  readonly resume?: boolean;
+  /**
    * The most memory that one batch may need. A larger batch ends the watch with
    * `ResourceExhausted`. Default: no limit. The client's `maxReceiveBytes` does not apply, because
    * a watch cannot request smaller batches.
@@ -72,6 +77,7 @@ const WATCH_OPTIONS: OptionTypes<WatchOptions> = {
   progressNotify: "boolean",
   progressIntervalMs: "other",
   createdNotify: "boolean",
+  resume: "boolean",
   maxBatchBytes: "number",
   signal: "other",
 };
@@ -208,6 +214,7 @@ export class Watches {
           if (!asksVoter || this.#rpc.canRecover(error)) await this.#recover(error, signal);
         }
         await pause(this.#platform, backoffMs(this.#platform), signal);
+        if (options.resume === false && progress.wasCreated && !signal.aborted) return;
       }
     } catch (error) {
       const hasReturned = signal.aborted && options.signal?.aborted !== true;
@@ -310,6 +317,11 @@ class WatchProgress {
     this.#platform = platform;
     this.next = next;
     this.isAnnounced = isAnnounced;
+  }
+
+  /** True once any member has confirmed the watch. */
+  get wasCreated(): boolean {
+    return this.#call !== null;
   }
 
   requestProgress(): void {

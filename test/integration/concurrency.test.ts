@@ -16,11 +16,14 @@ import {
 } from "../../src/client/index.ts";
 import { type RunningServer, skeinProgram, startServer } from "../compat/ctl/servers.ts";
 import { needOracle, oraclePath } from "../compat/oracles/oracles.ts";
+import { HOLDS, THEFTS, TTL } from "../sim/client/holdings.ts";
 import { until } from "../until.ts";
 import { cleanEnv, Program, ROOT } from "./program.ts";
 
 /** TTL of leases in seconds; longer than any test, so that none expires on a slow machine. */
 const TTL_S = 120;
+/** The streams that HAProxy allows on one connection by default. */
+const STREAMS_MAX = 100;
 /** etcdctl prints the key that it holds, and then waits. */
 const KEY_LINE = /^(\S+\/[0-9a-f]+)$/m;
 
@@ -159,12 +162,40 @@ async function electWithGo(t: TestContext, server: RunningServer): Promise<void>
   await listener.saw(/^news$/m);
 }
 
+async function holdersAreTold(t: TestContext, server: RunningServer): Promise<void> {
+  const client = connect(t, server);
+  const operator = connect(t, server);
+  for (const [theft, steal] of Object.entries(THEFTS)) {
+    const signals: AbortSignal[] = [];
+    for (const [recipe, hold] of Object.entries(HOLDS)) {
+      const { key, signal } = await hold(
+        client,
+        `${recipe}, ${theft}`,
+        await Session.open(client, TTL),
+      );
+      await steal(operator, key, (await operator.kv.get(key))!.lease);
+      signals.push(signal);
+    }
+    await until(() => signals.every(({ reason }) => reason instanceof NotOwnerError));
+  }
+}
+
+async function manyWatches(t: TestContext, server: RunningServer): Promise<void> {
+  const client = connect(t, server);
+  const batches = Array.from({ length: STREAMS_MAX + 40 }, () => client.watch("w").next());
+  await client.kv.put("w", "1");
+  for (const { value } of await Promise.all(batches))
+    assert.equal(value!.events[0]!.kv.text(), "1");
+  assert.equal(await client.kv.getNumber("w"), 1);
+  await client.lease.keepAliveOnce(await client.lease.grant(TTL_S));
+}
+
 for (const label of ["skein", "etcd"]) {
   test(`locks and elections on ${label}, shared with Go`, async (t) => {
     const etcd = label === "etcd" ? needOracle(t, "etcd", "3.7") : "";
     if (etcd === undefined) return;
     const program = etcd === "" ? skeinProgram() : { label, command: etcd, prefix: [] };
-    const server = await startServer(program);
+    const server = await startServer(program, [`--max-concurrent-streams=${STREAMS_MAX}`]);
     t.after(() => server.kill());
     await t.test("one owner, then the next", (each) => oneOwner(each, server));
     await t.test("mutexes that share a session exclude each other", (each) =>
@@ -172,6 +203,8 @@ for (const label of ["skein", "etcd"]) {
     );
     await t.test("many concurrent waiters", (each) => contended(each, server));
     await t.test("all see the leader", (each) => leaders(each, server));
+    await t.test("each holder is told of each loss", (each) => holdersAreTold(each, server));
+    await t.test("more watches than streams", (each) => manyWatches(each, server));
     await t.test("etcdctl lock", async (each) => {
       if (needOracle(each, "etcdctl", "3.7") !== undefined) await lockWithGo(each, server);
     });

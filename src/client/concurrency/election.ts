@@ -1,3 +1,4 @@
+import { compareBytes } from "../../base/text.ts";
 import { string, toBytes, wrongType } from "../arguments.ts";
 import { EtcdError, NotOwnerError } from "../errors.ts";
 import { sharedAbortController } from "../node-signal.ts";
@@ -8,13 +9,11 @@ import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, ResponseHeader } from "../types.ts";
 import type { ClientView } from "../view.ts";
-import { WatchCompactedError } from "../watch.ts";
-import { FIRST, WaitQueue } from "./wait-queue.ts";
-import { Ownership } from "./ownership.ts";
+import { WaitQueue } from "./wait-queue.ts";
+import { FIRST, Ownership } from "./ownership.ts";
 import type { OwnerKey } from "./ownership.ts";
 import { Session, type TtlOptions, withOwnSession } from "./session.ts";
-import { resumingWatch } from "./resuming-watch.ts";
-import type { ResumingWatchOptions } from "./resuming-watch.ts";
+import { type ReadPoint, readPoint, watchAfter } from "./watch-after.ts";
 import { within } from "../transport/within.ts";
 import { isTransient, retry } from "./retry.ts";
 import { checkCallOptions, checkLimitOptions, checkOptions } from "../transport/options.ts";
@@ -138,7 +137,8 @@ export class Election {
 
   /** Takes over a leadership that an earlier session won. `proclaim` fails if it is lost by now. */
   resume(session: Session, leadership: OwnerKey): Leadership {
-    return new Leadership(new Ownership(this.#client, session, leadership));
+    const held = { key: leadership.key, revision: leadership.revision, queue: `${this.#name}/` };
+    return new Leadership(new Ownership(this.#client, session, held));
   }
 
   /** The leader, or null when there is none. */
@@ -177,36 +177,34 @@ export class Election {
         (own) => retry(platform, own, (attempt) => kv.range(prefix, { ...FIRST, signal: attempt })),
       );
       const leader = kvs[0];
-      const after = { startRevision: header.revision + 1, signal };
+      const read = readPoint(this.#client, header.revision);
       if (leader === undefined) {
-        const puts = this.#changes(prefix, { ...after, prefix: true, without: ["delete"] });
-        await puts.next();
-        await puts.return();
+        const options = { prefix: true, without: ["delete"], signal } as const;
+        for await (const { events } of watchAfter(this.#client, prefix, read, options)) {
+          if (events.length > 0) break;
+        }
         continue;
       }
       if (!isSame(leader, lastYielded)) yield { header, kv: leader };
       lastYielded = leader;
-      for await (const change of this.#changes(leader.key, after)) {
+      for await (const change of this.#changes(leader.key, read, signal)) {
         lastYielded = change.kv;
         yield change;
       }
     }
   }
 
-  /** Yields put events until a key is deleted or the history is compacted. */
+  /** Yields put events until the key is deleted, or must be read again. */
   async *#changes(
     key: Bytes,
-    options: ResumingWatchOptions,
+    read: ReadPoint,
+    signal: AbortSignal,
   ): AsyncGenerator<Leader, void, undefined> {
-    try {
-      for await (const { header, events } of resumingWatch(this.#client, key, options)) {
-        for (const { type, kv } of events) {
-          if (type === "delete") return;
-          yield { header, kv };
-        }
+    for await (const { header, events } of watchAfter(this.#client, key, read, { signal })) {
+      for (const { type, kv } of events) {
+        if (type === "delete") return;
+        yield { header, kv };
       }
-    } catch (error) {
-      if (!(error instanceof WatchCompactedError)) throw error;
     }
   }
 }
@@ -218,11 +216,10 @@ async function lead(
   stop: AbortSignal,
 ): Promise<void> {
   const end = sharedAbortController();
-  const sources = [stop, ownership.session.signal];
+  const sources = [stop, ownership.signal];
   const onAbort = (): void => end.abort(sources.find((each) => each.aborted)!.reason);
   for (const source of sources) source.addEventListener("abort", onAbort);
   if (sources.some((each) => each.aborted)) onAbort();
-  ownership.watch(end.signal).catch((error: unknown) => end.abort(error));
   try {
     try {
       end.signal.throwIfAborted();
@@ -242,15 +239,15 @@ async function lead(
   }
 }
 
-/** Leadership of an election. It lasts until `resign` or the end of the session. */
+/** Leadership of an election. It lasts until `resign`, or until its key or session is gone. */
 export class Leadership implements AsyncDisposable {
   readonly #ownership: Ownership;
   readonly #signal: AbortSignal | undefined;
 
-  /** `signal` must abort at the latest when the session ends. */
+  /** `signal` must abort at the latest when that of `ownership` does. */
   constructor(ownership: Ownership, signal?: AbortSignal) {
     this.#signal = signal;
-    this.#ownership = ownership;
+    this.#ownership = ownership.watch();
   }
 
   /** The key in the cluster that makes this session the leader. */
@@ -269,12 +266,11 @@ export class Leadership implements AsyncDisposable {
   }
 
   /**
-   * Aborts when the session ends. In `Election.run`, it also aborts when `options.signal` aborts,
-   * or when the leader's key is deleted.
+   * Aborts like `Lock.signal`. In `Election.run`, it also aborts when `options.signal` aborts.
    */
   get signal(): AbortSignal {
     // This read lets a session notice that it has expired while the process was suspended.
-    const { signal } = this.#ownership.session;
+    const { signal } = this.#ownership;
     return this.#signal ?? signal;
   }
 
@@ -308,6 +304,9 @@ export class Leadership implements AsyncDisposable {
   }
 }
 
+/** After a restore, the same revisions can belong to another leader or value. */
 function isSame(one: KeyValue, other: KeyValue | undefined): boolean {
-  return one.createRevision === other?.createRevision && one.modRevision === other.modRevision;
+  if (one.createRevision !== other?.createRevision || one.modRevision !== other.modRevision)
+    return false;
+  return compareBytes(one.key, other.key) === 0 && compareBytes(one.value, other.value) === 0;
 }

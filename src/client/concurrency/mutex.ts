@@ -99,7 +99,7 @@ export async function holding<T>(lock: Lock, work: (lock: Lock) => T | Promise<T
   }
 }
 
-/** A lock or permit that is held until it is unlocked or its session is over. */
+/** A lock or permit that is held until it is unlocked, its key is gone or its session is over. */
 export class Lock implements AsyncDisposable {
   /**
    * For a `Mutex`, the header of the response that confirmed the ownership. For a `Semaphore` or
@@ -109,7 +109,7 @@ export class Lock implements AsyncDisposable {
   readonly #ownership: Ownership;
 
   constructor({ ownership, header }: Acquired) {
-    this.#ownership = ownership;
+    this.#ownership = ownership.watch();
     this.header = header;
   }
 
@@ -133,9 +133,12 @@ export class Lock implements AsyncDisposable {
     return this.#ownership.session.lease;
   }
 
-  /** Aborts when the session ends. Work that relies on the lock must then stop. */
+  /**
+   * Aborts when the lock is released or its session ends, and soon after its key is gone. Work that
+   * relies on the lock must then stop. The signal can come too late, so fence writes as well.
+   */
   get signal(): AbortSignal {
-    return this.#ownership.session.signal;
+    return this.#ownership.signal;
   }
 
   /** A condition for `txn().if(…)` that holds while this session owns the lock. */

@@ -1,12 +1,30 @@
-import { NotOwnerError } from "../errors.ts";
+import { compareBytes } from "../../base/text.ts";
+import { EtcdError, GrpcCode, NotOwnerError } from "../errors.ts";
+import { toBytes } from "../keys.ts";
+import { sharedAbortController } from "../node-signal.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition } from "../ops.ts";
-import type { Bytes } from "../types.ts";
+import { pause } from "../transport/pause.ts";
+import type { Bytes, RangeOptions } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { closeOwnSession, type Session } from "./session.ts";
-import { WatchCompactedError } from "../watch.ts";
-import { resumingWatch } from "./resuming-watch.ts";
 import { retry } from "./retry.ts";
+import { type ReadPoint, readPoint, watchAfter } from "./watch-after.ts";
+
+/** A holder begins to watch its key after this time, so that a brief lock costs no further call. */
+const WATCH_DELAY_MS = 100;
+/** The pause after a holder's read or watch has failed. Without a watch, it reads at this rate. */
+const REFUSED_PAUSE_MS = 1000;
+/** A holder gives up after this many refused reads in a row. A proxy's reset can cause a few. */
+const REFUSED_READS_MAX = 5;
+
+/** Selects the oldest key under a prefix. That key's session is the owner. */
+export const FIRST: RangeOptions = {
+  prefix: true,
+  sortTarget: "create",
+  sortOrder: "ascend",
+  limit: 1,
+};
 
 /** An owner's key and its create revision. */
 export interface OwnerKey {
@@ -14,12 +32,20 @@ export interface OwnerKey {
   readonly revision: number;
 }
 
-/** The head of a wait queue. The session owns the lock or leadership while this key exists. */
+/** What a holder has. */
+interface HeldKey extends OwnerKey {
+  /** The prefix under which the key must be the oldest. A restore can bring an older key back. */
+  readonly queue?: string;
+}
+
+/** The key by which a session holds a lock, a leadership, a permit or a job. */
 export class Ownership {
   readonly client: ClientView;
   readonly session: Session;
   readonly key: string;
   readonly revision: number;
+  readonly #queue: string | undefined;
+  readonly #over = sharedAbortController();
   readonly #onRelease: () => void;
   #released: Promise<void> | null = null;
   #ownsSession = false;
@@ -28,14 +54,33 @@ export class Ownership {
   constructor(
     client: ClientView,
     session: Session,
-    { key, revision }: OwnerKey,
+    { key, revision, queue }: HeldKey,
     onRelease = nothing,
   ) {
     this.client = client;
     this.session = session;
     this.key = key;
     this.revision = revision;
+    this.#queue = queue;
     this.#onRelease = onRelease;
+  }
+
+  /** Aborts when the ownership is released or lost. It needs `watch`. */
+  get signal(): AbortSignal {
+    const { signal } = this.session;
+    if (signal.aborted) this.#over.abort(signal.reason);
+    return this.#over.signal;
+  }
+
+  /** Begins to look for the loss of the key. Call it once, when a holder gets the ownership. */
+  watch(): this {
+    const { signal } = this.session;
+    const end = (): void => this.#over.abort(signal.reason);
+    signal.addEventListener("abort", end, { once: true });
+    void this.#untilLost(this.signal)
+      .catch((error: unknown) => this.#lose(error))
+      .finally(() => signal.removeEventListener("abort", end));
+    return this;
   }
 
   /** Makes `release` close the session, which must hold nothing else. */
@@ -49,19 +94,50 @@ export class Ownership {
     return compare.createRevision(this.key, "=", this.revision);
   }
 
-  /** A current revision at which the key still exists. Otherwise rejects with NotOwnerError. */
+  /** A current revision at which the key is still held. Otherwise rejects with NotOwnerError. */
   async confirm(signal: AbortSignal): Promise<number> {
     const { kv, platform } = this.client;
+    const queue = this.#queue;
+    const options = { ...(queue !== undefined && FIRST), keysOnly: true };
     const { header, kvs } = await retry(platform, signal, (attempt) =>
-      kv.range(this.key, { keysOnly: true, signal: attempt }),
+      kv.range(queue ?? this.key, { ...options, signal: attempt }),
     );
-    if (kvs[0]?.createRevision === this.revision) return header.revision;
-    throw new NotOwnerError(`${this.key} no longer exists`);
+    const [found] = kvs;
+    if (found?.createRevision !== this.revision) throw this.#lostError();
+    // After a restore, another session's key can have the same revision.
+    const isOwn =
+      queue === undefined
+        ? found.lease === this.session.id
+        : compareBytes(found.key, toBytes(this.key)) === 0;
+    if (!isOwn) throw this.#lostError();
+    return header.revision;
   }
 
-  /** Rejects with NotOwnerError when the key is deleted, or with EtcdError if `signal` aborts. */
-  async watch(signal: AbortSignal): Promise<never> {
-    for (;;) await untilDeleted(this.client, this.key, (await this.confirm(signal)) + 1, signal);
+  /** Rejects with NotOwnerError when the key is lost, and with EtcdError if it cannot be read. */
+  async #untilLost(signal: AbortSignal): Promise<void> {
+    const { client } = this;
+    await pause(client.platform, WATCH_DELAY_MS, signal);
+    for (let refusals = 0; !signal.aborted;) {
+      try {
+        const read = readPoint(client, await this.confirm(signal));
+        refusals = 0;
+        if (await untilDeleted(client, this.key, read, signal)) throw this.#lostError();
+      } catch (error) {
+        if (!(error instanceof EtcdError) || client.closed.aborted) throw error;
+        if (++refusals > REFUSED_READS_MAX) throw error;
+        await pause(client.platform, REFUSED_PAUSE_MS, signal);
+      }
+    }
+  }
+
+  #lostError(): NotOwnerError {
+    return new NotOwnerError(`${this.key} no longer exists, or is no longer the owner`);
+  }
+
+  #lose(reason: unknown): void {
+    this.#over.abort(reason);
+    // A shared session goes on, so its next caller must be able to take the lock.
+    if (reason instanceof NotOwnerError && !this.#ownsSession) this.release().catch(() => {});
   }
 
   /** Changes the key's value. Rejects with NotOwnerError if the key no longer exists. */
@@ -83,6 +159,8 @@ export class Ownership {
 
   /** Deletes the key. Retries until that succeeds or the session ends, which also deletes it. */
   release(): Promise<void> {
+    if (!this.signal.aborted)
+      this.#over.abort(new EtcdError(GrpcCode.canceled, `${this.key} was released`));
     this.#released ??= this.#release();
     return this.#released;
   }
@@ -102,21 +180,18 @@ export class Ownership {
   }
 }
 
-/** Waits for a deletion of `key`. Also returns after a compaction, so the caller reads again. */
+/** Waits for a deletion of `key` after a read. Resolves with false if it must be read again. */
 export async function untilDeleted(
   client: ClientView,
   key: Bytes,
-  startRevision: number,
+  read: ReadPoint,
   signal: AbortSignal,
-): Promise<void> {
-  const options = { startRevision, without: ["put"], signal } as const;
-  try {
-    for await (const { events } of resumingWatch(client, key, options)) {
-      if (events.length > 0) return;
-    }
-  } catch (error) {
-    if (!(error instanceof WatchCompactedError)) throw error;
+): Promise<boolean> {
+  const options = { without: ["put"], signal } as const;
+  for await (const { events } of watchAfter(client, key, read, options)) {
+    if (events.length > 0) return true;
   }
+  return false;
 }
 
 function nothing(): void {

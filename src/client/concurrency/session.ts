@@ -5,6 +5,7 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { LeaseRef } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { LocalMutexes } from "./local-mutex.ts";
+import { Sweeper } from "./sweeper.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { isTransient, retry } from "./retry.ts";
 import { limitOptionsOf, checkLimitOptions, TTL_OPTIONS } from "../transport/options.ts";
@@ -46,6 +47,9 @@ export class Session implements AsyncDisposable {
   readonly done: Promise<EtcdError | null>;
   /** Serializes callers in this process that contend for the same lock. */
   readonly localMutexes = new LocalMutexes();
+  /** Deletes the keys of released locks that come back. */
+  readonly sweeper: Sweeper;
+  #isReleased = false;
   readonly #over = sharedAbortController();
   #settle!: (reason: EtcdError | null) => void;
 
@@ -53,7 +57,11 @@ export class Session implements AsyncDisposable {
     this.client = client;
     this.lease = lease;
     this.done = new Promise((resolve) => (this.#settle = resolve));
+    this.sweeper = new Sweeper(client, this.#over.signal);
     lease.on("lost", (reason) => this.#end(reason, reason));
+    lease.released.addEventListener("abort", () =>
+      this.#end(null, new EtcdError(GrpcCode.canceled, "session is closed")),
+    );
   }
 
   /** Grants a new lease, or resumes `options.lease`. Rejects with EtcdError. */
@@ -81,8 +89,8 @@ export class Session implements AsyncDisposable {
   }
 
   /**
-   * Aborts with an EtcdError when the session is lost or closed. Work that relies on the session's
-   * locks must then stop.
+   * Aborts with an EtcdError when the session is lost or closed, or when this process gives up its
+   * lease. Work that relies on the session's locks must then stop.
    */
   get signal(): AbortSignal {
     // If the process was suspended, the lease may not have reported its loss yet.
@@ -97,7 +105,7 @@ export class Session implements AsyncDisposable {
    */
   async close(options: CallOptions = {}): Promise<void> {
     checkLimitOptions(options);
-    const wasOver = this.signal.aborted;
+    const wasOver = this.lost !== null || this.#isReleased;
     this.release();
     if (wasOver) return;
     const { lease, platform } = this.client;
@@ -122,8 +130,8 @@ export class Session implements AsyncDisposable {
 
   /** Stops renewing the lease. The locks remain held until it expires. */
   release(): void {
+    this.#isReleased = true;
     this.lease.release();
-    this.#end(null, new EtcdError(GrpcCode.canceled, "session is closed"));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

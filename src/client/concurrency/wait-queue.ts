@@ -3,31 +3,18 @@ import { prefixEnd, toBytes } from "../keys.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
-import { pause } from "../transport/pause.ts";
-import type { Bytes, KeyValue, OpResult, RangeOptions, ResponseHeader } from "../types.ts";
+import type { Bytes, KeyValue, OpResult, ResponseHeader } from "../types.ts";
 import type { ClientView } from "../view.ts";
-import { NotOwnerError } from "../errors.ts";
-import { Ownership, untilDeleted } from "./ownership.ts";
+import { EtcdError, NotOwnerError } from "../errors.ts";
+import { FIRST, Ownership, untilDeleted } from "./ownership.ts";
 import type { Session } from "./session.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
-import { ATTEMPT_MS, retry } from "./retry.ts";
+import { retry } from "./retry.ts";
+import { readPoint } from "./watch-after.ts";
 import { checkLimitOptions } from "../transport/options.ts";
 
 const HEX = 16;
 const NONE = new Uint8Array(0);
-/**
- * Upper bound on how late an unacknowledged write can still be applied, in ms: a member's request
- * timeout (7 s by default) plus its peer connection timeout (5 s), with a margin.
- */
-const LATE_WRITE_MS = 15_000;
-
-/** Selects the oldest key under a prefix. That key's session is the owner. */
-export const FIRST: RangeOptions = {
-  prefix: true,
-  sortTarget: "create",
-  sortOrder: "ascend",
-  limit: 1,
-};
 
 /** The session's position after an attempt to write its key. */
 interface QueuePosition {
@@ -112,7 +99,7 @@ export class WaitQueue {
 
   #acquired(revision: number, header: ResponseHeader): Acquired {
     const onRelease = (): void => this.#session.localMutexes.release(this.#mutexKey);
-    const key = { key: this.#key, revision };
+    const key = { key: this.#key, revision, queue: this.#prefix };
     return { header, ownership: new Ownership(this.#client, this.#session, key, onRelease) };
   }
 
@@ -121,17 +108,19 @@ export class WaitQueue {
    * end of the session cancels it, so the caller always learns the outcome.
    */
   async #write(value: Bytes, onlyIf: readonly Condition[]): Promise<QueuePosition> {
-    const { id, signal } = this.#session;
+    const { id, signal, sweeper } = this.#session;
     const { kv, platform } = this.#client;
     const reads = [ops.get(this.#key), ops.get(this.#prefix, { ...FIRST, keysOnly: true })];
     const put = ops.put(this.#key, value, { lease: id });
     const parts = { compare: onlyIf, success: [put, ...reads], failure: reads };
-    let attempts = 0;
-    const answer = await retry(platform, signal, (attempt) => {
-      attempts += 1;
-      return kv.runTxn(parts, { signal: attempt });
-    });
-    if (attempts > 1) void this.#sweep();
+    const sweep = (): Promise<boolean> => this.#sweep();
+    sweeper.add(this.#mutexKey, sweep, false);
+    const answer = await retry(platform, signal, (attempt) =>
+      kv.runTxn(parts, { signal: attempt }).catch((error: unknown) => {
+        sweeper.add(this.#mutexKey, sweep, error instanceof EtcdError && error.mayHaveApplied);
+        throw error;
+      }),
+    );
     const [own, first] = answer.responses.slice(-reads.length).map(keyOf);
     const { createRevision: revision = 0, value: current = NONE } = own ?? {};
     const isFirst = revision === first?.createRevision;
@@ -141,12 +130,14 @@ export class WaitQueue {
   /** Watches only the preceding waiter, so that a release wakes one session and not all of them. */
   async #untilFirst(revision: number, signal: AbortSignal): Promise<ResponseHeader> {
     const { kv, platform } = this.#client;
-    const before = { prefix: true, maxCreateRevision: revision - 1, keysOnly: true, limit: 1 };
-    const success = [
-      ops.get(this.#key, { keysOnly: true }),
-      ops.get(this.#prefix, { ...before, sortTarget: "create", sortOrder: "descend" }),
-    ];
-    for (;;) {
+    const older = { maxCreateRevision: revision - 1, keysOnly: true, limit: 1 };
+    const order = { prefix: true, sortTarget: "create", sortOrder: "descend" } as const;
+    // While the preceding waiter is known, a read of its key spares the member the whole queue.
+    for (let known: Bytes | undefined; ;) {
+      const success = [
+        ops.get(this.#key, { keysOnly: true }),
+        known === undefined ? ops.get(this.#prefix, { ...older, ...order }) : ops.get(known, older),
+      ];
       const { header, responses } = await retry(platform, signal, (attempt) =>
         kv.runTxn({ success }, { signal: attempt }),
       );
@@ -154,8 +145,11 @@ export class WaitQueue {
       if (own?.createRevision !== revision) {
         throw new NotOwnerError(`${this.#key} was deleted from the wait queue`);
       }
-      if (next === undefined) return header;
-      await untilDeleted(this.#client, next.key, header.revision + 1, signal);
+      if (next === undefined && known === undefined) return header;
+      const read = readPoint(this.#client, header.revision);
+      known = next?.key;
+      if (known !== undefined && (await untilDeleted(this.#client, known, read, signal)))
+        known = undefined;
     }
   }
 
@@ -170,18 +164,14 @@ export class WaitQueue {
     }
   }
 
-  /**
-   * An unacknowledged attempt may still be in flight on another member, and recreate the key after
-   * its release. Deletes such a key later, unless another caller is using it by then.
-   */
-  async #sweep(): Promise<void> {
+  /** Deletes the key if it has come back. Resolves with true if it did not exist; see `Sweeper`. */
+  async #sweep(): Promise<boolean> {
     const { signal, localMutexes } = this.#session;
-    // Check twice. An attempt at a frozen member can fail before its timeout, and that member may
-    // still wake up and apply the write.
-    for (const delayMs of [LATE_WRITE_MS, ATTEMPT_MS]) {
-      await pause(this.#client.platform, delayMs, signal);
-      if (!signal.aborted && localMutexes.tryAcquire(this.#mutexKey)) await this.#withdraw();
-    }
+    const { kv, platform } = this.#client;
+    // The read comes first, because `tryAcquire` fails while the local mutex is taken.
+    const exists = await retry(platform, signal, (own) => kv.exists(this.#key, { signal: own }));
+    if (exists && localMutexes.tryAcquire(this.#mutexKey)) await this.#withdraw();
+    return !exists;
   }
 
   /**

@@ -20,6 +20,8 @@ const STREAM_ERRORS: readonly number[] = [
   GrpcCode.internal,
 ];
 
+type OnEnd = (reason: EtcdError) => void;
+
 /** One in-flight renewal. */
 interface Renewal {
   readonly id: bigint;
@@ -41,8 +43,8 @@ export interface LateAnswer {
 export class KeepAlives {
   readonly #rpc: Rpc;
   readonly #platform: ClientPlatform;
-  /** For each kept lease, what to call when the client is closed. */
-  readonly #kept = new Set<(reason: EtcdError) => void>();
+  /** By lease id: what to call when the client is closed, or revokes the lease. */
+  readonly #kept = new Map<bigint, readonly OnEnd[]>();
   #stream: RenewalStream | null = null;
   #forget: (() => void) | null = null;
 
@@ -51,17 +53,24 @@ export class KeepAlives {
     this.#platform = platform;
   }
 
-  /** Registers a kept lease. `onClose` is called if the client closes before `leave`. */
-  join(onClose: (reason: EtcdError) => void): void {
-    this.#kept.add(onClose);
+  /** Registers a kept lease. Until `leave`, a close or a revocation calls `onEnd`. */
+  join(id: bigint, onEnd: OnEnd): void {
+    this.#kept.set(id, [...(this.#kept.get(id) ?? []), onEnd]);
     this.#forget ??= this.#rpc.onClose(() => {
-      for (const notify of [...this.#kept]) notify(closedError());
+      for (const each of [...this.#kept.keys()]) this.end(each, closedError());
     });
   }
 
+  /** Reports the lease as lost, if this client keeps it. */
+  end(id: bigint, reason: EtcdError): void {
+    for (const onEnd of this.#kept.get(id) ?? []) onEnd(reason);
+  }
+
   /** Unregisters a kept lease. The stream closes when none is left. */
-  leave(onClose: (reason: EtcdError) => void): void {
-    if (!this.#kept.delete(onClose) || this.#kept.size > 0) return;
+  leave(id: bigint, onEnd: OnEnd): void {
+    const others = this.#kept.get(id)?.filter((each) => each !== onEnd) ?? [];
+    if (others.length > 0) return void this.#kept.set(id, others);
+    if (!this.#kept.delete(id) || this.#kept.size > 0) return;
     this.#forget?.();
     this.#forget = null;
     this.#drain();

@@ -31,7 +31,8 @@ export class KeptLease implements AsyncDisposable {
   readonly #lease: LeaseRevoker;
   readonly #keepAlives: KeepAlives;
   readonly #platform: ClientPlatform;
-  readonly #onClose = (reason: EtcdError): void => this.#lose(reason);
+  readonly #onEnd = (reason: EtcdError): void => this.#lose(reason);
+  readonly #released = new AbortController();
   readonly #listeners: ((reason: EtcdError) => void)[] = [];
   /**
    * The lease cannot expire before this time: the TTL from when the last successful renewal was
@@ -57,7 +58,7 @@ export class KeptLease implements AsyncDisposable {
     this.#platform = platform;
     this.#safeUntilMs = granted.grantedMs + granted.ttl * MS_PER_S;
     this.#schedule(granted.grantedMs + (granted.ttl * MS_PER_S) / RENEWALS_PER_TTL);
-    keepAlives.join(this.#onClose);
+    keepAlives.join(this.id, this.#onEnd);
   }
 
   /** Why the lease was lost; null while it is known to be alive, and after `release`. */
@@ -65,6 +66,11 @@ export class KeptLease implements AsyncDisposable {
     // The process may have been suspended, and its timers with it.
     if (this.#platform.monotonicMs() >= this.#safeUntilMs) this.#expire();
     return this.#lost;
+  }
+
+  /** Aborts as soon as `release` or `revoke` gives up a lease that was not lost. */
+  get released(): AbortSignal {
+    return this.#released.signal;
   }
 
   /**
@@ -89,7 +95,8 @@ export class KeptLease implements AsyncDisposable {
   release(): void {
     this.#isOver = true;
     this.#platform.cancelTimer(this.#timer);
-    this.#keepAlives.leave(this.#onClose);
+    this.#keepAlives.leave(this.id, this.#onEnd);
+    if (this.#lost === null) this.#released.abort();
   }
 
   /** Revokes the lease, which deletes its keys. */
@@ -156,8 +163,8 @@ export class KeptLease implements AsyncDisposable {
 
   #lose(reason: EtcdError): void {
     if (this.#isOver) return;
-    this.release();
     this.#lost = reason;
+    this.release();
     for (const listener of this.#listeners.splice(0)) {
       // Deferred separately, so that a listener that throws does not block the others.
       this.#platform.defer(() => listener(reason));

@@ -99,10 +99,14 @@ export class Lease {
     return withJson({ header: header ?? createResponseHeader(), id, ttl });
   }
 
-  /** Revokes a lease, which deletes its keys. */
+  /**
+   * Revokes a lease, which deletes its keys. If this client keeps the lease, it counts as lost at
+   * once, because another process can have its locks before the response arrives.
+   */
   async revoke(lease: LeaseRef, options: CallOptions = {}): Promise<{ header: ResponseHeader }> {
     const id = leaseId(lease);
     const request = encodeLeaseRevokeRequestToBytes({ id });
+    this.#keepAlives.end(id, new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND));
     const reply = await this.#rpc.unary(METHODS.leaseRevoke, request, options);
     const { header } = decodeLeaseRevokeResponse(reply, 0, reply.length);
     return withJson({ header: header ?? createResponseHeader() });

@@ -1,16 +1,16 @@
 /** Read, then watch from the next revision: the mechanism below every recipe that waits. */
-import { resumingWatch } from "../concurrency/resuming-watch.ts";
 import { ATTEMPT_MS, retry } from "../concurrency/retry.ts";
+import { type ReadPoint, readPoint, watchAfter } from "../concurrency/watch-after.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import { within } from "../transport/within.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
-import { WatchCompactedError, type WatchEvent } from "../watch.ts";
+import type { WatchEvent } from "../watch.ts";
 import { checkLimitOptions, checkCallOptions } from "../transport/options.ts";
 
 /**
- * A watch resumes elsewhere after `ATTEMPT_MS` of silence. Progress requests keep a healthy, idle
- * watch below that, and keep its revision ahead of compaction.
+ * A recipe reads again after `ATTEMPT_MS` of silence. Progress requests keep a healthy, idle watch
+ * below that.
  */
 const PROGRESS_INTERVAL_MS = ATTEMPT_MS / 2;
 /** The most time for reading a whole prefix. The client moves a read away from a hung member. */
@@ -52,8 +52,9 @@ export function keysUnder(client: ClientView, prefix: string): Source<Keys> {
 }
 
 /**
- * Yields the state now and after each change, and outlasts outages and compactions. It continues
- * from `first` if that is given. A yielded state is valid until the next is requested. Throws
+ * Yields the state now and after each change, and outlasts outages, compactions and restores. It
+ * continues from `first`, a read that has just ended, if that is given.
+ * A yielded state is valid until the next is requested. Throws
  * EtcdError when `signal` aborts, the client closes, or the server refuses access.
  *
  * Invariant: every yielded state existed at its revision; no transaction is seen in part.
@@ -70,9 +71,10 @@ export async function* follow<T>(
       retry(platform, own, (attempt) => source.read({ signal: attempt }), READ_MS_MAX),
     );
   for (let snapshot = first ?? (await read()); ; snapshot = await read()) {
+    const point = readPoint(client, snapshot.revision);
     yield snapshot;
     const { state } = snapshot;
-    for await (const events of changes(client, source.prefix, snapshot.revision, signal)) {
+    for await (const events of changes(client, source.prefix, point, signal)) {
       if (!events.every((event) => source.apply(state, event))) break;
       yield { state, revision: events.at(-1)!.kv.modRevision };
     }
@@ -80,32 +82,22 @@ export async function* follow<T>(
 }
 
 /**
- * Yields the events under `prefix` after `revision`, in batches that are never empty. Ends when the
+ * Yields the events under `prefix` after a read, in batches that are never empty. Ends when the
  * history cannot be continued, so that the caller reads again.
  */
 export async function* changes(
   client: ClientView,
   prefix: string,
-  revision: number,
+  read: ReadPoint,
   signal: AbortSignal,
 ): AsyncGenerator<readonly WatchEvent[], void, undefined> {
-  const batches = resumingWatch(client, prefix, {
-    prefix: true,
-    startRevision: revision + 1,
-    progressIntervalMs: PROGRESS_INTERVAL_MS,
-    createdNotify: true,
-    signal,
-  });
-  let seen = revision;
-  try {
-    for await (const batch of batches) {
-      if (batch.events.length > 0) yield batch.events;
-      // The member lags, or the cluster was restored from an older backup.
-      else if (batch.header.revision < seen) return;
-      seen = Math.max(seen, batch.revision);
-    }
-  } catch (error) {
-    if (!(error instanceof WatchCompactedError)) throw error;
+  const options = { prefix: true, progressIntervalMs: PROGRESS_INTERVAL_MS, signal };
+  let seen = read.revision;
+  for await (const batch of watchAfter(client, prefix, read, options)) {
+    if (batch.events.length > 0) yield batch.events;
+    // The member lags, or the cluster was restored from an older backup.
+    else if (batch.header.revision < seen) return;
+    seen = Math.max(seen, batch.revision);
   }
 }
 

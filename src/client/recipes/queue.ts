@@ -1,5 +1,6 @@
 import { jsonText, nonEmpty } from "../arguments.ts";
 import { NotOwnerError } from "../errors.ts";
+import { Ownership } from "../concurrency/ownership.ts";
 import { retry } from "../concurrency/retry.ts";
 import {
   closeOwnSession,
@@ -7,6 +8,7 @@ import {
   type TtlOptions,
   withOwnSession,
 } from "../concurrency/session.ts";
+import { readPoint } from "../concurrency/watch-after.ts";
 import { compare, type Condition, type Op, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
@@ -112,7 +114,8 @@ export class Queue<T = unknown> {
           }
           if (ids.length > 0) continue;
           if (!waits) return null;
-          for await (const _ of changes(client, `${this.#name}/`, revision, signal)) break;
+          const read = readPoint(client, revision);
+          for await (const _ of changes(client, `${this.#name}/`, read, signal)) break;
         }
       },
     );
@@ -143,19 +146,22 @@ export class Queue<T = unknown> {
     );
     const [claim, item] = responses.slice(1).map((each) => keysOf(each)[0]);
     if (claim?.lease !== session.id || item === undefined) return null;
-    return new Job(session, keys, item);
+    const held = { key: keys.claim, revision: claim.createRevision };
+    return new Job(new Ownership(this.#client, session, held).adoptSession(), keys, item);
   }
 }
 
 /** An item that this consumer has taken. Acknowledge it when it is done, or release it. */
 export class Job<T> implements AsyncDisposable {
+  readonly #claim: Ownership;
   readonly #session: Session;
   readonly #keys: ItemKeys;
   readonly #item: KeyValue;
   #acknowledged: Promise<void> | null = null;
 
-  constructor(session: Session, keys: ItemKeys, item: KeyValue) {
-    this.#session = session;
+  constructor(claim: Ownership, keys: ItemKeys, item: KeyValue) {
+    this.#claim = claim.watch();
+    this.#session = claim.session;
     this.#keys = keys;
     this.#item = item;
   }
@@ -170,9 +176,9 @@ export class Job<T> implements AsyncDisposable {
     return this.#item.json<T>();
   }
 
-  /** Aborts when the job's lease ends. Another consumer may then take the item. */
+  /** Aborts when the job's claim or lease is gone. Another consumer may then take the item. */
   get signal(): AbortSignal {
-    return this.#session.signal;
+    return this.#claim.signal;
   }
 
   /** A condition for `txn().if(…)` that holds while this consumer has the item. */

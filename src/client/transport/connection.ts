@@ -154,7 +154,12 @@ export class Connection implements H2Handler {
 
   /** Whether a call can be started now. */
   get ready(): boolean {
-    return this.#state === "ready" && this.#h2.openableStreams() > 0;
+    return this.freeStreams > 0;
+  }
+
+  /** How many more calls the server's limit of streams allows now. */
+  get freeStreams(): number {
+    return this.#state === "ready" ? this.#h2.openableStreams() : 0;
   }
 
   /** Number of in-flight calls. */

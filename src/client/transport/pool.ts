@@ -1,10 +1,10 @@
 import { Connection } from "./connection.ts";
 import type { Keepalive } from "./connection.ts";
 import type { Endpoint } from "./endpoint.ts";
-import type { EtcdError } from "../errors.ts";
+import { EtcdError, GrpcCode } from "../errors.ts";
 import type { ConnectionEvent } from "./events.ts";
 import type { HistoryGuard } from "./history-guard.ts";
-import { isGuarded, type Method } from "./method.ts";
+import { isGuarded, type Method, METHODS } from "./method.ts";
 import { mayUseReplica } from "./read-replicas.ts";
 import type { ClientPlatform, TimerHandle, TlsOptions } from "../platform.ts";
 
@@ -27,6 +27,14 @@ const REPLACE_AFTER = { ms: 60_000, calls: 1000 } as const;
 const REPLACED_MAX = 4;
 /** The reason of such a replacement, which is not reported as an outage. */
 const REPLACED = "the connection was replaced";
+/** Watches leave this part of the streams of an endpoint's main connection to other calls. */
+const CALLS_SHARE = 1 / 4;
+/** A spare connection is checked at this interval, and closed if it has no call. */
+const SPARE_IDLE_MS = 30_000;
+/** Watches fail after so many spare connections in a row have failed beside a working one. */
+const SPARE_FAILURES_MAX = 3;
+/** The pause between two of them. A server that is stopping closes its main connection by then. */
+const SPARE_RETRY_MS = 1000;
 
 export interface PoolOptions {
   readonly platform: ClientPlatform;
@@ -46,6 +54,12 @@ export interface PoolOptions {
 interface Slot {
   readonly endpoint: Endpoint;
   readonly isReplica: boolean;
+  /** For the slot of a spare connection, the endpoint's main slot; else null. */
+  readonly main: Slot | null;
+  /** Further connections, for the watches and renewals that the server's limit of streams bars. */
+  readonly spares: Set<Slot>;
+  /** The spare connections in a row that have failed, since this slot was connected. */
+  spareFailures: number;
   connection: Connection | null;
   /** How often the connection was picked. */
   calls: number;
@@ -73,10 +87,13 @@ function problemOf({ lastError, connection }: Slot): string {
   return lastError || (connection?.refusal ?? "");
 }
 
-function newSlot(endpoint: Endpoint, isReplica = false): Slot {
+function newSlot(endpoint: Endpoint, isReplica = false, main: Slot | null = null): Slot {
   return {
     endpoint,
     isReplica,
+    main,
+    spares: new Set(),
+    spareFailures: 0,
     connection: null,
     calls: 0,
     aside: null,
@@ -87,9 +104,28 @@ function newSlot(endpoint: Endpoint, isReplica = false): Slot {
   };
 }
 
+/** Whether a call that stays open would leave the slot's connection enough streams for others. */
+function hasRoom({ connection, main }: Slot, method: Method): boolean {
+  if (connection === null) return false;
+  const { freeStreams, liveCalls } = connection;
+  // A spare connection keeps one stream for the probes of `Watchdog`, unless it has only one.
+  if (main !== null) return freeStreams > Math.min(liveCalls, 1);
+  return freeStreams > 1 + (isWatch(method) ? CALLS_SHARE * (freeStreams + liveCalls) : 0);
+}
+
+function isWatch(method: Method | undefined): boolean {
+  return method?.path === METHODS.watch.path;
+}
+
+function withSpares(slots: readonly Slot[]): Slot[] {
+  return slots.flatMap((slot) => [slot, ...slot.spares]);
+}
+
 /**
  * Keeps a connection to every endpoint, and redials when one ends. Calls go round-robin over the
  * ready connections, and wait if there is none.
+ *
+ * Invariant: calls that stay open never take the last stream of an endpoint's main connection.
  */
 export class Pool {
   /**
@@ -101,6 +137,8 @@ export class Pool {
   watchdog: { wake(): void; close(): void } | null = null;
   /** The `ShardRouter`. Null if routing is turned off, and always with a `guard`. */
   router: { pick(path: string, request: Uint8Array): Connection | null } | null = null;
+  /** How many handshakes have followed a lost connection or a failed attempt. */
+  reconnections = 0;
   #options: PoolOptions;
   #slots: Slot[];
   readonly #replicaCount: number;
@@ -180,8 +218,7 @@ export class Pool {
         before.find((slot) => keyOf(slot.endpoint) === keyOf(endpoint)) ?? newSlot(endpoint),
     );
     for (const slot of this.#slots) if (!before.includes(slot)) this.#connect(slot);
-    for (const slot of before) {
-      if (this.#slots.includes(slot)) continue;
+    for (const slot of withSpares(before.filter((each) => !this.#slots.includes(each)))) {
       slot.connection?.drain();
       this.#options.platform.cancelTimer(slot.timer);
     }
@@ -195,12 +232,12 @@ export class Pool {
   /** All connections, also those that only finish their calls. */
   *connections(): Iterable<Connection> {
     yield* this.#leaving;
-    for (const { connection } of this.#slots) if (connection !== null) yield connection;
+    for (const { connection } of withSpares(this.#slots)) if (connection !== null) yield connection;
   }
 
   /** Sets a connection aside, or uses it again. */
   setSlow(connection: Connection, isSlow: boolean): void {
-    const slot = this.#slots.find((each) => each.connection === connection);
+    const slot = withSpares(this.#slots).find((each) => each.connection === connection);
     if (slot === undefined || connection.isSlow === isSlow) return;
     connection.isSlow = isSlow;
     this.#emit(isSlow ? "slow" : "recovered", slot, connection.refusal ?? "");
@@ -225,7 +262,9 @@ export class Pool {
 
   /** True if a connection that is not set aside can carry `method` now. */
   hasResponsive(method: Method): boolean {
-    return this.#slots.some((slot) => this.#takes(slot, method) && !slot.connection!.isSlow);
+    return this.#slots.some(
+      (slot) => slot.connection?.isSlow === false && this.#takes(slot, method),
+    );
   }
 
   /**
@@ -252,10 +291,12 @@ export class Pool {
     for (let i = 0; i < count; i++) {
       const slot = this.#slots[(this.#next[role] + i) % count] as Slot;
       if (slot.isReplica !== (role === "replica")) continue;
-      if (!this.#takes(slot, method) || healthOf(slot.connection!) !== health) continue;
+      if (slot.connection === null || healthOf(slot.connection) !== health) continue;
+      const connection = this.#connectionFor(slot, method);
+      if (connection === null) continue;
       this.#next[role] = (this.#next[role] + i + 1) % count;
       slot.calls++;
-      return slot.connection;
+      return connection;
     }
     return null;
   }
@@ -271,19 +312,70 @@ export class Pool {
   }
 
   #takes(slot: Slot, method: Method | undefined): boolean {
-    const { connection } = slot;
-    if (connection?.ready !== true) return false;
-    if (method?.connection !== undefined) return method.connection === connection;
-    if (!this.#suits(slot, method)) return false;
-    if (this.#replicaTimer !== 0 && this.#usesReplicas(method)) return false;
-    return this.guard === null || this.guard.allows(connection, method!);
+    return this.#connectionFor(slot, method) !== null;
   }
 
-  /** Fails the calls that wait for a connection which the guard has refused. */
-  refuseWaiting(refusal: EtcdError): void {
+  /** The endpoint's connection that can carry `method` now. Dials a spare one if all are full. */
+  #connectionFor(slot: Slot, method: Method | undefined): Connection | null {
+    const { connection, readyAtMs, spares } = slot;
+    if (connection === null || readyAtMs === null) return null;
+    if (method?.connection !== undefined) {
+      const own = withSpares([slot]).find((each) => each.connection === method.connection);
+      return own?.connection?.ready === true ? own.connection : null;
+    }
+    if (!this.#suits(slot, method)) return null;
+    if (this.#replicaTimer !== 0 && this.#usesReplicas(method)) return null;
+    if (this.guard?.allows(connection, method!) === false) return null;
+    if (method?.isOpen !== true) return connection.ready ? connection : null;
+    if (hasRoom(slot, method)) return connection;
+    for (const spare of spares) {
+      // Only the newest spare can be connecting, or waiting to be replaced after a failure.
+      if (spare.readyAtMs === null) return null;
+      // A server that allows no stream at all would get connections without end.
+      if (spare.connection?.liveCalls === 0 && !spare.connection.ready) return null;
+      // Behind a load balancer, each connection can lead to another member.
+      if (!hasRoom(spare, method) || (spare.connection!.isSlow && !connection.isSlow)) continue;
+      return this.guard?.allows(spare.connection!, method) === false ? null : spare.connection;
+    }
+    const spare = newSlot(slot.endpoint, slot.isReplica, slot);
+    spares.add(spare);
+    this.#connect(spare);
+    this.#closeWhenIdle(spare);
+    return null;
+  }
+
+  #closeWhenIdle(spare: Slot): void {
+    spare.timer = this.#options.platform.startTimer(SPARE_IDLE_MS, () => {
+      if (spare.readyAtMs !== null && spare.connection!.liveCalls === 0) spare.connection!.drain();
+      else this.#closeWhenIdle(spare);
+    });
+  }
+
+  /** Forgets a spare connection. The calls that still need one then dial the next. */
+  #spareGone(spare: Slot, main: Slot, reason: string): void {
+    const { platform } = this.#options;
+    const hasFailed = spare.readyAtMs === null && main.connection !== null;
+    platform.cancelTimer(spare.timer);
+    spare.timer = platform.startTimer(SPARE_RETRY_MS, () => {
+      main.spares.delete(spare);
+      this.wake();
+    });
+    if (!hasFailed || ++main.spareFailures < SPARE_FAILURES_MAX) return;
+    const mayConnect = (slot: Slot): boolean =>
+      slot.spares.size > 0 && slot.spareFailures < SPARE_FAILURES_MAX;
+    if (this.#slots.some(mayConnect)) return;
+    // A watch that went on waiting would be silent, and would hold up the writes behind it.
+    const text = `${main.endpoint.text} has no stream for a watch, and takes no more connections`;
+    const remedy = "raise the limit of streams or of connections of the server or its proxy";
+    const error = new EtcdError(GrpcCode.resourceExhausted, text, `${reason}; ${remedy}`);
+    this.refuseWaiting(error, isWatch);
+  }
+
+  /** Fails the calls that wait for a connection; by default those that the guard concerns. */
+  refuseWaiting(refusal: EtcdError, isRefused: (method: Method) => boolean = isGuarded): void {
     // A callback may begin to wait again.
     for (const [callback, method] of new Map(this.#waiting)) {
-      if (isGuarded(method!) && this.#waiting.delete(callback)) callback(refusal);
+      if (isRefused(method!) && this.#waiting.delete(callback)) callback(refusal);
     }
   }
 
@@ -305,7 +397,7 @@ export class Pool {
     this.#closed = true;
     this.watchdog?.close();
     if (this.#replicaTimer !== 0) this.#options.platform.cancelTimer(this.#replicaTimer);
-    for (const slot of this.#slots) {
+    for (const slot of withSpares(this.#slots)) {
       this.#options.platform.cancelTimer(slot.timer);
       const connection = slot.connection;
       slot.connection = null;
@@ -323,6 +415,8 @@ export class Pool {
       {
         onReady: () => {
           if (slot.readyAtMs === null) {
+            if (slot.failures > 0) this.reconnections++;
+            (slot.main ?? slot).spareFailures = 0;
             this.guard?.add(connection);
             this.#emit("connected", slot);
             if (slot.aside !== null) this.#keepAside(connection, slot.aside.refusal);
@@ -330,7 +424,7 @@ export class Pool {
           slot.readyAtMs ??= platform.monotonicMs();
           slot.lastError = "";
           if (slot.isReplica) this.#endReplicaWait();
-          this.wake();
+          this.wake(slot.main !== null);
         },
         onFree: () => {
           if (this.#waiting.size > 0) this.wake();
@@ -362,8 +456,8 @@ export class Pool {
     this.wake();
   }
 
-  #emit(type: ConnectionEvent["type"], { endpoint }: Slot, reason = ""): void {
-    this.#options.onEvent?.({ type, endpoint: endpoint.text, reason });
+  #emit(type: ConnectionEvent["type"], { endpoint, main }: Slot, reason = ""): void {
+    if (main === null) this.#options.onEvent?.({ type, endpoint: endpoint.text, reason });
   }
 
   #gone(slot: Slot, connection: Connection, reason: string): void {
@@ -378,6 +472,7 @@ export class Pool {
       slot.aside = connection.isSlow ? { refusal: connection.refusal } : null;
     }
     if (connection.liveCalls > 0) this.#leaving.add(connection);
+    if (slot.main !== null) return this.#spareGone(slot, slot.main, reason);
     const nowMs = this.#options.platform.monotonicMs();
     // A completed handshake resets the backoff, as in gRPC. Otherwise a long delay shortens the
     // next connection's life, and a rolling restart can leave the client with no connection.
@@ -392,10 +487,10 @@ export class Pool {
     if (this.#slots.every((each) => !each.isReplica || each.failures > 0)) this.#endReplicaWait();
   }
 
-  /** Resumes waiting calls in FIFO order while a connection has capacity. */
-  wake(): void {
+  /** Resumes waiting calls in FIFO order while a main connection, or a new spare, has capacity. */
+  wake(hasNewSpare = false): void {
     for (const [callback, method] of this.#waiting) {
-      if (!this.#slots.some((slot) => slot.connection?.ready === true)) return;
+      if (!hasNewSpare && !this.#slots.some((slot) => slot.connection?.ready === true)) return;
       if (!this.#slots.some((slot) => this.#takes(slot, method))) continue;
       this.#waiting.delete(callback);
       callback(null);

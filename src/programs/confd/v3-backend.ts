@@ -1,6 +1,7 @@
 // The backend `etcdv3`: the keys of a Skein or etcd cluster.
 
 import { byteText, lossyText } from "../../base/text.ts";
+import { type ReadPoint, readPoint } from "../../client/concurrency/watch-after.ts";
 import { type ClientView, EtcdError } from "../../client/index.ts";
 import { changes } from "../../client/recipes/follow.ts";
 import { type Backend, BackendError, firstOf, isWithin, type Reading } from "./backend.ts";
@@ -40,15 +41,16 @@ export class V3Backend implements Backend {
         if (isWithin(key, path)) values.set(key, byteText(kv.value));
       }
     }
-    const waits = paths.map((path) => (own: AbortSignal) => this.#watch(path, revision, own));
+    const read = readPoint(this.#client, revision);
+    const waits = paths.map((path) => (own: AbortSignal) => this.#watch(path, read, own));
     const changed = (stop: AbortSignal): Promise<void> =>
       firstOf(stop, waits).catch((error: unknown) => Promise.reject(translate(error, paths)));
     return { values, changed };
   }
 
-  /** Also ends if a compaction has removed the history after `revision`. */
-  async #watch(path: string, revision: number, signal: AbortSignal): Promise<void> {
-    for await (const events of changes(this.#client, lossyText(path), revision, signal)) {
+  /** Also ends if the history after `read` cannot be continued, as after a reconnection. */
+  async #watch(path: string, read: ReadPoint, signal: AbortSignal): Promise<void> {
+    for await (const events of changes(this.#client, lossyText(path), read, signal)) {
       if (events.some(({ kv }) => isWithin(byteText(kv.key), path))) return;
     }
   }

@@ -170,8 +170,8 @@ test("a campaign and its observers outlive broken connections", async () => {
     await world.until(world.sleep(500));
   };
   const leading = await world.until(new Election(one, "e").campaign(a, "a"));
-  await world.until(world.sleep(100));
-  assert.equal(world.watchers, 1, "only that of the leader's key");
+  await world.until(world.sleep(500));
+  assert.equal(world.watchers, 2, "the observer and the leader watch the leader's key");
   await breakAll();
   const following = new Election(two, "e").campaign(b, "b");
   await breakAll();
@@ -185,6 +185,9 @@ test("a campaign and its observers outlive broken connections", async () => {
   stop.abort();
   await assert.rejects(world.until(observing), isEtcd("Canceled"));
   assert.deepEqual(seen, ["a", "a2", "b", "b2"]);
+  await world.until(world.sleep(10));
+  assert.equal(world.watchers, 1, "only that of the leader");
+  await world.until(next.resign());
   await world.until(world.sleep(10));
   assert.equal(world.watchers, 0);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import { Prng } from "../../../src/base/prng.ts";
 import { Client, type ClientOptions } from "../../../src/client/index.ts";
-import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
+import { httpUrl, memberConfig, type MemberConfig } from "../../../src/replica/config.ts";
 import { startMember } from "../../../src/member/member.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
@@ -26,6 +26,8 @@ export class ClientWorld {
   readonly prng: Prng;
   /** Is called between two steps of the world. */
   onStep: () => void = () => {};
+  /** The member's flags, from its next start on. */
+  flags: Partial<MemberConfig> = {};
   #disk: VirtualDisk;
   #serverClock: ProcessClock;
   #clients = 0;
@@ -72,11 +74,17 @@ export class ClientWorld {
     this.net.partition([`client-${client}`], [SERVER]);
   }
 
-  /** Kills the member, and starts it on its files after `downMs`. Resolves when it serves. */
-  async restartMember(downMs = 0): Promise<void> {
+  /** A copy of the member's files. */
+  backUp(): VirtualDisk {
+    return this.#disk.fork("kill", { clock: this.clock, seed: this.prng.uint32() });
+  }
+
+  /** Kills the member, and starts it on its files or a backup after `downMs`, until it serves. */
+  async restartMember(downMs = 0, backup?: VirtualDisk): Promise<void> {
     this.#serverClock.die();
     this.net.crash(SERVER);
-    this.#disk = this.#disk.crash("kill");
+    const own = this.#disk.crash("kill");
+    this.#disk = backup ?? own;
     this.#serverClock = new ProcessClock(this.clock);
     if (downMs > 0) await this.sleep(downMs);
     return this.#startMember();
@@ -111,6 +119,7 @@ export class ClientWorld {
       dataDir: "data",
       listenClientUrls: [httpUrl("0.0.0.0", PORT)],
       advertiseClientUrls: [httpUrl(SERVER, PORT)],
+      ...this.flags,
     });
     this.#metrics = new MetricsRegistry();
     const platform = {

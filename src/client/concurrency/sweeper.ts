@@ -1,0 +1,63 @@
+import { EtcdError } from "../errors.ts";
+import { pause } from "../transport/pause.ts";
+import type { ClientView } from "../view.ts";
+
+/** The pause between two rounds of checks. A key that has come back blocks its lock this long. */
+const ROUND_MS = 5000;
+/** The recent keys that are checked after a reconnection. Each costs memory, and then one read. */
+const RECENT_KEYS_MAX = 256;
+
+/** Deletes one key, unless a caller is using it. Resolves with true if the key did not exist. */
+type Sweep = () => Promise<boolean>;
+
+/**
+ * Deletes the keys of a session's locks that come back after their release. Such a key would hold
+ * its lock for as long as the session lives. It has two causes:
+ * - A write whose outcome is unknown can be applied however late, so its key is always checked.
+ * - A restore brings back what the backup had, so recent keys are checked after a reconnection.
+ *
+ * Invariant: a session has at most one check in flight.
+ */
+export class Sweeper {
+  readonly #client: ClientView;
+  readonly #signal: AbortSignal;
+  readonly #inDoubt = new Map<string, Sweep>();
+  /** Ordered from the oldest use to the newest. */
+  readonly #recent = new Map<string, Sweep>();
+
+  /** The checks end when `signal` aborts. */
+  constructor(client: ClientView, signal: AbortSignal) {
+    this.#client = client;
+    this.#signal = signal;
+  }
+
+  /** Records a write of `key`. `isInDoubt` says that an attempt may still be in flight. */
+  add(key: string, sweep: Sweep, isInDoubt: boolean): void {
+    const recent = this.#recent;
+    if (recent.size === 0) void this.#run();
+    if (isInDoubt) this.#inDoubt.set(key, sweep);
+    recent.delete(key);
+    recent.set(key, sweep);
+    if (recent.size > RECENT_KEYS_MAX) recent.delete(recent.keys().next().value!);
+  }
+
+  async #run(): Promise<void> {
+    const client = this.#client;
+    let { reconnections } = client;
+    let due = new Map<string, Sweep>();
+    for (;;) {
+      await pause(client.platform, ROUND_MS, this.#signal);
+      if (this.#signal.aborted) return;
+      if (reconnections !== client.reconnections) due = new Map(this.#recent);
+      reconnections = client.reconnections;
+      for (const [key, sweep] of new Map([...due, ...this.#inDoubt])) {
+        try {
+          if (await sweep()) due.delete(key);
+        } catch (error) {
+          // The next round tries again.
+          if (!(error instanceof EtcdError)) throw error;
+        }
+      }
+    }
+  }
+}
