@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,8 +22,7 @@ import (
 const (
 	prefixes, keysEach, keysPerTxn = 100, 1000, 100
 	watcherConnections             = 1000
-	changePeriod, putPeriod        = 25 * time.Millisecond, 11 * time.Millisecond
-	warmUp, measured               = 2 * time.Second, 5 * time.Second
+	changes, changePeriod          = 280, 25 * time.Millisecond
 	stormConnections               = 4000
 	firstCallTimeout               = 30 * time.Second
 )
@@ -64,36 +64,22 @@ func deletion() map[string]float64 {
 }
 
 func crowd() map[string]float64 {
-	changes := int((warmUp + measured) / changePeriod)
 	var watchers sync.WaitGroup
 	parallel(watcherConnections, 16, func(int) {
 		responses := watchPrefix(dial(members()...), "/config/")
 		watchers.Go(func() { receive(responses, changes) })
 	})
-	writer, other := dial(members()...), dial(members()...)
+	writer := dial(members()...)
+	// This leaves a core to the server.
+	runtime.GOMAXPROCS(max(1, runtime.NumCPU()-1))
 	ready()
 	start := time.Now()
-	watchers.Go(func() {
-		for change := range changes {
-			time.Sleep(time.Until(start.Add(time.Duration(change) * changePeriod)))
-			must(writer.Put(ctx, "/config/key", "value"))
-		}
-	})
-	var puts samples
-	for time.Since(start) < warmUp+measured {
-		time.Sleep(putPeriod)
-		sent := time.Now()
-		must(other.Put(ctx, "/other", "value"))
-		if sent.Sub(start) > warmUp {
-			puts.add(sent)
-		}
+	for change := range changes {
+		time.Sleep(time.Until(start.Add(time.Duration(change) * changePeriod)))
+		must(writer.Put(ctx, "/config/key", "value"))
 	}
 	watchers.Wait()
-	return map[string]float64{
-		"put p50 ms":                   puts.quantile(0.5),
-		"put p99 ms":                   puts.quantile(0.99),
-		"seconds until the last event": time.Since(start).Seconds(),
-	}
+	return map[string]float64{"seconds until the last event": time.Since(start).Seconds()}
 }
 
 func storm() map[string]float64 {
