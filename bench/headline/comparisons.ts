@@ -150,6 +150,15 @@ function sizes(row: TableRow, { title }: Section): Figure[] {
   });
 }
 
+/** This table names the figure in its second column. Only times are compared. */
+function streams(row: TableRow): Figure[] {
+  const figure = row.cells[1]!;
+  if (!/^(CPU )?seconds| p\d+ ms$/.test(figure)) return [];
+  const ofWallTime = figure.endsWith(" ms") ? "Latency" : "Duration";
+  const topic = figure.startsWith("CPU") ? "CPU time" : ofWallTime;
+  return [{ topic, label: `Streams, ${row.name}: ${figure}`, ratio: row.number("ratio") }];
+}
+
 /** The sections that measure the speed or the memory of both servers, by their titles' start. */
 const READERS: Readonly<Record<string, (row: TableRow, section: Section) => Figure[]>> = {
   "A large Kubernetes cluster": kubernetes,
@@ -163,6 +172,7 @@ const READERS: Readonly<Record<string, (row: TableRow, section: Section) => Figu
   "A large database": large,
   "Replacing a member": large,
   "Sizes of values": sizes,
+  "Watches and leases": streams,
 };
 
 /** All measured comparisons in `page`, which has the form of bench/RESULTS.md. */
