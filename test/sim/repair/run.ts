@@ -164,7 +164,10 @@ class RepairSimulation {
     while (clock.monotonicMs() < endMs) {
       this.#run(500, () => false);
       if (machines.filter(isHealthy).length >= cluster.quorum) healthyMs = clock.monotonicMs();
-      if (this.#clients.busy === 0 && cluster.isWhole() && machines.every(hasRight)) {
+      // A member may start on a damaged value, and plan its repair only then.
+      const isRepairDue = machines.some((host) => replicaOf(host)?.storage.backend.damage);
+      const isIdle = this.#clients.busy === 0 && !isRepairDue;
+      if (isIdle && cluster.isWhole() && machines.every(hasRight)) {
         // A restart finds the flipped bits that are still there.
         const damaged = machines.find((host) => host.isDamaged);
         if (damaged === undefined) return true;
