@@ -140,7 +140,9 @@ export function witnessSimulation(plan: Plan, prng: Prng, world: ClusterWorld) {
     accidents.found(false);
     const damages = Object.keys(DAMAGES) as Mishap["damage"][];
     const damage = damages[prng.below(damages.length)]!;
-    const setback = prng.chance(0.5) ? "rolled back" : SETBACKS[prng.below(SETBACKS.length)]!;
+    // A database alone has no digest, and a wiped or restored majority uses its term again.
+    const isRollback = prng.chance(0.5) || damage === "a deleted log and --rejoin";
+    const setback = isRollback ? "rolled back" : SETBACKS[prng.below(SETBACKS.length)]!;
     const rounds = { lostRounds: prng.between(1, 6), laterRounds: prng.between(1, 9) };
     if (plan.without.includes("roll back")) return;
     damageWitness(accidents, { damage, setback, ...rounds }, prng);
