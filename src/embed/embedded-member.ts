@@ -79,6 +79,8 @@ export async function startEmbedded(
   const own = { ...platform, ...world.adapt?.(platform), disk: encryption?.disk ?? platform.disk };
   const member = await runMember(config, { signal: options.signal }, own);
   encryption?.started(member.closed);
+  // A closed member ignores its timers, but they would keep the user's process alive.
+  void member.closed.then(() => platform.clock.close());
   return { embedded: embedded(member, encryption), member };
 }
 

@@ -31,6 +31,12 @@ test("Jest's done callback is refused with the form for Jest, and ends the test"
   }
 });
 
+test("the context of Deno.test is refused with the form for Deno", async () => {
+  const context = { name: "a test", parent: undefined, step() {} } as unknown as TestContext;
+  await assert.rejects(testMember(context), /await using server = await testMember\(\)/);
+  await assert.rejects(testCluster(context), /await using server = await testCluster\(\)/);
+});
+
 test("a member in memory needs Node 22.12, and one on disk 24.12", () => {
   for (const version of ["22.12.0", "24.0.0"]) requireMemberNode("in memory", version);
   for (const version of ["24.12.0", "26.0.0"]) requireMemberNode("on disk", version);

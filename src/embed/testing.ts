@@ -47,7 +47,7 @@ const SIZE_MAX = 9;
 
 /**
  * Starts a member with an empty store. With `context`, it is closed when the test ends; otherwise
- * use `await using` or `close`, as in Jest. The member and its clients ignore fake timers.
+ * use `await using` or `close`, as in Jest and Deno. The member and its clients ignore fake timers.
  * @example
  * ```ts
  * test("stores a value", async (t) => {
@@ -149,6 +149,15 @@ function refuseCallback(name: string, first: object | undefined): void {
   throw error;
 }
 
+/** @throws TypeError if `first` comes from `Deno.test`, which has no hook for its end. */
+function refuseDenoContext(name: string, first: object | undefined): void {
+  if (first === undefined || !("step" in first) || isContext(first)) return;
+  throw new TypeError(
+    `${name} cannot close its server through the context of Deno.test. ` +
+      `Leave that argument out, and write:\n\n  await using server = await ${name}();\n`,
+  );
+}
+
 async function startFor<Options extends object, Started extends { close(): Promise<void> }>(
   name: string,
   first: TestContext | Options | undefined,
@@ -156,6 +165,7 @@ async function startFor<Options extends object, Started extends { close(): Promi
   start: (options: Partial<Options>) => Promise<Started>,
 ): Promise<Started> {
   refuseCallback(name, first);
+  refuseDenoContext(name, first);
   if (first === undefined || !isContext(first)) return start(first ?? {});
   const starting = start(second ?? {});
   // Registered before the start ends, so that a test that times out leaves nothing running.

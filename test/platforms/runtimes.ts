@@ -100,9 +100,27 @@ async function useJsdom(sharedDir: string): Promise<void> {
   await output(project, [process.execPath, ...jest, "--env=jsdom", ...Object.keys(files)]);
 }
 
+async function useDenoTest(sharedDir: string): Promise<void> {
+  const project = await install(sharedDir);
+  const text = `import assert from "node:assert/strict";
+    import { testMember } from "skeindb/testing";
+    Deno.test("refused", (t) => assert.rejects(testMember(t), /await using server/));
+    Deno.test({ name: "the remedy", sanitizeOps: true, sanitizeResources: true }, async () => {
+      await using server = await testMember();
+      await server.client.kv.put("a", "1");
+    });`;
+  writeFileSync(path.join(project, "deno.test.mjs"), text);
+  const deno = path.join(project, COMMANDS.Deno[0]!);
+  await output(project, [deno, "test", "--allow-all", "--no-check", "deno.test.mjs"]);
+}
+
 export const RUNTIME_SCENARIOS: readonly Scenario[] = [
   ...scenariosOf("Bun"),
   ...scenariosOf("Deno"),
+  {
+    name: "Deno.test: its context is refused with a remedy, and that works",
+    run: ({ sharedDir }) => useDenoTest(sharedDir),
+  },
   {
     name: "jsdom: the packages name the remedy, and it works",
     run: ({ sharedDir }) => useJsdom(sharedDir),
