@@ -1,5 +1,6 @@
 // The command tree of skeinctl and skeinutl: command lookup, argument checks and help texts.
 // It follows cobra, the library behind etcdctl and etcdutl.
+import { emptyAllowedIn, emptyText, POSITIONALS } from "./empty-arguments.ts";
 import { flagTable } from "./flag-help.ts";
 import { FlagSet, HelpRequest, UsageError } from "./flags.ts";
 import type { FlagSpec } from "./flags.ts";
@@ -11,6 +12,8 @@ export interface Tool<Invocation> {
   out(text: string): void;
   /** True if a person reads the errors. The help after an error then has only a few lines. */
   readonly isReadByPerson?: boolean | undefined;
+  /** Replaces the rule of `emptyAllowedIn`. */
+  readonly mayBeEmpty?: (name: string) => boolean;
   /** Prints an error line and the help that follows it. */
   usageError(line: string, help: string): void;
   /** Builds the argument of `CommandNode.run`. */
@@ -178,7 +181,8 @@ export async function execute<I>(
   tool: Tool<I>,
 ): Promise<number> {
   const found = await find(root, argv);
-  const flags = new FlagSet(specsOf(found.path));
+  const mayBeEmpty = tool.mayBeEmpty ?? emptyAllowedIn(wordsOf(found.path));
+  const flags = new FlagSet(specsOf(found.path), mayBeEmpty);
   const command = found.path.at(-1)!;
   let args: readonly string[];
   try {
@@ -186,6 +190,8 @@ export async function execute<I>(
     // The tool checks first, because a flag that npm has taken also causes wrong arguments.
     const invocation = tool.invocation(args, flags);
     checkUsage(command, args, flags);
+    const empty = command.run === undefined || mayBeEmpty(POSITIONALS) ? -1 : args.indexOf("");
+    if (empty >= 0) throw new UsageError(emptyText(`argument ${empty + 1}`));
     if (command.run !== undefined) return await command.run(invocation);
   } catch (error) {
     if (error instanceof HelpRequest) {

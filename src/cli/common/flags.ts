@@ -1,6 +1,8 @@
 import { goDuration, goQuote } from "../../base/go/go-text.ts";
 import { parseBool, parseFlagDurationMs, parseInt64 } from "../../base/go/go-number.ts";
 import type { Parsed } from "../../base/go/go-number.ts";
+import { trimAscii } from "../../base/text.ts";
+import { emptyAllowedIn, emptyText } from "./empty-arguments.ts";
 import { withoutUnit } from "./size.ts";
 
 /**
@@ -52,9 +54,11 @@ export class FlagSet {
   #values = new Map<string, FlagValue>();
   #changed = new Set<string>();
   #argsBeforeDash: number | null = null;
+  readonly #mayBeEmpty: (name: string) => boolean;
 
-  constructor(specs: readonly FlagSpec[]) {
+  constructor(specs: readonly FlagSpec[], mayBeEmpty = emptyAllowedIn("")) {
     this.specs = specs;
+    this.#mayBeEmpty = mayBeEmpty;
     for (const spec of specs) {
       const parsed = parseValue(spec, spec.fallback);
       if ("value" in parsed) this.#values.set(spec.name, parsed.value);
@@ -70,6 +74,9 @@ export class FlagSet {
       const shown = spec.short === undefined ? `--${name}` : `-${spec.short}, --${name}`;
       return `invalid argument ${goQuote(text)} for "${shown}" flag: ${parsed.error}`;
     }
+    if (text === "" && !this.#mayBeEmpty(name)) return emptyText(`--${name}`);
+    if (Array.isArray(parsed.value) && parsed.value.some((each: string) => trimAscii(each) === ""))
+      return emptyText(`an element of --${name}`);
     // As in pflag, a list flag may be repeated.
     const isAdded = spec.type === "strings" && this.changed(name);
     this.#values.set(

@@ -97,7 +97,8 @@ export async function completeFlags(flags: FlagSet): Promise<string[]> {
   for (const [key, value] of existsSync(file) ? await readToml(file) : []) {
     const name = FILE_NAMES[key] ?? key.replaceAll("_", "-");
     if (!CONFD_FLAGS.some((spec) => spec.name === name)) unknown.push(key);
-    else {
+    // As in confd, an empty string in the file sets nothing.
+    else if (value !== "") {
       const problem = setDefault(name, String(value));
       if (problem !== null) throw new ConfigError(`${file}: ${problem}`);
     }

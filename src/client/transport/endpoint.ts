@@ -28,7 +28,9 @@ export function parseEndpoint(text: string, tlsByDefault: boolean): Endpoint {
   const scheme = /^(https?):\/\//.exec(text);
   const rest = (scheme === null ? text : text.slice(scheme[0].length)).replace(/\/.*$/, "");
   const parts = /^(\[[0-9a-fA-F:.%]+\]|[^:[\]]*)(?::([0-9]+))?$/.exec(rest);
-  if (parts === null) throw new RangeError(`endpoint "${text}" is not host:port or a URL`);
+  // Only `:2379` means this machine. An empty text comes from an unset variable.
+  if (parts === null || /^ *$/.test(rest))
+    throw new RangeError(`endpoint "${text}" is not host:port or a URL`);
   const host = (parts[1] as string).replace(/^\[|\]$/g, "");
   const port = parts[2] === undefined ? DEFAULT_PORT : Number(parts[2]);
   if (port < 1 || port > 65_535) throw new RangeError(`endpoint "${text}" has no valid port`);

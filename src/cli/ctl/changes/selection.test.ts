@@ -9,7 +9,7 @@ import { selectionOf } from "./selection.ts";
 function select(line: string, nowMs = 3_600_000) {
   const flags = new FlagSet(CHANGES.flags!);
   const words = line.split(" ").map((word) => word.split("="));
-  for (const [name, value] of words) if (value !== undefined) flags.set(name!, value);
+  for (const [name, value] of words) if (value !== undefined) flags.parse([`--${name}=${value}`]);
   readsBackup(flags);
   return selectionOf(words.filter((word) => word.length === 1).flat(), flags, nowMs);
 }

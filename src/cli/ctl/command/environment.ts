@@ -32,8 +32,10 @@ export function applyEnvironment(flags: FlagSet, io: Io): void {
   for (const [variable, name] of known) {
     const value = io.env[variable] ?? "";
     if (value === "" || given.includes(name)) continue;
-    // An invalid value is ignored, as by etcdctl.
-    flags.set(name, value);
+    const problem = flags.set(name, value);
+    // An invalid value is ignored, as by etcdctl. But the default endpoint is another cluster.
+    if (problem !== null && name === "endpoints")
+      throw new ToolError(Exit.error, `${variable}: ${problem}`);
   }
   for (const variable of Object.keys(io.env)) {
     if (!variable.startsWith(PREFIX)) continue;

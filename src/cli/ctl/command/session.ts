@@ -1,3 +1,4 @@
+import { emptyText } from "../../common/empty-arguments.ts";
 import { Client, CODE_NAMES, EtcdError, GrpcCode } from "../../../client/index.ts";
 import type { ClientOptions, RetryNotice } from "../../../client/index.ts";
 import { certificates, identity } from "../access.ts";
@@ -119,6 +120,7 @@ async function clusterOf({ flags, io }: Invocation) {
   const discovered = await discoveredEndpoints(flags, io);
   const endpoints =
     discovered.length > 0 ? discovered : flags.list("endpoints").map(trimSpaceBytes);
+  if (endpoints.length === 0) throw new ToolError(Exit.badConnection, emptyText("--endpoints"));
   const tls = certificates(flags);
   const token = flags.text("auth-jwt-token");
   const login = token === "" ? await identity(flags, io) : { token: passwordText(token) };

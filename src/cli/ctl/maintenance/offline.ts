@@ -21,7 +21,7 @@ export async function asUtl<T>(
   { args, flags, io }: Invocation,
   run: (invocation: UtlInvocation) => Promise<T>,
 ): Promise<T> {
-  const utlFlags = new FlagSet([...flags.specs, TIMEOUT_FLAG]);
+  const utlFlags = new FlagSet([...flags.specs, TIMEOUT_FLAG], () => true);
   for (const { name } of flags.specs) {
     if (flags.changed(name)) utlFlags.set(name, flags.shown(name));
   }

@@ -27,7 +27,7 @@ test("commands that read take a file, and all others refuse it", FULL_TIER, asyn
     ["put a 1", 128, /read-only/],
     ["member remove 1", 128, /read-only/],
     ["undo a --to-revision=2", 128, /use undo --from FILE/],
-    ["get a --snapshot=", 128, /not a regular file/],
+    ["get a --snapshot=", 1, /--snapshot is empty/],
     [`get a --snapshot=${dirname(path)}`, 128, /not a regular file/],
     [`get a --snapshot=${path}x`, 1, /no such file/],
   ];

@@ -3,7 +3,8 @@
 import { readFileSync } from "node:fs";
 import type { TlsOptions } from "../../../client/index.ts";
 import { type HttpAnswer, sendHttp } from "../../../programs/common/http-client.ts";
-import { ToolError } from "../../../base/terminal/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { emptyText } from "../../common/empty-arguments.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString, trimAscii } from "../../../base/text.ts";
 import { discoveredEndpoints } from "../discovery.ts";
@@ -95,6 +96,8 @@ export class Api {
     const discovered = await discoveredEndpoints(flags, io);
     const given = flags.text("endpoints") || flags.text("endpoint") || flags.text("peers");
     const endpoints = discovered.length > 0 ? discovered : (given || ENDPOINTS).split(",");
+    if (endpoints.includes(""))
+      throw new ToolError(Exit.error, emptyText("an element of --endpoints"));
     api.#endpoints = endpoints.map((each) => (each.includes("://") ? each : `http://${each}`));
     api.#tls = tlsOptions(flags);
     let login = flags.text("username");

@@ -171,6 +171,8 @@ export async function runV2(argv: readonly string[], io: Io, version: string): P
   return execute(ROOT, words, {
     out: (text) => io.out(text),
     isReadByPerson: io.isReadByPerson,
+    // In this mode, etcdctl takes every empty flag as unset.
+    mayBeEmpty: () => true,
     usageError: (line, help) => io.err(line + help),
     invocation: (args, flags) => ({ args, flags, io }),
   });

@@ -1,3 +1,4 @@
+import { emptyText } from "../../common/empty-arguments.ts";
 import { undecodedProblem } from "../../../base/text.ts";
 import type { LogRotation } from "../../../platform/log-file.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
@@ -79,11 +80,30 @@ export function interpret(argv: readonly string[], around: Surroundings): Interp
   if (line.values.get("version") === true) return { kind: "version" };
   const file = (line.values.get("config-file") as string) || around.env["ETCD_CONFIG_FILE"] || "";
   if (file !== "") return fromFile(file, around);
-  return fromFlags(line.values, line.obsolete.map(obsoleteNote), around);
+  return (
+    refuseEmpty(line.values) ?? fromFlags(line.values, line.obsolete.map(obsoleteNote), around)
+  );
 }
 
 function invalid(message: string, notes: readonly Note[]): Interpretation {
   return { kind: "invalid", message, notes };
+}
+
+/**
+ * The files, keys and addresses that etcd has no flag for. With an empty key file, a new member
+ * would store plain text. etcd takes its own flags as unset if they are empty, which pods rely on.
+ */
+const NEVER_EMPTY =
+  /^(encryption-key-.*|audit-log|standby-of|(federation|witness)-.*(file|urls))$/u;
+
+function refuseEmpty(values: ReadonlyMap<string, Value>): Interpretation | null {
+  const [name] =
+    [...values].find(([each, value]) => NEVER_EMPTY.test(each) && isEmpty(value)) ?? [];
+  return name === undefined ? null : invalid(emptyText(`--${name}`), []);
+}
+
+function isEmpty(value: Value): boolean {
+  return value === "" || (Array.isArray(value) && value.length === 0);
 }
 
 function fromFile(file: string, around: Surroundings): Interpretation {
@@ -102,7 +122,8 @@ function fromFile(file: string, around: Surroundings): Interpretation {
   const others = "other configuration command line flags and environment variables";
   const message = `loaded server configuration, ${others} will be ignored if provided`;
   const note: Note = { level: "info", message, fields: { path: file } };
-  return fromSettings(new Settings(read.values, file), [note, ...read.notes], around);
+  const settings = new Settings(read.values, file);
+  return refuseEmpty(read.values) ?? fromSettings(settings, [note, ...read.notes], around);
 }
 
 function fromFlags(
