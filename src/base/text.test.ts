@@ -1,7 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "./prng.ts";
-import { byteText, utcText } from "./text.ts";
+import { around, HARD_TEXT, HIGH_TEXT, isValidText } from "./testing/hard-text.ts";
+import {
+  bufferText,
+  byteBuffer,
+  byteText,
+  fromByteString,
+  lossyText,
+  rawBytes,
+  toByteString,
+  trimAscii,
+  trimSpaceBytes,
+  utcText,
+} from "./text.ts";
 
 test("times are written as Date writes them", () => {
   const prng = new Prng(1);
@@ -26,4 +38,22 @@ test("each byte becomes the character with its code", () => {
     const codes = Array.from(byteText(view), (character) => character.charCodeAt(0));
     assert.deepEqual(codes, Array.from(view));
   }
+});
+
+test("every conversion keeps each byte, or refuses it", () => {
+  for (const bytes of HARD_TEXT.map(around)) {
+    assert.equal(byteText(rawBytes(bytes)), bytes);
+    assert.equal(bufferText(byteBuffer(bytes)), bytes);
+    if (isValidText(bytes)) assert.equal(toByteString(fromByteString(bytes)), bytes);
+    else assert.throws(() => fromByteString(bytes), /^ToolError: "[ -~]+" is not valid UTF-8/);
+  }
+});
+
+test("trimming removes only whole spaces", () => {
+  for (const bytes of HIGH_TEXT.map(around)) assert.equal(trimAscii(`\t ${bytes}\r\n`), bytes);
+  const spaces = toByteString(" \u0085\u00a0\u3000\n");
+  for (const bytes of HIGH_TEXT.filter((each) => !/^\p{White_Space}$/u.test(lossyText(each)))) {
+    assert.equal(trimSpaceBytes(spaces + around(bytes) + spaces), around(bytes));
+  }
+  assert.equal(trimSpaceBytes(spaces), "");
 });

@@ -13,6 +13,9 @@ test("a wrong argument is named, and nothing is sent", async () => {
   const cases: [() => Promise<unknown>, RegExp][] = [
     [() => kv.get(wrong(undefined)), /^TypeError: key must be a string .*, but is undefined$/],
     [() => kv.put("k", wrong({}), { ttl: 5 }), /^TypeError: value must .* an object; use putJson/],
+    [() => kv.delete("😀".slice(0, 1)), /^TypeError: key has a lone surrogate/],
+    [() => kv.put("k", "a\udc00"), /^TypeError: value has a lone surrogate/],
+    [() => auth.userAdd("u", "secret\ud800"), /^TypeError: password has a lone surrogate/],
     [() => kv.put("k", Number.NaN), /value must .*, but is NaN$/],
     [() => kv.put("k", wrong(Promise.resolve())), /is an await missing/],
     [() => kv.putJson("k", undefined), /value must be a JSON value/],

@@ -123,6 +123,13 @@ test("a transaction reads its lines, and Ctrl-C ends a watch and releases a lock
   assert.match(await type(run, "lease list"), /found 0 leases/);
 });
 
+test("the terminal stores words that contain the byte A0 whole", async () => {
+  const run = await startWriting();
+  for (const word of ["你好", "voilà", "Рим"]) {
+    assert.match(await type(run, `put k ${word}`, "get k"), new RegExp(`\nk\n${word}\n?$`));
+  }
+});
+
 test("a new member becomes a voter, and a removed leader leaves the picture", async () => {
   const run = await startWriting();
   await run.act(["add"]);

@@ -7,7 +7,7 @@ import type { FlagSpec } from "./flags.ts";
 import { helpLine } from "./terminal-errors.ts";
 import { nearest } from "./nearest.ts";
 
-/** Connects `execute` to one tool. All texts are byte strings (see go-text.ts). */
+/** Connects `execute` to one tool. All texts are byte strings (see base/text.ts). */
 export interface Tool<Invocation> {
   out(text: string): void;
   /** True if a person reads the errors. The help after an error then has only a few lines. */

@@ -2,7 +2,7 @@ import type { ClientPlatform } from "../../client/index.ts";
 import type { CommandNode } from "../common/command-tree.ts";
 import type { FlagSet } from "../common/flags.ts";
 
-/** The tool's access to its process. Input and output are byte strings (see go-text.ts). */
+/** The tool's access to its process. Input, output and variables are byte strings. */
 export interface Io {
   out(text: string): void;
   err(text: string): void;

@@ -1,6 +1,6 @@
 // Reads the parts of an HTTP request, whose bytes may arrive raw or with percent escapes.
 
-import { exactText } from "../../base/text.ts";
+import { bufferText, exactText } from "../../base/text.ts";
 import { HttpError } from "../../edge/http/exchange.ts";
 
 /** The byte string of a path or a query, with its valid escapes resolved. */
@@ -20,5 +20,13 @@ export function queryBytes(query: string): URLSearchParams {
 export function requestText(bytes: string, what: string): string {
   const text = exactText(bytes);
   if (text === null) throw new HttpError(400, `${what} is not valid UTF-8`);
+  return text;
+}
+
+/** Decodes a JSON body. @throws HttpError 400 if UTF-8 cannot hold one of its strings unchanged. */
+export function jsonBodyText(body: Buffer): string {
+  const text = requestText(bufferText(body), "the body");
+  const unpaired = text.replace(/\\(?:ud[89ab]..\\ud[c-f]|[^u])/gi, "");
+  if (/\\ud[89a-f]/i.test(unpaired)) throw new HttpError(400, "the body has a lone surrogate");
   return text;
 }

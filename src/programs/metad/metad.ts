@@ -1,13 +1,12 @@
 // The two HTTP APIs of `skein metad`. See docs/guides/metad.md.
 
 import { createHash } from "node:crypto";
-import { bufferText } from "../../base/text.ts";
 import { hostName, isHostName } from "../../base/address.ts";
 import { type Client, EtcdError } from "../../client/index.ts";
 import type { HttpRequest } from "../../platform/http.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { Platform } from "../../platform/platform.ts";
-import { queryBytes, requestText } from "../common/query.ts";
+import { jsonBodyText, queryBytes, requestText } from "../common/query.ts";
 import { type Document, negotiate, render } from "./format.ts";
 import { manage } from "./management.ts";
 import { Mirror } from "./mirror.ts";
@@ -107,7 +106,7 @@ export class Metad {
     this.#checkHost(request);
     const bytes = await exchange.body(BODY_BYTES_MAX);
     if (bytes === null) throw new HttpError(413, "the body is too large; split it");
-    const body = requestText(bufferText(bytes), "the body");
+    const body = jsonBodyText(bytes);
     const path = this.#admit("management", request);
     const query = new URLSearchParams();
     for (const [name, value] of queryOf(request))

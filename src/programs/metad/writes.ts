@@ -77,11 +77,7 @@ function checkShape(json: string): void {
 function parseJson(body: string, reviver?: Parameters<typeof JSON.parse>[1]): unknown {
   checkShape(body);
   try {
-    return JSON.parse(body, (name, value, ...rest) => {
-      const isWhole = name.isWellFormed() && (typeof value !== "string" || value.isWellFormed());
-      if (!isWhole) throw new Error("a string has half of a surrogate pair");
-      return reviver === undefined ? value : reviver(name, value, ...rest);
-    });
+    return JSON.parse(body, reviver);
   } catch (error) {
     throw new HttpError(400, `the body is not valid JSON: ${(error as Error).message}`);
   }

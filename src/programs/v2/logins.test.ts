@@ -31,6 +31,8 @@ test("a request runs with the token of its own login, and never without a token"
     [`basic ${btoa("ann:p:w")}`, "done", "ann"],
     [`Basic ${btoa("ann:p")}`, REFUSED, null],
     [`Basic ${btoa("bob:p:w")}`, REFUSED, "bob"],
+    [`Basic ${btoa("\xef\xbf\xbd:p:w")}`, REFUSED, "\ufffd"],
+    [`Basic ${btoa("\xff:p:w")}`, REFUSED, null],
     [`Bearer ${btoa("ann:p:w")}`, REFUSED, null],
     ["", REFUSED, null],
   ] as const) {

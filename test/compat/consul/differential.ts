@@ -12,6 +12,7 @@ import {
 } from "../../integration/consul/random-requests.ts";
 import { until } from "../../until.ts";
 import { ProcessCluster } from "../cluster/processes.ts";
+import { compareHardText } from "./hard-text.ts";
 import { runSamples } from "./samples.ts";
 import { startConsul, startOracle } from "./servers.ts";
 
@@ -169,6 +170,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       await runSamples(server);
     });
   }
+  cases.set("hard text", () => compareHardText(endpoints));
   for (let each = seed; each < seed + (size === "ci" ? 4 : 20); each++)
     cases.set(`seed ${each}`, () => compare(each, endpoints, each % 4 === 0));
   for (const [name, check] of cases) {

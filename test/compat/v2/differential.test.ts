@@ -3,9 +3,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
+import {
+  around,
+  HARD_TEXT,
+  HIGH_TEXT,
+  percentEscaped,
+} from "../../../src/base/testing/hard-text.ts";
 import { Client } from "../../../src/client/index.ts";
 import { skeinProgram } from "../ctl/servers.ts";
 import { DEBIAN_VERSION, needOracle } from "../oracles/oracles.ts";
+import { sendRaw } from "../raw-bytes.ts";
 import { begin, send, startProxy, startV2Member, type V2Answer } from "./servers.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
@@ -142,4 +149,32 @@ test(`random v2 programs get etcd's answers (SEED=${SEED})`, { timeout: 900_000 
     for (const check of watches.keys()) await check();
   }
   assert.equal((await send(member, "GET /first")).node.value, "1");
+});
+
+test("hard text, raw and escaped, gets etcd's answers", { timeout: 900_000 }, async (t) => {
+  const command = needOracle(t, "etcd", DEBIAN_VERSION);
+  if (command === undefined) return;
+  const urls = await Promise.all([
+    startV2Member(t, { label: "etcd", command, prefix: [] }, "--unsafe-no-fsync"),
+    startV2Member(t, skeinProgram(), "--unsafe-no-fsync"),
+  ]);
+  const form = { "content-type": "application/x-www-form-urlencoded" };
+  const same = async (line: string, body = ""): Promise<void> => {
+    const [theirs, ours] = await Promise.all(
+      urls.map(async (url) => {
+        const answer = await sendRaw(new URL(url).host, line, body, form);
+        const json = JSON.stringify(JSON.parse(Buffer.from(answer.body, "latin1").toString()));
+        // Go replaces each byte of a cut character, and Node the whole of it.
+        const text = json.replace(/\ufffd+/g, "\ufffd");
+        return `${answer.status} ${text.replace(/(?<=[iI]ndex":)\d+/g, "N")}`;
+      }),
+    );
+    assert.equal(ours, theirs, JSON.stringify([line, body]));
+  };
+  for (const word of [...HIGH_TEXT, ...HARD_TEXT.map(percentEscaped)].map(around)) {
+    const key = `/v2/keys/k${word}z`;
+    await same(`PUT ${key}?value=${word}`);
+    await same(`PUT ${key}?prevValue=${word}`, `value=${word}${word}`);
+    await same(`DELETE ${key}?prevValue=${word}${word}`);
+  }
 });

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { absolutePath } from "../../../platform/node/system.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import { memberConfig } from "../../../replica/config.ts";
+import { envName, FLAGS } from "../flag-table/flag-table.ts";
 import type { Surroundings } from "./interpret.ts";
 import { interpret } from "./interpret.ts";
 
@@ -402,4 +403,19 @@ test("auth flags are read, and bad token options stop the start", () => {
     const result = interpret([flag], around);
     assert.match(result.kind === "invalid" ? result.message : "", /invalid auth options/, flag);
   }
+});
+
+test("no setting with a replaced byte is used, wherever it comes from", () => {
+  const text = "/a\ufffd";
+  const flags = FLAGS.filter(({ kind }) => ["string", "list", "sortedList"].includes(kind));
+  for (const { name, kind, fileKey } of flags) {
+    const refusal = new RegExp(`^--${name} is not valid UTF-8`);
+    assert.match(reasonOf([`--${name}=${text}`]), refusal);
+    assert.match(reasonOf([], { env: { [envName(name)]: text } }), refusal);
+    if (kind !== "string" || fileKey === null || name === "config-file") continue;
+    const file = fileKey.reduceRight<unknown>((value, key) => ({ [key]: value }), text);
+    assert.match(reasonOf(["--config-file=f"], { file: JSON.stringify(file) }), refusal);
+  }
+  assert.match(reasonOf(["--listen-client-urls=unix:///a\ufffd"]), /is not valid UTF-8/);
+  assert.equal(configOf(["--data-dir=\u3000你好"]).dataDir, absolutePath("\u3000你好"));
 });

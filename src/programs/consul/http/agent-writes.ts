@@ -161,7 +161,7 @@ export const LOCAL_WRITE_ENDPOINTS: Endpoints = {
   "PUT agent/check/warn/": (request) => report(request, "warning"),
   "PUT agent/check/fail/": (request) => report(request, "critical"),
   "PUT agent/check/update/": async (request) => {
-    const { Status, Output } = await request.json(UPDATE);
+    const { Status, Output } = await request.json(UPDATE, { isForDisplay: true });
     return report(request, Status, Output);
   },
   "PUT agent/reload": reload,

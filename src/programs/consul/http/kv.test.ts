@@ -128,3 +128,10 @@ test("an unchanged key keeps its index beside the deletion of an unreadable key"
   cluster.allow("read kv/k", "write kv/*");
   assert.match(await ask("PUT txn", [op("set", "k"), op("delete", "j")]), /"ModifyIndex":2}/);
 });
+
+test("a name or a body that would be changed by decoding is refused", async () => {
+  const { ask } = testApi();
+  assert.equal(await ask("PUT kv/%ff", "v"), "200 true");
+  assert.match(await ask("PUT txn", [op("set", "\ud800")]), /^400 the body has a lone surrogate/);
+  assert.match(await ask("PUT agent/service/deregister/%ff"), /^400 the name is not valid UTF-8/);
+});

@@ -3,7 +3,7 @@
 import { parseUint64 } from "../../../base/go/go-number.ts";
 import { bufferText, byteBuffer, lossyText, toByteString } from "../../../base/text.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
-import { requestText } from "../../common/query.ts";
+import { jsonBodyText } from "../../common/query.ts";
 import { notSupported } from "../model/definitions.ts";
 import {
   applyKeyOp,
@@ -201,10 +201,7 @@ async function writeKey(
 function parseTxn(body: Buffer): KeyOp[] {
   const given = decodeJson(
     TXN,
-    requestText(bufferText(body), "The body").replace(
-      /("flags"[ \t\r\n]*:[ \t\r\n]*)(\d+)/gi,
-      '$1"$2"',
-    ),
+    jsonBodyText(body).replace(/("flags"[ \t\r\n]*:[ \t\r\n]*)(\d+)/gi, '$1"$2"'),
   );
   if (given.length > TXN_OPS_MAX) {
     throw new HttpError(
@@ -220,7 +217,6 @@ function parseTxn(body: Buffer): KeyOp[] {
         "Failed to parse body: Value must be base64, and Index not negative",
       );
     }
-    if (!KV.Key.isWellFormed()) throw new HttpError(400, "A key has half of a surrogate pair");
     return { ...KV, Key: toByteString(KV.Key), Value: atob(KV.Value) };
   });
 }

@@ -20,6 +20,10 @@ test("the token comes from the query, Consul's header, a bearer header or the de
   for (const [query, token, authorization, login] of [
     ["token=q", "h", "Bearer b", "q"],
     ["token=", "\xc3\xa9", "Bearer b", "é"],
+    ["token=u:\xc3\xa9", "", "", "u:é"],
+    ["token=u:%ef%bf%bd", "", "", "u:\ufffd"],
+    ["token=u:%ff", "", "", ":"],
+    ["", "u:\xff", "", ":"],
     ["", "", "bearer b:c d", "b:c d"],
     ["", "", "NotBearer b", "default"],
   ])

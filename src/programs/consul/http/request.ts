@@ -1,6 +1,6 @@
 // One request of the HTTP API: its parameters, its caller, and its way to write.
 
-import { bufferText, lossyText } from "../../../base/text.ts";
+import { lossyText } from "../../../base/text.ts";
 import type { ClientPlatform } from "../../../client/index.ts";
 import {
   type Answer,
@@ -9,7 +9,7 @@ import {
   SMALL_BODY_BYTES,
 } from "../../../edge/http/exchange.ts";
 import { clientOf } from "../../../platform/sched/fair-share.ts";
-import { queryBytes, requestText, unescapeBytes } from "../../common/query.ts";
+import { jsonBodyText, queryBytes, requestText, unescapeBytes } from "../../common/query.ts";
 import { loginText } from "../../common/tokens.ts";
 import type { LocalNode } from "../agent/local-node.ts";
 import type { AgentMembership } from "../agent/membership.ts";
@@ -88,7 +88,7 @@ export class ConsulRequest implements ConsulCaller, Requester {
   /** The rest of the path as text. @throws HttpError 400 for a write, unless it is UTF-8. */
   get name(): string {
     const isRead = this.exchange.request.method === "GET";
-    return isRead ? lossyText(this.nameBytes) : requestText(this.nameBytes, "The name");
+    return isRead ? lossyText(this.nameBytes) : requestText(this.nameBytes, "the name");
   }
 
   /** The name of this agent's node. */
@@ -154,10 +154,10 @@ export class ConsulRequest implements ConsulCaller, Requester {
     return body;
   }
 
-  /** The body as JSON. */
-  async json<T>(decode: Decoder<T>): Promise<T> {
+  /** The body as JSON. With `isForDisplay`, invalid characters are replaced, and not refused. */
+  async json<T>(decode: Decoder<T>, { isForDisplay = false } = {}): Promise<T> {
     const body = await this.body(JSON_BYTES_MAX);
-    return this.step(() => decodeJson(decode, requestText(bufferText(body), "The body")));
+    return this.step(() => decodeJson(decode, isForDisplay ? String(body) : jsonBodyText(body)));
   }
 
   /** See `ConsulPermissions.denial` for `isNamed`. */
