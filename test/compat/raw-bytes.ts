@@ -22,7 +22,7 @@ export interface RawProgram {
   kill(): void;
 }
 
-/** Starts a program through `sh`, because Node passes on only UTF-8. `env` can set its variables. */
+/** Starts a program through `sh`, as Node passes on only UTF-8. Set variables with `env`. */
 export function startRaw(words: readonly string[]): RawProgram {
   const octal = (byte: string): string => `\\${byte.charCodeAt(0).toString(8).padStart(3, "0")}`;
   const line = `exec ${shellLine(words)}`.replace(/[^\w ]/g, octal);
