@@ -2,7 +2,7 @@
 // another path, token or password than it was given.
 
 import assert from "node:assert/strict";
-import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { latin1, latin1Text, utf8 } from "../../src/base/testing/bytes.ts";
@@ -85,6 +85,12 @@ test("the tools refuse such paths and passwords, and accept those in UTF-8", OPT
     ]) {
       assert.match(await run(...words), /is not valid UTF-8[^]*exit [1-9]\d*$/, words.join(" "));
     }
+    const inside = Buffer.from(latin1(`${bytesOf(dir)}/${GBK}`));
+    mkdirSync(inside);
+    assert.match(await run("env", "-C", GBK, ...ctl, "snapshot", "save", "db"), /exit 0$/);
+    assert.match(await run("env", "-C", GBK, ...restore, "db"), /exit 0$/);
+    assert.deepEqual(readdirSync(inside).sort(), ["db", "default.etcd"]);
+    rmSync(inside, { recursive: true });
     assert.deepEqual(readdirSync(dir).sort(), ["password", "你好\ufffd", "你好\ufffd.etcd"]);
   }),
 );

@@ -6,8 +6,6 @@
 import { toByteString } from "../text.ts";
 import { durationText } from "../units.ts";
 
-export { fromByteString, toByteString } from "../text.ts";
-
 const REPLACEMENT = 0xfffd;
 const HEX = "0123456789abcdef";
 const SIMPLE_ESCAPES: Readonly<Record<string, string>> = {

@@ -1,6 +1,8 @@
 import { randomBytes } from "node:crypto";
 import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
 import path from "node:path";
+import { undecodedProblem } from "../../base/text.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { syncDirectoryInPool } from "../../platform/node/disk/posix.ts";
 import { resolvePath } from "../../platform/node/disk/resolve-path.ts";
 import { type Target, TargetError } from "./target.ts";
@@ -16,6 +18,9 @@ export class DirectoryTarget implements Target {
 
   constructor(directory: string) {
     this.location = path.resolve(resolvePath(directory));
+    // Node has decoded the name of the working directory, to which a relative path is joined.
+    const problem = undecodedProblem("the path of the backups", this.location);
+    if (problem !== null) throw new ToolError(Exit.error, problem);
   }
 
   prepare(): Promise<void> {

@@ -6,8 +6,6 @@ import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 /** Larger numbers are clamped to this. No revision or count reaches it. */
 const EXACT_MAX = 2n ** 53n;
 
-export { rawBytes } from "../../../base/text.ts";
-
 /** Clamps a 64-bit integer to the range that a `number` holds exactly. */
 export function saturated(value: bigint): number {
   if (value > EXACT_MAX) return Number(EXACT_MAX);

@@ -21,7 +21,9 @@ export function resolvePath(path: string): string {
   }
   if (existing.length > root.length) existing = existing.slice(0, -1);
   try {
-    existing = withSlashes(realpathSync.native(existing));
+    const real = realpathSync.native(existing);
+    // Node replaces bytes that are not UTF-8, and the result would name another directory.
+    if (!real.includes("\ufffd")) existing = withSlashes(real);
   } catch {
     // A user can work in a directory without the permission to search its parents.
   }
