@@ -21,7 +21,8 @@ for (const kind of ["gateway", "grpc-proxy"] as const) {
       words(/^skein \S+ start (.*)/m.exec(page)![1]!, "127.0.0.1:0"),
     );
     t.after(() => proxy.kill());
-    const steps = [...page.matchAll(/^\$ skeinctl (.*)\n([^$`]*)/gmu)];
+    // The steps with TLS need a second proxy and certificates. The suite `docs` runs them.
+    const steps = [...page.matchAll(/^\$ skeinctl (?!.*https:)(.*)\n([^$`]*)/gmu)];
     assert.ok(steps.length >= 2);
     for (const [, line, expected] of steps) {
       const args = ["--command-timeout=60s", ...words(line!, proxy.endpoint)];
