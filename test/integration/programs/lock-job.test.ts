@@ -64,6 +64,22 @@ function startOnPipe(command: readonly string[], dir: string, state: "full" | "c
 }
 
 describe("the holder of a lease", OPTIONS, () => {
+  for (const words of [
+    ["lock", "l", "--ttl=600"],
+    ["elect", "l", "me"],
+  ]) {
+    test(`${words[0]} warns when somebody deletes its key`, async (t) => {
+      const { member, ctl } = await setUp(t);
+      const child = spawn(ctl[0]!, [...ctl.slice(1), ...words], { env: cleanEnv() });
+      t.after(() => child.kill("SIGKILL"));
+      let warnings = "";
+      child.stderr.on("data", (text) => (warnings += String(text)));
+      await once(child.stdout, "data");
+      await member.client.kv.delete("l/", { prefix: true });
+      await until(() => warnings.includes("the key was lost"));
+    });
+  }
+
   test("no signal makes lock leave or stop before its job has ended", (t) =>
     withTempDir(async (dir) => {
       const { ctl, holders } = await setUp(t);

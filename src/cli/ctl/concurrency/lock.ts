@@ -3,7 +3,7 @@ import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { fromByteString, toByteString } from "../../../base/text.ts";
 import { saturated } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
-import { printAndHold, withOwner } from "./owned.ts";
+import { printAndHold, warnOfLostKey, withOwner } from "./owned.ts";
 
 function runLock(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
@@ -16,6 +16,7 @@ function runLock(invocation: Invocation): Promise<number> {
     const lock = await new Mutex(session, fromByteString(name)).lock({
       signal: context.interrupted,
     });
+    warnOfLostKey(io, lock);
     if (command.length === 0) return printAndHold(lock.key, session, context, "session expired");
     // Ctrl-C interrupts the program, too; the lock is held until the program has ended.
     const { exitCode, error } = await io.runProgram(command, {

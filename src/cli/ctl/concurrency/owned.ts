@@ -2,7 +2,7 @@ import { NotOwnerError, Session } from "../../../client/index.ts";
 import type { Client } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
-import type { Invocation } from "../io.ts";
+import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";
 import type { Printer } from "../print/printer.ts";
 
@@ -54,6 +54,17 @@ export function withOwner(
     } finally {
       await session.close({ timeoutMs });
     }
+  });
+}
+
+/** Warns if the key of a lock or a leadership is lost while its session lives. */
+export function warnOfLostKey(io: Io, { signal }: { readonly signal: AbortSignal }): void {
+  signal.addEventListener("abort", () => {
+    const reason: unknown = signal.reason;
+    if (!(reason instanceof NotOwnerError)) return;
+    log(io, "warn", "the key was lost, and another process can take its place", {
+      error: reason.message,
+    });
   });
 }
 
