@@ -96,8 +96,11 @@ test("no flag of any command takes an empty address, file, key or target", async
 });
 
 test("no command takes an empty argument for an address, a file or a member", async () => {
-  const targets = COMMANDS.filter(({ args }) =>
-    /file|dir|destination|URL|standby|or id/iu.test(args),
+  // The suite `ctl` compares the refusals of etcdctl's commands for members.
+  const targets = COMMANDS.filter(
+    ({ words, args }) =>
+      /file|dir|destination|URL|standby|or id/iu.test(args) &&
+      !/^skeinctl (member (remove|update|promote)|move-leader)$/u.test(words),
   );
   assert.ok(targets.some(({ words }) => words === "skeinctl make-mirror"));
   for (const { words } of targets) assert.ok(await isRefused(words, ""), words);

@@ -22,7 +22,10 @@ const BY_COMMAND: readonly (readonly [commands: RegExp, names: string])[] = [
   [/^skeinctl/u, `cert key cacert endpoints ${DISCOVERY}`],
   // The arguments are keys, values, names that the cluster checks, or those of another program.
   [/^skeinctl (get|put|del|watch|diff|changes|history|tree|undo|lock|elect)$/u, POSITIONALS],
-  [/^skeinctl (role|user|member add|migrate plan)\b/u, POSITIONALS],
+  [/^skeinctl (role|user|migrate plan)\b/u, POSITIONALS],
+  // These refuse or ignore an empty argument by themselves, with etcdctl's text and exit code.
+  [/^skeinctl (member (add|remove|update|promote)|move-leader|compaction|txn)$/u, POSITIONALS],
+  [/^skeinctl (lease|alarm|downgrade|endpoint|defrag)\b/u, POSITIONALS],
   // etcd's programs give these a meaning.
   [/^skeinctl make-mirror/u, "prefix dest-prefix"],
   [/^skeinctl check/u, "prefix"],
