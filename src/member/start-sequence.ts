@@ -128,7 +128,9 @@ export class StartSequence {
     const isPostponed = yield* this.#repairPending();
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     yield* this.#openReplica(yield* this.#findCluster());
-    if (isPostponed) new Marks(platform.disk, config.dataDir).clear("needs-repair");
+    const marks = new Marks(platform.disk, config.dataDir);
+    if (isPostponed) marks.clear("needs-repair");
+    marks.clear("force-refused");
     noteWalPlace(platform.disk, config);
     // A member with bad data must not vote. A forced start has no peers to compare with.
     if (config.forceNewCluster) noteNewCluster(platform.disk, config, host.replica.group.term);
@@ -147,10 +149,9 @@ export class StartSequence {
     const stop = yield* this.#routine.wait<Error | null>((done) => host.open(reading, done));
     assert(stop !== null, "member: a forced start was not checked");
     this.#routine.throwIfStopped();
-    // The next opening meets any other error again, and handles it.
-    if (!(stop instanceof PendingForceError)) return;
-    yield* checkForce({ platform, routine: this.#routine, peerPort }, stop.former);
-    noteFormerMembers(platform.disk, config.dataDir, stop.former.members);
+    if (!(stop instanceof PendingForceError)) throw unlessMisplaced(platform.disk, config, stop);
+    yield* checkForce({ platform, config, routine: this.#routine, peerPort }, stop.former);
+    noteFormerMembers(platform.disk, config.dataDir, stop.former);
   }
 
   /**

@@ -26,6 +26,7 @@ const STATUS_CAUSES: Readonly<Record<string, string>> = {
   400: "; it may expect https",
   403: "; this is not the peer port of a member, or a proxy refuses the request",
   404: "; it does not know this member, or this is not its peer port",
+  409: "; it runs on data from before a restore",
   412:
     "; cluster ID mismatch (another --initial-cluster, token or restore), " +
     "another history, or a wrong version",

@@ -7,7 +7,8 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 export interface HistoryJudge {
   hear(id: bigint, history: string, voters: readonly bigint[] | null): boolean;
   dialledBy(id: bigint): void;
-  noteCaller(id: bigint, peerUrls: string): void;
+  isNamesake(id: bigint, history: string): boolean;
+  noteCaller(id: bigint, peerUrls: string, isNamesake: boolean): void;
   hasLeftBehind(id: bigint): boolean;
 }
 
@@ -20,23 +21,20 @@ export function refuseFork(
   clusterId: bigint,
   guard: HistoryJudge,
 ): ReturnType<Serve> | null {
-  const { headers } = exchange.request;
+  const { target, headers } = exchange.request;
   if (headers.get("x-etcd-cluster-id") !== clusterId.toString(16)) return null;
   const id = callerOf(exchange.request) ?? 0n;
-  if (!guard.hasLeftBehind(id) && fitsHistory(exchange, id, guard)) return null;
-  // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
-  return exchange.request.target.startsWith("/raft") ? null : refuse(exchange);
-}
-
-function fitsHistory({ request }: Exchange, id: bigint, guard: HistoryJudge): boolean {
-  const { target, headers } = request;
   const history = headers.get(HISTORY_FIELD);
   const isDial = target === `/raft/stream/message/${id.toString(16)}`;
+  const isNamesake = guard.isNamesake(id, history ?? "");
   // etcd presents no history, but it dials the streams only of its cluster's members.
   if (history === undefined && isDial) guard.dialledBy(id);
-  const fits = !history || guard.hear(id, history, readVoters(headers));
-  if (isDial) guard.noteCaller(id, headers.get("x-peerurls") ?? "");
-  return fits;
+  const fits =
+    !guard.hasLeftBehind(id) && (!history || guard.hear(id, history, readVoters(headers)));
+  if (isDial) guard.noteCaller(id, headers.get("x-peerurls") ?? "", isNamesake);
+  if (isNamesake) return refuse(exchange);
+  // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
+  return fits || target.startsWith("/raft") ? null : refuse(exchange);
 }
 
 function refuse(exchange: Exchange): ReturnType<Serve> {

@@ -236,7 +236,7 @@ test("a caller is examined only if it cannot be a member whose addition is not a
   ] as const) {
     const { guard, actions, hear } = guarded([...members]);
     hear(id, history);
-    guard.noteCaller(id, "http://x:1");
+    guard.noteCaller(id, "http://x:1", false);
     assert.deepEqual(actions, isExamined ? [`examine ${id} at http://x:1`] : []);
   }
 });
@@ -354,4 +354,13 @@ test("the history is saved with each new term, if there is a peer and the disk w
   assert.equal(saved(), HISTORY);
   history.add(entry(3, 22));
   assert.equal(saved(), `${AHEAD},3-22-22-0`);
+});
+
+test("a forced member ignores an unknown member before its removals are applied", () => {
+  const { rig, guard } = guarded([member(1), member(7)]);
+  const heartbeat = Object.assign(new Message(MessageType.heartbeat, 1n), { from: UNKNOWN });
+  assert.equal(guard.accepts(heartbeat), false);
+  rig.membership.add(member(2));
+  rig.membership.remove(7n);
+  assert.equal(guard.accepts(heartbeat), true, "its cluster may have added that member since");
 });

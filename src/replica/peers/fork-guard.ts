@@ -6,6 +6,7 @@
 //   unknown, but it knows this member  this member is the only voter        this member stops
 //   unknown                            there are other voters               we go on without it
 //   removed, or left behind by a force                                      it is told, and stops
+//   a namesake of a removed member     its cluster was restored             we go on without it
 //   of a rival (rivals.ts)             this member is the only voter        this member stops
 //   of a rival                         there are other voters               our side raises CORRUPT
 //
@@ -13,7 +14,7 @@
 // the alarm for the cluster's id too. That reaches all its members, and outlasts their restarts.
 
 import type { Group } from "../../consensus/group/group.ts";
-import { TermHistory } from "../../consensus/group/term-history.ts";
+import { TermHistory, UNKNOWN } from "../../consensus/group/term-history.ts";
 import { HISTORY_FIELD, VOTERS_FIELD, votersText } from "../../consensus/transport/identity.ts";
 import { beforeCreating, isStalled } from "../../platform/disk.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -173,11 +174,21 @@ export class ForkGuard {
       this.#actions.stop(id);
   }
 
-  /** Call after `hear` or `dialledBy` when peer `id` dials, with its header field `X-PeerURLs`. */
-  noteCaller(id: bigint, peerUrls: string): void {
+  /**
+   * True if peer `id` has the id of a removed member, but belongs to a cluster that began later.
+   * A restore uses the ids again, and no removal on a disk from before it applies to that cluster.
+   */
+  isNamesake(id: bigint, text: string): boolean {
+    const { membership, history } = this.#options;
+    if (!membership.isRemoved(id) && !this.hasLeftBehind(id)) return false;
+    return history.origin !== UNKNOWN && TermHistory.parse(text).origin > history.origin;
+  }
+
+  /** Call when peer `id` dials, with its header field `X-PeerURLs`, after judging its history. */
+  noteCaller(id: bigint, peerUrls: string, isNamesake: boolean): void {
     // Without one of these proofs, the caller may be a member whose addition is not applied yet.
-    if (this.knows(id) || !(this.#strangers.has(id) || this.#decidesAlone())) return;
-    const urls = readPeerUrls(peerUrls.split(","));
+    const isStranger = !this.knows(id) && (this.#strangers.has(id) || this.#decidesAlone());
+    const urls = isStranger || isNamesake ? readPeerUrls(peerUrls.split(",")) : null;
     if (urls !== null) this.#actions.examineCaller(id, urls);
   }
 
@@ -236,7 +247,7 @@ export class ForkGuard {
     // etcd presents no history. But the only voter knows every member, so it follows no other. A
     // learner that rejoins proposes under its new id.
     const isUnknown = message.type !== MessageType.prop && !this.knows(message.from);
-    if (isUnknown && this.#decidesAlone()) return false;
+    if (isUnknown && (this.#decidesAlone() || this.#isBeingForced())) return false;
     const isForked = this.#forked.size > 0 && this.#forked.has(message.from);
     if (!isForked && !this.#showsFork(message)) return true;
     this.#isSuspicious = true;
@@ -287,6 +298,11 @@ export class ForkGuard {
     }
     if (type !== MessageType.app || term < group.term || index >= group.commitIndex) return false;
     return entries.some((entry) => this.#options.history.rulesOut(entry));
+  }
+
+  /** True while a forced start has yet to apply its removals. */
+  #isBeingForced(): boolean {
+    return this.#options.membership.list().some(({ id }) => this.hasLeftBehind(id));
   }
 
   /** True if no entry can be committed without this member, now or after those in its log. */

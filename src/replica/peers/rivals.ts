@@ -2,18 +2,21 @@
 // removed, and stop. A rival is a cluster with the same id that does not stop in this way:
 //
 //   it never dials the forced member    because it was forced too, or had removed that member
-//   it is not told that it was removed  because its majority joined after the forced log ends
+//   it is not told that it was removed  because its majority joined after the forced log ends,
+//                                       or because it was restored from a snapshot
 //
 // The forced member looks for both kinds, and gives way to one that has a quorum (ADR 0108).
 
 import { type Identity, identityFields } from "../../consensus/transport/identity.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import { PeerAnswer } from "../../consensus/transport/removal.ts";
+import type { PeerMember } from "../../consensus/transport/transport.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
+import type { FormerCluster } from "../bootstrap/forced-cluster.ts";
 import { readMemberList } from "../bootstrap/member-list.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 import { Marks } from "../repair/marks.ts";
@@ -34,11 +37,15 @@ const ANSWER_BYTES_MAX = 1024 * 1024;
 export function noteFormerMembers(
   disk: Disk,
   dataDir: string,
-  members: readonly ClusterMember[],
+  { memberId, members }: FormerCluster,
 ): void {
-  const earlier = readFormerMembers(disk, dataDir) ?? [];
-  const added = members.filter(({ id }) => !earlier.some((each) => each.id === id));
-  const kept = [...earlier, ...added].slice(-FORMER_MEMBERS_MAX);
+  const ownUrlsIn = (list: readonly ClusterMember[]): string | undefined =>
+    list.find(({ id }) => id === memberId)?.peerUrls.join();
+  const stored = readFormerMembers(disk, dataDir) ?? [];
+  // Those of an earlier force stay, unless this member has moved since, as a copy does.
+  const earlier = ownUrlsIn(stored) === ownUrlsIn(members) ? stored : [];
+  const gone = earlier.filter(({ id }) => !members.some((each) => each.id === id));
+  const kept = [...gone, ...members].slice(-FORMER_MEMBERS_MAX);
   new Marks(disk, dataDir).set("former-members", `[${kept.map(encodeMember).join(",")}]`);
 }
 
@@ -65,8 +72,9 @@ export interface RivalsOptions {
 /** Looks for rivals of a member that has run with `--force-new-cluster`. Others do nothing. */
 export class Rivals {
   readonly #options: RivalsOptions;
-  /** By the id of the peer that each routine asks. */
-  readonly #routines = new Map<bigint, Routine>();
+  readonly #routines = new Set<Routine>();
+  /** The callers that are being examined. */
+  readonly #callers = new Set<bigint>();
   /** Null unless this member was forced, and runs. */
   #former: readonly ClusterMember[] | null = null;
 
@@ -79,28 +87,32 @@ export class Rivals {
     const { platform, dataDir, hasLeftBehind } = this.#options;
     this.#former = readFormerMembers(platform.disk, dataDir);
     for (const peer of this.#former ?? []) {
-      if (hasLeftBehind(peer.id)) this.#run(peer.id, (routine) => this.#watch(routine, peer));
+      if (hasLeftBehind(peer.id)) this.#run((routine) => this.#watch(routine, peer));
     }
   }
 
   /** Examines peer `id`, which dials this member, and is certainly no member of its cluster. */
-  examineCaller(id: bigint, urls: readonly string[]): void {
-    if (this.#former === null || this.#routines.has(id)) return;
-    if (this.#routines.size >= this.#former.length + CALLERS_MAX) return;
-    this.#run(id, (routine) => this.#examine(routine, id, urls));
+  examineCaller(id: bigint, peerUrls: readonly string[]): void {
+    if (this.#former === null || this.#callers.has(id) || this.#callers.size >= CALLERS_MAX) return;
+    this.#callers.add(id);
+    this.#run(
+      (routine) => this.#examine(routine, { id, peerUrls }),
+      () => this.#callers.delete(id),
+    );
   }
 
   /** Ends all requests. */
   stop(): void {
     this.#former = null;
-    for (const routine of this.#routines.values()) routine.stop();
+    for (const routine of this.#routines) routine.stop();
   }
 
-  #run(id: bigint, steps: (routine: Routine) => Steps<void>): void {
+  #run(steps: (routine: Routine) => Steps<void>, done = (): void => {}): void {
     const routine = new Routine(this.#options.platform);
-    this.#routines.set(id, routine);
+    this.#routines.add(routine);
     routine.run(steps(routine), (error) => {
-      this.#routines.delete(id);
+      this.#routines.delete(routine);
+      done();
       if (error !== null) throw error;
     });
   }
@@ -113,13 +125,16 @@ export class Rivals {
   }
 
   /** Whether `peer` has a quorum, and has removed this member. */
-  *#servesWithoutUs(routine: Routine, { id, peerUrls }: ClusterMember): Steps<boolean> {
+  *#servesWithoutUs(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
     if (peerUrls.some(this.#options.isConnectedTo)) return false;
     const identity = this.#options.identity();
     const isUs = (member: ClusterMember): boolean => member.id === identity.memberId;
     const theirs = yield* this.#membersAt(routine, peerUrls);
     if (theirs === null || theirs.some(isUs)) return false;
     // A copy that was forced at another address has nothing to do with the original's cluster.
+    // That holds for a copy of any member at this peer's old address, and for this member.
+    const holder = theirs.find((member) => member.peerUrls.some((url) => peerUrls.includes(url)));
+    if (holder === undefined || (holder.id !== id && this.#options.knows(holder.id))) return false;
     const formerUrls = this.#former!.find(isUs)?.peerUrls ?? [];
     if (!(yield* this.#membersAt(routine, formerUrls))?.some(isUs)) return false;
     if (!(yield* this.#hasQuorum(routine, peerUrls))) return false;
@@ -132,16 +147,25 @@ export class Rivals {
     return verdict.saysRemoved(identity.clusterId);
   }
 
-  *#examine(routine: Routine, id: bigint, urls: readonly string[]): Steps<void> {
-    const { identity, knows, onRival } = this.#options;
-    const theirs = (yield* this.#membersAt(routine, urls)) ?? [];
-    // The members that this one knows stop by themselves, and their quorum may end with them.
-    const unknown = theirs.filter((member) => !member.isLearner && !knows(member.id));
-    const listsUs = theirs.some((member) => member.id === identity().memberId);
-    if (listsUs && unknown.length >= quorumOf(theirs) && (yield* this.#hasQuorum(routine, urls))) {
-      onRival(id);
-    }
+  *#examine(routine: Routine, peer: PeerMember): Steps<void> {
+    const isRival =
+      (yield* this.#outlastsOurAnswer(routine, peer)) ||
+      // A caller that was forced too asks about this member, which has never known it.
+      (yield* this.#servesWithoutUs(routine, peer));
+    if (isRival) this.#options.onRival(peer.id);
     yield* routine.sleep(ASK_MS);
+  }
+
+  /** Whether the caller counts this member in, and has a quorum of members that nothing stops. */
+  *#outlastsOurAnswer(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
+    const { identity, knows } = this.#options;
+    const theirs = (yield* this.#membersAt(routine, peerUrls)) ?? [];
+    const others = theirs.filter((member) => member.id !== identity().memberId);
+    if (others.length === theirs.length) return false;
+    // Known members hear that they were removed, and their quorum may end with them. But a known
+    // caller is examined only if its whole cluster was restored, and then none of them hears it.
+    const staying = others.filter((each) => !each.isLearner && (knows(id) || !knows(each.id)));
+    return staying.length >= quorumOf(theirs) && (yield* this.#hasQuorum(routine, peerUrls));
   }
 
   /** The member list of the peer at `urls`; null if it is silent, or has another cluster id. */

@@ -10,6 +10,7 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
  * - `other-history`, `new-cluster`: see `lone-member.ts`.
  * - `removed`, `rival`: see `final-stop.ts`.
+ * - `force-refused`: see `force-check.ts`.
  * - `former-members`: see `rivals.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
  * - `history`: see `history-file.ts`.
@@ -24,6 +25,7 @@ export type Mark =
   | "new-cluster"
   | "removed"
   | "rival"
+  | "force-refused"
   | "former-members"
   | "joined"
   | "history";

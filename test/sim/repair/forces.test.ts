@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { hash } from "node:crypto";
 import { test } from "node:test";
-import { encodeMemberRemoveRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import {
+  encodeMemberRemoveRequestToBytes,
+  encodeMemberUpdateRequestToBytes,
+} from "../../../src/proto/gen/etcdserverpb.ts";
 import { httpUrl } from "../../../src/replica/config.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { ClusterWorld } from "../cluster/world.ts";
@@ -10,6 +13,7 @@ import { RepairCluster, replicaOf } from "./cluster.ts";
 import { contentOf, DIRECTORIES } from "./files.ts";
 import { type Force, Forces } from "./forces.ts";
 import type { RepairHost } from "./host.ts";
+import { writeFile } from "./operator.ts";
 
 const SETTLE_MS = 8000;
 const REMOVED = /permanently removed from the cluster/u;
@@ -103,7 +107,7 @@ for (const role of ["leader", "follower"]) {
   });
 }
 
-test("a refused force changes no file", () => {
+test("a refused force changes no file, and passes once the others are stopped", () => {
   const { cluster, hosts } = founded();
   const [host] = hosts;
   host.crash("kill");
@@ -117,7 +121,40 @@ test("a refused force changes no file", () => {
   start(host, { forceNewCluster: true });
   cluster.run(SETTLE_MS, () => host.exit !== null);
   assert.match(String(host.exit), /--force-new-cluster is refused/u);
-  assert.deepEqual(files(), before);
+  assert.deepEqual(
+    files().filter(([path]) => path !== host.marks.pathOf("force-refused")),
+    before,
+  );
+  for (const other of hosts.slice(1)) other.crash("kill");
+  cluster.run(SETTLE_MS, () => host.isServing);
+  assert.ok(host.isServing);
+});
+
+test("after repeated refusals, a force needs the deletion of a file that it names", () => {
+  const { cluster, accidents, hosts } = founded();
+  const [host, ...others] = hosts;
+  start(host, { forceNewCluster: true });
+  cluster.run(2 * SETTLE_MS);
+  for (const other of others) other.crash("kill");
+  cluster.run(SETTLE_MS);
+  assert.equal(host.isServing, false);
+  const { remedy } = host.exit as Error & { remedy: string };
+  host.disk.unlinkSync(/delete the file (.+)$/u.exec(remedy)![1]!);
+  accidents.requireWrites([host]);
+});
+
+test("the flag is refused while nobody reaches the member, if it reaches a quorum", () => {
+  const { cluster, accidents, hosts } = founded();
+  const [host, ...others] = hosts;
+  // The flags fit the member's URL, but no request to that URL arrives.
+  const elsewhere = httpUrl("nowhere", 2380);
+  const update = encodeMemberUpdateRequestToBytes({ id: host.id, peerURLs: [elsewhere.text] });
+  assert.ok(cluster.world.call(host.machine, "Cluster/MemberUpdate", update).ok);
+  cluster.run(2000);
+  start(host, { forceNewCluster: true, initialAdvertisePeerUrls: [elsewhere] });
+  cluster.run(SETTLE_MS);
+  assert.match(String(host.exit), /--force-new-cluster is refused/u);
+  accidents.requireWrites(others);
 });
 
 test("the flag is refused on a copy from the time when the member was alone", () => {
@@ -163,4 +200,60 @@ test("a copy that is forced at another address starts, and neither side stops th
   cluster.run(SETTLE_MS);
   accidents.requireWrites(others);
   accidents.requireWrites([copy]);
+});
+
+test("of two forced members one stops, although only one has ever known the other", () => {
+  const { forces } = founded();
+  const unseen = "replaced themselves, and forced one";
+  forces.play({ absence: "partitioned", unseen, meanwhile: [] });
+});
+
+for (const past of ["was forced", "saw the others replaced"]) {
+  test(`a restored majority outlasts the old disk of a member that ${past}`, () => {
+    const { cluster, accidents, forces, hosts } = founded();
+    const [old, ...others] = hosts;
+    const snapshot = accidents.operator.snapshot(old);
+    if (past === "was forced") forces.play({ absence: "dead", unseen: "nothing", meanwhile: [] });
+    else for (const host of others) accidents.rejoin(host);
+    cluster.run(2000);
+    old.crash("kill");
+    cluster.hub.heal();
+    for (const host of others) accidents.operator.restore(host, snapshot, 1000);
+    for (const host of others) start(host, {});
+    accidents.requireWrites(others);
+    start(old, {});
+    cluster.run(SETTLE_MS);
+    assert.ok(others.every(({ isServing }) => isServing));
+    if (past === "was forced") assert.match(String(old.exit), RIVAL);
+  });
+}
+
+test("the former members stop although the forced member was restored first", () => {
+  const { cluster, accidents, hosts } = founded();
+  const [forced, ...others] = hosts;
+  const snapshot = accidents.operator.snapshot(forced);
+  for (const host of hosts) host.crash("kill");
+  accidents.operator.restore(forced, snapshot, 1000);
+  start(forced, { forceNewCluster: true });
+  accidents.requireWrites([forced]);
+  for (const host of others) start(host, {});
+  cluster.run(SETTLE_MS);
+  for (const host of others) assert.match(String(host.exit), REMOVED);
+  accidents.requireWrites([forced]);
+});
+
+test("a copy that is forced at the address of another former member is no rival", () => {
+  const { cluster, accidents, hosts } = founded();
+  const [forced, source, spare] = hosts;
+  for (const host of hosts) host.crash("kill");
+  start(forced, { forceNewCluster: true });
+  accidents.requireWrites([forced]);
+  accidents.operator.mount(spare);
+  const { dirs, files } = listMember(source.disk, DIRECTORIES);
+  for (const dir of dirs) spare.disk.mkdirSync(dir);
+  for (const file of files) writeFile(spare.disk, file, contentOf(source.disk, file));
+  start(spare, { forceNewCluster: true });
+  accidents.requireWrites([spare]);
+  cluster.run(SETTLE_MS);
+  accidents.requireWrites([forced]);
 });

@@ -13,7 +13,13 @@ import type { Operator } from "./operator.ts";
 /** Why the other members do not object to the force. Behind a partition they go on serving. */
 const ABSENCES = ["dead", "frozen", "partitioned"] as const;
 /** What the other side has done that the forced member's files do not show. */
-const UNSEEN = ["nothing", "forced too", "removed it", "replaced themselves"] as const;
+const UNSEEN = [
+  "nothing",
+  "forced too",
+  "removed it",
+  "replaced themselves",
+  "replaced themselves, and forced one",
+] as const;
 /** What the forced cluster does before the sides meet. */
 const MEANWHILE = ["restart", "restart with the flag", "compact", "grow"] as const;
 
@@ -71,11 +77,16 @@ export class Forces {
     const { id } = host;
     host.mayStop = true;
     this.#restart(host, true);
-    this.#cluster.run(SETTLE_MS);
+    this.#cluster.run(2 * SETTLE_MS);
     if (!/--force-new-cluster is refused/u.test(host.exit?.message ?? "")) {
       throw new Violation("answer", `${host.name} was forced beside a quorum: ${host.exit}`);
     }
     this.#accidents.requireWrites(this.#others);
+    // The supervisor goes on starting it, also while the others have no quorum.
+    for (const other of this.#others) other.crash("kill");
+    this.#cluster.run(SETTLE_MS);
+    if (host.isServing) throw new Violation("answer", `${host.name} was forced on stale data`);
+    for (const other of this.#others) other.start();
     this.#restart(host, false);
     this.#accidents.requireWrites([host]);
     this.#accidents.requireKeys(host);
@@ -132,25 +143,28 @@ export class Forces {
 
   #playUnseen(unseen: Force["unseen"]): void {
     const [first, ...rest] = this.#others as [RepairHost, ...RepairHost[]];
-    if (unseen === "forced too") {
-      for (const host of rest) host.crash("kill");
-      this.#restart(first, true);
-      this.#accidents.requireWrites([first]);
-    } else if (unseen === "removed it") {
+    if (unseen === "removed it") {
       const request = pb.encodeMemberRemoveRequestToBytes({ id: this.#host.id });
       this.#change(first.machine, "MemberRemove", request);
-    } else if (unseen === "replaced themselves") {
-      // Only a whole cluster can replace its members, so the forced one goes back to a copy.
-      const { operator } = this.#accidents;
-      const copy = operator.copy(this.#host);
-      this.#cluster.hub.heal();
-      this.#host.start();
-      this.#accidents.awaitReady(this.#host);
-      for (const host of this.#others) this.#accidents.rejoin(host);
-      this.#accidents.requireWrites(this.#cluster.machines);
-      operator.mount(this.#host, copy);
-      this.#partition();
     }
+    if (unseen.startsWith("replaced")) this.#replaceOthers();
+    if (!unseen.includes("forced")) return;
+    for (const host of rest) host.crash("kill");
+    this.#restart(first, true);
+    this.#accidents.requireWrites([first]);
+  }
+
+  /** Only a whole cluster can replace its members, so the forced one goes back to a copy. */
+  #replaceOthers(): void {
+    const { operator } = this.#accidents;
+    const copy = operator.copy(this.#host);
+    this.#cluster.hub.heal();
+    this.#host.start();
+    this.#accidents.awaitReady(this.#host);
+    for (const host of this.#others) this.#accidents.rejoin(host);
+    this.#accidents.requireWrites(this.#cluster.machines);
+    operator.mount(this.#host, copy);
+    this.#partition();
   }
 
   #playMeanwhile(step: Force["meanwhile"][number]): void {

@@ -48,6 +48,8 @@ export async function snapshotOf([dir = ""]: readonly string[]): Promise<void> {
   const copy = mkdtempSync("tmp/copy-");
   try {
     cpSync(`${dir}/member`, `${copy}/member`, { recursive: true, dereference: true });
+    // These files keep a member from serving, and the copy serves nobody.
+    for (const mark of ["removed", "rival"]) rmSync(`${copy}/member/${mark}`, { force: true });
     const end = await applyLog(copy);
     // A snapshot is the database, followed by its SHA-256.
     const database = `${copy}/member/snap/db`;
