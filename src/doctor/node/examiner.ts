@@ -175,7 +175,8 @@ export class Examiner implements Disposable {
 
   /** The endpoints of `looks` that answer, if they are not one cluster despite their cluster id. */
   async #splitEndpoints(looks: readonly Look[]): Promise<string[]> {
-    const answering = looks.filter(statusOf);
+    // A member that waits for its first leader answers no call, but its metrics name it.
+    const answering = looks.filter(idOf);
     if (answering.length < 2) return [];
     // A change of the membership between two answers looks like a split, but only once.
     const isSplit =
@@ -188,12 +189,12 @@ export class Examiner implements Disposable {
   async #disagree(looks: readonly Look[]): Promise<boolean> {
     const request = { timeoutMs: this.#options.timeoutMs };
     const asked = looks
-      .filter((look) => statusOf(look)!.leader !== 0n)
+      .filter((look) => statusOf(look)?.leader)
       .map(({ endpoint }) => this.client(endpoint).cluster.memberList(request).catch(asValue));
     const lists = (await Promise.all(asked)).flatMap((list) =>
-      list instanceof EtcdError ? [] : [list.members.map(({ id }) => id)],
+      list instanceof EtcdError ? [] : [list.members.map(({ id }) => id.toString(16))],
     );
-    const ids = [...looks.map((look) => statusOf(look)!.header.memberId), ...lists.flat()];
+    const ids = [...looks.map((look) => idOf(look)!), ...lists.flat()];
     return lists.some((list) => ids.some((id) => !list.includes(id)));
   }
 
