@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
 import { realWorld } from "../../src/cli/utl/program.ts";
 import { runUtl } from "../../src/cli/utl/run.ts";
 import { Client } from "../../src/client/index.ts";
@@ -15,6 +16,9 @@ import { freePorts, ServerProcess } from "./server-process.ts";
 
 const MARKER = "m4rk3d";
 const newKey = (): string => `${randomBytes(32).toString("base64")}\n`;
+
+/** The flag for a key file, or none for the empty name. */
+const keyFlagOf = (file: string) => (file === "" ? {} : { "encryption-key-file": file });
 
 /** The contents of all files below `dir`, by path. */
 function filesIn(dir: string): Map<string, Buffer> {
@@ -110,7 +114,7 @@ test("the tools convert a directory, and a key that does not fit changes nothing
     for (const path of [key, other]) fs.writeFileSync(path, newKey());
     const keyFlag = `--encryption-key-file=${key}`;
     const start = (file = "", where = dataDir) =>
-      startMember({ dataDir: where, flags: { "encryption-key-file": file } });
+      startMember({ dataDir: where, flags: keyFlagOf(file) });
     const serves = async (file: string, where = dataDir): Promise<void> => {
       await using member = await start(file, where);
       assert.equal(await member.client().kv.getText("k"), MARKER);
@@ -182,7 +186,7 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
         dataDir: `${dir}/m${at}`,
         listenPeerUrls: [urls[at]],
         initialCluster: Object.fromEntries(urls.map((url, each) => [`m${each}`, url])),
-        flags: { "encryption-key-file": file, "self-repair-interval": "100ms", rejoin },
+        flags: { ...keyFlagOf(file), "self-repair-interval": "100ms", rejoin },
         onLog: ({ message }) => void (repairs += Number(message.startsWith("repaired this"))),
         signal: t.signal,
       });
@@ -217,4 +221,28 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
     } finally {
       await Promise.all(members.map((member) => member.close()));
     }
+  }));
+
+test("a conversion refuses links out of the member, and other files in its WAL directory", () =>
+  withTempDir(async (dir) => {
+    await (await startMember({ dataDir: `${dir}/data` })).close();
+    fs.writeFileSync(`${dir}/key`, newKey());
+    fs.mkdirSync(`${dir}/etc`);
+    fs.writeFileSync(`${dir}/etc/passwd`, "root");
+    fs.renameSync(`${dir}/data/member/wal`, `${dir}/wal`);
+    fs.symlinkSync(`${dir}/wal`, `${dir}/data/member/wal`);
+    const encrypt = () =>
+      utl("encrypt", `--data-dir=${dir}/data`, `--encryption-key-file=${dir}/key`);
+    for (const [name, plant] of [
+      ["data/member/x", (path: string) => fs.symlinkSync(`${dir}/etc`, path)],
+      ["data/member/snap/x", (path: string) => fs.symlinkSync(`${dir}/etc/passwd`, path)],
+      ["wal/notes.txt", (path: string) => fs.writeFileSync(path, "mine")],
+    ] as const) {
+      plant(`${dir}/${name}`);
+      const before = filesIn(dir);
+      assert.match(await encrypt(), /^1 .*must not be converted/u, name);
+      assert.ok(isDeepStrictEqual(filesIn(dir), before), name);
+      fs.unlinkSync(`${dir}/${name}`);
+    }
+    assert.match(await encrypt(), /^0 /u, "the WAL directory itself may be a link");
   }));

@@ -2,7 +2,8 @@ import { isInside } from "../../../platform/node/system.ts";
 import { resolved } from "../../../offline/creations.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
-import { databasePathOf } from "../../../storage/encryption/directory.ts";
+import { databasePathOf, listMember } from "../../../storage/encryption/directory.ts";
+import { dataFolderOf, type MemberDirs, replicaDirsOf } from "../../../storage/member-dirs.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { masterKeysOf } from "../keys.ts";
@@ -20,6 +21,34 @@ function refuseKeyIn(world: World, dirs: readonly string[], keyFile: string): vo
   throw new ToolError(Exit.error, message);
 }
 
+/** The names that a member makes in its WAL directory. */
+const WAL_ENTRY = /^(.*\.(wal|tmp|broken)|damaged|\.converting|lost\+found)$/u;
+
+/**
+ * A conversion rewrites every file that it lists. So it must not follow a link out of the member,
+ * which the member's user could plant for root, nor take other files in `--wal-dir` for its own.
+ */
+function refuseForeignFiles(world: World, member: MemberDirs): void {
+  const { disk } = world;
+  const { dataDir, walDir } = replicaDirsOf(disk, member);
+  const refuse = (path: string, why: string): never => {
+    const remedy = "Move it away, and run this command again";
+    throw new ToolError(Exit.error, `${path} ${why}, and must not be converted. ${remedy}`);
+  };
+  const names = disk.existsSync(walDir) ? disk.listSync(walDir) : [];
+  const foreign = names.find((name) => !WAL_ENTRY.test(name));
+  if (foreign !== undefined && names.some((name) => name.endsWith(".wal")))
+    refuse(`${walDir}/${foreign}`, "is no file of a WAL");
+  // These three may be links to other volumes.
+  const roots = [dataFolderOf(disk, member), `${dataDir}/member/snap`, walDir];
+  const places = roots.map((root) => resolved(world, root));
+  const { dirs, files } = listMember(disk, member);
+  for (const path of [...dirs, ...files]) {
+    const real = resolved(world, path);
+    if (!places.some((place) => isInside(real, place))) refuse(path, `is a link to ${real}`);
+  }
+}
+
 async function run(direction: Conversion["direction"], { flags, world }: Invocation) {
   const keys = await masterKeysOf(flags);
   if (keys === null) {
@@ -34,6 +63,7 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
   const progress = newProgress(world);
   try {
+    refuseForeignFiles(world, { dataDir, walDir });
     const files = convertMember({
       disk: world.disk,
       keys,
