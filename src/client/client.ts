@@ -280,7 +280,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
       platform,
       keepAlives,
       closed: this.closed,
-      reconnections: () => pool.reconnections,
+      reconnections: () => pool.reconnections + keepAlives.recoveries,
       connectionErrors: () => pool.connectionErrors(),
     };
     this.#all = new Namespace(parts, new KeySpace(new Uint8Array(0)));
@@ -482,7 +482,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
 
   /** See `ClientView.reconnections`. */
   get reconnections(): number {
-    return this.#pool.reconnections;
+    return this.#all.reconnections;
   }
 
   /** The last connection error of each unreachable endpoint; empty if there is none. */

@@ -17,7 +17,7 @@ export interface ClientView {
   readonly platform: ClientPlatform;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
-  /** How often an endpoint was connected again. Each time, it may lead to a restored store. */
+  /** How often a connection, or the stream of renewals, came back. The store may be another now. */
   readonly reconnections: number;
   /** The last connection error of each unreachable endpoint; empty if there is none. */
   connectionErrors(): string;

@@ -15,6 +15,8 @@ import { type ReadPoint, readPoint, watchAfter } from "./watch-after.ts";
 const WATCH_DELAY_MS = 100;
 /** The pause after a holder's read or watch has failed. Without a watch, it reads at this rate. */
 const REFUSED_PAUSE_MS = 1000;
+/** The pause after a rate limit or a lack of memory has refused the read or the watch. */
+const LIMITED_PAUSE_MS = 5000;
 /** A holder gives up after this many refused reads in a row. A proxy's reset can cause a few. */
 const REFUSED_READS_MAX = 5;
 
@@ -124,8 +126,10 @@ export class Ownership {
         if (await untilDeleted(client, this.key, read, signal)) throw this.#lostError();
       } catch (error) {
         if (!(error instanceof EtcdError) || client.closed.aborted) throw error;
-        if (++refusals > REFUSED_READS_MAX) throw error;
-        await pause(client.platform, REFUSED_PAUSE_MS, signal);
+        // A limit says nothing about the key, and more reads would only use it up.
+        const isLimited = error.grpcCode === GrpcCode.resourceExhausted;
+        if (!isLimited && ++refusals > REFUSED_READS_MAX) throw error;
+        await pause(client.platform, isLimited ? LIMITED_PAUSE_MS : REFUSED_PAUSE_MS, signal);
       }
     }
   }

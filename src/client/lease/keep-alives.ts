@@ -41,6 +41,12 @@ export interface LateAnswer {
 
 /** Multiplexes a client's lease renewals on one stream. */
 export class KeepAlives {
+  /**
+   * How often a renewal was answered after its stream had failed. Behind a proxy that keeps the
+   * connection open, only this shows that the store was away.
+   */
+  recoveries = 0;
+  #isInterrupted = false;
   readonly #rpc: Rpc;
   readonly #platform: ClientPlatform;
   /** By lease id: what to call when the client is closed, or revokes the lease. */
@@ -81,9 +87,15 @@ export class KeepAlives {
    * with EtcdError on timeout; later renewals then use a new stream.
    */
   renew(id: bigint, timeoutMs: number, late: LateAnswer): Promise<number> {
-    return new Promise((resolve, reject) => {
+    return new Promise((answer, reject) => {
+      const resolve = (ttl: number): void => {
+        if (this.#isInterrupted) this.recoveries += 1;
+        this.#isInterrupted = false;
+        answer(ttl);
+      };
       const renewal: Renewal = { id, timer: 0, stream: null, settle: { resolve, reject } };
       renewal.timer = this.#platform.startTimer(timeoutMs, () => {
+        this.#isInterrupted = true;
         if (this.#stream === renewal.stream) this.#drain();
         reject(deadlineExceeded());
         renewal.settle = { resolve: late.onAnswer, reject };
@@ -96,6 +108,7 @@ export class KeepAlives {
   }
 
   #send(renewal: Renewal): void {
+    this.#isInterrupted ||= this.#stream?.isEnded === true;
     if (this.#stream?.isFull !== false) {
       this.#drain();
       const resend = (unanswered: Renewal): void => this.#send(unanswered);
@@ -121,7 +134,7 @@ class RenewalStream implements DuplexHandler {
   /** Number of renewals in `#inFlight` that have not settled. */
   #waiting = 0;
   #isDraining = false;
-  #isEnded = false;
+  isEnded = false;
 
   /** `resend` receives the renewals that were queued behind a refused one. */
   constructor(rpc: Rpc, platform: ClientPlatform, resend: (renewal: Renewal) => void) {
@@ -132,7 +145,7 @@ class RenewalStream implements DuplexHandler {
 
   /** True when no further renewal should be sent on it. */
   get isFull(): boolean {
-    return this.#isEnded || this.#inFlight.size >= IN_FLIGHT_MAX;
+    return this.isEnded || this.#inFlight.size >= IN_FLIGHT_MAX;
   }
 
   send(renewal: Renewal): void {
@@ -166,7 +179,7 @@ class RenewalStream implements DuplexHandler {
   }
 
   onEnd(error: EtcdError | null): void {
-    this.#isEnded = true;
+    this.isEnded = true;
     const reason = error ?? new EtcdError(GrpcCode.unavailable, "the keep-alive stream ended");
     const isStreamError = STREAM_ERRORS.includes(reason.grpcCode);
     // The server handles requests in order, so the oldest one caused the error.
@@ -188,8 +201,8 @@ class RenewalStream implements DuplexHandler {
   }
 
   #endIfDone(): void {
-    if (!this.#isDraining || this.#waiting > 0 || this.#isEnded) return;
-    this.#isEnded = true;
+    if (!this.#isDraining || this.#waiting > 0 || this.isEnded) return;
+    this.isEnded = true;
     this.#call.abandon();
   }
 }

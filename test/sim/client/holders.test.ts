@@ -130,6 +130,19 @@ scenario("a restore that brings the former owner back leaves one owner", async (
   await mutex.lock({ timeoutMs: SWEEP_MS });
 });
 
+scenario("a rate limit does not make a holder give up", async ({ world, connect }) => {
+  const client = connect();
+  const lock = await new Mutex(await Session.open(client, TTL), "x").lock();
+  const range = client.kv.range.bind(client.kv);
+  client.kv.range = () => Promise.reject(new EtcdError(GrpcCode.resourceExhausted, "too many"));
+  await world.sleep(60_000);
+  assert.equal(lock.signal.aborted, false);
+  client.kv.range = range;
+  await client.kv.delete(lock.key);
+  await world.sleep(SWEEP_MS);
+  assert.equal(lock.signal.aborted, true);
+});
+
 /** Makes some of the client's transactions fail with an unknown outcome, and arrive later. */
 function delayWrites(world: ClientWorld, client: Client, delayMs: () => number | null): void {
   const run = client.kv.runTxn.bind(client.kv);

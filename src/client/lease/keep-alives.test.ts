@@ -1,0 +1,29 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { encodeLeaseKeepAliveResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
+import type { ClientPlatform } from "../platform.ts";
+import type { DuplexHandler } from "../transport/duplex-call.ts";
+import type { Rpc } from "../transport/rpc.ts";
+import { KeepAlives } from "./keep-alives.ts";
+
+test("the first answer after a stream has ended counts as a recovery", async () => {
+  const streams: DuplexHandler[] = [];
+  const duplex = (_method: unknown, handler: DuplexHandler) => {
+    streams.push(handler);
+    return { send: () => {}, abandon: () => {}, end: () => {} };
+  };
+  const platform = { startTimer: () => 1, cancelTimer: () => {} } as unknown as ClientPlatform;
+  const keepAlives = new KeepAlives({ duplex } as unknown as Rpc, platform);
+  const renew = async (): Promise<void> => {
+    const renewed = keepAlives.renew(1n, 1000, { waitMs: 0, onAnswer: () => {} });
+    const answer = { header: undefined, id: 1n, ttl: 10 };
+    streams.at(-1)!.onMessage(encodeLeaseKeepAliveResponseToBytes(answer));
+    await renewed;
+  };
+  await renew();
+  assert.equal(keepAlives.recoveries, 0);
+  streams[0]!.onEnd(null);
+  await renew();
+  await renew();
+  assert.equal(keepAlives.recoveries, 1);
+});
