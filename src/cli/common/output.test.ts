@@ -19,3 +19,14 @@ test(
     assert.equal(status, 1);
   },
 );
+
+test("a log that a full device does not take stops no work", needs("/dev/full"), () => {
+  const module = JSON.stringify(new URL("./output.ts", import.meta.url).href);
+  const program = `import { writeOut } from ${module}; writeOut(2, Buffer.from("log"));`;
+  const { status } = spawnSync(
+    process.execPath,
+    ["--input-type=module-typescript", "-e", program],
+    { stdio: ["ignore", "ignore", openSync("/dev/full", "w")] },
+  );
+  assert.equal(status, 0);
+});

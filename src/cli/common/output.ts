@@ -16,7 +16,7 @@ const SLEEP_CELL = new Int32Array(new SharedArrayBuffer(4));
 /**
  * Writes all of `bytes` to standard output (1) or error (2) before it returns, so that nothing is
  * lost when the process ends. If that is not possible it ends the process: silently when the reader
- * has closed the pipe, otherwise with the reason.
+ * has closed the pipe, otherwise with the reason. Other failures of standard error lose the text.
  */
 export function writeOut(descriptor: number, bytes: Uint8Array): void {
   let rest = bytes;
@@ -24,7 +24,10 @@ export function writeOut(descriptor: number, bytes: Uint8Array): void {
     try {
       rest = rest.subarray(writeSync(descriptor, rest));
     } catch (error) {
-      if ((error as NodeJS.ErrnoException).code !== "EAGAIN") giveUp(descriptor, error as Error);
+      const { code } = error as NodeJS.ErrnoException;
+      // As in Go, a log that cannot be written stops no work.
+      if (descriptor === STDERR && code !== "EAGAIN" && code !== "EPIPE") return;
+      if (code !== "EAGAIN") giveUp(error as Error);
       Atomics.wait(SLEEP_CELL, 0, 0, RETRY_MS);
     }
   }
@@ -53,7 +56,7 @@ export class QueuedOutput {
   #send(bytes: Uint8Array, done: () => void): void {
     write(this.#descriptor, bytes, (error, count) => {
       if (error?.code === "EAGAIN") return void setTimeout(() => this.#send(bytes, done), RETRY_MS);
-      if (error !== null && this.#descriptor !== STDERR) giveUp(this.#descriptor, error);
+      if (error !== null && this.#descriptor !== STDERR) giveUp(error);
       const rest = bytes.subarray(error === null ? count : bytes.length);
       this.#queuedBytes -= bytes.length - rest.length;
       return rest.length > 0 ? this.#send(rest, done) : done();
@@ -75,10 +78,8 @@ export function stderrIsTerminal(): boolean {
   return process.env["TERM"] !== "dumb" && isTerminal(STDERR);
 }
 
-function giveUp(descriptor: number, { code, message }: NodeJS.ErrnoException): never {
+function giveUp({ code, message }: NodeJS.ErrnoException): never {
   if (code === "EPIPE") exitProcess(EXIT_PIPE);
-  if (descriptor !== STDERR) {
-    writeOut(STDERR, Buffer.from(`Error: the output cannot be written: ${message}\n`));
-  }
+  writeOut(STDERR, Buffer.from(`Error: the output cannot be written: ${message}\n`));
   exitProcess(Exit.error);
 }

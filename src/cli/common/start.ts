@@ -36,6 +36,9 @@ export function startProgram(): void {
   if (!/--(?:cpu-)?prof\b/u.test(nodeOptions)) process.on("SIGPROF", ignore);
   // Closes the debugger that a signal has opened while Node started, but not one that is wanted.
   if (process.features.inspector && !/--disable-sigusr1|--inspect|js-debug/u.test(nodeOptions)) {
-    process.getBuiltinModule("node:inspector").close();
+    const close = (): void => process.getBuiltinModule("node:inspector").close();
+    close();
+    // For one signal, Node opens it twice: at once, and when the event loop next polls.
+    setImmediate(() => setImmediate(close));
   }
 }

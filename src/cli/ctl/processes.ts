@@ -5,7 +5,8 @@ import { bindLibc } from "../../platform/node/libc.ts";
 import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
 import { HAS_SIGNALS, USER_SHELL } from "../../platform/node/system.ts";
 import { goQuote } from "../../base/go/go-text.ts";
-import { fromByteString, toByteString } from "../../base/text.ts";
+import { exactText, fromByteString, toByteString } from "../../base/text.ts";
+import { rawEnvironment } from "../common/process-one.ts";
 import { isIgnored } from "../common/start.ts";
 import type { ProgramEnd } from "./io.ts";
 
@@ -93,14 +94,33 @@ function inheritingHangUp(command: string[]): string[] {
   return nohup === undefined ? command : [nohup, ...command];
 }
 
-/** See `Io.runProgram`. */
+/**
+ * Node passes only UTF-8 to a child. So a variable with other bytes travels in octal escapes, and a
+ * shell restores it. Returns the command and its environment.
+ */
+function withRawVariables(command: string[]): { command: string[]; env: NodeJS.ProcessEnv } {
+  const env = { ...process.env };
+  const octal = (byte: string): string => `\\${byte.charCodeAt(0).toString(8).padStart(3, "0")}`;
+  let script = "";
+  for (const [name, bytes] of Object.entries(rawEnvironment())) {
+    if (exactText(bytes) !== null || !/^[a-z_]\w*$/iu.test(name)) continue;
+    env[name] = bytes.replace(/[^]/gu, octal);
+    // The last letter keeps the shell from removing newlines at the end.
+    script += `${name}=$(printf "\${${name}}x"); ${name}=\${${name}%x}; `;
+  }
+  if (script === "" || !isExecutable(command[0]!)) return { command, env: process.env };
+  return { command: ["/bin/sh", "-c", `${script}exec "$@"`, "sh", ...command], env };
+}
+
+/** See `Io.runProgram`. The program has been started when this function returns. */
 export async function runProgram(
   words: readonly string[],
   env: Readonly<Record<string, string>>,
 ): Promise<ProgramEnd> {
-  const { spawn } = await import("node:child_process");
+  const { spawn } = process.getBuiltinModule("node:child_process");
   const [name = "", ...rest] = words;
-  const [program, ...args] = inheritingHangUp([name, ...rest].map(fromByteString));
+  const start = withRawVariables(inheritingHangUp([name, ...rest].map(fromByteString)));
+  const [program, ...args] = start.command;
   const settings = Object.entries(env).map(([key, value]) => [key, fromByteString(value)]);
   return new Promise((resolve) => {
     const fail = (error: unknown): void => {
@@ -110,7 +130,7 @@ export async function runProgram(
     try {
       const child = keepingStdioFlags(() =>
         spawn(program!, args, {
-          env: { ...process.env, ...(Object.fromEntries(settings) as Record<string, string>) },
+          env: { ...start.env, ...(Object.fromEntries(settings) as Record<string, string>) },
           stdio: ["ignore", "inherit", "inherit"],
         }),
       );
@@ -145,9 +165,11 @@ export class Signals {
   async outlast(job: () => Promise<ProgramEnd>): Promise<ProgramEnd> {
     this.interruption(ENDING_SIGNALS.filter((signal) => !isIgnored(signal)));
     for (const signal of SUSPENDING_SIGNALS) process.on(signal, this.#onSuspend);
-    ignoreSignals(LINUX.SIGRTMIN, LINUX.SIGRTMAX);
     this.#hasJob = true;
-    const end = await job();
+    const running = job();
+    // Only now, because the job would inherit this.
+    ignoreSignals(LINUX.SIGRTMIN, LINUX.SIGRTMAX);
+    const end = await running;
     this.#hasJob = false;
     for (const signal of SUSPENDING_SIGNALS) process.off(signal, this.#onSuspend);
     return end;

@@ -1,6 +1,6 @@
 // `skeinctl lock` and its relatives keep their lease, whatever happens to their output.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, constants, existsSync, mkdtempSync, openSync } from "node:fs";
 import { writeFileSync, writeSync } from "node:fs";
@@ -8,6 +8,7 @@ import { constants as osConstants } from "node:os";
 import path from "node:path";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { needs } from "../../../src/base/testing/needs.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { until } from "../../until.ts";
@@ -64,6 +65,22 @@ function startOnPipe(command: readonly string[], dir: string, state: "full" | "c
 }
 
 describe("the holder of a lease", OPTIONS, () => {
+  test("a job gets variables that are not UTF-8 unchanged", async (t) => {
+    const { ctl } = await setUp(t);
+    const script = `export RAW="$(printf '\\303\\334 %%s\\nx')"; exec "$@"`;
+    const words = ["-c", script, "sh", ...ctl, "lock", "l", "--", "printenv", "RAW"];
+    const options = { env: cleanEnv(), encoding: "latin1" } as const;
+    const { stdout } = await promisify(execFile)("sh", words, options);
+    assert.equal(stdout, "\xc3\xdc %s\nx\n");
+  });
+
+  test("a job inherits no ignored signal of lock, except the hang-up", async (t) => {
+    const { ctl } = await setUp(t);
+    const words = [...ctl.slice(1), "lock", "l", "--", "grep", "SigIgn", "/proc/self/status"];
+    const { stdout } = await promisify(execFile)(ctl[0]!, words, { env: cleanEnv() });
+    assert.match(stdout, /^SigIgn:\t0{15}1$/mu);
+  });
+
   for (const words of [
     ["lock", "l", "--ttl=600"],
     ["elect", "l", "me"],

@@ -120,6 +120,20 @@ test("a debugger that opened before a program's first line is closed", OPTIONS, 
   }
 });
 
+test("a debugger that a signal opened before the start stays closed", OPTIONS, () => {
+  const script = `const inspector = require("node:inspector");
+    process.debugPort = 0;
+    process.kill(process.pid, "SIGUSR1");
+    while (inspector.url() === undefined);
+    require("${ROOT}/src/cli/common/start.ts").startProgram();
+    process.on("exit", () => require("node:fs").writeSync(1, "debugger: " + inspector.url()));
+    setTimeout(() => {}, 100);`;
+  writeFileSync(`${dir}/signalled.cjs`, script);
+  const options = { env: cleanEnv(), stdio: "pipe" } as const;
+  const output = execFileSync(process.execPath, [`${dir}/signalled.cjs`], options);
+  assert.equal(String(output), "debugger: undefined");
+});
+
 test("a package that is read-only keeps no cache where other users can write", OPTIONS, () => {
   const root = mkdtempSync(path.join(dir, "package-"));
   mkdirSync(`${root}/dist`);
