@@ -158,5 +158,7 @@ test("the server refuses an empty file, key or address in the flags that etcd la
   const around = { env: {}, readFile: () => 'encryption-key-file: ""' } as unknown as Surroundings;
   const outcome = (flag: string): string => JSON.stringify(interpret([flag], around));
   for (const { name } of own) assert.ok(outcome(`--${name}=`).includes(`--${name} is empty`), name);
+  const inPod = interpret([], { ...around, env: { ETCD_ENCRYPTION_KEY_FILE: "" } });
+  assert.match(JSON.stringify(inPod), /ETCD_ENCRYPTION_KEY_FILE is empty/u);
   assert.match(outcome("--config-file=etcd.yaml"), /--encryption-key-file is empty/u);
 });

@@ -10,7 +10,7 @@ import { type Target, TargetError } from "./target.ts";
 /** Backups contain every key and all password hashes. */
 const FOLDER_MODE = 0o700;
 const FILE_MODE = 0o600;
-const TEMPORARY = /^catalog.*\.[0-9a-f]{8}\.tmp$/;
+const TEMPORARY = /^catalog(\.copy)?\.[0-9a-f]{8}\.tmp$/;
 
 /** A local or mounted directory. */
 export class DirectoryTarget implements Target {

@@ -13,6 +13,7 @@ import {
 import { readConfigFile } from "./config-file.ts";
 import { withDefaultHost } from "./default-host.ts";
 import type { Environment } from "./environment.ts";
+import { envName } from "../flag-table/flag-table.ts";
 import { readEnvironment } from "./environment.ts";
 import { parseCommandLine } from "./go-flags.ts";
 import { logOutputs } from "./log-outputs.ts";
@@ -96,6 +97,8 @@ function invalid(message: string, notes: readonly Note[]): Interpretation {
 const NEVER_EMPTY =
   /^(encryption-key-.*|audit-log|standby-of|(federation|witness)-.*(file|urls))$/u;
 
+const KEY_SETTINGS = ["encryption-key-file", "encryption-key-command"] as const;
+
 function refuseEmpty(values: ReadonlyMap<string, Value>): Interpretation | null {
   const [name] =
     [...values].find(([each, value]) => NEVER_EMPTY.test(each) && isEmpty(value)) ?? [];
@@ -135,6 +138,10 @@ function fromFlags(
   if ("conflict" in read) return { kind: "conflict", variable: read.conflict };
   if ("error" in read) return invalid(read.error, read.notes);
   const settings = new Settings(new Map([...read.values, ...onLine]));
+  // An empty variable is otherwise unset, as in etcd. Here that would mean no encryption.
+  const emptyKey = KEY_SETTINGS.map(envName).find((variable) => around.env[variable] === "");
+  if (emptyKey !== undefined && !KEY_SETTINGS.some((name) => settings.isSet(name)))
+    return invalid(emptyText(emptyKey), read.notes);
   return fromSettings(settings, [...notes, ...read.notes], around);
 }
 
