@@ -294,8 +294,8 @@ export class Replica implements Stores {
     // The writes of federations and shards take other ways, which the group does not judge.
     const { lasting, silentTicks } = group.availability;
     this.service.tick(this.#keySpace.appliesUnsynced ? lasting : null, silentTicks);
-    const { clusterReads, shared } = this.service;
-    this.#slowReads.tick(nowMs, group.troubles, clusterReads.expired + shared.keyReads.expired);
+    // The member's own reads fail too while it waits for a quorum, which it has logged once.
+    this.#slowReads.tick(nowMs, group.troubles, this.service.shared.keyReads.expired);
     this.#startAutoCompaction();
     this.storage.tick();
     this.selfCheck?.tick();
