@@ -28,6 +28,7 @@ export const QUICK_FILES: readonly string[] = [
   "sim/restart",
   "sim/shards/auth",
   "sim/shards/cluster",
+  "sim/shards/peer-port",
   "sim/shards/run",
   "sim/shards/watch/feeds",
   "sim/watch/watch",
