@@ -89,6 +89,8 @@ function uncheckedOfMembers(facts: Facts): Unchecked[] {
   const unread = facts.unreadCertificates.map((name) => ({ name }));
   if (listError !== "") note("members", members, listError);
   note("status", stateless, stateless[0]?.error);
+  const silent = facts.silentEndpoints.map((name) => ({ name }));
+  note("status", silent, "no member is known to be there, and nothing answers");
   note("metrics", unmeasured);
   note("quota", unlimited);
   note("certificates", unread);

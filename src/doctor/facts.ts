@@ -66,6 +66,8 @@ export interface Facts {
   readonly foreignEndpoints: readonly string[];
   /** Empty, or endpoints with this cluster's id that are not one cluster, as after a force. */
   readonly splitEndpoints: readonly string[];
+  /** Given endpoints that do not answer, and that no listed member advertises. */
+  readonly silentEndpoints: readonly string[];
   readonly certificates: readonly CertificateFacts[];
   /** The TLS addresses whose certificates could not be read. */
   readonly unreadCertificates: readonly string[];

@@ -130,6 +130,7 @@ async function gatewayFacts(): Promise<Facts> {
     listError: "",
     foreignEndpoints: [],
     splitEndpoints: [],
+    silentEndpoints: [],
     certificates: [],
     unreadCertificates: secure.map(({ name }) => name),
     spareReplicas: spares === undefined ? null : Math.min(...spares),

@@ -186,4 +186,6 @@ test("members with one cluster id and different lists are a split, in any order"
   assert.deepEqual(copy.splitEndpoints, [url(3), url(1)]);
   const whole = await examine([1, 3], { 1: { id: 1 }, 2: { id: 2, list: TIMEOUT }, 3: { id: 1 } });
   assert.deepEqual(whole.splitEndpoints, []);
+  const silent = await examine([1, 2, 4], { 1: { id: 1 } });
+  assert.deepEqual(silent.silentEndpoints, [url(4)], "member 2 is reported as a member");
 });

@@ -165,6 +165,9 @@ export class Examiner implements Disposable {
       listError: hasList ? "" : list.grpcMessage,
       foreignEndpoints: given.filter((look) => !own.includes(look)).map((look) => look.endpoint),
       splitEndpoints,
+      silentEndpoints: own
+        .filter((look) => idOf(look) === undefined && !found.some((each) => each.look === look))
+        .map(({ endpoint }) => endpoint),
       ...certificates,
       ...extensions,
       // A cluster that does not serve may be replacing its data, one member after the other.

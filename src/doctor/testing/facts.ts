@@ -68,6 +68,7 @@ export function factsOf(members: Patch[] = [{}, {}, {}], more: Partial<Facts> = 
     listError: "",
     foreignEndpoints: [],
     splitEndpoints: [],
+    silentEndpoints: [],
     certificates: [],
     unreadCertificates: [],
     spareReplicas: null,
