@@ -7,6 +7,7 @@ import { sendRequest } from "../../consensus/transport/http-client.ts";
 import { identityFields, votersText } from "../../consensus/transport/identity.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import { readJoining } from "../../replica/bootstrap/joining.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { Marks } from "../../replica/repair/marks.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
@@ -31,7 +32,7 @@ const PRESENTATIONS = 3;
 export interface OwnPast {
   /** Only committed entries count, because any leader may replace the others. */
   readonly history: TermHistory;
-  /** Null if the log is lost. */
+  /** Null if neither the log nor the database names this member. */
   readonly memberId: bigint | null;
   /** The members in the database; none if it is lost. */
   readonly members: readonly ClusterMember[];
@@ -47,13 +48,22 @@ export interface PastContext {
 }
 
 /** Reads the WAL, the database and `member/history`, and changes no file. @throws DiskError. */
-export function* readingPast(disk: Disk, { dataDir, walDir }: MemberConfig): Sliced<OwnPast> {
+export function* readingPast(disk: Disk, config: MemberConfig): Sliced<OwnPast> {
+  const { dataDir, walDir } = config;
   const terms = new CommittedTerms();
   yield* terms.reading(disk, walDir);
   const path = `${dataDir}/member/snap/db`;
   terms.addApplied(readIntact(disk, path, readConsistentIndex) ?? { term: 0, index: 0 });
   const history = TermHistory.join(terms.spans(), readHistory(disk, dataDir));
-  return { history, memberId: terms.memberId, members: readIntact(disk, path, readMembers) ?? [] };
+  const members = readIntact(disk, path, readMembers) ?? [];
+  // The database of a member that has just joined may still list its predecessor.
+  const storedId = readJoining(disk, dataDir)?.memberId ?? memberAt(config, members)?.id;
+  return { history, memberId: terms.memberId ?? storedId ?? null, members };
+}
+
+function memberAt(config: MemberConfig, members: readonly ClusterMember[]) {
+  const ownUrls = config.initialAdvertisePeerUrls.map(({ text }) => text);
+  return members.find(({ peerUrls }) => peerUrls.some((url) => ownUrls.includes(url)));
 }
 
 /** Reads a part of a database; null if the file is missing, or that part is damaged. */
@@ -108,8 +118,7 @@ function* presentHistory(
   members: readonly ClusterMember[],
   clusterId: bigint,
 ): Steps<void> {
-  const ownUrls = config.initialAdvertisePeerUrls.map(({ text }) => text);
-  const own = members.find(({ peerUrls }) => peerUrls.some((url) => ownUrls.includes(url)));
+  const own = memberAt(config, members);
   const fields = identityFields({
     memberId: past.memberId ?? own?.id ?? 0n,
     clusterId,

@@ -89,6 +89,10 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
   );
   const { clusterId } = reporter;
   const oldId = own.id;
+  // Only the operator can say that these files may make way for another member.
+  if (!context.isRequested && (context.past.memberId ?? oldId) !== oldId) {
+    throw new NoMemberRefusal("the cluster lists another member id at this member's peer URLs");
+  }
   if (!hasLearnerCapacity(context, members, oldId)) {
     throw new RepairRefused("the cluster has --max-learners learners already");
   }

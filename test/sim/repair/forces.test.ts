@@ -2,12 +2,13 @@ import assert from "node:assert/strict";
 import { hash } from "node:crypto";
 import { test } from "node:test";
 import {
+  encodeMemberAddRequestToBytes,
   encodeMemberRemoveRequestToBytes,
   encodeMemberUpdateRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { httpUrl } from "../../../src/replica/config.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
-import { ClusterWorld } from "../cluster/world.ts";
+import { ClusterWorld, peerUrl } from "../cluster/world.ts";
 import { Accidents } from "./accidents.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { contentOf, DIRECTORIES } from "./files.ts";
@@ -257,3 +258,27 @@ test("a copy that is forced at the address of another former member is no rival"
   cluster.run(SETTLE_MS);
   accidents.requireWrites([forced]);
 });
+
+for (const writes of [0, 2]) {
+  test(`a former member without its log takes no new member's id, after ${writes} rounds`, () => {
+    const { cluster, accidents, hosts } = founded();
+    const [forced, damaged] = hosts;
+    forced.crash("kill");
+    for (let round = 0; round < writes; round += 1) accidents.requireWrites(hosts.slice(1));
+    cluster.run(2000 * writes);
+    for (const host of hosts) host.crash("kill");
+    start(forced, { forceNewCluster: true });
+    accidents.requireWrites([forced]);
+    const { world } = cluster;
+    const add = (name: string): Uint8Array =>
+      encodeMemberAddRequestToBytes({ peerURLs: [peerUrl(name)], isLearner: true });
+    assert.ok(world.call(forced.machine, "Cluster/MemberAdd", add(damaged.name)).ok);
+    const listed = replicaOf(forced)!.membership.list();
+    damaged.disk.removeTreeSync(DIRECTORIES.walDir);
+    start(damaged, {});
+    cluster.run(3 * SETTLE_MS);
+    assert.equal(damaged.isServing, false);
+    assert.deepEqual(replicaOf(forced)!.membership.list(), listed);
+    assert.deepEqual(replicaOf(forced)!.alarms.list(0), []);
+  });
+}
