@@ -63,7 +63,8 @@ function guarded(members = THREE, isJoining = false) {
       raiseAlarm: (id) => actions.push(`alarm ${id.toString(16)}`),
       stop: (id) => actions.push(`stop ${id}`),
       giveWay: (id) => actions.push(`give way to ${id}`),
-      examineCaller: (id, urls) => actions.push(`examine ${id} at ${urls.join()}`),
+      examineCaller: (id, _urls, isProven) =>
+        actions.push(`${isProven ? "stranger" : "doubt"} ${id}`),
     },
   );
   const hear = (id: bigint, text: string, voters: readonly bigint[] | null = null): string => {
@@ -227,17 +228,28 @@ test("a member that a force has left behind reaches only Raft's routes, which st
   assert.deepEqual(actions, [], "its history raises no alarm before its removal is applied");
 });
 
-test("a caller is examined only if it cannot be a member whose addition is not applied", () => {
-  for (const [members, id, history, isExamined] of [
-    [[member(1)], UNKNOWN, HISTORY, true],
-    [[member(1)], REMOVED, FORK, false],
-    [THREE, UNKNOWN, HISTORY, false],
-    [THREE, UNKNOWN, FORK, true],
+test("an unknown caller is a stranger only if it cannot be a new member", () => {
+  for (const [members, id, history, expected] of [
+    [[member(1)], UNKNOWN, HISTORY, "stranger"],
+    [[member(1)], REMOVED, FORK, null],
+    [THREE, UNKNOWN, HISTORY, "doubt"],
+    [THREE, UNKNOWN, FORK, "stranger"],
   ] as const) {
     const { guard, actions, hear } = guarded([...members]);
     hear(id, history);
     guard.noteCaller(id, "http://x:1", false);
-    assert.deepEqual(actions, isExamined ? [`examine ${id} at http://x:1`] : []);
+    assert.deepEqual(actions, expected === null ? [] : [`${expected} ${id}`]);
+  }
+});
+
+test("after a force, an unknown sender is heard only while no known member leads", () => {
+  const { rig, guard, group } = guarded();
+  rig.marks.set("new-cluster", "1");
+  const heartbeat = Object.assign(new Message(MessageType.heartbeat, 1n), { from: UNKNOWN });
+  assert.equal(guard.accepts(heartbeat), false);
+  for (const leader of [0n, UNKNOWN]) {
+    group.leader = leader;
+    assert.equal(guard.accepts(heartbeat), true);
   }
 });
 

@@ -70,7 +70,7 @@ export interface ForkActions {
   /** The same, for a peer of a rival. */
   readonly giveWay: (peer: bigint) => void;
   /** See `Rivals.examineCaller`. */
-  readonly examineCaller: (peer: bigint, peerUrls: readonly string[]) => void;
+  readonly examineCaller: (peer: bigint, peerUrls: readonly string[], isProven: boolean) => void;
 }
 
 /**
@@ -186,10 +186,11 @@ export class ForkGuard {
 
   /** Call when peer `id` dials, with its header field `X-PeerURLs`, after judging its history. */
   noteCaller(id: bigint, peerUrls: string, isNamesake: boolean): void {
+    const urls = !this.knows(id) || isNamesake ? readPeerUrls(peerUrls.split(",")) : null;
+    if (urls === null) return;
     // Without one of these proofs, the caller may be a member whose addition is not applied yet.
-    const isStranger = !this.knows(id) && (this.#strangers.has(id) || this.#decidesAlone());
-    const urls = isStranger || isNamesake ? readPeerUrls(peerUrls.split(",")) : null;
-    if (urls !== null) this.#actions.examineCaller(id, urls);
+    const isProven = isNamesake || this.#strangers.has(id) || this.#decidesAlone();
+    this.#actions.examineCaller(id, urls, isProven);
   }
 
   /** Peer `id` belongs to a rival. The stop of one voter of several would not stop this side. */
@@ -247,7 +248,7 @@ export class ForkGuard {
     // etcd presents no history. But the only voter knows every member, so it follows no other. A
     // learner that rejoins proposes under its new id.
     const isUnknown = message.type !== MessageType.prop && !this.knows(message.from);
-    if (isUnknown && (this.#decidesAlone() || this.#isBeingForced())) return false;
+    if (isUnknown && !this.#mayNeedUnknownPeer()) return false;
     const isForked = this.#forked.size > 0 && this.#forked.has(message.from);
     if (!isForked && !this.#showsFork(message)) return true;
     this.#isSuspicious = true;
@@ -300,9 +301,14 @@ export class ForkGuard {
     return entries.some((entry) => this.#options.history.rulesOut(entry));
   }
 
-  /** True while a forced start has yet to apply its removals. */
-  #isBeingForced(): boolean {
-    return this.#options.membership.list().some(({ id }) => this.hasLeftBehind(id));
+  /** Whether an unknown sender can be a new member that this member must hear to catch up. */
+  #mayNeedUnknownPeer(): boolean {
+    const { membership, group } = this.#options;
+    if (this.#decidesAlone()) return false;
+    // A forced start has yet to apply its removals.
+    if (membership.list().some(({ id }) => this.hasLeftBehind(id))) return false;
+    // The former cluster may have unknown members too, and a known leader is enough to catch up.
+    return this.#formerTerm() === null || !this.knows(group().leader);
   }
 
   /** True if no entry can be committed without this member, now or after those in its log. */

@@ -198,7 +198,7 @@ export class Peers {
         });
       },
       giveWay: (id) => onFatal(noteFinalStop(platform.disk, config, "rival", id)),
-      examineCaller: (id, peerUrls) => this.#rivals.examineCaller(id, peerUrls),
+      examineCaller: (id, urls, isProven) => this.#rivals.examineCaller(id, urls, isProven),
     });
   }
 

@@ -91,12 +91,12 @@ export class Rivals {
     }
   }
 
-  /** Examines peer `id`, which dials this member, and is certainly no member of its cluster. */
-  examineCaller(id: bigint, peerUrls: readonly string[]): void {
+  /** Examines peer `id`, which dials this member. `isProven`: it is no member of this cluster. */
+  examineCaller(id: bigint, peerUrls: readonly string[], isProven: boolean): void {
     if (this.#former === null || this.#callers.has(id) || this.#callers.size >= CALLERS_MAX) return;
     this.#callers.add(id);
     this.#run(
-      (routine) => this.#examine(routine, { id, peerUrls }),
+      (routine) => this.#examine(routine, { id, peerUrls }, isProven),
       () => this.#callers.delete(id),
     );
   }
@@ -147,12 +147,17 @@ export class Rivals {
     return verdict.saysRemoved(identity.clusterId);
   }
 
-  *#examine(routine: Routine, peer: PeerMember): Steps<void> {
+  *#examine(routine: Routine, peer: PeerMember, isProven: boolean): Steps<void> {
+    const { identity, knows, onRival } = this.#options;
+    // After a linearizable read of its own, this member knows every member that can dial it.
+    const isStranger =
+      isProven || ((yield* this.#hasQuorum(routine, identity().peerUrls)) && !knows(peer.id));
     const isRival =
-      (yield* this.#outlastsOurAnswer(routine, peer)) ||
-      // A caller that was forced too asks about this member, which has never known it.
-      (yield* this.#servesWithoutUs(routine, peer));
-    if (isRival) this.#options.onRival(peer.id);
+      isStranger &&
+      ((yield* this.#outlastsOurAnswer(routine, peer)) ||
+        // A caller that was forced too asks about this member, which has never known it.
+        (yield* this.#servesWithoutUs(routine, peer)));
+    if (isRival) onRival(peer.id);
     yield* routine.sleep(ASK_MS);
   }
 
