@@ -54,6 +54,7 @@ export interface RangeOptions extends KeySelector {
   readonly sortTarget?: SortTarget;
   /** Read the member's local state, which may be stale, without contacting the leader. */
   readonly serializable?: boolean;
+  /** Leave the values out. etcd 3.7 also leaves the leases out, so `lease` can be 0 there. */
   readonly keysOnly?: boolean;
   readonly countOnly?: boolean;
   readonly minModRevision?: number;

@@ -100,7 +100,8 @@ export class Ownership {
   async confirm(signal: AbortSignal): Promise<number> {
     const { kv, platform } = this.client;
     const queue = this.#queue;
-    const options = { ...(queue !== undefined && FIRST), keysOnly: true };
+    // The check of a single key needs its lease, which etcd 3.7 omits from a keys-only read.
+    const options = queue === undefined ? {} : { ...FIRST, keysOnly: true };
     const { header, kvs } = await retry(platform, signal, (attempt) =>
       kv.range(queue ?? this.key, { ...options, signal: attempt }),
     );

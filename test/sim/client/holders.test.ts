@@ -70,6 +70,20 @@ for (const [recipe, hold] of Object.entries(HOLDS)) {
     assert.equal(session.signal.aborted, false);
   });
 
+  scenario(`${recipe}: its holder needs no lease from a keys-only read`, async (scene) => {
+    const client = scene.connect();
+    const range = client.kv.range.bind(client.kv);
+    // This is how etcd 3.7 answers.
+    client.kv.range = async (key, options) => {
+      const result = await range(key, options);
+      if (options?.keysOnly === true) for (const kv of result.kvs) Object.assign(kv, { lease: 0n });
+      return result;
+    };
+    const held = await hold(client, "x", await Session.open(client, TTL));
+    await scene.world.sleep(SOON_MS);
+    assert.equal(held.signal.aborted, false);
+  });
+
   scenario(`${recipe}: a revocation by its client tells it at once`, async ({ connect }) => {
     const client = connect();
     const held = await hold(client, "x", await Session.open(client, TTL));
