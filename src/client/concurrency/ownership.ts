@@ -51,6 +51,8 @@ export class Ownership {
   readonly #onRelease: () => void;
   #released: Promise<void> | null = null;
   #ownsSession = false;
+  /** Ends the watch that has last become idle. */
+  #stopIdleWatch: (() => void) | undefined;
 
   /** `onRelease` is called once, after the ownership is released. */
   constructor(
@@ -124,7 +126,7 @@ export class Ownership {
       try {
         const read = readPoint(client, await this.confirm(signal));
         refusals = 0;
-        if (await untilDeleted(client, this.key, read, signal)) throw this.#lostError();
+        await this.#watchUntilIdle(read, signal);
       } catch (error) {
         if (!(error instanceof EtcdError) || client.closed.aborted) throw error;
         // A limit says nothing about the key, and more reads would only use it up.
@@ -133,6 +135,28 @@ export class Ownership {
         await pause(client.platform, isLimited ? LIMITED_PAUSE_MS : REFUSED_PAUSE_MS, signal);
       }
     }
+  }
+
+  /**
+   * Watches for the deletion of the key, and resolves when the key must be read again. An idle
+   * watch goes on until the next one is created, because a rate limit can refuse that one for long.
+   */
+  #watchUntilIdle(read: ReadPoint, signal: AbortSignal): Promise<void> {
+    const stopPrevious = this.#stopIdleWatch;
+    const options = { without: ["put"], signal } as const;
+    return new Promise((resolve, reject) => {
+      const batches = watchAfter(this.client, this.key, read, options, (stop) => {
+        this.#stopIdleWatch = stop;
+        resolve();
+      });
+      const follow = async (): Promise<void> => {
+        for await (const { events } of batches) {
+          stopPrevious?.();
+          if (events.length > 0) return this.#lose(this.#lostError());
+        }
+      };
+      follow().then(resolve, reject);
+    });
   }
 
   #lostError(): NotOwnerError {
@@ -183,20 +207,6 @@ export class Ownership {
       this.#onRelease();
     }
   }
-}
-
-/** Waits for a deletion of `key` after a read. Resolves with false if it must be read again. */
-export async function untilDeleted(
-  client: ClientView,
-  key: Bytes,
-  read: ReadPoint,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const options = { without: ["put"], signal } as const;
-  for await (const { events } of watchAfter(client, key, read, options)) {
-    if (events.length > 0) return true;
-  }
-  return false;
 }
 
 function nothing(): void {

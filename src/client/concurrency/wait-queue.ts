@@ -6,11 +6,11 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { Bytes, KeyValue, OpResult, ResponseHeader } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { EtcdError, NotOwnerError } from "../errors.ts";
-import { FIRST, Ownership, untilDeleted } from "./ownership.ts";
+import { FIRST, Ownership } from "./ownership.ts";
 import type { Session } from "./session.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { retry } from "./retry.ts";
-import { readPoint } from "./watch-after.ts";
+import { type ReadPoint, readPoint, watchAfter } from "./watch-after.ts";
 import { checkLimitOptions } from "../transport/options.ts";
 
 const HEX = 16;
@@ -192,6 +192,20 @@ export class WaitQueue {
     await retry(platform, signal, remove).catch(() => {});
     localMutexes.release(this.#mutexKey);
   }
+}
+
+/** Waits for a deletion of `key` after a read. Resolves with false if it must be read again. */
+async function untilDeleted(
+  client: ClientView,
+  key: Bytes,
+  read: ReadPoint,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const options = { without: ["put"], signal } as const;
+  for await (const { events } of watchAfter(client, key, read, options)) {
+    if (events.length > 0) return true;
+  }
+  return false;
 }
 
 function keyOf(answer: OpResult): KeyValue | undefined {

@@ -25,12 +25,16 @@ export function readPoint({ reconnections }: ClientView, revision: number): Read
  * Yields the batches after a read; the first one is empty. It ends after a reconnection, a
  * compaction, or `ATTEMPT_MS` without a batch, because a hung member looks the same as an idle key.
  * Otherwise it throws like `Client.watch`.
+ *
+ * With `onIdle`, a watch that has been created does not end when it is idle. `onIdle` is called
+ * instead, with the function that ends the watch.
  */
 export async function* watchAfter(
   client: ClientView,
   key: Bytes,
   read: ReadPoint,
   options: WatchOptions & { readonly signal: AbortSignal },
+  onIdle = (stop: () => void): void => stop(),
 ): AsyncGenerator<WatchBatch, void, undefined> {
   const { platform } = client;
   const own = { startRevision: read.revision + 1, createdNotify: true, resume: false };
@@ -44,7 +48,7 @@ export async function* watchAfter(
       isCreated = true;
       platform.cancelTimer(timer);
       yield batch;
-      timer = platform.startTimer(ATTEMPT_MS, stop);
+      timer = platform.startTimer(ATTEMPT_MS, () => onIdle(stop));
     }
   } catch (error) {
     if (!(error instanceof WatchCompactedError)) throw error;

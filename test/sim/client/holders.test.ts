@@ -157,6 +157,28 @@ scenario("a rate limit does not make a holder give up", async ({ world, connect 
   assert.equal(lock.signal.aborted, true);
 });
 
+for (const refused of ["reads", "watches"]) {
+  scenario(`a holder keeps its watch while a rate limit refuses ${refused}`, async (scene) => {
+    const { world, connect } = scene;
+    const client = connect();
+    const lock = await new Mutex(await Session.open(client, TTL), "x").lock();
+    await world.sleep(35_000);
+    assert.equal(world.watchers, 1, "a new watch replaces the old one");
+    const refuse = (): never => {
+      throw new EtcdError(GrpcCode.resourceExhausted, "too many");
+    };
+    if (refused === "reads") client.kv.range = refuse;
+    else client.watch = refuse;
+    // The deletion falls between two of the holder's reads, so only a watch can report it soon.
+    await world.sleep(62_000);
+    assert.equal(lock.signal.aborted, false);
+    await connect().kv.delete(lock.key);
+    await world.sleep(SOON_MS);
+    assert.ok(lock.signal.reason instanceof NotOwnerError);
+    assert.equal(world.watchers, 0, "no watch outlasts the loss");
+  });
+}
+
 /** Makes some of the client's transactions fail with an unknown outcome, and arrive later. */
 function delayWrites(world: ClientWorld, client: Client, delayMs: () => number | null): void {
   const run = client.kv.runTxn.bind(client.kv);
