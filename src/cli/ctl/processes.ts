@@ -98,17 +98,21 @@ function inheritingHangUp(command: string[]): string[] {
  * Node passes only UTF-8 to a child. So a variable with other bytes travels in octal escapes, and a
  * shell restores it. Returns the command and its environment.
  */
-function withRawVariables(command: string[]): { command: string[]; env: NodeJS.ProcessEnv } {
+function withRawVariables(
+  command: string[],
+  settings: Readonly<Record<string, string>>,
+): { command: string[]; env: NodeJS.ProcessEnv } {
   const env = { ...process.env };
   const octal = (byte: string): string => `\\${byte.charCodeAt(0).toString(8).padStart(3, "0")}`;
   let script = "";
   for (const [name, bytes] of Object.entries(rawEnvironment())) {
-    if (exactText(bytes) !== null || !/^[a-z_]\w*$/iu.test(name)) continue;
-    env[name] = bytes.replace(/[^]/gu, octal);
+    if (exactText(bytes) !== null || name in settings || !/^[a-z_]\w*$/iu.test(name)) continue;
+    env[name] = bytes.replace(/\W/gu, octal);
     // The last letter keeps the shell from removing newlines at the end.
     script += `${name}=$(printf "\${${name}}x"); ${name}=\${${name}%x}; `;
   }
-  if (script === "" || !isExecutable(command[0]!)) return { command, env: process.env };
+  if (script === "" || ![command[0]!, "/bin/sh"].every(isExecutable))
+    return { command, env: process.env };
   return { command: ["/bin/sh", "-c", `${script}exec "$@"`, "sh", ...command], env };
 }
 
@@ -119,7 +123,7 @@ export async function runProgram(
 ): Promise<ProgramEnd> {
   const { spawn } = process.getBuiltinModule("node:child_process");
   const [name = "", ...rest] = words;
-  const start = withRawVariables(inheritingHangUp([name, ...rest].map(fromByteString)));
+  const start = withRawVariables(inheritingHangUp([name, ...rest].map(fromByteString)), env);
   const [program, ...args] = start.command;
   const settings = Object.entries(env).map(([key, value]) => [key, fromByteString(value)]);
   return new Promise((resolve) => {

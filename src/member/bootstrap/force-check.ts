@@ -34,15 +34,15 @@ interface ForceCheckContext {
  * @throws StartError if the other members have a quorum, and would reach this process; DiskError.
  */
 export function* checkForce(context: ForceCheckContext, former: FormerCluster): Steps<void> {
-  const callers = yield* callersUnlessCopy(context, former);
-  // Nobody reaches a copy that runs elsewhere, so it stops nobody.
-  if (callers === null) return;
   const marks = new Marks(context.platform.disk, context.config.dataDir);
   // A supervisor repeats a refused start until the others lack a quorum for a moment. The force
   // would then drop all that they have written since the first refusal.
   if (marks.has("force-refused") && marks.read("force-refused") === REPEATED) {
     throw refusal("the other members had a quorum at earlier starts", marks);
   }
+  const callers = yield* callersUnlessCopy(context, former);
+  // Nobody reaches a copy that runs elsewhere, so it stops nobody.
+  if (callers === null) return;
   // The callers may have joined after this member's log ends.
   const peers = [...former.members, ...callers].filter(({ id }) => id !== former.memberId);
   const live = yield* findQuorum(context.routine, peers, former.clusterId);
@@ -57,8 +57,8 @@ function refusal(reason: string, marks: Marks | null): StartError {
   return new StartError(
     `--force-new-cluster is refused, because ${reason}`,
     "The member's data is as it was. To let it take part in that cluster, start it without the " +
-      "flag. To give up that cluster and the writes that this member lacks, stop the other " +
-      `members first${lifting}`,
+      "flag. If this is a copy, give it an --initial-advertise-peer-urls of its own. To give up " +
+      `that cluster and the writes that this member lacks, stop the other members first${lifting}`,
   );
 }
 

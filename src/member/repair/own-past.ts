@@ -57,8 +57,18 @@ export function* readingPast(disk: Disk, config: MemberConfig): Sliced<OwnPast> 
   const history = TermHistory.join(terms.spans(), readHistory(disk, dataDir));
   const members = readIntact(disk, path, readMembers) ?? [];
   // The database of a member that has just joined may still list its predecessor.
-  const storedId = readJoining(disk, dataDir)?.memberId ?? memberAt(config, members)?.id;
+  const storedId = joiningId(disk, dataDir) ?? memberAt(config, members)?.id;
   return { history, memberId: terms.memberId ?? storedId ?? null, members };
+}
+
+/** Null also for a file that a crash has cut short. A resumed rejoin writes it again. */
+function joiningId(disk: Disk, dataDir: string): bigint | null {
+  try {
+    return readJoining(disk, dataDir)?.memberId ?? null;
+  } catch (error) {
+    if (error instanceof StartError) return null;
+    throw error;
+  }
 }
 
 function memberAt(config: MemberConfig, members: readonly ClusterMember[]) {

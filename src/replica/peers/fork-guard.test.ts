@@ -253,6 +253,14 @@ test("after a force, an unknown sender is heard only while no known member leads
   }
 });
 
+test("a forced member that rejoins hears a new leader before it has applied its addition", () => {
+  const { rig, guard, group } = guarded([member(2), member(3)], true);
+  rig.marks.set("new-cluster", "1");
+  group.leader = 2n;
+  const heartbeat = Object.assign(new Message(MessageType.heartbeat, 1n), { from: UNKNOWN });
+  assert.equal(guard.accepts(heartbeat), true);
+});
+
 test("the only voter gives way to a rival, and one voter of several raises the alarm", () => {
   const alone = guarded([member(1)]);
   alone.guard.meetRival(7n);

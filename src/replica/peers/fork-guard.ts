@@ -303,10 +303,12 @@ export class ForkGuard {
 
   /** Whether an unknown sender can be a new member that this member must hear to catch up. */
   #mayNeedUnknownPeer(): boolean {
-    const { membership, group } = this.#options;
+    const { membership, group, start } = this.#options;
     if (this.#decidesAlone()) return false;
     // A forced start has yet to apply its removals.
     if (membership.list().some(({ id }) => this.hasLeftBehind(id))) return false;
+    // Before its own addition is applied, a member that rejoins never forgets a silent leader.
+    if (membership.get(start.memberId) === undefined) return true;
     // The former cluster may have unknown members too, and a known leader is enough to catch up.
     return this.#formerTerm() === null || !this.knows(group().leader);
   }

@@ -203,7 +203,7 @@ export class Peers {
   }
 
   #newRivals(): Rivals {
-    const { platform, config, membership, transport } = this.#options;
+    const { platform, config, membership, transport, service } = this.#options;
     const isConnected = ({ id }: ClusterMember): boolean => transport.activeSinceMs(id) !== null;
     return new Rivals({
       platform,
@@ -213,6 +213,11 @@ export class Peers {
       knows: (id) => this.forks.knows(id),
       isConnectedTo: (url) =>
         membership.list().some((each) => each.peerUrls.includes(url) && isConnected(each)),
+      read: (done) =>
+        void service().clusterReads.add(
+          () => done(true),
+          () => done(false),
+        ),
       onRival: (id) => this.forks.meetRival(id),
     });
   }

@@ -28,6 +28,8 @@ import { confirmQuorum } from "./live-quorum.ts";
 const ASK_MS = 1000;
 /** Unknown callers that are examined at a time. Any one member of a rival is enough. */
 const CALLERS_MAX = 16;
+/** A rival dials once in this many ASK_MS at least, even if each of its requests is slow. */
+const REDIAL_ROUNDS = 8;
 /** The former members that are remembered over several forced starts. The oldest are dropped. */
 const FORMER_MEMBERS_MAX = 64;
 /** The limit for an answer. It holds the list of some thousand members. */
@@ -65,6 +67,8 @@ export interface RivalsOptions {
   readonly knows: (id: bigint) => boolean;
   /** Whether this member is connected to a member of its cluster at this peer URL. */
   readonly isConnectedTo: (url: string) => boolean;
+  /** A linearizable read at this member. `done` gets whether it has succeeded. */
+  readonly read: (done: (isConfirmed: boolean) => void) => void;
   /** Member `id` belongs to a rival. This is called again for as long as it does. */
   readonly onRival: (id: bigint) => void;
 }
@@ -73,8 +77,8 @@ export interface RivalsOptions {
 export class Rivals {
   readonly #options: RivalsOptions;
   readonly #routines = new Set<Routine>();
-  /** The callers that are being examined. */
-  readonly #callers = new Set<bigint>();
+  /** The callers that are being examined, and how often each has dialled meanwhile. */
+  readonly #callers = new Map<bigint, number>();
   /** Null unless this member was forced, and runs. */
   #former: readonly ClusterMember[] | null = null;
 
@@ -93,8 +97,10 @@ export class Rivals {
 
   /** Examines peer `id`, which dials this member. `isProven`: it is no member of this cluster. */
   examineCaller(id: bigint, peerUrls: readonly string[], isProven: boolean): void {
-    if (this.#former === null || this.#callers.has(id) || this.#callers.size >= CALLERS_MAX) return;
-    this.#callers.add(id);
+    const dials = this.#callers.get(id);
+    if (dials !== undefined) return void this.#callers.set(id, dials + 1);
+    if (this.#former === null || this.#callers.size >= CALLERS_MAX) return;
+    this.#callers.set(id, 0);
     this.#run(
       (routine) => this.#examine(routine, { id, peerUrls }, isProven),
       () => this.#callers.delete(id),
@@ -131,10 +137,8 @@ export class Rivals {
     const isUs = (member: ClusterMember): boolean => member.id === identity.memberId;
     const theirs = yield* this.#membersAt(routine, peerUrls);
     if (theirs === null || theirs.some(isUs)) return false;
-    // A copy that was forced at another address has nothing to do with the original's cluster.
-    // That holds for a copy of any member at this peer's old address, and for this member.
-    const holder = theirs.find((member) => member.peerUrls.some((url) => peerUrls.includes(url)));
-    if (holder === undefined || (holder.id !== id && this.#options.knows(holder.id))) return false;
+    if (this.#isCopy(theirs, { id, peerUrls })) return false;
+    // This member may be the copy, at another address than the original.
     const formerUrls = this.#former!.find(isUs)?.peerUrls ?? [];
     if (!(yield* this.#membersAt(routine, formerUrls))?.some(isUs)) return false;
     if (!(yield* this.#hasQuorum(routine, peerUrls))) return false;
@@ -147,18 +151,40 @@ export class Rivals {
     return verdict.saysRemoved(identity.clusterId);
   }
 
+  /** Whether the cluster of the members `theirs`, at the address of `peer`, began as a copy. */
+  #isCopy(theirs: readonly ClusterMember[], { id, peerUrls }: PeerMember): boolean {
+    const { knows } = this.#options;
+    // Only a copy of this cluster has a member that joined after the force.
+    const isFormer = (member: ClusterMember) => this.#former!.some((each) => each.id === member.id);
+    if (theirs.some((member) => knows(member.id) && !isFormer(member))) return true;
+    if (theirs.some((member) => member.id === id)) return false;
+    // The peer's successor may have its address, but no other member that this one knows.
+    const holder = theirs.find((member) => member.peerUrls.some((url) => peerUrls.includes(url)));
+    return holder === undefined || knows(holder.id);
+  }
+
   *#examine(routine: Routine, peer: PeerMember, isProven: boolean): Steps<void> {
-    const { identity, knows, onRival } = this.#options;
+    const { read, knows, onRival } = this.#options;
     // After a linearizable read of its own, this member knows every member that can dial it.
     const isStranger =
-      isProven || ((yield* this.#hasQuorum(routine, identity().peerUrls)) && !knows(peer.id));
+      isProven || ((yield* routine.request<boolean>((_, done) => read(done))) && !knows(peer.id));
     const isRival =
       isStranger &&
       ((yield* this.#outlastsOurAnswer(routine, peer)) ||
         // A caller that was forced too asks about this member, which has never known it.
-        (yield* this.#servesWithoutUs(routine, peer)));
+        ((yield* this.#servesWithoutUs(routine, peer)) &&
+          (yield* this.#dialsAgain(routine, peer))));
     if (isRival) onRival(peer.id);
     yield* routine.sleep(ASK_MS);
+  }
+
+  /** A rival goes on asking. A new member of a copy dials only while it replays the old log. */
+  *#dialsAgain(routine: Routine, { id }: PeerMember): Steps<boolean> {
+    const dials = this.#callers.get(id);
+    for (let round = 0; round < REDIAL_ROUNDS && this.#callers.get(id) === dials; round += 1) {
+      yield* routine.sleep(ASK_MS);
+    }
+    return this.#callers.get(id) !== dials;
   }
 
   /** Whether the caller counts this member in, and has a quorum of members that nothing stops. */
@@ -167,6 +193,8 @@ export class Rivals {
     const theirs = (yield* this.#membersAt(routine, peerUrls)) ?? [];
     const others = theirs.filter((member) => member.id !== identity().memberId);
     if (others.length === theirs.length) return false;
+    // The caller's URL may lead to another member by now, even to one of this cluster.
+    if (!theirs.some((member) => member.id === id)) return false;
     // Known members hear that they were removed, and their quorum may end with them. But a known
     // caller is examined only if its whole cluster was restored, and then none of them hears it.
     const staying = others.filter((each) => !each.isLearner && (knows(id) || !knows(each.id)));

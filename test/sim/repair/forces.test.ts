@@ -139,6 +139,12 @@ test("after repeated refusals, a force needs the deletion of a file that it name
   for (const other of others) other.crash("kill");
   cluster.run(SETTLE_MS);
   assert.equal(host.isServing, false);
+  // Behind a port mapping, a start at which no request arrives looks like that of a copy.
+  start(host, { forceNewCluster: true, listenPeerUrls: [httpUrl(host.name, 12_380)] });
+  cluster.run(SETTLE_MS);
+  assert.equal(host.isServing, false);
+  start(host, { forceNewCluster: true });
+  cluster.run(SETTLE_MS);
   const { remedy } = host.exit as Error & { remedy: string };
   host.disk.unlinkSync(/delete the file (.+)$/u.exec(remedy)![1]!);
   accidents.requireWrites([host]);

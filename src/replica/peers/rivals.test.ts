@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { REMOVED_TEXTS } from "../../consensus/transport/removal.ts";
+import type { ClusterMember } from "../../state/membership/membership.ts";
+import { encodeMember } from "../../storage/schema/members.ts";
+import { wholeBody } from "../../wire/http1/whole-body.ts";
+import { member, RepairRig } from "../repair/testing/rig.ts";
+import { noteFormerMembers, Rivals } from "./rivals.ts";
+
+const CALLER = 9n;
+
+/** Member 1 was forced. One server stands for the caller's URL, and member 2 for this cluster. */
+function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
+  const rig = new RepairRig();
+  const ids = { memberId: 1n, clusterId: 0xc1n };
+  const former = [member(1, { peerUrls: member(2).peerUrls })];
+  noteFormerMembers(rig.disk, "data", { ...ids, members: former });
+  const headers = [["X-Etcd-Cluster-ID", "c1"]] as const;
+  rig.peerPort.attach(({ request: { target }, reply }) =>
+    wholeBody(1, () => {
+      if (target.startsWith("/raft"))
+        return reply({ status: 410, headers, body: REMOVED_TEXTS[410] });
+      const body = target === "/members" ? `[${theirs.map(encodeMember).join()}]` : "false";
+      reply({ status: 200, headers, body });
+    }),
+  );
+  const found: bigint[] = [];
+  const rivals = new Rivals({
+    platform: rig.platform,
+    dataDir: "data",
+    // The flag with the peer URLs may be missing or stale.
+    identity: () => ({ ...ids, serverVersion: "3.7.1", peerUrls: [] }),
+    hasLeftBehind: () => false,
+    knows: (id) => id < CALLER,
+    isConnectedTo: () => false,
+    read: (done) => rig.clock.defer(() => done(isCurrent)),
+    onRival: (id) => found.push(id),
+  });
+  rivals.start();
+  /** Whether a rival is found after member `id` has dialled `count` times, a second apart. */
+  const findsRival = (id: bigint, count: number, isProven: boolean): boolean => {
+    for (let dial = 0; dial < count; dial += 1) {
+      rig.clock.startTimer(dial * 1000, () =>
+        rivals.examineCaller(id, member(1).peerUrls, isProven),
+      );
+    }
+    rig.wait<void>((done) => rig.clock.startTimer(20_000, done));
+    return found.length > 0;
+  };
+  return { findsRival };
+}
+
+test("an unknown caller with a quorum is a rival only if this member is up to date", () => {
+  const theirs = [member(1), member(9), member(10)];
+  assert.equal(forced(theirs).findsRival(CALLER, 1, false), true);
+  assert.equal(forced(theirs, { isCurrent: false }).findsRival(CALLER, 1, false), false);
+});
+
+test("a namesake whose URL leads to a member of this cluster is no rival", () => {
+  assert.equal(forced([member(1), member(4), member(5)]).findsRival(2n, 1, true), false);
+});
+
+test("a caller that has removed this member is a rival only if it goes on dialling", () => {
+  const theirs = [member(9, { peerUrls: member(1).peerUrls })];
+  assert.equal(forced(theirs).findsRival(CALLER, 1, true), false);
+  assert.equal(forced(theirs).findsRival(CALLER, 2, true), true);
+});
+
+test("a rival is known by its id, even if it spells its peer URL in another way", () => {
+  assert.equal(forced([member(9)]).findsRival(CALLER, 2, true), true);
+});
+
+test("a cluster with a member that joined this one after the force is a copy of it", () => {
+  const theirs = [member(4), member(9, { peerUrls: member(1).peerUrls })];
+  assert.equal(forced(theirs).findsRival(CALLER, 2, true), false);
+});
