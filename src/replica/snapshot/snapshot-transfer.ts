@@ -9,6 +9,7 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { DatabaseSnapshot } from "../../service/maintenance/snapshot-streams.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
+import { Marks } from "../repair/marks.ts";
 import { saveHistory } from "../storage/history-file.ts";
 import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { membershipTree } from "../storage/snapshotter.ts";
@@ -79,7 +80,7 @@ export class SnapshotTransfer {
   verify(snapshot: ReceivedSnapshot, done: (problem: string | null) => void): void {
     if (this.#isStopped) return done(STOPPED);
     const { disk, scheduler } = this.#options.platform;
-    const work = verifyingSnapshot(disk, snapshot);
+    const work = verifyingSnapshot(disk, snapshot, () => this.#witnesses(snapshot.message.from));
     const finish = (problem: string | null): void => {
       if (!this.#verifications.delete(finish)) return;
       // Closes the file of an unfinished check.
@@ -93,6 +94,17 @@ export class SnapshotTransfer {
       () => finish(null),
       (error) => finish(problemOf(error)),
     );
+  }
+
+  /**
+   * The members that a snapshot of member `from` must know. After a force, an unknown sender may
+   * lead the former cluster. If it is etcd, it presents no history that would show this.
+   */
+  #witnesses(from: bigint): bigint[] {
+    const { platform, dataDir, membership } = this.#options;
+    if (membership.get(from) !== undefined) return [];
+    const wasForced = new Marks(platform.disk, dataDir).has("former-members");
+    return wasForced ? membership.list().map(({ id }) => id) : [];
   }
 
   #read(database: DatabaseSnapshot, into: Uint8Array): number | DiskWait | "unreadable" {

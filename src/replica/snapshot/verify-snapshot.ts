@@ -22,9 +22,14 @@ const CACHE_BYTES = 1024 * 1024;
  * builds no key index, because the member still holds the index of its old database.
  *
  * These are the checks of startup, which would fail only after the old database is gone.
+ * `memberIds` must all be members in the database, or have been removed from it.
  * @throws Error for the first problem.
  */
-export function* verifyingSnapshot(disk: Disk, { path, message }: ReceivedSnapshot): Sliced<void> {
+export function* verifyingSnapshot(
+  disk: Disk,
+  { path, message }: ReceivedSnapshot,
+  memberIds = (): readonly bigint[] => [],
+): Sliced<void> {
   const file = disk.openSync(path, {});
   try {
     const pages = new PageFile(disk, file, "received database", CACHE_BYTES);
@@ -33,7 +38,7 @@ export function* verifyingSnapshot(disk: Disk, { path, message }: ReceivedSnapsh
     const { problems } = yield* checkingDatabase(pages, changes);
     if (problems.length > 0) throw new Error(problems[0]);
     const backend = new ReadOnlyBackend(pages);
-    verifyMetadata(readSchema(backend), message);
+    verifyMetadata(readSchema(backend), message, memberIds());
     history.finish(readCompactionMarks(backend).scheduled);
     yield* readLeases(backend, () => {});
   } finally {
@@ -56,6 +61,7 @@ function verifyingSink(history: HistoryChecker): ChangeSink {
 function verifyMetadata(
   { consistentIndex, members, removed }: SchemaState,
   message: Message,
+  memberIds: readonly bigint[],
 ): void {
   const { index, confState } = message.snapshot!.metadata;
   // An etcd leader may send a newer database than it announces; see `joinedToDatabase`.
@@ -63,6 +69,13 @@ function verifyMetadata(
     throw new Error(`the database ends at entry ${consistentIndex}, before entry ${index}`);
   }
   const isAnnounced = [...confState.voters, ...confState.learners].includes(message.to);
-  const isStored = members.some(({ id }) => id === message.to) || removed.includes(message.to);
-  if (isAnnounced && !isStored) throw new Error("the database does not list this member");
+  const isStored = (id: bigint) => members.some((each) => each.id === id) || removed.includes(id);
+  if (isAnnounced && !isStored(message.to))
+    throw new Error("the database does not list this member");
+  const unknown = memberIds.find((id) => !isStored(id));
+  if (unknown === undefined) return;
+  throw new Error(
+    `the database has never known member ${unknown.toString(16)}, so it belongs to the cluster ` +
+      "that --force-new-cluster has left. Stop the members of one of the two clusters",
+  );
 }
