@@ -96,7 +96,7 @@ test("no flag of any command takes an empty address, file, key or target", async
 });
 
 test("no command takes an empty argument for an address, a file or a member", async () => {
-  // The suite `ctl` compares the refusals of etcdctl's commands for members.
+  // These commands ask the cluster for its members first. `names.test.ts` has the empty name.
   const targets = COMMANDS.filter(
     ({ words, args }) =>
       /file|dir|destination|URL|standby|or id/iu.test(args) &&

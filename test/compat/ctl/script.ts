@@ -160,7 +160,7 @@ const MEMBERS: readonly Step[] = [
     ].map((line) => step(`${line} -w ${format}`)),
   ),
   // A space at the end of a line gives an empty argument.
-  ...steps("member remove ", "member promote ", "move-leader ", "lease revoke ", "compaction "),
+  ...steps("lease revoke ", "compaction "),
   ...steps("member remove 1234", "member promote MEMBER", "move-leader 1234", "member add m2"),
   ...steps("downgrade validate 3.5", "downgrade enable 3.5", "downgrade enable x"),
   ...steps("downgrade enable", "downgrade cancel"),
