@@ -25,6 +25,11 @@ export class LocalMutexes {
     }
   }
 
+  /** True while a caller holds the mutex. */
+  isHeld(key: string): boolean {
+    return this.#waiting.has(key);
+  }
+
   /** Acquires the mutex if it is free. */
   tryAcquire(key: string): boolean {
     if (this.#waiting.has(key)) return false;

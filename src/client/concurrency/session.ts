@@ -57,7 +57,7 @@ export class Session implements AsyncDisposable {
     this.client = client;
     this.lease = lease;
     this.done = new Promise((resolve) => (this.#settle = resolve));
-    this.sweeper = new Sweeper(client, this.#over.signal);
+    this.sweeper = new Sweeper(client, lease, this.#over.signal);
     lease.on("lost", (reason) => this.#end(reason, reason));
     lease.released.addEventListener("abort", () =>
       this.#end(null, new EtcdError(GrpcCode.canceled, "session is closed")),

@@ -1,4 +1,5 @@
 import { EtcdError } from "../errors.ts";
+import type { KeptLease } from "../lease/kept-lease.ts";
 import { pause } from "../transport/pause.ts";
 import type { ClientView } from "../view.ts";
 
@@ -16,18 +17,23 @@ type Sweep = () => Promise<boolean>;
  * - A write whose outcome is unknown can be applied however late, so its key is always checked.
  * - A restore brings back what the backup had, so recent keys are checked after a reconnection.
  *
+ * Behind a proxy, only a broken stream of renewals shows a reconnection, and a young session may
+ * have no such stream. So the first round renews the lease, and recent keys are checked after that.
+ *
  * Invariant: a session has at most one check in flight.
  */
 export class Sweeper {
   readonly #client: ClientView;
+  readonly #lease: KeptLease;
   readonly #signal: AbortSignal;
   readonly #inDoubt = new Map<string, Sweep>();
   /** Ordered from the oldest use to the newest. */
   readonly #recent = new Map<string, Sweep>();
 
   /** The checks end when `signal` aborts. */
-  constructor(client: ClientView, signal: AbortSignal) {
+  constructor(client: ClientView, lease: KeptLease, signal: AbortSignal) {
     this.#client = client;
+    this.#lease = lease;
     this.#signal = signal;
   }
 
@@ -45,14 +51,19 @@ export class Sweeper {
     const client = this.#client;
     let { reconnections } = client;
     let due = new Map<string, Sweep>();
+    let firstRenewal: Promise<unknown> | undefined;
     for (;;) {
       await pause(client.platform, ROUND_MS, this.#signal);
       if (this.#signal.aborted) return;
+      // The rounds do not wait for the renewal, which a hung member can delay for long.
+      firstRenewal ??= this.#lease.refresh().then(() => (due = new Map(this.#recent)));
       if (reconnections !== client.reconnections) due = new Map(this.#recent);
       reconnections = client.reconnections;
-      for (const [key, sweep] of new Map([...due, ...this.#inDoubt])) {
+      // If the renewal replaces `due` during this round, an earlier read must not count for it.
+      const checked = due;
+      for (const [key, sweep] of new Map([...checked, ...this.#inDoubt])) {
         try {
-          if (await sweep()) due.delete(key);
+          if (await sweep()) checked.delete(key);
         } catch (error) {
           // The next round tries again.
           if (!(error instanceof EtcdError)) throw error;

@@ -168,6 +168,8 @@ export class WaitQueue {
   async #sweep(): Promise<boolean> {
     const { signal, localMutexes } = this.#session;
     const { kv, platform } = this.#client;
+    // A key that a caller is using must stay, so a read would be wasted.
+    if (localMutexes.isHeld(this.#mutexKey)) return false;
     // The read comes first, because `tryAcquire` fails while the local mutex is taken.
     const exists = await retry(platform, signal, (own) => kv.exists(this.#key, { signal: own }));
     if (exists && localMutexes.tryAcquire(this.#mutexKey)) await this.#withdraw();

@@ -46,7 +46,11 @@ for (const [recipe, hold] of Object.entries(HOLDS)) {
         await steal(operator, held.key, lease);
         world.net.heal();
         await world.sleep(when === "while it is cut off" ? 2 * RECONNECT_MS : SOON_MS);
-        assert.ok(held.signal.reason instanceof NotOwnerError, what);
+        const reason: unknown = held.signal.reason;
+        // During an outage, the session's early first renewal may wait, and find the loss first.
+        const isLeaseGone = reason instanceof EtcdError && reason.code === "LeaseNotFound";
+        const mayRenewalTell = what === "a revocation while it is cut off";
+        assert.ok(reason instanceof NotOwnerError || (mayRenewalTell && isLeaseGone), what);
         const isSessionRevoked = theft === "a revocation" && lease === session.id;
         assert.equal(bystander.signal.aborted, isSessionRevoked, `another lock after ${what}`);
         await held[Symbol.asyncDispose]();
@@ -142,6 +146,27 @@ scenario("a restore that brings the former owner back leaves one owner", async (
   assert.equal(lock.signal.aborted, true, "its key exists, but is not the oldest");
   // The former owner deletes its key again, although it has not asked for the lock since.
   await mutex.lock({ timeoutMs: SWEEP_MS });
+});
+
+scenario("a restore behind a proxy is swept before the first renewal is due", async (scene) => {
+  const { world, connect } = scene;
+  const client = connect();
+  const lock = await new Mutex(await Session.open(client, TTL), "x").lock();
+  await lock.unlock();
+  // The key comes back, and no connection breaks. The session has no stream of renewals yet.
+  await connect().kv.put(lock.key, "", { lease: lock.lease });
+  await world.sleep(SWEEP_MS);
+  assert.equal(await client.kv.exists(lock.key), false);
+});
+
+scenario("the key of a held lock is not read in search of keys that came back", async (scene) => {
+  const client = scene.connect();
+  await new Mutex(await Session.open(client, TTL), "x").lock();
+  let reads = 0;
+  client.kv.exists = () => Promise.resolve(++reads > 0);
+  await scene.world.restartMember();
+  await scene.world.sleep(RECONNECT_MS + SWEEP_MS);
+  assert.equal(reads, 0);
 });
 
 scenario("a rate limit does not make a holder give up", async ({ world, connect }) => {

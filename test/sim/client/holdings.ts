@@ -10,7 +10,7 @@ import {
   type Session,
 } from "../../../src/client/index.ts";
 
-/** Longer than any test, so that no renewal and no expiry tells a holder. */
+/** Longer than any test, so that no periodic renewal and no expiry tells a holder. */
 export const TTL = { ttl: 3600 };
 
 /** What a holder has. */
