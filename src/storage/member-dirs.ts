@@ -63,3 +63,64 @@ export function listGroupFiles(disk: Pick<Disk, "listSync">, dir: string): Group
   }
   return [...newest.values()];
 }
+
+/** The names that a member makes in one of its folders. Encryption relies on these lists. */
+export interface FolderNames {
+  readonly files: readonly RegExp[];
+  readonly folders?: readonly (readonly [name: RegExp, contents: FolderNames])[];
+}
+
+const WAL_FILES = [/^[\da-f]{16}-[\da-f]{16}\.wal(\.broken)?$/u, /^(\d+|first)\.tmp$/u];
+const SNAP_FILES = [
+  /^(db|db\.tmp.*|seed|seed\.part.*|tmp\d*|tmp-.*\.snap.*)$/u,
+  /^[\da-f]{16}(-[\da-f]{16}\.snap(\.broken)?|\.snap\.db)$/u,
+];
+const MEMBER_FILES = [
+  /^(db\.(sums|index)(\.new|\.tmp)?|tmp|joining|restoring|history(\..*tmp)?)$/u,
+  /^(needs-repair|copied|rejoining|disputed|separate-wal|other-history|new-cluster)(\.tmp)?$/u,
+  /^(removed|rival|force-refused|former-members|joined)(\.tmp)?$/u,
+  /^divergence(\.part|-[\d-]+\.jsonl)$/u,
+];
+const GROUPS: FolderNames = {
+  files: [/^\d+-\d+\.db(\.(part|sums|new|needs-repair|tmp|\d+))*$/u],
+};
+const SHARED_LOG: FolderNames = { files: [/^(\d+\.(log|snap)|lock|nodes(\.tmp)?)$/u] };
+
+/** The folder in which a repair sets `contents` aside. Later repairs use 2, 3 and so on in it. */
+function damagedFolder(contents: FolderNames): readonly [RegExp, FolderNames] {
+  return [
+    /^damaged$/u,
+    { ...contents, folders: [...(contents.folders ?? []), [/^\d+$/u, contents]] },
+  ];
+}
+
+/** The names in a WAL directory. */
+export const WAL_NAMES: FolderNames = {
+  files: WAL_FILES,
+  folders: [damagedFolder({ files: WAL_FILES })],
+};
+const MEMBER: FolderNames = {
+  files: MEMBER_FILES,
+  folders: [
+    [/^snap$/u, { files: SNAP_FILES }],
+    [/^wal(\.tmp|\.broken\..*)?$/u, WAL_NAMES],
+    damagedFolder({ files: [...MEMBER_FILES, ...SNAP_FILES] }),
+  ],
+};
+const SHARD_DATA = [
+  [/^groups$/u, GROUPS],
+  [/^log$/u, SHARED_LOG],
+] as const;
+const SHARDS: FolderNames = {
+  files: [/^((layout|owner)(\.tmp)?|control\.tmp)$/u],
+  folders: [
+    ...SHARD_DATA,
+    [/^control$/u, { files: [], folders: [[/^member$/u, MEMBER]] }],
+    damagedFolder({ files: GROUPS.files, folders: SHARD_DATA }),
+  ],
+};
+
+/** The names in the folder that `dataFolderOf` returns. */
+export function dataNamesOf(disk: Disk, member: MemberDirs): FolderNames {
+  return disk.existsSync(shardsDirOf(member)) ? SHARDS : MEMBER;
+}

@@ -9,6 +9,7 @@ import { realWorld } from "../../src/cli/utl/program.ts";
 import { runUtl } from "../../src/cli/utl/run.ts";
 import { Client } from "../../src/client/index.ts";
 import { startMember } from "../../src/embed/embedded-member.ts";
+import { listOwnFiles } from "../../src/storage/encryption/own-files.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import { waitFor } from "../until.ts";
 import { withTempDir } from "./program.ts";
@@ -31,6 +32,11 @@ function filesIn(dir: string): Map<string, Buffer> {
 
 function markedIn(dir: string): string[] {
   return [...filesIn(dir)].filter(([, bytes]) => bytes.includes(MARKER)).map(([path]) => path);
+}
+
+/** The paths that would not count as the member's if its folders were links. */
+function unknownNamesIn(dataDir: string, walDir = `${dataDir}/member/wal`): string[] {
+  return listOwnFiles(realWorld().disk, { dataDir, walDir, isLink: () => true }).foreign;
 }
 
 /** Runs skeinutl, and returns its exit code and output as one text. */
@@ -92,6 +98,7 @@ test("no marker is on disk after a Raft snapshot, maintenance, a rotation and ki
       await load();
       await server.end("SIGKILL");
       assert.deepEqual(markedIn(`${dir}/own`), []);
+      assert.deepEqual(unknownNamesIn(`${dir}/own/data`, `${dir}/own/wal`), []);
       assert.notDeepEqual(markedIn(`${dir}/plain/member/wal`), []);
       fs.writeFileSync(keyFile, second);
       server = await start();
@@ -196,6 +203,7 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
       assert.equal(await waitFor("read", () => members[0].client().kv.getText("k")), MARKER);
       await members[0].close();
       assert.ok(fs.existsSync(`${dataDir}/member/damaged/db`));
+      assert.deepEqual(unknownNamesIn(dataDir), []);
       assert.deepEqual(markedIn(dataDir), []);
     };
     const needsItsKey = async (): Promise<void> => {
@@ -245,4 +253,96 @@ test("a conversion refuses links out of the member, and other files in its WAL d
       fs.unlinkSync(`${dir}/${name}`);
     }
     assert.match(await encrypt(), /^0 /u, "the WAL directory itself may be a link");
+  }));
+
+/** Moves the folder `path` to `target`, and leaves a link to it. */
+function moveAndLink(path: string, target: string): void {
+  fs.renameSync(path, target);
+  fs.symlinkSync(target, path);
+}
+
+test("a conversion takes a linked folder only if all files in it are the member's", async () => {
+  for (const [shards, folders] of [
+    [0, ["member/snap", "member"]],
+    [2, ["shards/groups", "shards/log", "shards/control", "shards"]],
+  ] as const) {
+    await withTempDir(async (dir) => {
+      const dataDir = `${dir}/data`;
+      {
+        await using member = await startMember({ dataDir, flags: { shards } });
+        await member.client().kv.put("k", MARKER);
+      }
+      fs.writeFileSync(`${dir}/key`, newKey());
+      const flags = [`--data-dir=${dataDir}`, `--encryption-key-file=${dir}/key`];
+      for (const [at, folder] of folders.entries()) {
+        const volume = `${dir}/volume${at}`;
+        moveAndLink(`${dataDir}/${folder}`, volume);
+        fs.writeFileSync(`${volume}/notes.txt`, "mine");
+        const before = filesIn(dir);
+        assert.match(await utl("encrypt", ...flags), /^1 .*notes.txt .*must not be conv/u, folder);
+        assert.ok(isDeepStrictEqual(filesIn(dir), before), folder);
+        fs.unlinkSync(`${volume}/notes.txt`);
+      }
+      assert.match(await utl("encrypt", ...flags), /^0 /u);
+      assert.deepEqual(markedIn(dir), []);
+      assert.match(await utl("decrypt", ...flags), /^0 /u);
+    });
+  }
+});
+
+test(
+  "root does not convert a directory of another user",
+  { skip: process.geteuid?.() !== 0 && "only root can give a file away" },
+  () =>
+    withTempDir(async (dir) => {
+      await (await startMember({ dataDir: `${dir}/data` })).close();
+      fs.writeFileSync(`${dir}/key`, newKey());
+      const flags = [`--data-dir=${dir}/data`, `--encryption-key-file=${dir}/key`];
+      const before = filesIn(dir);
+      for (const name of ["data", "data/member", "data/member/wal", "data/member/snap/db"]) {
+        fs.chownSync(`${dir}/${name}`, 12345, 12345);
+        for (const command of ["encrypt", "decrypt"]) {
+          assert.match(await utl(command, ...flags), /^1 .*sudo -u '#12345'/u, name);
+        }
+        assert.ok(isDeepStrictEqual(filesIn(dir), before), name);
+        fs.chownSync(`${dir}/${name}`, 0, 0);
+      }
+    }),
+);
+
+test("a rotation covers the member's linked folders, and names the paths that it leaves", () =>
+  withTempDir(async (dir) => {
+    const dataDir = `${dir}/data`;
+    const key = `${dir}/key`;
+    const first = newKey();
+    const second = newKey();
+    const warnings: string[] = [];
+    const start = () =>
+      startMember({
+        dataDir,
+        flags: keyFlagOf(key),
+        onLog: (line) => {
+          if (line.level === "warn") warnings.push(JSON.stringify(line));
+        },
+      });
+    fs.writeFileSync(key, first);
+    await (await start()).close();
+    fs.cpSync(`${dataDir}/member`, `${dir}/archive`, { recursive: true });
+    fs.symlinkSync(`${dir}/archive`, `${dataDir}/member/previous`);
+    moveAndLink(`${dataDir}/member/snap`, `${dir}/volume`);
+    moveAndLink(`${dir}/volume/db`, `${dir}/db`);
+    fs.copyFileSync(`${dir}/db`, `${dir}/volume/db.bak`);
+    const foreign = () => [filesIn(`${dir}/archive`), fs.readFileSync(`${dir}/volume/db.bak`)];
+    const before = foreign();
+    {
+      await using member = await start();
+      await member.client().kv.put("k", MARKER);
+      fs.writeFileSync(key, second + first);
+      await member.reloadEncryptionKeys();
+    }
+    assert.ok(isDeepStrictEqual(foreign(), before), "the other files are unchanged");
+    assert.match(warnings.join("\n"), /member\/previous.*member\/snap\/db\.bak/u);
+    fs.writeFileSync(key, second);
+    await using member = await start();
+    assert.equal(await member.client().kv.getText("k"), MARKER);
   }));

@@ -1,6 +1,7 @@
 // Loaded only if a key is configured.
 
 import { nodeCiphers } from "../../platform/node/ciphers.ts";
+import { isLink } from "../../platform/node/disk/file-status.ts";
 import { loadKeys } from "../../platform/node/encryption-key.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -64,9 +65,18 @@ export class Encryption {
     // After a crash in the middle, the member must be able to start with these keys.
     checkMember(this.disk.inner, this.#config, keys);
     this.disk.keys = keys;
-    await new Promise<void>((resolve, reject) => {
-      rotateKeys(this.disk, this.#config, (error) => (error === null ? resolve() : reject(error)));
+    const { dataDir, walDir } = this.#config;
+    const skipped = await new Promise<readonly string[]>((resolve, reject) => {
+      rotateKeys(this.disk, { dataDir, walDir, isLink }, (error, paths) =>
+        error === null ? resolve(paths) : reject(error),
+      );
     });
+    if (skipped.length > 0) {
+      this.#logger.log("warn", "the key rotation skipped paths that this member has not made", {
+        paths: skipped,
+        remedy: "If they hold encrypted files that you need, keep a copy of the earlier keys.",
+      });
+    }
     this.#logger.log("info", "rotated the encryption key; earlier keys can be removed", {
       "key-id": keys.ids[0],
     });

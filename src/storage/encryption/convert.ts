@@ -1,17 +1,17 @@
 import { parentOf } from "../../base/parent-of.ts";
 import type { Disk } from "../../platform/disk.ts";
-import type { MemberDirs } from "../member-dirs.ts";
 import { lockSegment } from "../wal/segments.ts";
 import { checkFile, CONVERSION_TEMPORARY, databasePathOf, EncryptionError } from "./directory.ts";
-import { listMember, segmentPaths } from "./directory.ts";
+import { segmentPaths } from "./directory.ts";
 import { EncryptedDisk } from "./encrypted-disk.ts";
 import { isZero, type MasterKeys } from "./header.ts";
+import { type LinkedDirs, listOwnFiles } from "./own-files.ts";
 
 /** Bytes copied at a time. */
 const PIECE_BYTES = 1024 * 1024;
 
 /** A directory to encrypt or decrypt. The caller holds the lock of its database. */
-export interface Conversion extends MemberDirs {
+export interface Conversion extends LinkedDirs {
   /** The disk that holds the ciphertext. */
   readonly disk: Disk;
   readonly keys: MasterKeys;
@@ -41,7 +41,21 @@ export function convertMember(conversion: Conversion): number {
     disk.closeSync(last);
   }
   const database = databasePathOf(disk, conversion);
-  const { files, dirs } = listMember(disk, conversion);
+  const { files, dirs, foreign } = listOwnFiles(disk, conversion);
+  if (foreign.length > 0) {
+    throw new EncryptionError(
+      `${foreign[0]} was not made by the member, and must not be converted`,
+      "Move it away, and run this command again.",
+    );
+  }
+  // The rename would replace only the link, and the file behind it would stay as it is.
+  const link = files.find((path) => conversion.isLink?.(path));
+  if (link !== undefined) {
+    throw new EncryptionError(
+      `${link} is a link to a file, and must not be converted`,
+      "Put the file itself in its place, and run this command again.",
+    );
+  }
   const others = files.filter((path) => path !== database && !segments.includes(path));
   const isLeftover = (path: string): boolean => path.endsWith(`/${CONVERSION_TEMPORARY}`);
   const isDue = (path: string): boolean =>

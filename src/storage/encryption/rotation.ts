@@ -1,20 +1,20 @@
 import { afterSubmitted, type Disk, DiskError, type DiskOp } from "../../platform/disk.ts";
-import type { MemberDirs } from "../member-dirs.ts";
-import { listMember } from "./directory.ts";
 import type { EncryptedDisk } from "./encrypted-disk.ts";
 import { type MasterKeys, readHeader } from "./header.ts";
+import { type LinkedDirs, listOwnFiles } from "./own-files.ts";
 
 /**
- * Wraps the data key of each file with the first of `disk.keys`, while the member runs. After
- * `done(null)`, no file needs one of the other keys. Only one rotation may run at a time.
+ * Wraps the data key of each file with the first of `disk.keys`, while the member runs. If `done`
+ * gets no error, none of the member's files needs one of the other keys. `done` also gets the paths
+ * that were skipped because the member has not made them. Only one rotation may run at a time.
  *
  * Each copy of a header lies in one sector, so after a crash it opens with the old or the new key.
  * Headers that look finished are written too, because an earlier attempt may not have synced them.
  */
 export function rotateKeys(
   disk: EncryptedDisk,
-  member: MemberDirs,
-  done: (error: DiskError | null) => void,
+  member: LinkedDirs,
+  done: (error: DiskError | null, skipped: readonly string[]) => void,
 ): void {
   const { inner, keys } = disk;
   if (disk.isRenaming) {
@@ -22,9 +22,11 @@ export function rotateKeys(
     return;
   }
   let failure: DiskError | null = null;
+  let skipped: readonly string[] = [];
   const note = (error: DiskError | null): void => void (failure ??= error);
   try {
-    const { files, dirs } = listMember(inner, member);
+    const { files, dirs, foreign } = listOwnFiles(inner, member);
+    skipped = foreign;
     for (const path of files) rewrap(inner, path, keys, note);
     // Otherwise a power loss could bring back a removed file that needs an old key.
     inner.submit(
@@ -35,7 +37,7 @@ export function rotateKeys(
     if (!(error instanceof DiskError)) throw error;
     note(error);
   }
-  inner.submit([], () => done(failure));
+  inner.submit([], () => done(failure, skipped));
 }
 
 function rewrap(

@@ -1,9 +1,11 @@
+import { isLink, ownerOf } from "../../../platform/node/disk/file-status.ts";
 import { isInside } from "../../../platform/node/system.ts";
 import { resolved } from "../../../offline/creations.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
-import { databasePathOf, listMember } from "../../../storage/encryption/directory.ts";
-import { dataFolderOf, type MemberDirs, replicaDirsOf } from "../../../storage/member-dirs.ts";
+import { databasePathOf } from "../../../storage/encryption/directory.ts";
+import { listOwnFiles } from "../../../storage/encryption/own-files.ts";
+import type { MemberDirs } from "../../../storage/member-dirs.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { masterKeysOf } from "../keys.ts";
@@ -21,31 +23,22 @@ function refuseKeyIn(world: World, dirs: readonly string[], keyFile: string): vo
   throw new ToolError(Exit.error, message);
 }
 
-/** The names that a member makes in its WAL directory. */
-const WAL_ENTRY = /^(.*\.(wal|tmp|broken)|damaged|\.converting|lost\+found)$/u;
-
 /**
- * A conversion rewrites every file that it lists. So it must not follow a link out of the member,
- * which the member's user could plant for root, nor take other files in `--wal-dir` for its own.
+ * The converted files belong to the user that converts them, so the member could not read root's.
+ * Another owner could also swap a folder for a link during the run, and so lead root to any file.
  */
-function refuseForeignFiles(world: World, member: MemberDirs): void {
-  const { disk } = world;
-  const { dataDir, walDir } = replicaDirsOf(disk, member);
-  const refuse = (path: string, why: string): never => {
-    const remedy = "Move it away, and run this command again";
-    throw new ToolError(Exit.error, `${path} ${why}, and must not be converted. ${remedy}`);
-  };
-  const names = disk.existsSync(walDir) ? disk.listSync(walDir) : [];
-  const foreign = names.find((name) => !WAL_ENTRY.test(name));
-  if (foreign !== undefined && names.some((name) => name.endsWith(".wal")))
-    refuse(`${walDir}/${foreign}`, "is no file of a WAL");
-  // These three may be links to other volumes.
-  const roots = [dataFolderOf(disk, member), `${dataDir}/member/snap`, walDir];
-  const places = roots.map((root) => resolved(world, root));
-  const { dirs, files } = listMember(disk, member);
-  for (const path of [...dirs, ...files]) {
-    const real = resolved(world, path);
-    if (!places.some((place) => isInside(real, place))) refuse(path, `is a link to ${real}`);
+function refuseRootForOtherOwner(world: World, member: MemberDirs): void {
+  if (process.geteuid?.() !== 0) return;
+  const { dirs, files } = listOwnFiles(world.disk, { ...member, isLink });
+  for (const path of [member.dataDir, ...dirs, ...files]) {
+    const owner = ownerOf(path);
+    if (owner === null || owner === 0) continue;
+    throw new ToolError(
+      Exit.error,
+      `${path} belongs to the user ${owner}, so root must not convert it. ` +
+        `Run this command as that user, for example with sudo -u '#${owner}'. ` +
+        "If the member runs as root, make root the owner instead.",
+    );
   }
 }
 
@@ -59,17 +52,18 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   const walDir = textFlag(flags, "wal-dir").replace(/\/+$/, "") || `${dataDir}/member/wal`;
   const dirs = [`${dataDir}/member`, `${dataDir}/shards`, walDir];
   refuseKeyIn(world, dirs, textFlag(flags, "encryption-key-file"));
+  refuseRootForOtherOwner(world, { dataDir, walDir });
   const path = databasePathOf(world.disk, { dataDir, walDir });
   const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
   const progress = newProgress(world);
   try {
-    refuseForeignFiles(world, { dataDir, walDir });
     const files = convertMember({
       disk: world.disk,
       keys,
       direction,
       dataDir,
       walDir,
+      isLink,
       onProgress: (file, done, total) => progress.show(file.split("/").at(-1)!, done, total),
     });
     progress.end();
