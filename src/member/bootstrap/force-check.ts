@@ -57,8 +57,9 @@ function refusal(reason: string, marks: Marks | null): StartError {
   return new StartError(
     `--force-new-cluster is refused, because ${reason}`,
     "The member's data is as it was. To let it take part in that cluster, start it without the " +
-      "flag. If this is a copy, give it an --initial-advertise-peer-urls of its own. To give up " +
-      `that cluster and the writes that this member lacks, stop the other members first${lifting}`,
+      `flag. If this is a copy, give it an --initial-advertise-peer-urls of its own${lifting}. ` +
+      "To give up that cluster and the writes that this member lacks, stop the other members " +
+      `first${lifting}`,
   );
 }
 

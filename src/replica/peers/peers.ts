@@ -210,6 +210,7 @@ export class Peers {
       dataDir: config.dataDir,
       identity: () => transport.identity,
       hasLeftBehind: (id) => this.forks.hasLeftBehind(id),
+      isMember: (id) => membership.get(id) !== undefined,
       knows: (id) => this.forks.knows(id),
       isConnectedTo: (url) =>
         membership.list().some((each) => each.peerUrls.includes(url) && isConnected(each)),

@@ -7,6 +7,7 @@ import { wholeBody } from "../../wire/http1/whole-body.ts";
 import { member, RepairRig } from "../repair/testing/rig.ts";
 import { noteFormerMembers, Rivals } from "./rivals.ts";
 
+const REMOVED = 8n;
 const CALLER = 9n;
 
 /** Member 1 was forced. One server stands for the caller's URL, and member 2 for this cluster. */
@@ -31,6 +32,7 @@ function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
     // The flag with the peer URLs may be missing or stale.
     identity: () => ({ ...ids, serverVersion: "3.7.1", peerUrls: [] }),
     hasLeftBehind: () => false,
+    isMember: (id) => id < REMOVED,
     knows: (id) => id < CALLER,
     isConnectedTo: () => false,
     read: (done) => rig.clock.defer(() => done(isCurrent)),
@@ -73,4 +75,8 @@ test("a rival is known by its id, even if it spells its peer URL in another way"
 test("a cluster with a member that joined this one after the force is a copy of it", () => {
   const theirs = [member(4), member(9, { peerUrls: member(1).peerUrls })];
   assert.equal(forced(theirs).findsRival(CALLER, 2, true), false);
+});
+
+test("a rival may have a member that this one had removed before the force", () => {
+  assert.equal(forced([member(8), member(9)]).findsRival(CALLER, 2, true), true);
 });

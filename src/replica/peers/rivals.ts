@@ -63,6 +63,7 @@ export interface RivalsOptions {
   readonly identity: () => Identity;
   /** Whether a forced start has removed member `id`. */
   readonly hasLeftBehind: (id: bigint) => boolean;
+  readonly isMember: (id: bigint) => boolean;
   /** Whether `id` is or was a member of this cluster. */
   readonly knows: (id: bigint) => boolean;
   /** Whether this member is connected to a member of its cluster at this peer URL. */
@@ -153,10 +154,11 @@ export class Rivals {
 
   /** Whether the cluster of the members `theirs`, at the address of `peer`, began as a copy. */
   #isCopy(theirs: readonly ClusterMember[], { id, peerUrls }: PeerMember): boolean {
-    const { knows } = this.#options;
-    // Only a copy of this cluster has a member that joined after the force.
+    const { knows, isMember } = this.#options;
+    // Only a copy of this cluster has a member that joined after the force. A removed member proves
+    // nothing, because the force may have applied a removal that the others never committed.
     const isFormer = (member: ClusterMember) => this.#former!.some((each) => each.id === member.id);
-    if (theirs.some((member) => knows(member.id) && !isFormer(member))) return true;
+    if (theirs.some((member) => isMember(member.id) && !isFormer(member))) return true;
     if (theirs.some((member) => member.id === id)) return false;
     // The peer's successor may have its address, but no other member that this one knows.
     const holder = theirs.find((member) => member.peerUrls.some((url) => peerUrls.includes(url)));

@@ -146,7 +146,7 @@ test("after repeated refusals, a force needs the deletion of a file that it name
   start(host, { forceNewCluster: true });
   cluster.run(SETTLE_MS);
   const { remedy } = host.exit as Error & { remedy: string };
-  host.disk.unlinkSync(/delete the file (.+)$/u.exec(remedy)![1]!);
+  host.disk.unlinkSync(/delete the file (\S+)$/u.exec(remedy)![1]!);
   accidents.requireWrites([host]);
 });
 
