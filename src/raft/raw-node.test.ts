@@ -1,6 +1,8 @@
 // The methods that etcd's library lacks. `raft-sim` calls them under faults.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ConfChangeType } from "./conf-change.ts";
+import { encodeConfChange } from "./conf-change-codec.ts";
 import { Message, MessageType } from "./message.ts";
 import { Lab } from "./testing/lab.ts";
 import { StateType } from "./types.ts";
@@ -70,4 +72,21 @@ test("an append that begins with committed entries is accepted without them", ()
   node.dropCommittedPrefix(append);
   node.step(append);
   assert.equal(node.core.log.lastIndex(), 2);
+});
+
+test("a candidate gives up when a reported commit changes its configuration", () => {
+  const lab = new Lab(3);
+  const leader = lab.elect(1).node;
+  lab.isLost = ({ from }) => from !== 1n;
+  leader.propose(DATA);
+  const removal = { id: 0n, type: ConfChangeType.removeNode, nodeId: 2n, context: DATA };
+  leader.proposeConfChange(encodeConfChange(removal));
+  lab.settle();
+  const { node } = lab.testNode(3);
+  node.campaign();
+  node.reportCommitted(2, 1);
+  assert.equal(node.core.state, StateType.candidate, "an ordinary entry ends no campaign");
+  node.reportCommitted(3, 1);
+  assert.equal(node.core.state, StateType.follower);
+  assert.equal(node.core.vote, 3n, "the vote of this term stays");
 });

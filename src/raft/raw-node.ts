@@ -6,6 +6,7 @@ import type { RaftConfig } from "./config.ts";
 import { applyConfChange } from "./core/membership.ts";
 import { openRaft } from "./core/open.ts";
 import type { Raft } from "./core/raft.ts";
+import { becomeFollower } from "./core/roles.ts";
 import { step } from "./core/step.ts";
 import { tick } from "./core/ticks.ts";
 import { sendAppend } from "./leader/replication.ts";
@@ -177,10 +178,15 @@ export class RawNode {
 
   /**
    * Reports that another member has committed the entry with this index and term. A leader ignores
-   * the report, and so does a member that lacks that entry.
+   * the report, and so does a member that lacks that entry. A candidate that learns of a
+   * configuration change becomes a follower, because it has asked the former voters.
    */
   reportCommitted(index: number, term: number): void {
-    if (this.core.state !== StateType.leader) this.core.log.maybeCommit(index, term);
+    const { core } = this;
+    if (core.state === StateType.leader || !core.log.maybeCommit(index, term)) return;
+    if (core.state !== StateType.follower && core.log.hasUnappliedConfChange()) {
+      becomeFollower(core, core.term, NONE);
+    }
   }
 
   /**
