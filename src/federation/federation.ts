@@ -41,6 +41,7 @@ import { leaveLineage, readLeft, writeLeft } from "./records.ts";
 import { Refusals } from "./refusals.ts";
 import { adjustStores, hasData, storeEffects } from "./store-effects.ts";
 import { nameOf } from "./shared.ts";
+import { FenceMark, identityRefusal } from "./start.ts";
 import { type Change, FederatedState, isEnd } from "./state.ts";
 import { registerMetrics, statusOf } from "./admin/status.ts";
 import { Takeover } from "./takeover.ts";
@@ -65,6 +66,7 @@ export class FederatedKeySpace implements KeySpace {
   readonly #local: KeySpace;
   readonly #context: Context;
   readonly #fencing: Fencing;
+  readonly #fenceMark: FenceMark;
   readonly #refusals: Refusals;
   readonly #links: Links;
   readonly #witness: CurrentWitness;
@@ -101,7 +103,7 @@ export class FederatedKeySpace implements KeySpace {
   /**
    * `local` is the key space that this one replaces. `replicaPhase` is `opening` while the replica
    * is built, and so has applied no entry.
-   * @throws StartError if a new standby has data of its own.
+   * @throws StartError if a new standby has data of its own, or the data is another cluster's.
    */
   constructor(host: KeySpaceHost, local: KeySpace, replicaPhase: "opening" | "running") {
     const isOpening = replicaPhase === "opening";
@@ -118,9 +120,11 @@ export class FederatedKeySpace implements KeySpace {
     else if (this.#isEnabled) this.state.erase();
     this.#readFlag();
     this.#hasAsked = !isOpening && hasAppliedTerm(host);
-    const refusal = this.#standbyRefusal();
+    const refusal = this.#startRefusal();
     if (refusal !== null && isOpening) throw refusal;
     const fencing = (this.#fencing = new Fencing(context, () => this.#wantsPrimary));
+    this.#fenceMark = new FenceMark(context);
+    fencing.recall(this.#fenceMark.read());
     const links = (this.#links = new Links(context, fencing));
     const witness = (this.#witness = new CurrentWitness(context));
     const lease = (this.#lease = new WitnessLease(context, witness, fencing));
@@ -299,11 +303,12 @@ export class FederatedKeySpace implements KeySpace {
 
   /** Only the applied log says which other clusters there are. */
   #finishAsking(): void {
-    if (this.#hasAsked || !hasAppliedTerm(this.#host)) return;
+    if (this.#hasAsked || !hasAppliedTerm(this.#host) || this.#startRefusal() !== null) return;
     const nowMs = this.#context.now();
     this.#caughtUpMs ??= nowMs;
     this.#links.refresh();
-    const listens = !this.#isEnabled && this.#host.isFirstStart;
+    // The data may be from before the federation began, or before its present standbys joined.
+    const listens = !this.isStandby && !this.#links.hasReachedAny;
     if (listens && nowMs - this.#caughtUpMs < LISTEN_MS) return;
     this.#hasAsked = this.#links.wereTried && !this.#fencing.isChecking;
   }
@@ -453,10 +458,11 @@ export class FederatedKeySpace implements KeySpace {
     host.storage.quota.isSuspended = this.isStandby;
   }
 
-  #standbyRefusal(): StartError | null {
+  #startRefusal(): StartError | null {
     const { host, config } = this.#context;
-    if (this.state.stored !== null || !this.#wantsPrimary) return null;
-    if (!hasData(host)) return null;
+    // At the start, the record may still be in the WAL.
+    if (this.state.stored !== null) return this.#hasAsked ? null : identityRefusal(this.#context);
+    if (!this.#wantsPrimary || !hasData(host)) return null;
     return new StartError(
       `--standby-of would overwrite the keys, leases or users in ${config.dataDir}`,
       "Remove the flag; or move the data aside, and start a standby with empty data directories.",
@@ -474,6 +480,7 @@ export class FederatedKeySpace implements KeySpace {
     if (this.#phase !== "running") return;
     this.#finishAsking();
     this.#fencing.update();
+    this.#fenceMark.update(this.#fencing.unrecorded);
     this.#links.update();
     if (this.#hasAsked) this.#lease.update();
     this.#lessor.update();
@@ -488,7 +495,7 @@ export class FederatedKeySpace implements KeySpace {
 
   readonly #tick = (): void => {
     const { platform, onFatal } = this.#host;
-    const refusal = this.#standbyRefusal();
+    const refusal = this.#startRefusal();
     if (refusal !== null) return onFatal(refusal);
     this.#timer = platform.clock.startTimer(TICK_MS, this.#tick);
     if (this.state.shared === undefined && this.isStandby)

@@ -144,7 +144,12 @@ test("a cluster without the state is fenced if it is the one that the sender exp
   };
   const wiped = new TestSite(EAST);
   const { reason, ...rest } = fenceOf(wiped, {})!;
-  assert.deepEqual(rest, { lineage: LINEAGE, urls: ["u"], isRejoining: false });
+  assert.deepEqual(rest, {
+    lineage: LINEAGE,
+    urls: ["u"],
+    isRejoining: false,
+    evidence: undefined,
+  });
   assert.match(reason, /west remembers this cluster as east.*wiped.*right data.*rejoin here/u);
   assert.ok(fenceOf(wiped, {}, "east"));
   assert.ok(fenceOf(wiped, { name: "x", isAdvertised: true }));

@@ -1,13 +1,39 @@
 /** Stops a cluster when another cluster or the witness remembers a history that this one lacks. */
-import { type Claim, createFence, type Fence } from "../proto/gen/federationpb.ts";
+import {
+  type Claim,
+  createFence,
+  type Evidence,
+  type Fence,
+  type Point,
+} from "../proto/gen/federationpb.ts";
 import { type Context, hasLeftBehindAny } from "./context.ts";
-import { contains, isBesideSplit, isInEpoch, pointOf } from "./history.ts";
+import {
+  contains,
+  hasForked,
+  isBesideSplit,
+  isInEpoch,
+  lacksReleased,
+  pointOf,
+} from "./history.ts";
 import { hasLeftLineage } from "./records.ts";
-import { wantedStandby } from "./shared.ts";
+import { nameOf, wantedStandby } from "./shared.ts";
+
+/** The participants whose history a member remembers. No federation has that many clusters. */
+const PARTICIPANTS_MAX = 32;
 
 const OVERRIDE =
   "To go on with this cluster's data instead, and give up the writes that it lacks, " +
   "run skeinctl federation promote --force here";
+
+const LOST_STATE =
+  "that state is lost: the cluster was wiped, restored or started on a wrong directory. Start it " +
+  "on the right data directories; or run skeinctl federation promote at a standby, unless one " +
+  "has taken over, and then run skeinctl federation rejoin here";
+
+const OTHER_FEDERATION =
+  "this cluster is the primary of another one. One of the two runs on data from before a wipe or " +
+  "a restore; stop the one that you give up. To keep the other cluster's data, promote it, move " +
+  "this cluster's data directories aside, and start it with --standby-of";
 
 const TWO_SIDES =
   "this standby has followed a member of the primary that was started with --force-new-cluster, " +
@@ -40,6 +66,7 @@ export function claimOf({ state }: Pick<Context, "state">): Claim | undefined {
     wasRefused: false,
     split: isGuarded ? undefined : shared.split,
     ignoredTimeline: 0,
+    fencedBy: stored!.fence?.evidence,
   };
 }
 
@@ -60,8 +87,10 @@ export class Fencing {
   readonly #wantsPrimary: () => boolean;
   /** A conflict that this member has confirmed. */
   #found: { readonly claim: Claim; readonly fence: Fence } | null = null;
-  /** The claim of the present epoch that has released the most requests. */
-  #furthest: Claim | null = null;
+  /** By the name of each participant, its point in the present epoch that says the most. */
+  readonly #points = new Map<string, Point>();
+  /** What has fenced the primary, according to that primary's claim. */
+  #evidence: Evidence | undefined;
   #checks = 0;
   #isProposing = false;
 
@@ -76,6 +105,11 @@ export class Fencing {
     return this.#context.state.stored?.fence ?? this.#found?.fence;
   }
 
+  /** The claim that fences this member while its cluster has no record that could hold a fence. */
+  get unrecorded(): Claim | undefined {
+    return this.#context.state.stored === null ? this.#found?.claim : undefined;
+  }
+
   /** True while the comparison of a claim with this cluster's history is unfinished. */
   get isChecking(): boolean {
     return this.#checks > 0;
@@ -83,10 +117,28 @@ export class Fencing {
 
   /** The name of a participant that knows of acknowledged writes that this cluster lacks. */
   get ahead(): string | undefined {
+    return [...this.#points].find(([, point]) => this.#lacks(point))?.[0];
+  }
+
+  /**
+   * The name of a participant whose history competes with this cluster's, so that only an operator
+   * may choose between them. Lag alone is no such case. Nor is a rolled-back primary that has
+   * acknowledged nothing since, if this cluster has the history that it has lost.
+   */
+  get rival(): string | undefined {
     const { shared } = this.#context.state;
-    const point = this.#furthest?.point;
-    if (point === undefined || !isInEpoch(shared!, point)) return undefined;
-    return point.released > shared!.sequence ? this.#furthest!.name : undefined;
+    const evidence = this.#isCurrent(this.#evidence?.point) ? this.#evidence : undefined;
+    if (evidence !== undefined)
+      return hasForked(shared!, evidence.point!) ? evidence.name : this.ahead;
+    const isRival = (point: Point): boolean => this.#lacks(point) && hasForked(shared!, point);
+    return [...this.#points].find(([, point]) => isRival(point))?.[0];
+  }
+
+  /** Call at the start with what was `unrecorded` before it. */
+  recall(claim: Claim | undefined): void {
+    if (claim === undefined || this.#context.state.stored !== null) return;
+    const fence = this.#lostState(claim);
+    if (fence !== null) this.#found = { claim, fence };
   }
 
   /** Takes note of an epoch of this lineage. */
@@ -146,13 +198,44 @@ export class Fencing {
   }
 
   #note(claim: Claim): void {
-    const { shared } = this.#context.state;
+    const { shared, epoch } = this.#context.state;
     const point = claim.point!;
     if (claim.lineage !== shared?.lineage) return;
     this.heard(point.epoch);
-    const known = this.#furthest?.point;
-    const isFurther = known?.epochId !== point.epochId || point.released > known.released;
-    if (isFurther && isInEpoch(shared, point)) this.#furthest = claim;
+    if (!this.#isCurrent(point)) return;
+    const { name, fencedBy } = claim;
+    if (this.#isCurrent(fencedBy?.point)) {
+      this.#evidence = fencedBy;
+      this.#remember(fencedBy!.name, fencedBy!.point!);
+    } else if (name === nameOf(shared, epoch!.primary) && point.index >= shared.sourceIndex) {
+      if (!hasForked(shared, point)) this.#forgetFork(name);
+    }
+    this.#remember(name, point);
+  }
+
+  /** The primary is back on this cluster's history, as after a start on the right directories. */
+  #forgetFork(primary: string): void {
+    const known = this.#points.get(primary);
+    if (known && hasForked(this.#context.state.shared!, known)) this.#points.delete(primary);
+    this.#evidence = undefined;
+  }
+
+  /** A member of that participant may lag behind the one that has answered before. */
+  #remember(name: string, point: Point): void {
+    const points = this.#points;
+    for (const [other, known] of points) if (!this.#lacks(known)) points.delete(other);
+    const known = points.get(name);
+    const isKept = known ? point.released >= known.released : points.size < PARTICIPANTS_MAX;
+    if (isKept) points.set(name, point);
+  }
+
+  /** True also for the other one of two promotions to the present epoch. */
+  #isCurrent(point: Point | undefined): boolean {
+    return point !== undefined && point.epoch === this.#context.state.epoch?.number;
+  }
+
+  #lacks(point: Point): boolean {
+    return this.#isCurrent(point) && lacksReleased(this.#context.state.shared!, point);
   }
 
   #conflict(claim: Claim): Fence | null {
@@ -162,8 +245,9 @@ export class Fencing {
     if (claim.ignoredTimeline === shared.split?.timeline && epoch!.primary !== stored!.id)
       return { ...createFence(), reason: TWO_SIDES };
     if (epoch!.primary !== stored!.id || point!.epoch !== epoch!.number) return null;
+    const evidence = { name, point };
     if (!isInEpoch(shared, point!)) {
-      return { ...createFence(), reason: twoPromotions(point!.epoch, name) };
+      return { ...createFence(), evidence, reason: twoPromotions(point!.epoch, name) };
     }
     if (contains(shared, point!) && !wasRefused) return null;
     const reason =
@@ -171,7 +255,7 @@ export class Fencing {
       "one of its members has left it with --force-new-cluster, and must be stopped first. " +
       "Start this cluster on its latest data directories, or run skeinctl federation promote " +
       `at the standby with the newest data; this cluster then follows by itself. ${OVERRIDE}`;
-    return { ...createFence(), reason };
+    return { ...createFence(), evidence, reason };
   }
 
   /**
@@ -186,15 +270,9 @@ export class Fencing {
     const isKnownByAddress = addressee.isAdvertised && config.federation.name === "";
     if (!isKnownByAddress && addressee.name !== ownSite().name) return null;
     if (hasLeftLineage(host.storage.backend, lineage)) return null;
-    const follow =
-      state.shared === undefined
-        ? "run skeinctl federation rejoin here"
-        : "move this cluster's data directories aside and start it with --standby-of";
-    const reason =
-      `${name} remembers this cluster as ${addressee.name} of its federation, but that state is ` +
-      "lost: the cluster was wiped, restored or started on a wrong directory. Start it on the " +
-      "right data directories; or run skeinctl federation promote at a standby, unless one has " +
-      `taken over, and then ${follow}. ${OVERRIDE}`;
-    return { reason, lineage, urls: addressee.otherUrls, isRejoining: false };
+    const advice = state.shared === undefined ? LOST_STATE : OTHER_FEDERATION;
+    const remembers = `${name} remembers this cluster as ${addressee.name} of its federation`;
+    const reason = `${remembers}, but ${advice}. ${OVERRIDE}`;
+    return { ...createFence(), reason, lineage, urls: addressee.otherUrls };
   }
 }

@@ -5,8 +5,10 @@ import {
   continuesWith,
   epochOf,
   forkOf,
+  hasForked,
   isInEpoch,
   isSameEpoch,
+  lacksReleased,
   mayInstall,
   pointOf,
 } from "./history.ts";
@@ -14,12 +16,14 @@ import { EAST, federation, LINEAGE, TestSite, WEST } from "./testing/test-site.t
 
 /**
  * The record of a primary after one put for each letter. "-" continues the term, and any other
- * letter begins one. As with random request ids, equal entries follow only equal entries.
+ * letter begins one. Term "b" begins with an entry that concerns only the cluster itself. As
+ * with random request ids, equal entries follow only equal entries.
  */
 function after(letters: string) {
   const { east } = federation();
   for (const [at, letter] of letters.split("").entries()) {
     if (letter !== "-") east.term += 1;
+    if (letter === "b") east.log.push({ ...east.log.at(-1)!, index: east.log.length + 1 });
     east.put(letters.slice(0, at + 1));
   }
   return east.shared;
@@ -35,6 +39,11 @@ test("a history contains exactly its prefixes, and forks where the entries first
   for (const [a, own] of all) {
     for (const [b, other] of all) {
       assert.equal(contains(own, pointOf(other)), a.startsWith(b), `${a} and ${b}`);
+      assert.equal(lacksReleased(own, pointOf(other)), !a.startsWith(b), `${a} and ${b}`);
+      const isFork = !a.startsWith(b) && !b.startsWith(a);
+      const isProvable = other.sourceIndex <= own.sourceIndex || /^-*$/u.test(b);
+      if (!isFork || isProvable)
+        assert.equal(hasForked(own, pointOf(other)), isFork, `${a} and ${b}`);
       const differing = a.split("").findIndex((letter, at) => letter !== b[at]);
       const common = differing < 0 ? a.length : differing;
       const { revision, sequence } = forkOf(own, other);
@@ -75,8 +84,10 @@ test("the same entry at another index begins another timeline", () => {
 });
 
 test("only the latest 128 timelines are kept, and a point before them passes", () => {
-  assert.ok(!contains(after("a".repeat(128)), pointOf(after("b"))));
-  assert.ok(contains(after("a".repeat(129)), pointOf(after("b"))));
+  assert.ok(!contains(after("a".repeat(128)), pointOf(after("c"))));
+  assert.ok(contains(after("a".repeat(129)), pointOf(after("c"))));
+  assert.ok(lacksReleased(after("a".repeat(128)), pointOf(after("c"))));
+  assert.ok(!lacksReleased(after("a".repeat(129)), pointOf(after("c"))));
 });
 
 test("an epoch without an id has no timelines and no digest", () => {

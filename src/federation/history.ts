@@ -9,6 +9,9 @@
  *
  *     standby    A 5..9   B 11..40                 point (B, 40)
  *     primary    A 5..9   B 11..20   C 22..90      index 40 is in C, so the histories have forked
+ *
+ * The indexes between two timelines, such as 21, are entries that concern only the primary's own
+ * cluster. They belong to no timeline, so the primary above lacks the point (B, 21) too.
  */
 import { crc32cUpdate } from "../base/crc32c.ts";
 import { termDigest } from "../consensus/term-digest.ts";
@@ -40,7 +43,8 @@ export function beginHistory(shared: Shared): void {
   shared.digest = 0;
   shared.split = undefined;
   if (id === 0) return;
-  addTimeline(shared, { id, epoch, term: start!.term, index: start!.index, sequence, revision });
+  const { term, index } = start!;
+  addTimeline(shared, { id, epoch, term, index, sequence, revision, previousIndex: 0 });
 }
 
 /** Call before an entry of the primary's log takes effect. `revision` is that of the store. */
@@ -50,7 +54,8 @@ export function noteEntry(shared: Shared, entry: Omit<Entry, "type">, revision: 
   // An epoch that an older version began has no timelines.
   if (last === undefined || last.term === term) return;
   const id = termDigest(index, data) * INDEX_RANGE + (index % INDEX_RANGE);
-  addTimeline(shared, { id, epoch: last.epoch, term, index, sequence: shared.sequence, revision });
+  const { sequence, sourceIndex: previousIndex } = shared;
+  addTimeline(shared, { id, epoch: last.epoch, term, index, sequence, revision, previousIndex });
 }
 
 /** Call for each entry that has raised the sequence number. */
@@ -66,7 +71,9 @@ function addTimeline(shared: Shared, timeline: Timeline): void {
 export function pointOf(shared: Shared): Point {
   const { number: epoch, id: epochId } = epochOf(shared);
   const { sourceIndex: index, sequence, released, timelines } = shared;
-  return { epoch, epochId, timeline: timelines.at(-1)?.id ?? 0, index, sequence, released };
+  const timeline = timelines.at(-1)?.id ?? 0;
+  const releasedTimeline = timelines.findLast((each) => each.sequence < released)?.id ?? 0;
+  return { epoch, epochId, timeline, index, sequence, released, releasedTimeline };
 }
 
 /** True if `point` is of the latest epoch of `shared`. */
@@ -81,10 +88,38 @@ export function isInEpoch(shared: Shared, point: Point): boolean {
  */
 export function contains(shared: Shared, point: Point): boolean {
   if (!isInEpoch(shared, point) || point.index > shared.sourceIndex) return false;
-  const timeline = shared.timelines.findLast(
+  const { timelines } = shared;
+  const at = timelines.findLastIndex(
     ({ epoch, index }) => epoch === point.epoch && index <= point.index,
   );
-  return timeline === undefined || timeline.id === point.timeline;
+  if (at < 0) return true;
+  const lastIndex = timelines[at + 1]?.previousIndex || shared.sourceIndex;
+  return timelines[at]!.id === point.timeline && point.index <= lastIndex;
+}
+
+/**
+ * True if `point` is provably neither an earlier nor a later state of the latest epoch of `shared`.
+ * A later point in an unknown timeline may have forked too, but nothing shows that.
+ */
+export function hasForked(shared: Shared, point: Point): boolean {
+  if (contains(shared, point)) return false;
+  if (!isInEpoch(shared, point) || point.index <= shared.sourceIndex) return true;
+  const hasEnded = shared.timelines.slice(0, -1).some(({ id }) => id === point.timeline);
+  return hasEnded || point.sequence < shared.sequence;
+}
+
+/**
+ * True if `shared` lacks a request that was released at `point`, and so may have been acknowledged.
+ * Another request with the same sequence number does not count.
+ */
+export function lacksReleased({ timelines, sequence }: Shared, point: Point): boolean {
+  const { released, releasedTimeline } = point;
+  // A record of the witness from an older version has no such field.
+  if (!releasedTimeline) return released > sequence;
+  const at = timelines.findIndex(({ id }) => id === releasedTimeline);
+  // A request from before all remembered timelines passes, as in `contains`.
+  if (at < 0) return released > (timelines[0]?.sequence ?? sequence);
+  return released > (timelines[at + 1]?.sequence ?? sequence);
 }
 
 /** Records that the latest timeline began after a forced start, and has only these voters. */

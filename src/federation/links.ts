@@ -76,6 +76,8 @@ export interface Link {
   askedMs: number;
   /** True if the expected cluster has answered on this link since this member's start. */
   wasReached: boolean;
+  /** The lineage in the last answer, which a failure does not clear; 0 if it had none. */
+  lineage: number;
   /** True if some cluster answers at the link's URLs, and refuses this member's credentials. */
   refusesLogin: boolean;
 }
@@ -152,9 +154,21 @@ export class Links {
     return isNamesake({ ...shared, sites: this.primary?.view!.sites ?? shared.sites }, ownSite());
   }
 
+  /** True if the cluster at the primary's URLs is in another federation, as after a restore. */
+  get isPrimaryReplaced(): boolean {
+    const { shared, epoch } = this.#context.state;
+    const lineage = this.#links.get(epoch!.primary)?.lineage ?? 0;
+    return lineage !== 0 && lineage !== shared!.lineage;
+  }
+
   /** True once each other cluster has answered a hello, or the hello has failed. */
   get wereTried(): boolean {
     return [...this.#links.values()].every(({ askedMs }) => this.#context.now() >= askedMs);
+  }
+
+  /** True if a cluster of this federation has answered since this member's start. */
+  get hasReachedAny(): boolean {
+    return [...this.#links.values()].some(({ wasReached }) => wasReached);
   }
 
   /** For how long this standby has been trying to reach a state of the primary. */
@@ -233,6 +247,7 @@ export class Links {
           timeoutMs: HELLO_TIMEOUT_MS,
           askedMs,
           wasReached: false,
+          lineage: 0,
           refusesLogin: false,
         };
         this.#links.set(id, { remote, failures: 0, ...initial });
@@ -330,6 +345,7 @@ export class Links {
       link.dueMs = now() + (hasOther ? 0 : HELLO_INTERVAL_MS);
       const failure = view === null && result instanceof CallError ? explain(result) : reason;
       link.error = failure === null ? "" : `${url}: ${failure}`;
+      link.lineage = view?.lineage ?? link.lineage;
       link.wasReached ||= view?.site === id;
       link.refusesLogin = result instanceof CallError && isLoginRefusal(result.message);
       if (view !== null) this.#fencing.check(this.#claimIn(view), () => {});

@@ -43,6 +43,7 @@ function leaderOf(site: TestSite, record: WitnessRecord | null = null) {
   const links = {
     completeMs: 0,
     isDisplaced: false,
+    isPrimaryReplaced: false,
     viewOf: (id: number) => views.get(id) ?? null,
   };
   const current = { get: (): unknown => (site.shared.witness === undefined ? null : third) };
@@ -384,4 +385,87 @@ test("a primary whose successor never takes over returns, although no roster has
   const { east, record } = withWitness();
   east.end(WEST);
   assert.equal(leaderOf(east, record).byItself(), "lossless 2");
+});
+
+/** `north` has the writes `kept`. `east` and `west` were rolled back, and have taken `own`. */
+function forked(isSynchronous: boolean, kept: string[], own: string[]) {
+  const history = (keys: string[], terms: number) => {
+    const sites = withWitness(isSynchronous ? synchronous() : federation());
+    const { east, west, north } = sites;
+    east.term += terms;
+    east.progress(NORTH);
+    east.put(...keys);
+    east.progress(WEST);
+    for (const standby of [west, north]) standby.mirror(east);
+    return sites;
+  };
+  return { ...history(own, 1), north: history(kept, 0).north };
+}
+
+/** The claim of `primary` once that of `other` has fenced it. */
+function fencedClaim(primary: TestSite, other: TestSite) {
+  const fencing = new Fencing(primary.context(), () => false);
+  fencing.check(claimOf(other), () => {});
+  fencing.update();
+  assert.ok(primary.stored.fence);
+  return claimOf(primary);
+}
+
+test("a standby does not choose between two histories, however long they are", () => {
+  for (const isSynchronous of [false, true]) {
+    for (const own of [[], ["x"], ["x", "y"], ["x", "y", "z"]]) {
+      for (const source of ["north", "the fenced primary"]) {
+        const { east, west, north, record } = forked(isSynchronous, ["a", "b"], own);
+        const { fencing, byItself, byHand } = leaderOf(west, record);
+        fencing.check(claimOf(east), () => {});
+        fencing.check(source === "north" ? claimOf(north) : fencedClaim(east, north), () => {});
+        const lagging = withWitness(isSynchronous ? synchronous() : federation()).north;
+        fencing.check(claimOf(lagging), () => {});
+        const why = `${isSynchronous} ${own.length} ${source}`;
+        assert.match(byItself(), /may lack writes that north has.*promote/u, why);
+        assert.equal(fencing.ahead, "north", why);
+        assert.equal(byHand(), "lossy 2", why);
+      }
+    }
+  }
+});
+
+test("a standby replaces a rolled-back primary only if that has acknowledged nothing", () => {
+  for (const isSynchronous of [false, true]) {
+    for (const own of [[], ["x"]]) {
+      const { east } = forked(isSynchronous, [], own);
+      const {
+        east: original,
+        west,
+        record,
+      } = withWitness(isSynchronous ? synchronous() : federation());
+      original.put("a", "b");
+      west.mirror(original);
+      const { fencing, byItself } = leaderOf(west, record);
+      fencing.check(fencedClaim(east, west), () => {});
+      assert.match(byItself(), own.length === 0 ? /loss(y|less) 2/u : /writes that east has/u);
+    }
+  }
+});
+
+test("an asynchronous standby that merely lags takes over, also after a fork has ended", () => {
+  const { east: wrong } = forked(false, [], ["x", "y", "z"]);
+  const { east, west, north, record } = withWitness(federation());
+  east.put("a");
+  west.mirror(east);
+  const { fencing, byItself } = leaderOf(west, record);
+  fencing.check(fencedClaim(wrong, west), () => {});
+  assert.equal(fencing.rival, "east");
+  east.put("b");
+  north.mirror(east);
+  for (const site of [east, north]) fencing.check(claimOf(site), () => {});
+  assert.equal(byItself(), "lossy 2");
+});
+
+test("a standby does not choose between its federation and one at the primary's address", () => {
+  const { west, record } = withWitness();
+  const { links, byItself, byHand } = leaderOf(west, record);
+  links.isPrimaryReplaced = true;
+  assert.match(byItself(), /may lack writes that east has/u);
+  assert.equal(byHand(), "lossy 2");
 });

@@ -5,7 +5,7 @@ import { ttlMinSeconds } from "../state/lease/limits.ts";
 import { SynchronousState } from "../proto/gen/skeinpb.ts";
 import { type Context, newId, Problem } from "./context.ts";
 import type { Fencing } from "./fencing.ts";
-import { contains, epochOf, isInEpoch, pointOf } from "./history.ts";
+import { contains, epochOf, isInEpoch, lacksReleased, pointOf } from "./history.ts";
 import type { Links } from "./links.ts";
 import { CallError } from "./remote.ts";
 import { findSite, isSameCluster, nameOf, wantedStandby } from "./shared.ts";
@@ -55,6 +55,7 @@ export interface TakeoverOptions {
 
 /**
  * Invariant: with a witness, a cluster begins an epoch only after the record names it.
+ * Invariant: no automatic fail-over chooses between two histories that this member knows of.
  * Invariant: a promotion counts as lossless only if the old primary has stepped down in this
  * cluster's view, or the record names this cluster as the synchronous standby of its own epoch
  * and this member has caught up with the primary since its start.
@@ -326,13 +327,20 @@ export class Takeover {
     const { stored } = this.#context.state;
     const shared = stored!.shared!;
     if (this.#fencing.ahead !== undefined || this.#links.isDisplaced) return false;
+    if (this.#rival() !== undefined) return false;
     if (point !== undefined && generation > 0 && !contains(shared, point)) {
       const isLater = isInEpoch(shared, point) && point.index > shared.sourceIndex;
-      if (!isLater || point.released > shared.sequence) return false;
+      if (!isLater || lacksReleased(shared, point)) return false;
     }
     const isAwaited = shared.waitsFor === stored!.id && shared.state !== SynchronousState.JOINING;
     const isNamed = takeover === stored!.id && (isAwaited || generation >= shared.generation);
     return isNamed || shared.successor !== 0;
+  }
+
+  /** The name of a participant that has gone on with another history than this cluster's. */
+  #rival(): string | undefined {
+    const { shared, epoch } = this.#context.state;
+    return this.#links.isPrimaryReplaced ? nameOf(shared!, epoch!.primary) : this.#fencing.rival;
   }
 
   /**
@@ -353,6 +361,13 @@ export class Takeover {
     const { id, shared } = this.#context.state.stored!;
     const latest = Math.max(record!.epoch, this.#fencing.highestEpoch);
     if (latest > epochOf(shared!).number) return `it lacks epoch ${latest}${remedy}`;
+    const rival = this.#rival();
+    if (rival !== undefined) {
+      return (
+        `it may lack writes that ${rival} has, because a cluster has gone on with an older copy ` +
+        "of the data; run skeinctl federation promote at the cluster whose data you want to keep"
+      );
+    }
     if (!isSame) return `the witness does not know its epoch${remedy}`;
     if (record!.takeover === id) return `it may lack writes that it has acknowledged${remedy}`;
     if (record!.takeover !== "any") return `it is not the synchronous standby${remedy}`;

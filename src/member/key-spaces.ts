@@ -7,6 +7,7 @@ import type { MemberConfig } from "../replica/config.ts";
 import type { KeySpaceHost } from "../replica/key-space/host.ts";
 import { LocalKeySpace } from "../replica/key-space/local.ts";
 import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
+import { Marks } from "../replica/repair/marks.ts";
 import { type OtherLayoutError, StartError } from "../replica/start-error.ts";
 import type { KeySpace } from "../service/key-space.ts";
 import { shardsDirOf } from "../storage/member-dirs.ts";
@@ -69,13 +70,14 @@ function newFederation(
 }
 
 /**
- * True in a federation, for data that was restored from one, and at the first start of a member
- * whose flags suggest one. In the last two cases the member may have lost its state, so it looks
+ * True in a federation, for a member that one has fenced, for data that was restored from one, and
+ * if the flags suggest one. In the last two cases the member may have lost its state, so it looks
  * for other clusters before it serves.
  */
-function mayBeFederated({ config, membership, storage, isFirstStart }: KeySpaceHost): boolean {
+function mayBeFederated({ config, membership, storage, platform }: KeySpaceHost): boolean {
   const { standbyOf, name, advertiseUrls, credentials } = config.federation;
   if (standbyOf.length > 0 || membership.features.includes(FEDERATION)) return true;
   const hasFlags = [name, ...advertiseUrls, credentials.user, credentials.certFile].some(Boolean);
-  return (hasFlags && isFirstStart) || readEntry(storage.backend, FEDERATION_RECORD) !== null;
+  if (hasFlags || new Marks(platform.disk, config.dataDir).has("fenced")) return true;
+  return readEntry(storage.backend, FEDERATION_RECORD) !== null;
 }

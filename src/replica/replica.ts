@@ -10,7 +10,7 @@ import { Alarms } from "../state/membership/alarms.ts";
 import { Membership } from "../state/membership/membership.ts";
 import { CommittedLog } from "../consensus/group/committed-log.ts";
 import { Group } from "../consensus/group/group.ts";
-import { BOOTSTRAP_TERM, type TermHistory } from "../consensus/group/term-history.ts";
+import type { TermHistory } from "../consensus/group/term-history.ts";
 import type { ReceivedSnapshot } from "../consensus/transport/snapshot-receiver.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
@@ -436,7 +436,6 @@ export class Replica implements Stores {
       config: this.#config,
       clusterId: start.clusterId,
       memberId: start.memberId,
-      isFirstStart: start.hardState.term <= BOOTSTRAP_TERM,
       store,
       lessor,
       authStore,

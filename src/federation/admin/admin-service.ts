@@ -99,7 +99,7 @@ export class AdminService {
     const { fence } = this.#options.fencing;
     if (fence === undefined) return reply("this cluster has no data of a federation yet");
     if (this.#context.state.stored === null)
-      return reply("start all members of this cluster first");
+      return reply("first start all members of this cluster, or run skeinctl member remove");
     if (method === "Rejoin") {
       const { endpoints } = request as pb.RejoinRequest;
       return this.#rejoin({ endpoints: endpoints.length > 0 ? endpoints : fence.urls }, reply);

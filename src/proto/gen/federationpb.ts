@@ -496,6 +496,7 @@ export interface Timeline {
   index: number;
   sequence: number;
   revision: number;
+  previousIndex: number;
 }
 
 export function createTimeline(): Timeline {
@@ -506,6 +507,7 @@ export function createTimeline(): Timeline {
     index: 0,
     sequence: 0,
     revision: 0,
+    previousIndex: 0,
   };
 }
 
@@ -542,6 +544,9 @@ export function mergeTimeline(m: Timeline, c: Cursor): void {
       case 48:
         m.revision = readInt(c);
         break;
+      case 56:
+        m.previousIndex = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -567,6 +572,9 @@ export function sizeTimeline(m: Timeline): number {
   }
   if (m.revision !== 0) {
     n += 1 + varintSize(m.revision);
+  }
+  if (m.previousIndex !== 0) {
+    n += 1 + varintSize(m.previousIndex);
   }
   return n;
 }
@@ -597,6 +605,10 @@ export function encodeTimeline(m: Timeline, into: Uint8Array, start: number): nu
     into[at++] = 48;
     at = writeVarint(m.revision, into, at);
   }
+  if (m.previousIndex !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.previousIndex, into, at);
+  }
   return finish(into, at);
 }
 
@@ -614,6 +626,7 @@ export interface Point {
   index: number;
   sequence: number;
   released: number;
+  releasedTimeline: number;
 }
 
 export function createPoint(): Point {
@@ -624,6 +637,7 @@ export function createPoint(): Point {
     index: 0,
     sequence: 0,
     released: 0,
+    releasedTimeline: 0,
   };
 }
 
@@ -660,6 +674,9 @@ export function mergePoint(m: Point, c: Cursor): void {
       case 48:
         m.released = readUint(c);
         break;
+      case 56:
+        m.releasedTimeline = readUint(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -685,6 +702,9 @@ export function sizePoint(m: Point): number {
   }
   if (m.released !== 0) {
     n += 1 + varintSize(m.released);
+  }
+  if (m.releasedTimeline !== 0) {
+    n += 1 + varintSize(m.releasedTimeline);
   }
   return n;
 }
@@ -715,12 +735,91 @@ export function encodePoint(m: Point, into: Uint8Array, start: number): number {
     into[at++] = 48;
     at = writeVarint(m.released, into, at);
   }
+  if (m.releasedTimeline !== 0) {
+    into[at++] = 56;
+    at = writeVarint(m.releasedTimeline, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodePointToBytes(m: Point): Uint8Array {
   const into = new Uint8Array(sizePoint(m));
   encodePoint(m, into, 0);
+  return into;
+}
+
+/** federationpb.Evidence */
+export interface Evidence {
+  name: string;
+  point: Point | undefined;
+}
+
+export function createEvidence(): Evidence {
+  return {
+    name: "",
+    point: undefined,
+  };
+}
+
+export function decodeEvidence(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Evidence {
+  const m = createEvidence();
+  const c = new Cursor(bytes, start, end);
+  mergeEvidence(m, c);
+  return m;
+}
+
+export function mergeEvidence(m: Evidence, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.name = readString(c);
+        break;
+      case 18: {
+        const outer = enter(c, readUint(c));
+        const value = (m.point ??= createPoint());
+        mergePoint(value, c);
+        leave(c, outer);
+        break;
+      }
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeEvidence(m: Evidence): number {
+  let n = 0;
+  if (m.name.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.name));
+  }
+  if (m.point !== undefined) {
+    n += 1 + delimitedSize(sizePoint(m.point));
+  }
+  return n;
+}
+
+export function encodeEvidence(m: Evidence, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.name.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.name, into, at);
+  }
+  if (m.point !== undefined) {
+    into[at++] = 18;
+    at = writeVarint(sizePoint(m.point), into, at);
+    at = encodePoint(m.point, into, at);
+  }
+  return finish(into, at);
+}
+
+export function encodeEvidenceToBytes(m: Evidence): Uint8Array {
+  const into = new Uint8Array(sizeEvidence(m));
+  encodeEvidence(m, into, 0);
   return into;
 }
 
@@ -733,6 +832,7 @@ export interface Claim {
   wasRefused: boolean;
   split: Split | undefined;
   ignoredTimeline: number;
+  fencedBy: Evidence | undefined;
 }
 
 export function createClaim(): Claim {
@@ -744,6 +844,7 @@ export function createClaim(): Claim {
     wasRefused: false,
     split: undefined,
     ignoredTimeline: 0,
+    fencedBy: undefined,
   };
 }
 
@@ -795,6 +896,13 @@ export function mergeClaim(m: Claim, c: Cursor): void {
       case 56:
         m.ignoredTimeline = readUint(c);
         break;
+      case 66: {
+        const outer = enter(c, readUint(c));
+        const value = (m.fencedBy ??= createEvidence());
+        mergeEvidence(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -823,6 +931,9 @@ export function sizeClaim(m: Claim): number {
   }
   if (m.ignoredTimeline !== 0) {
     n += 1 + varintSize(m.ignoredTimeline);
+  }
+  if (m.fencedBy !== undefined) {
+    n += 1 + delimitedSize(sizeEvidence(m.fencedBy));
   }
   return n;
 }
@@ -859,6 +970,11 @@ export function encodeClaim(m: Claim, into: Uint8Array, start: number): number {
   if (m.ignoredTimeline !== 0) {
     into[at++] = 56;
     at = writeVarint(m.ignoredTimeline, into, at);
+  }
+  if (m.fencedBy !== undefined) {
+    into[at++] = 66;
+    at = writeVarint(sizeEvidence(m.fencedBy), into, at);
+    at = encodeEvidence(m.fencedBy, into, at);
   }
   return finish(into, at);
 }
@@ -957,6 +1073,7 @@ export interface Fence {
   lineage: number;
   urls: string[];
   isRejoining: boolean;
+  evidence: Evidence | undefined;
 }
 
 export function createFence(): Fence {
@@ -965,6 +1082,7 @@ export function createFence(): Fence {
     lineage: 0,
     urls: [],
     isRejoining: false,
+    evidence: undefined,
   };
 }
 
@@ -995,6 +1113,13 @@ export function mergeFence(m: Fence, c: Cursor): void {
       case 32:
         m.isRejoining = readBool(c);
         break;
+      case 42: {
+        const outer = enter(c, readUint(c));
+        const value = (m.evidence ??= createEvidence());
+        mergeEvidence(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -1014,6 +1139,9 @@ export function sizeFence(m: Fence): number {
   }
   if (m.isRejoining) {
     n += 1 + 1;
+  }
+  if (m.evidence !== undefined) {
+    n += 1 + delimitedSize(sizeEvidence(m.evidence));
   }
   return n;
 }
@@ -1035,6 +1163,11 @@ export function encodeFence(m: Fence, into: Uint8Array, start: number): number {
   if (m.isRejoining) {
     into[at++] = 32;
     into[at++] = m.isRejoining ? 1 : 0;
+  }
+  if (m.evidence !== undefined) {
+    into[at++] = 42;
+    at = writeVarint(sizeEvidence(m.evidence), into, at);
+    at = encodeEvidence(m.evidence, into, at);
   }
   return finish(into, at);
 }

@@ -22,8 +22,6 @@ export interface KeySpaceHost extends Stores {
   readonly config: MemberConfig;
   readonly clusterId: bigint;
   readonly memberId: bigint;
-  /** True if the member had seen no election before this start. */
-  readonly isFirstStart: boolean;
   readonly dispatcher: Dispatcher;
   readonly storage: Pick<
     ReplicaStorage,

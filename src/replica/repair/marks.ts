@@ -14,6 +14,7 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `former-members`: see `rivals.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
  * - `history`: see `history-file.ts`.
+ * - `fenced`: see `federation/start.ts`.
  */
 export type Mark =
   | "needs-repair"
@@ -28,7 +29,8 @@ export type Mark =
   | "force-refused"
   | "former-members"
   | "joined"
-  | "history";
+  | "history"
+  | "fenced";
 
 /**
  * Stores each mark as a small file in `member/`, which etcd ignores. Changes are atomic and

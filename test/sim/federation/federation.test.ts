@@ -367,7 +367,7 @@ test("a primary without witness and standby serves once the witness is removed b
 });
 
 test("a primary leaves the federation after its last standby is removed", () => {
-  const { world, calls, west, e } = started();
+  const { world, calls, east, west, e } = started();
   const disable = (): Outcome =>
     calls.call(
       e,
@@ -382,6 +382,8 @@ test("a primary leaves the federation after its last standby is removed", () => 
   calls.put(e, "a", "1");
   world.clock.runFor(500);
   world.kill([e]);
+  // With a flag of the federation, each start would first wait for another cluster's hello.
+  east.config = {};
   world.start([e]);
   assert.equal(calls.get(e, "a"), "1");
   assert.ok(e.member!.replica.keySpace instanceof LocalKeySpace);

@@ -10,7 +10,7 @@ interface Setup {
   readonly config?: Partial<MemberConfig>;
   readonly standbyConfig?: Partial<MemberConfig>;
   /** Runs when the primary serves, and before the standby starts. */
-  readonly prepare?: (calls: Calls, host: Host) => void;
+  readonly prepare?: (calls: Calls, host: Host, world: FederationWorld) => void;
 }
 
 /** A primary `east` with one key, a seeded standby `west`, and a witness that is not used yet. */
@@ -25,7 +25,7 @@ export function started({ size = 1, config = {}, standbyConfig = {}, prepare }: 
   const w = west.hosts.at(-1)!;
   world.start([...east.hosts, ...witness.hosts]);
   calls.put(e, "seeded", "1");
-  prepare?.(calls, e);
+  prepare?.(calls, e, world);
   world.start(west.hosts);
   world.until("a standby", () => serves(west, "STANDBY") && serves(east, "PRIMARY"));
   return { world, calls, east, west, witness, e, w };
