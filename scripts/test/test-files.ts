@@ -7,9 +7,10 @@ const ROOT = path.join(import.meta.dirname, "..", "..");
 
 /**
  * The quick tier has every test file beside the code, and only these of the folder `test`: a few
- * simulations of each feature, and a few real members.
+ * simulations of each feature, a few real members, and the chart's rules for read replicas.
  */
 export const QUICK_FILES: readonly string[] = [
+  "deploy/read-replicas",
   "integration/kill",
   "integration/member",
   "sim/audit",

@@ -1,4 +1,8 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempDisposableSync, readFileSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
 import { test } from "node:test";
 import type { Member } from "../../deploy/helm/skein/files/member.mts";
 import {
@@ -9,6 +13,7 @@ import {
   votersWithoutRoom,
 } from "../../deploy/helm/skein/files/read-replicas.mts";
 import schema from "../../deploy/helm/skein/values.schema.json" with { type: "json" };
+import { needs } from "../../src/base/testing/needs.ts";
 import { memberOf } from "./members.ts";
 
 const VOTERS = ["v0", "v1", "v2"].map((pod) => memberOf(pod));
@@ -59,3 +64,45 @@ test("voters and read replicas are scaled down apart from each other", () => {
   assert.deepEqual(podsOf(surplusReplicas(members, ["r0"])), ["r1", "r2"]);
   assert.deepEqual(podsOf(surplusReplicas(members, [])), ["r0", "r1", "r2"]);
 });
+
+const ENTRY = path.join(import.meta.dirname, "../../deploy/helm/skein/files/entry.mts");
+/** Only the first pod has a quorum. */
+const FETCH = `globalThis.fetch = async (url) =>
+  new Response("", { status: url.startsWith("http://db-0.") ? 200 : 503 });`;
+/** Lists two learners. Any other command is recorded, and ends the entry script. */
+const SKEINCTL = `#!/bin/sh
+if test "$2" != list; then echo "$@" >> changes; kill -KILL $PPID; exit; fi
+echo "a, started, db-0, http://db-0.db-peers.test:2380, , false"
+echo "b, started, db-1, http://db-1.db-peers.test:2380, , true"
+echo "c, started, db-read-0, http://db-read-0.db-read-peers.test:2380, , true"
+`;
+
+/** Runs what the entry script does beside the server of `pod`. Returns its change of members. */
+function changeMadeBy(pod: string): string {
+  using dir = mkdtempDisposableSync(path.join(tmpdir(), "skein-pod-"));
+  const at = (name: string): string => path.join(dir.path, name);
+  const readReplicas = { name: "db-read", count: 1 };
+  const settings = { name: "db", domain: "db-peers.test", replicas: 2, readReplicas };
+  mkdirSync(at("config"));
+  writeFileSync(at("config/settings.json"), JSON.stringify(settings));
+  writeFileSync(at("skeinctl"), SKEINCTL, { mode: 0o755 });
+  writeFileSync(at("fetch.mjs"), FETCH);
+  writeFileSync(at("changes"), "");
+  const env = { POD_NAME: pod, PATH: dir.path };
+  const args = ["--import=./fetch.mjs", ENTRY, "finish"];
+  // The time limit only ends a script that would wait for ever.
+  const options = { cwd: dir.path, env, encoding: "utf8", timeout: 60_000 } as const;
+  const { status, stderr } = spawnSync(process.execPath, args, options);
+  const change = readFileSync(at("changes"), "utf8");
+  if (change === "") assert.equal(status, 0, stderr);
+  return change;
+}
+
+test(
+  "a voter's pod promotes its learner, and a read replica's never",
+  needs("a POSIX shell"),
+  () => {
+    assert.equal(changeMadeBy("db-1"), "member promote b\n");
+    assert.equal(changeMadeBy("db-read-0"), "");
+  },
+);

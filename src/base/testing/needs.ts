@@ -23,6 +23,7 @@ const FACILITIES = {
   "POSIX error numbers": EVERYWHERE_BUT_WINDOWS,
   "POSIX paths": EVERYWHERE_BUT_WINDOWS,
   "POSIX special files": EVERYWHERE_BUT_WINDOWS,
+  "syncs of directories": EVERYWHERE_BUT_WINDOWS,
   "symbolic links": EVERYWHERE_BUT_WINDOWS,
   "unix sockets": EVERYWHERE_BUT_WINDOWS,
   "partial writes to sockets": EVERYWHERE_BUT_WINDOWS,
