@@ -8,11 +8,12 @@ async function judge(
   failing: Record<string, readonly number[]>,
   details: Partial<Failure<number>> = {},
   args: readonly string[] = [],
+  fires?: string,
 ) {
   const lines: string[] = [];
   const { failed } = await testMutants(
     {
-      mutants: [{ ...CONTROL, name: "bug" }],
+      mutants: [{ ...CONTROL, name: "bug", fires }],
       trialsOf: () => [1, 2, 3],
       search: async (root, trials) => {
         const trial = trials.find((seed) => failing[root]?.includes(seed));
@@ -53,6 +54,13 @@ test("a malformed mutant is not killed", async () => {
     assert.equal(failed, 1);
     assert.match(output, /MALFORMED {2}bug/u);
   }
+});
+
+test("a mutant that names an assertion is killed only by that assertion", async () => {
+  assert.equal((await judge({ bug: [1] }, {}, [], "write is lost")).failed, 0);
+  const { failed, output } = await judge({ bug: [1] }, {}, [], "log: a gap");
+  assert.equal(failed, 1);
+  assert.match(output, /NOT BY ITS ASSERTION {2}bug/u);
 });
 
 test("the control can run alone, and must pass a trial", async () => {

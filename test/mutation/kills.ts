@@ -91,6 +91,10 @@ class Judge<Trial, M extends Mutant> {
       print(`MALFORMED  ${mutant.name}: ${nameOf(failure.trial)}: ${failure.text}`);
       return false;
     }
+    if (!failure.text.includes(mutant.fires ?? "")) {
+      print(`NOT BY ITS ASSERTION  ${mutant.name}: ${summaryOf(failure)}`);
+      return false;
+    }
     print(`found  ${mutant.name}: ${summaryOf(failure)}`);
     return true;
   }

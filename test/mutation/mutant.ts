@@ -33,6 +33,8 @@ interface Change {
  * for each place, a line `=== FILE`, the text to replace, a line `=>` and the new text. A line
  * `Killed by: FILE` in the description names the test file that must find the bug. A line
  * `Worker: FILE` names the worker of the simulation that must, if it is not the suite's usual one.
+ * A line `Fires: TEXT` has the message of the assertion that must find the bug. A line
+ * `Without: TEXT` turns that assertion off, so that the mutant still tests a suite's own checker.
  */
 export interface Mutant {
   readonly name: string;
@@ -40,6 +42,8 @@ export interface Mutant {
   /** The test file that must fail, if the description names one. */
   readonly testFile?: string | undefined;
   readonly worker?: string | undefined;
+  /** The text that the failure must contain, if the description has one. */
+  readonly fires?: string | undefined;
   readonly changes: readonly Change[];
 }
 
@@ -63,14 +67,22 @@ export function readMutants(dir: string): readonly Mutant[] {
     const text = readFileSync(path.join(dir, file), "utf8");
     const [what, ...places] = text.trimEnd().split("\n=== ");
     const testFile = /^Killed by: (.+)$/mu.exec(what!)?.[1];
+    const silenced = Array.from(what!.matchAll(/^Without: (.+)$/gmu), (match) => match[1]!);
     return {
       name: path.basename(file, ".txt"),
       what: what!,
       testFile,
       worker: /^Worker: (.+)$/mu.exec(what!)?.[1],
-      changes: places.map(parseChange),
+      fires: /^Fires: (.+)$/mu.exec(what!)?.[1],
+      changes: [...places.map(parseChange), ...silenced.map(silencing)],
     };
   });
+}
+
+function silencing(message: string): Change {
+  const find = "if (!condition";
+  const put = `${find} && message !== ${JSON.stringify(message)}`;
+  return { file: "src/base/assert.ts", find, put };
 }
 
 function parseChange(place: string): Change {

@@ -7,6 +7,7 @@
 //   context  the id of the sender's run; each opening of a replica is a new run
 //   index    the number of the batch within that run
 //   commit   the sender no longer waits for any batch with a lower number
+import { assert } from "../../base/assert.ts";
 import type { Random } from "../../platform/random.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { Entry } from "../../raft/types.ts";
@@ -100,6 +101,8 @@ export class BatchSender {
   takeDue(): Message {
     const { sent, owner } = this.#options;
     const batch = this.#due.pop()!;
+    // `rewind` selects by this member's own numbers. The leader knows a duplicate only by them.
+    assert(batch.isBound && batch.number > 0, "proposals: a batch without a number is sent again");
     const wanted = sent.unappliedOf(batch).filter(({ id }) => owner.mayRepeat(id));
     return this.messageOf(batch, wanted);
   }
@@ -152,6 +155,8 @@ export class BatchReceiver {
    */
   take({ from, term, context, index: number, commit: oldestNumber }: Message): boolean {
     if (context.length !== RUN_ID_BYTES) return false;
+    // The caller has compared `term` with this member's own term, which never falls.
+    assert(term >= this.#term, "proposals: a batch of an earlier term erases the batch numbers");
     if (term !== this.#term) this.#lastNumbers.clear();
     this.#term = term;
     const runs = this.#lastNumbers.get(from) ?? new Map<bigint, number>();

@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
@@ -101,6 +102,22 @@ export class DurableLog {
     return Math.max(entries / window.messages, bytes / Math.min(window.bytes, this.#leadBytesMax));
   }
 
+  /** Call for each entry that was applied. It checks the part of `mayApply` that cannot change. */
+  applied({ type, index }: Entry): void {
+    // `stableIndex` falls only when entries are replaced, and so never below a committed entry.
+    const mayBeApplied = type === EntryType.normal || index <= this.#node.core.log.stableIndex;
+    assert(mayBeApplied, "durable log: a change of membership was applied before its sync");
+  }
+
+  /** Call before `response` is delivered. It checks a leader's acknowledgement to itself. */
+  checkCounted({ type, to, term, index }: Message): void {
+    const { core } = this.#node;
+    if (type !== MessageType.appResp || to !== core.id) return;
+    // Nobody replaces a leader's entries within its term, so they stay synced.
+    if (core.state !== StateType.leader || term !== core.term) return;
+    assert(index <= this.#durableIndex, "durable log: a leader counts its entry before its sync");
+  }
+
   /** Records up to which ticket the WAL has synced. */
   synced(): void {
     this.#durableTicket = this.#log.durableTicket();
@@ -114,6 +131,9 @@ export class DurableLog {
     this.#noted.appended(entries);
     if (hardState !== null || entries.length > 0) {
       const state = hardState && this.#noted.saved(hardState, this.#durableIndex);
+      // A start would take that for damage. No leader replaces entries below the commit index.
+      const isCovered = state === null || state.commit <= this.#durableIndex;
+      assert(isCovered, "durable log: the saved commit index is ahead of the synced entries");
       // The WAL may have the term already, and then `save` would not sync the hard state.
       const isState = state !== null && mustSync && entries.length === 0;
       const ticket = isState ? this.#log.saveCommit(state) : this.#log.save(state, entries);
@@ -142,6 +162,8 @@ export class DurableLog {
     for (; done < this.#acks.length; done += 1) {
       const { ticket, lastIndex, responses } = this.#acks[done]!;
       if (ticket > this.#durableTicket) break;
+      // The WAL's ticket never falls, not even when the WAL fails.
+      assert(ticket <= this.#log.durableTicket(), "durable log: a response leaves before its sync");
       this.#durableIndex = lastIndex;
       if (this.#noted.isOwed(this.#node.core.log.committed, lastIndex)) {
         // Everything that waits for the disk has to wait for this sync, too.

@@ -96,6 +96,7 @@ export class Group {
       stateMachine,
       mayApply: (entry) => this.#disk.mayApply(entry),
       onApplied: (entry) => {
+        this.#disk.applied(entry);
         options.history?.add(entry);
         this.#proposals.applied(entry);
       },
@@ -563,6 +564,7 @@ export class Group {
   #deliver(responses: readonly Message[]): void {
     const others: Message[] = [];
     for (const response of responses) {
+      this.#disk.checkCounted(response);
       if (response.to === this.id) this.#node.step(response);
       else if (!this.#disk.repeatedAcks.drops(response, this.commitIndex)) others.push(response);
     }

@@ -91,11 +91,14 @@ export class Proposals {
   /** The term of the last applied entry. `#appliedTermMs` is when apply reached that term. */
   #appliedTerm = 0;
   #appliedTermMs = 0;
+  /** The index at the start, plus the number of entries that `applied` has seen. */
+  #seenIndex: number;
   /** The last term that began with a leadership transfer (MsgTimeoutNow). */
   #handedOverTerm = 0;
 
   constructor(options: ProposalsOptions) {
     this.#options = options;
+    this.#seenIndex = options.applied().index;
     // The fixed cap: readers that use up the total must not make writes fail.
     this.#bytesMax = options.memory.capBytes("proposals");
     this.#forwardingBytesMax = options.memory.peerQueueBytesMax * FORWARDING_FRACTION;
@@ -195,6 +198,7 @@ export class Proposals {
    * applied, even if no call is answered.
    */
   applied(entry: Entry): void {
+    this.#seenIndex += 1;
     if (!this.#sent.isEmpty) this.#sent.applied(this.#options.owner.idOf(entry));
   }
 
@@ -295,6 +299,11 @@ export class Proposals {
   /** Appends to this leader's own log. Returns false if the Raft core refuses. */
   #append(proposals: readonly Proposal[]): boolean {
     const { node } = this.#options;
+    // `#takeWanted` has just dropped what a peer has bound to any other term.
+    for (const { boundTerm } of proposals) {
+      const mayAppend = boundTerm === 0 || boundTerm === node.core.term;
+      assert(mayAppend, "proposals: a bound proposal is appended in another term");
+    }
     if (node.proposeAll(proposals) !== null) return false;
     // A lone member never loses a proposal, so it saves the work of following it into the log.
     if (node.core.tracker.peers.length > 1) this.#keep(proposals, true, 0);
@@ -303,6 +312,10 @@ export class Proposals {
 
   /** Sends the first `proposals` in one message, and puts the rest back. Returns the count sent. */
   #forward(proposals: readonly Proposal[]): number {
+    // `#takeWanted` leaves a peer's bound proposal only to a leader, and a leader does not forward.
+    for (const { boundTerm } of proposals) {
+      assert(boundTerm === 0, "proposals: a bound proposal is passed on");
+    }
     const isBound = this.#canBind(proposals[0]!);
     const end = proposals.findIndex((proposal) => this.#canBind(proposal) !== isBound);
     if (end > 0) this.#waiting.giveBack(proposals.slice(end));
@@ -330,13 +343,17 @@ export class Proposals {
 
   /** Repeats or fails the unapplied proposals of the terms before the applied one. */
   #settleOldTerms(): void {
-    const { owner } = this.#options;
+    const { owner, applied } = this.#options;
+    // The proof of a loss (ADR 0080) uses only this member's own record of what it has applied.
+    assert(this.#seenIndex === applied().index, "proposals: an applied entry was not examined");
     const again: Proposal[] = [];
     for (const batch of this.#sent.batches()) {
       if (batch.term >= this.#appliedTerm) break;
       if (!batch.isBound && this.#mayBePassedOn(batch)) continue;
       for (const proposal of this.#sent.remove(batch)) {
         proposal.isRepeated = batch.isBound && owner.mayRepeat(proposal.id);
+        const isLost = batch.isBound && batch.term < applied().term;
+        assert(isLost || !proposal.isRepeated, "proposals: a repeated proposal can still commit");
         if (proposal.isRepeated) again.push(proposal);
         else owner.lost(proposal.id);
       }

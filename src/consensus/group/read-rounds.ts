@@ -1,3 +1,5 @@
+import { assert } from "../../base/assert.ts";
+
 /**
  * After this time without an answer a round counts as lost, and another one begins (etcd: 500 ms).
  */
@@ -78,6 +80,14 @@ export class ReadRounds {
    * Asks for a read index: returns the number of the next round, the same one until that begins.
    */
   request(): number {
+    const round = this.#join();
+    // No assertion: a plain error fails only the call that has asked.
+    if (round <= this.#inFlight)
+      throw new Error("read rounds: a read joins a round that has begun");
+    return round;
+  }
+
+  #join(): number {
     this.#isWanted = true;
     this.#requested = this.#next;
     return this.#next;
@@ -114,6 +124,8 @@ export class ReadRounds {
   confirm(context: Uint8Array, index: number, nowMs: number): void {
     const round = this.#roundOf(context);
     if (round <= this.#settled) return;
+    // `#roundOf` maps any context to a round that has begun, so a peer cannot cause this.
+    assert(this.#beganMs.has(round), "read rounds: a round is confirmed after it was settled");
     this.#settled = round;
     this.ledMs = this.#beganMs.get(round)!;
     const tookMs = nowMs - this.ledMs;
@@ -129,7 +141,9 @@ export class ReadRounds {
     let done = 0;
     while (done < confirmed.length && confirmed[done]!.index <= index) done += 1;
     if (done === 0) return;
-    const { round } = confirmed[done - 1]!;
+    const { round, index: readIndex } = confirmed[done - 1]!;
+    // This holds for any index that a leader sends. The order of those indexes is not asserted.
+    assert(readIndex <= index, "read rounds: the state is read before it has the read index");
     confirmed.splice(0, done);
     onReadable(round);
   }

@@ -6,6 +6,7 @@
 //
 //   sent in term 4:   a b c
 //   applied:          a(4) x(4) b(4) ·(5)      c will never commit, and may be proposed again
+import { assert } from "../../base/assert.ts";
 import type { Entry } from "../../raft/types.ts";
 import { PROPOSAL_BYTES, type Proposal } from "./waiting-proposals.ts";
 
@@ -68,9 +69,12 @@ export class SentProposals {
   /** Keeps `batch`, unless it has no proposal of this member. */
   add(batch: Batch): void {
     let count = 0;
-    for (const { id } of batch.proposals) {
-      if (id === 0) continue;
-      this.#unapplied.set(id, batch);
+    for (const proposal of batch.proposals) {
+      if (proposal.id === 0) continue;
+      // The flag belongs to the object, because a standby's request brings its own id.
+      assert(!proposal.isSent, "proposals: two sendings of one proposal can commit");
+      proposal.isSent = true;
+      this.#unapplied.set(proposal.id, batch);
       count += 1;
     }
     if (count === 0) return;
@@ -96,7 +100,10 @@ export class SentProposals {
   /** Gives up `batch`, and returns its unapplied proposals. */
   remove(batch: Batch): Proposal[] {
     const proposals = this.unappliedOf(batch);
-    for (const { id } of proposals) this.#unapplied.delete(id);
+    for (const proposal of proposals) {
+      proposal.isSent = false;
+      this.#unapplied.delete(proposal.id);
+    }
     this.#forget(batch);
     return proposals;
   }

@@ -16,6 +16,8 @@ export interface Proposal extends Entry {
   readonly boundTerm: number;
   /** True if an earlier leader has lost the proposal. */
   isRepeated: boolean;
+  /** True from a sending of this member's proposal until that sending is given up. */
+  isSent: boolean;
   /** When the queue first had to hold the proposal, in monotonic ms; Infinity until then. */
   heldSinceMs: number;
 }
@@ -30,6 +32,7 @@ export function newProposal(entry: Pick<Entry, "type" | "data">, id = 0, boundTe
     id,
     boundTerm,
     isRepeated: false,
+    isSent: false,
     heldSinceMs: Number.POSITIVE_INFINITY,
   };
 }

@@ -1,8 +1,9 @@
 // How a member without usable files finds its cluster, and a healthy majority in it.
 
+import { assert } from "../../base/assert.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
-import type { Reporter } from "../../service/maintenance/hash-messages.ts";
+import { compareText, type Reporter } from "../../service/maintenance/hash-messages.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
@@ -18,6 +19,7 @@ import {
   isDonor,
   isWhole,
   type MemberHash,
+  quorumOf,
   requestHash,
 } from "../../replica/repair/member-hashes.ts";
 import { type PastContext, requireSameHistory } from "./own-past.ts";
@@ -129,10 +131,22 @@ export function* findMajority(
     const view = yield* viewCluster(context, contacts);
     const found = typeof view === "string" ? view : yield* compare(context, view, isOwn);
     context.onWait("waiting for a healthy majority", typeof found === "string" ? found : "");
-    if (typeof found !== "string") return found;
+    if (typeof found !== "string") return checked(found);
     if (isLast) throw new RepairRefused(found);
     yield* routine.sleep(config.electionTimeoutMs / 2);
   }
+}
+
+/**
+ * Every repair rests on this result. The answers of the peers decide only whether `compare` finds a
+ * majority, and so cannot break these assertions.
+ */
+function checked(cluster: HealthyCluster): HealthyCluster {
+  const { members, own, majority } = cluster;
+  const voters = majority.filter(({ member }) => member !== own && !member.isLearner);
+  assert(voters.length >= quorumOf(members), "repair: the healthy members are no majority");
+  assert(new Set(majority.map(compareText)).size === 1, "repair: the majority has several hashes");
+  return cluster;
 }
 
 function* compare(

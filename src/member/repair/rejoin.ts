@@ -71,6 +71,9 @@ export function* rejoin(context: RepairContext): Steps<void> {
   });
   const members = yield* replaceMember(context, plan, !isResumed);
   assert(!members.some(({ id }) => id === plan.oldId), "repair: the old id is still a member");
+  // The files are set aside next. `replaceMember` returns no other list, whatever the peers send.
+  const isListed = members.some(({ id }) => id === plan.newId);
+  assert(isListed, "repair: the files are reset before the new id is a member");
   // A member that has published its URLs has run under the new id, so its files are in use.
   const hasRun = members.some(({ id, clientUrls }) => id === plan.newId && clientUrls.length > 0);
   if (!hasRun) yield* resetFiles(context, plan, members);

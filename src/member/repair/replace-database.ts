@@ -296,9 +296,14 @@ function* install(
   // A vote belongs to its term. This member cannot have voted in a later term than it recorded.
   const term = Math.max(hardState.term, entries.at(-1)?.term ?? 0, metadata.term);
   const kept = { ...hardState, term, vote: term === hardState.term ? hardState.vote : NONE };
+  // Both hard states are values in memory, and the donor's term can only raise the term.
+  const keepsVote = kept.term === hardState.term && kept.vote === hardState.vote;
+  assert(keepsVote || kept.term > hardState.term, "repair: the member forgets its term or vote");
   wal.save(kept, []);
   yield* durable(context, log, wal.saveSnapshot(metadata));
   yield* durable(context, log, wal.saveCommit({ ...kept, commit: metadata.index }));
+  // Nothing else writes to this WAL, and `durable` throws after a disk error.
+  assert(wal.durableTicket() >= wal.lastTicket(), "repair: it ends before its records are synced");
   marks.clear("needs-repair");
 }
 

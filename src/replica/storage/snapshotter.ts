@@ -1,3 +1,4 @@
+import { assert } from "../../base/assert.ts";
 import { beforeCreating } from "../../platform/disk.ts";
 import type { Committer } from "../../state/apply/committer.ts";
 import type { Membership } from "../../state/membership/membership.ts";
@@ -160,8 +161,10 @@ export class Snapshotter {
 
   #record(snapshot: WalSnapshot): void {
     if (this.#isStopped) return;
-    const { wal } = this.#options;
+    const { wal, committer } = this.#options;
     const { index, term, confState } = snapshot;
+    // The record lets the WAL drop entries. `tick` has used the durable index, which only rises.
+    assert(index <= committer.durable.index, "snapshotter: a record is ahead of the database file");
     // A start ignores snapshots beyond the log's commit index, and an idle follower writes that
     // late; older snapshots may be gone by then. So the commit index is noted now.
     wal.noteCommit(index);

@@ -52,7 +52,7 @@ export interface CommitLimits {
   /** A full batch stays open while pages of its commit are not cached. By default, it blocks. */
   readonly waitsForPages?: boolean;
   /** The log of the applied entries. Without it, they must be durable before they are applied. */
-  readonly wal?: Pick<Wal, "whenDurable">;
+  readonly wal?: Pick<Wal, "whenDurable" | "isDurable">;
 }
 
 const LIMITS_DEFAULT: CommitLimits = { intervalMs: 0, ops: COMMIT_OPS_MAX };
@@ -124,8 +124,17 @@ export class Committer {
 
   /** The last entry that would be in the backend after a crash. */
   get durable(): ConsistentIndex {
-    if (this.isFree) this.#durable = this.#closed;
+    this.#noteDurable();
     return this.#durable;
+  }
+
+  #noteDurable(): void {
+    if (!this.isFree) return;
+    const { index } = this.#closed;
+    // A commit that raises the index has waited for the WAL, and no applied entry is saved again.
+    const isInWal = index === this.#durable.index || this.#limits.wal?.isDurable(index) !== false;
+    assert(isInWal, "apply: the database file is ahead of the synced WAL");
+    this.#durable = this.#closed;
   }
 
   /** Backpressure: true when apply must pause until the disk catches up. */
@@ -212,7 +221,7 @@ export class Committer {
     if (this.isSealed) throw new DiskError("EIO", "the database", "after a fault, commit to");
     // After a crash, replay would apply the committed part a second time.
     assert(!this.hasPartialEntry, "apply: commit in the middle of an entry");
-    if (this.isFree) this.#durable = this.#closed;
+    this.#noteDurable();
     this.#closed = { index: this.#index, term: this.#term };
     this.#openedMs = this.#tickedMs;
     this.#tickedOps = 0;

@@ -109,6 +109,8 @@ export interface Wal {
    * ones; at once if they are. `done` gets an error if the WAL fails before that.
    */
   whenDurable(index: number, done: (error: Error | null) => void): void;
+  /** True if no saved entry up to `index` is still on its way to the disk. */
+  isDurable(index: number): boolean;
   /** The highest ticket that is durable; 0 before the first. */
   durableTicket(): number;
   /** The highest ticket issued; 0 before the first. */

@@ -178,6 +178,10 @@ export class WalWriter implements Wal {
     this.#unsynced.whenDurable(index, done);
   }
 
+  isDurable(index: number): boolean {
+    return this.#unsynced.isDurable(index);
+  }
+
   durableTicket(): number {
     return this.#durable;
   }
