@@ -60,7 +60,7 @@ test("a mutant that names an assertion is killed only by that assertion", async 
   assert.equal((await judge({ bug: [1] }, {}, [], "write is lost")).failed, 0);
   const { failed, output } = await judge({ bug: [1] }, {}, [], "log: a gap");
   assert.equal(failed, 1);
-  assert.match(output, /NOT BY ITS ASSERTION {2}bug/u);
+  assert.match(output, /NOT FOUND {2}bug/u);
 });
 
 test("the control can run alone, and must pass a trial", async () => {

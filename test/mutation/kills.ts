@@ -81,7 +81,7 @@ class Judge<Trial, M extends Mutant> {
   async isKilled(mutant: M): Promise<boolean> {
     const { print } = this.#surroundings;
     const failure = await this.#surroundings.withMutant(mutant, (root) =>
-      this.#ownFailure(root, this.#suite.trialsOf(mutant)),
+      this.#ownFailure(root, this.#suite.trialsOf(mutant), mutant.fires),
     );
     if (failure === null) {
       print(`NOT FOUND  ${mutant.name}: ${mutant.what}`);
@@ -89,10 +89,6 @@ class Judge<Trial, M extends Mutant> {
     }
     if (failure.isUnrelated === true || MALFORMED.test(failure.text)) {
       print(`MALFORMED  ${mutant.name}: ${nameOf(failure.trial)}: ${failure.text}`);
-      return false;
-    }
-    if (!failure.text.includes(mutant.fires ?? "")) {
-      print(`NOT BY ITS ASSERTION  ${mutant.name}: ${summaryOf(failure)}`);
       return false;
     }
     print(`found  ${mutant.name}: ${summaryOf(failure)}`);
@@ -114,11 +110,17 @@ class Judge<Trial, M extends Mutant> {
     return hasSurvived;
   }
 
-  /** The first failure that the control does not share. */
-  async #ownFailure(root: string, trials: readonly Trial[]): Promise<Failure<Trial> | null> {
+  /** The first failure that contains the text `fires`, and that the control does not share. */
+  async #ownFailure(
+    root: string,
+    trials: readonly Trial[],
+    fires = "",
+  ): Promise<Failure<Trial> | null> {
     const failure = trials.length === 0 ? null : await this.#suite.search(root, trials);
-    if (failure === null || (await this.passesWithControl(failure.trial))) return failure;
-    return this.#ownFailure(root, trials.slice(trials.indexOf(failure.trial) + 1));
+    if (failure === null) return null;
+    const isWanted = failure.text.includes(fires);
+    if (isWanted && (await this.passesWithControl(failure.trial))) return failure;
+    return this.#ownFailure(root, trials.slice(trials.indexOf(failure.trial) + 1), fires);
   }
 
   async #runControl(trial: Trial): Promise<ControlOutcome> {
