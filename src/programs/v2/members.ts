@@ -1,7 +1,8 @@
 // `/v2/members`, `/v2/machines`, `/v2/stats/self` and `/v2/stats/leader`, from the Cluster API.
 
 import { trimAscii } from "../../base/text.ts";
-import type { Member } from "../../client/index.ts";
+import { isTokenError } from "../../client/errors.ts";
+import { type Member, ops } from "../../client/index.ts";
 import { errorReply, jsonReply, textReply } from "../../wire/http1/reply.ts";
 import type { HttpReply, HttpRequest } from "../../platform/http.ts";
 import { HttpError } from "../../edge/http/exchange.ts";
@@ -39,6 +40,7 @@ export async function machines(request: ClusterRequest): Promise<HttpReply> {
 export async function members(request: ClusterRequest, name: string): Promise<HttpReply> {
   const { client, options, http } = request;
   if (http.method === "GET") return jsonReply(200, jsonLine(await describe(request, name)));
+  await checkToken(request);
   try {
     if (http.method === "POST") {
       const { member } = await client.cluster.memberAdd(peerUrlsOf(request), options);
@@ -56,6 +58,19 @@ export async function members(request: ClusterRequest, name: string): Promise<Ht
     if (hasCode(error, "MemberExist")) throw new HttpError(409, "membership: ID exists");
     if (hasCode(error, "MemberBadURLs")) throw new HttpError(400, (error as Error).message);
     throw error;
+  }
+}
+
+/**
+ * A JWT still changes members after its user's password has changed, but it reads no keys. Without
+ * this read, the old password would go on working through the token that was cached for it.
+ */
+async function checkToken({ client, options }: Access): Promise<void> {
+  try {
+    await client.kv.runTxn({ failure: [ops.get("/", { serializable: true })] }, options);
+  } catch (error) {
+    // The change of members gives its own answer, and may be the remedy for another error.
+    if (isTokenError(error)) throw error;
   }
 }
 
