@@ -336,6 +336,8 @@ test("an unusable file is named with its flag and a remedy", async (t) => {
   const list = pemText({ label: "X509 CRL", der: await ca.revoke(good) });
   const cases = [
     ["crlFile", file(`${list} ${list}`), /incomplete/],
+    ["crlFile", file(Buffer.concat([Buffer.from(list), await ca.revoke()])), /binary data/],
+    ["crlFile", file(Buffer.concat([await ca.revoke(), await ca.revoke(good)])), /binary data/],
     ["certFile", path.join(dir, "missing"), /--peer-cert-file .*no such file/],
     ["certFile", good.keyFile, /no PEM certificate/],
     ["keyFile", good.certFile, /--peer-key-file .*no PEM private key/],

@@ -15,6 +15,10 @@ import {
 } from "../../../x509/pem.ts";
 import { TlsFileError } from "../../tls.ts";
 
+/** The tags of DER for an integer, a bit string and an object id. No text has these bytes. */
+// oxlint-disable-next-line no-control-regex
+const DER_TAG = /[\x02\x03\x06]/u;
+
 /** A file and the flag that names it. */
 export interface FileName {
   readonly flag: string;
@@ -97,8 +101,18 @@ export function parseRevocations(file: TlsFile): Set<bigint> {
     // To ignore a damaged list would be to trust the certificates that it revokes.
     const begun = text.match(/^[^#\n]*BEGIN X509 CRL/gmu)?.length ?? 0;
     if (lists.length < begun) throw new Error("a PEM block is incomplete");
+    if (lists.length > 0 ? DER_TAG.test(text) : hasDataBehindDer(file.bytes)) {
+      throw new Error("a list is followed or preceded by binary data; convert all lists to PEM");
+    }
     return new Set((lists.length > 0 ? lists : [file.bytes]).flatMap(revokedSerials));
   });
+}
+
+/** True if further DER follows the first value. */
+function hasDataBehindDer(bytes: Buffer): boolean {
+  const { bytes: content } = new Der(bytes).next(Tag.sequence);
+  const end = content.byteOffset - bytes.byteOffset + content.length;
+  return DER_TAG.test(String(bytes.subarray(end)));
 }
 
 function fileError({ flag, path }: FileName, remedy: string, cause: Error): TlsFileError {
