@@ -2,6 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Client, ClientOptions, EtcdError } from "../index.ts";
 import { answer, outcome, rig, silent } from "../testing/rig.ts";
+import { WatchModel } from "../testing/watch-model.ts";
+
+const PROBE = /\/(?:MemberList|Range)$/u;
 
 function eventsOf(client: Client): string[] {
   const events: string[] = [];
@@ -116,4 +119,31 @@ test("a write keeps waiting at a slow member that answers keepalives", async () 
   const writes = outcome(Promise.all([put(client), put(client)]));
   await cluster.advance(21_000);
   assert.equal(writes.state, "done");
+});
+
+test("a connection with an idle watch is probed every five seconds, and no other", async () => {
+  const { cluster, client } = await rig(2);
+  new WatchModel(cluster).revision = 100;
+  const probes = (): number => cluster.seen.filter(({ path }) => PROBE.test(path)).length;
+  outcome(client.watch("k").next());
+  await cluster.advance(4000);
+  const before = probes();
+  await cluster.advance(5000);
+  assert.equal(probes(), before + 1);
+});
+
+test("a silent connection keeps a watch that cannot move, and loses its other calls", async () => {
+  const { cluster, client } = await rig(1, { timeoutMs: Infinity });
+  const model = new WatchModel(cluster);
+  const batch = outcome(client.watch("k").next());
+  await cluster.advance(1000);
+  cluster.servers[0]!.frozen = true;
+  const compaction = outcome(client.kv.compact(1));
+  await cluster.advance(45_000);
+  assert.match(compaction.state!, /no answer for 40 s/);
+  cluster.servers[0]!.frozen = false;
+  model.put();
+  await cluster.advance(10_000);
+  assert.equal(batch.state, "done");
+  assert.equal(cluster.seen.filter(({ path }) => path.endsWith("/Watch")).length, 1);
 });
