@@ -52,7 +52,7 @@ export class PasswordCredentials implements Credentials {
   #waiting = new Set<(error: EtcdError | null) => void>();
   #isLoggingIn = false;
   /** See `replace`. */
-  #onRefused: ((error: EtcdError) => void) | null = null;
+  #onNoToken: ((reason: string) => void) | null = null;
   /** When the last login ended, with or without success. */
   #lastLoginMs = -Infinity;
 
@@ -86,11 +86,11 @@ export class PasswordCredentials implements Credentials {
   }
 
   /**
-   * Logs in while calls go on with the old token. If the password is refused, that token is used no
-   * more, and `onRefused` is called.
+   * Logs in while calls go on with the old token. If the password is refused or authentication is
+   * off, that token is used no more, and `onNoToken` is called.
    */
-  replace(onRefused: (error: EtcdError) => void): void {
-    this.#onRefused = onRefused;
+  replace(onNoToken: (reason: string) => void): void {
+    this.#onNoToken = onNoToken;
     this.#begin();
   }
 
@@ -120,13 +120,14 @@ export class PasswordCredentials implements Credentials {
   #settle(error: EtcdError | null): void {
     this.#isLoggingIn = false;
     this.#lastLoginMs = this.#platform.monotonicMs();
-    const onRefused = error?.code === "AuthFailed" ? this.#onRefused : null;
-    this.#onRefused = null;
+    const hasNoToken = error === null ? this.token === undefined : error.code === "AuthFailed";
+    const onNoToken = hasNoToken ? this.#onNoToken : null;
+    this.#onNoToken = null;
     // After another failure of `replace`, the old token may still be good.
-    if (error === null || onRefused !== null || this.#waiting.size > 0) this.ready = error === null;
+    if (error === null || onNoToken !== null || this.#waiting.size > 0) this.ready = error === null;
     const waiting = this.#waiting;
     this.#waiting = new Set();
     for (const done of waiting) done(error);
-    onRefused?.(error!);
+    onNoToken?.(error?.message ?? "authentication is not enabled");
   }
 }

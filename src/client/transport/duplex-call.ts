@@ -31,11 +31,9 @@ export class DuplexCall implements CallHandler {
     this.#method = method;
     this.#handler = handler;
     this.#forget.push(channel.track(() => this.#end(closedError())));
-    const { platform, credentials } = channel.options;
-    if (channel.closed) platform.defer(() => this.#end(closedError()));
-    else if (credentials === null || credentials.ready) platform.defer(() => this.#start());
-    else
-      this.#renew(credentials, (reason) => (reason === null ? this.#start() : this.#end(reason)));
+    channel.options.platform.defer(() =>
+      channel.closed ? this.#end(closedError()) : this.#start(),
+    );
   }
 
   /** Nothing is sent after the end. The message must not change any more. */
@@ -74,11 +72,13 @@ export class DuplexCall implements CallHandler {
 
   #start(): void {
     if (this.#isEnded) return;
+    const done = (refusal: EtcdError | null): void =>
+      refusal === null ? this.#start() : this.#end(refusal);
+    const { credentials } = this.#channel.options;
+    if (credentials?.ready === false) return this.#renew(credentials, done);
     const how = { deadlineMs: null, hasBackpressure: false, moves: 0 };
     const live = this.#channel.attempt(this.#method, null, how, this);
     if (live === null) {
-      const done = (refusal: EtcdError | null): void =>
-        refusal === null ? this.#start() : this.#end(refusal);
       this.#forget.push(this.#channel.options.pool.whenReady(done, this.#method));
       return;
     }

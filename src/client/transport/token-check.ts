@@ -11,8 +11,8 @@
  *    So a cluster that is slow or has no leader gets no further logins.
  * 3. If any login returns a lower index than a running call has, the log has started again. That
  *    call is interrupted as if its connection had broken, so a write is not repeated.
- * 4. If the login of step 2 is refused, all calls are interrupted. Those that are repeated need a
- *    login first, and end with its error.
+ * 4. If the login of step 2 brings no token, all calls with one are interrupted. If the password
+ *    was refused, those that are repeated need a login first, and end with its error.
  */
 import { EtcdError, GrpcCode } from "../errors.ts";
 import type { ClientPlatform } from "../platform.ts";
@@ -67,8 +67,8 @@ export class TokenCheck {
     const isHeld = !(await this.#isAnswered(token)) && (await this.#isAnswered(undefined));
     this.#nextMs = this.#platform.monotonicMs() + (isHeld ? LOGIN_PAUSE_MS : PAUSE_MS);
     if (!isHeld || token !== this.#credentials.token) return;
-    this.#credentials.replace(({ message }) =>
-      interruptLater(this.#pool, 0, `${RESTORED}, and a new login failed: ${message}`),
+    this.#credentials.replace((reason) =>
+      interruptLater(this.#pool, 0, `${RESTORED}, and a new login failed: ${reason}`),
     );
   }
 
