@@ -214,6 +214,16 @@ test("a watch that wants a login ends when there is nothing to log in with", asy
   client.close();
 });
 
+test("a limit of the proxy is no compaction, after which tools would skip revisions", async () => {
+  const { cluster, client } = await rig();
+  const cancelReason = "rpc error: code = ResourceExhausted desc = skein: a limit";
+  const end = response(9, { canceled: true, compactRevision: 10, cancelReason });
+  cluster.servers[0]!.behaviour = script([], [[response(9, { created: true }), end]]);
+  const next = client.watch("k").next();
+  await cluster.advance(1000);
+  await assert.rejects(next, { code: "ResourceExhausted", message: "skein: a limit" });
+});
+
 test("compaction and refusals end the watch with an error", async () => {
   const { cluster, client } = await rig();
   const compacted = [

@@ -447,8 +447,9 @@ async function provenRevision(
 function canceledError(response: WatchResponse): WatchCanceledError {
   const { compactRevision, cancelReason } = response;
   const header = response.created ? undefined : response.header && headerOf(response);
-  if (compactRevision > 0) return new WatchCompactedError(compactRevision, header);
   const [, name = "", text = cancelReason] = STATUS_TEXT.exec(cancelReason) ?? [];
+  // Our proxy adds a revision to the status of a limit, for Go's client. Nothing was compacted.
+  if (compactRevision > 0 && name === "") return new WatchCompactedError(compactRevision, header);
   return new WatchCanceledError(Math.max(CODE_NAMES.indexOf(name), GrpcCode.unknown), text, header);
 }
 

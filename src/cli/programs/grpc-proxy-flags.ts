@@ -1,5 +1,6 @@
 // The flags of `skein grpc-proxy start`: those of etcd's proxy, and a few for the cache.
 
+import { WATCHES_MAX_DEFAULT } from "../../programs/grpc-proxy/watch-limit.ts";
 import { type FlagSet, type FlagSpec } from "../common/flags.ts";
 import { checkTlsVersions } from "../server/flags/tls-versions.ts";
 import { flag } from "./command.ts";
@@ -21,6 +22,7 @@ export const GRPC_PROXY_FLAGS: readonly FlagSpec[] = [
   flag("cache-max-staleness", "duration", "0", "how long hits need no new check by a member"),
   flag("max-send-bytes", "int", "1572864", "largest request to send to the cluster"),
   flag("max-recv-bytes", "int", "2147483647", "largest response to accept from the cluster"),
+  flag("max-watches", "int", `${WATCHES_MAX_DEFAULT}`, "most watches that cannot be merged"),
   flag("dial-keepalive-time", "duration", "0s", "idle time before a member is pinged; 0: never"),
   flag(
     "dial-keepalive-timeout",
@@ -64,7 +66,12 @@ export function problemOf(flags: FlagSet): string | null {
   if (flags.flag("auto-tls") && flags.number("self-signed-cert-validity") <= 0n) {
     return "selfSignedCertValidity is invalid,it should be greater than 0";
   }
-  for (const name of ["max-send-bytes", "max-recv-bytes", "max-concurrent-streams"]) {
+  for (const name of [
+    "max-send-bytes",
+    "max-recv-bytes",
+    "max-concurrent-streams",
+    "max-watches",
+  ]) {
     if (flags.number(name) < 1n) return `--${name} must be positive`;
   }
   if (flags.text("experimental-leasing-prefix") !== "") {

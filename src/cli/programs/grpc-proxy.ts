@@ -83,6 +83,7 @@ async function start(context: ProgramContext, flags: FlagSet): Promise<void> {
     pool,
     namespace: flags.text("namespace"),
     maxSendBytes: Number(flags.number("max-send-bytes")),
+    watchesMax: Number(flags.number("max-watches")),
     cacheEntriesMax: Number(flags.number("cache-entries")),
     cacheStalenessMaxMs: flags.durationMs("cache-max-staleness"),
     ordersReads: flags.flag("experimental-serializable-ordering"),

@@ -18,6 +18,7 @@ import { type Login, OwnCalls } from "./own-calls.ts";
 import { headerOf, RangeCache } from "./range-cache.ts";
 import { isReadOnlyTxn, type Metadata, metadataOf, type Responder, Upstream } from "./upstream.ts";
 import { ProxyWatchHub } from "./watch-hub.ts";
+import { WatchLimit } from "./watch-limit.ts";
 import { ProxyWatchStream } from "./watch-stream.ts";
 import { storeRevision } from "./store-revision.ts";
 import { ResponseMemory } from "./response-memory.ts";
@@ -39,6 +40,8 @@ export interface GrpcProxyOptions {
   /** The prefix of all keys; may be empty. */
   readonly namespace: string;
   readonly maxSendBytes: number;
+  /** The most different watches; see `WatchLimit`. */
+  readonly watchesMax?: number | undefined;
   /** 0 turns the cache off. */
   readonly cacheEntriesMax: number;
   readonly cacheStalenessMaxMs: number;
@@ -136,7 +139,7 @@ export class GrpcProxy implements RpcService {
   }
 
   #handlerOf(method: RpcMethod): Handler | null {
-    const { memory, metrics } = this.#platform;
+    const { clock, memory, metrics } = this.#platform;
     const responseQueues = this.#responseQueues;
     const path = method.path as MethodPath;
     if (method.kind === "unary") {
@@ -153,6 +156,8 @@ export class GrpcProxy implements RpcService {
         hub: this.#hub,
         responseQueues,
         memory: memory.account("watchers"),
+        limit: new WatchLimit(clock, memory.limitLog, this.#options.watchesMax),
+        limitLog: memory.limitLog,
         fragmentBytes,
         readRevision: coalesce(this.#upstream, storeRevision(this.#upstream), () => {}),
       };

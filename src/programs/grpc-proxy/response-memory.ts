@@ -17,6 +17,11 @@ export const TOO_SLOW: WireError = {
   message: "skein: the proxy has no memory for responses that the client does not read",
 };
 
+/** True for the error of a response that exceeds the proxy's memory or `--max-recv-bytes`. */
+export function isTooLarge({ message }: WireError): boolean {
+  return /^(?:skein: no memory for a response|grpc: received message larger)/u.test(message);
+}
+
 /** Counts large responses for their clients, from their length prefix until they are read. */
 export class ResponseMemory {
   readonly reservations: Reservations;

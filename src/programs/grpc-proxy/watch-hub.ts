@@ -198,11 +198,12 @@ interface Move {
 class Feed implements UpstreamHandler {
   readonly subscriptions = new Set<FeedSubscription>();
   readonly call: UpstreamCall;
+  /** Names what the feed watches. Only feeds with equal keys merge. */
+  readonly key: string;
   /** The first revision that the member has not reported on. */
   next: number;
   readonly #hub: ProxyWatchHub;
   readonly #spec: WatchSpec;
-  readonly #key: string;
   readonly #startRevision: number;
   /** The member's revision when it created the watcher; null before that. */
   #createdAt: number | null = null;
@@ -231,7 +232,7 @@ class Feed implements UpstreamHandler {
     // NOPUT and NODELETE. Members ignore other numbers.
     const filters = [0, 1].filter((filter) => spec.filters.includes(filter));
     const range = byteText(key) + byteText(rangeEnd);
-    this.#key = `${caller.needsLeader} ${prevKv} ${filters.join()} ${key.length} ${range}`;
+    this.key = `${caller.needsLeader} ${prevKv} ${filters.join()} ${key.length} ${range}`;
     this.#hub = hub;
     this.#spec = { key, rangeEnd, prevKv, filters };
     this.#startRevision = this.next = startRevision;
@@ -283,7 +284,7 @@ class Feed implements UpstreamHandler {
     this.#hub.forget(this);
     this.call.cancel();
     this.#hub.clock.cancelTimer(this.#timer);
-    if (this.#hub.shared.get(this.#key) === this) this.#hub.shared.delete(this.#key);
+    if (this.#hub.shared.get(this.key) === this) this.#hub.shared.delete(this.key);
   }
 
   wantsMore(): boolean {
@@ -446,13 +447,13 @@ class Feed implements UpstreamHandler {
 
   #merge(): void {
     const { shared } = this.#hub;
-    const other = shared.get(this.#key) ?? this;
+    const other = shared.get(this.key) ?? this;
     // In a tie, prefer a feed that has begun: only that one answers progress requests.
     const hasOtherBegun = other.next > other.#startRevision;
     const isTieWon = this.next === other.next && !hasOtherBegun && this.#startRevision === 0;
     const [kept, dropped] = this.next < other.next || isTieWon ? [this, other] : [other, this];
     const isLagging = kept.call.isStalled || (kept.#wasHeldBack && kept.next < dropped.next);
-    shared.set(this.#key, isLagging ? dropped : kept);
+    shared.set(this.key, isLagging ? dropped : kept);
     if (kept === dropped || isLagging) return;
     kept.#absorb(dropped);
     kept.#wasShared = true;

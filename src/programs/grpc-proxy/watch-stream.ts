@@ -3,6 +3,8 @@
 import { Queue } from "../../base/queue.ts";
 import type { Connection } from "../../client/transport/connection.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
+import type { Party } from "../../platform/sched/fair-share.ts";
+import type { LimitLog } from "../../platform/sched/limit-log.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
@@ -10,7 +12,8 @@ import { type CallId, Code } from "../../rpc/rpc.ts";
 import { type Stream, TOO_MANY_REQUESTS } from "./handlers.ts";
 import { ResponseQueue, type ResponseQueues } from "./response-queue.ts";
 import { headerOf } from "./range-cache.ts";
-import { type Metadata, metadataOf, type Reply, type Responder } from "./upstream.ts";
+import { isTooLarge } from "./response-memory.ts";
+import { type Metadata, metadataOf, PROXY, type Reply, type Responder } from "./upstream.ts";
 import {
   type Events,
   NO_WATCH_ID,
@@ -18,6 +21,7 @@ import {
   type FeedSubscription,
   type ProxyWatchHub,
 } from "./watch-hub.ts";
+import { type LimitedWatcher, TOO_MANY_WATCHES, type WatchLimit } from "./watch-limit.ts";
 
 /** The memory of a watcher with a feed of its own, or of a waiting request, without its keys. */
 const WATCHER_BYTES = 2048;
@@ -37,6 +41,8 @@ const TRANSIENT: readonly Code[] = [
   Code.deadlineExceeded,
   Code.resourceExhausted,
 ];
+/** Begins the `cancel_reason` of a limit. Our client then takes the end for no compaction. */
+const LIMIT_STATUS = "rpc error: code = ResourceExhausted desc = ";
 const REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream";
 
 /** What all Watch calls share. */
@@ -44,6 +50,8 @@ export interface WatchContext {
   readonly hub: ProxyWatchHub;
   readonly responseQueues: ResponseQueues;
   readonly memory: MemoryAccount;
+  readonly limit: WatchLimit;
+  readonly limitLog: LimitLog;
   /** A larger response is split, if the client asked for fragments. */
   readonly fragmentBytes: number;
   /** See `storeRevision`. */
@@ -121,7 +129,7 @@ export class ProxyWatchStream implements Stream {
     const watcher = this.#creating!;
     this.#creating = null;
     const isDuplicate = watcher.id !== 0n && this.#watchers.has(watcher.id);
-    const cancelReason = refusal ?? (isDuplicate ? REASON_DUPLICATE_ID : null);
+    const cancelReason = refusal ?? (isDuplicate ? REASON_DUPLICATE_ID : watcher.admit());
     if (cancelReason === null) {
       if (watcher.id === 0n) watcher.id = this.#autoId();
       this.#watchers.set(watcher.id, watcher);
@@ -238,8 +246,9 @@ export class ProxyWatchStream implements Stream {
  * Invariant: if a member is behind the watcher, a linearizable read decides whether it only lags.
  * Invariant: while the cluster answers, no watcher waits for ever to be created.
  */
-class Watcher implements Subscriber {
+class Watcher implements Subscriber, LimitedWatcher {
   readonly isLasting = true;
+  readonly caller: Party;
   id: bigint;
   /** Its charge to the memory account. */
   readonly bytes: number;
@@ -249,6 +258,8 @@ class Watcher implements Subscriber {
   reportedRevision = 0;
   readonly #stream: ProxyWatchStream;
   readonly #request: pb.WatchCreateRequest;
+  /** See `Feed.key`. */
+  readonly #feedKey: string;
   #subscription: FeedSubscription;
   #state: "creating" | "running" | "parked" | "stopped" = "creating";
   /** The first revision that the member was asked for, when the watcher last subscribed. */
@@ -268,11 +279,13 @@ class Watcher implements Subscriber {
   constructor(stream: ProxyWatchStream, request: pb.WatchCreateRequest, bytes: number) {
     this.#stream = stream;
     this.#request = request;
+    this.caller = stream.metadata.caller ?? PROXY;
     this.id = request.watchId;
     this.bytes = bytes;
     this.#subscribedFrom = request.startRevision;
     const start = { revision: request.startRevision, overlaps: false };
     this.#subscription = stream.context.hub.subscribe(request, start, stream.metadata, this);
+    this.#feedKey = this.#subscription.feed!.key;
     this.#awaitCreation();
   }
 
@@ -290,6 +303,16 @@ class Watcher implements Subscriber {
   /** As on a member, there is no progress before the start revision. */
   get canReportProgress(): boolean {
     return this.#state === "running" && this.next > this.#request.startRevision;
+  }
+
+  /** Counts the watcher against the limit. Returns the reason if it is refused, else null. */
+  admit(): string | null {
+    const { limit } = this.#stream.context;
+    return limit.admit(this.#feedKey, this) ? null : LIMIT_STATUS + TOO_MANY_WATCHES;
+  }
+
+  evict(): void {
+    this.#end(this.header, Math.max(this.next, 1), LIMIT_STATUS + TOO_MANY_WATCHES);
   }
 
   requestProgress(): void {
@@ -314,6 +337,7 @@ class Watcher implements Subscriber {
     this.#stopCheck?.();
     this.#stopWaiting?.();
     this.#subscription.cancel();
+    this.#stream.context.limit.remove(this.#feedKey, this);
     this.#stream.held.delete(this);
     this.#stream.context.hub.clock.cancelTimer(this.#timer);
   }
@@ -387,6 +411,7 @@ class Watcher implements Subscriber {
   onLost(error: WireError): void {
     const { metadata, responses, context } = this.#stream;
     this.#stopWaiting?.();
+    if (this.#isEstablished && isTooLarge(error)) return this.#endAtLargeResponse(error);
     const hasNoLeader = error.message === WIRE_ERRORS.noLeader.message;
     // One member without a leader ends nothing. Another member may have one.
     const isAwaited = metadata.needsLeader && hasNoLeader && !this.#isEstablished;
@@ -451,13 +476,27 @@ class Watcher implements Subscriber {
     });
   }
 
-  /** It reports a compaction: etcd's Go client shows no other end of one watcher as an error. */
+  /** Names a revision after that response, so that a client that resumes there gets past it. */
+  #endAtLargeResponse(error: WireError): void {
+    const { context, responses } = this.#stream;
+    context.limitLog.reached("the size of a watch response", this.caller);
+    this.#stopCheck?.();
+    this.#stopCheck = this.#stream.readRevision(this.#request.key, (header) => {
+      if (header === null) responses.finish(error);
+      else this.#end(header, header.revision + 1, LIMIT_STATUS + error.message);
+    });
+  }
+
   #endIfRestored(header: pb.ResponseHeader, position: number): void {
-    const compactRevision = header.revision;
-    if (compactRevision >= position || this.#state === "stopped") return;
+    const { revision } = header;
+    if (revision >= position || this.#state === "stopped") return;
+    const fall = `the revision fell from ${position} to ${revision}`;
+    this.#end(header, revision, `skein: ${fall}, as after a restore; read the keys again`);
+  }
+
+  /** It reports a compaction: etcd's Go client shows no other end of one watcher as an error. */
+  #end(header: pb.ResponseHeader, compactRevision: number, cancelReason: string): void {
     this.stop();
-    const fall = `the revision fell from ${position} to ${compactRevision}`;
-    const cancelReason = `skein: ${fall}, as after a restore; read the keys again`;
     this.#stream.send({ header, watchId: this.id, canceled: true, compactRevision, cancelReason });
   }
 

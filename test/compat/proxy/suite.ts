@@ -3,7 +3,17 @@ import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { cancelledWaiters, commonName, memory, MEMORY_LIMIT_MIB, streams } from "./calls.ts";
 import { Stage, type StageFlags } from "./stage.ts";
-import { configAfterRestore, fromHistory, restarts, restore, restoreWithUsers } from "./watches.ts";
+import {
+  configAfterRestore,
+  fromHistory,
+  largeResponse,
+  manyWatches,
+  restarts,
+  restore,
+  restoreWithoutUsers,
+  restoreWithUsers,
+  WATCHES_MAX,
+} from "./watches.ts";
 
 /** Debian's etcd, which is too old for progress requests, the oldest oracle, and the newest. */
 const VERSIONS = ["3.4", "3.5", "3.7"];
@@ -12,10 +22,13 @@ const SCENARIOS: Record<string, readonly [(stage: Stage) => Promise<void>, Stage
   restarts: [restarts, {}],
   restore: [restore, {}],
   "restore-users": [restoreWithUsers, {}],
+  "restore-no-users": [restoreWithoutUsers, {}],
   config: [configAfterRestore, {}],
   cancelled: [cancelledWaiters, {}],
   streams: [streams, { etcd: ["--max-concurrent-streams=100"] }],
   memory: [memory, { proxy: [`--memory-limit=${MEMORY_LIMIT_MIB}MiB`] }],
+  "many-watches": [manyWatches, { proxy: [`--max-watches=${WATCHES_MAX}`] }],
+  "large-response": [largeResponse, { proxy: [`--memory-limit=${MEMORY_LIMIT_MIB}MiB`] }],
   "common-name": [commonName, {}],
 };
 

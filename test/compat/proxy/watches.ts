@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Config } from "../../../src/client/index.ts";
+import { encodeWatchCreation } from "../../../src/client/transport/watch-messages.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { until } from "../../until.ts";
 import { enableAuth } from "./calls.ts";
@@ -110,4 +111,51 @@ export async function configAfterRestore(stage: Stage): Promise<void> {
   await show("restored");
   await stage.direct.kv.put("web/colour", "new");
   await show("new");
+}
+
+/** The proxy's `--max-watches` in the scenario of that limit. */
+export const WATCHES_MAX = 200;
+
+/** A client with too many watches loses some to another client, and etcd has no more of them. */
+export async function manyWatches(stage: Stage): Promise<void> {
+  const heavy = await watch(stage, "h0/");
+  for (let at = 1; at < 2 * WATCHES_MAX; at++) heavy.send(watchRequest(`h${at}/`));
+  await until(() => heavy.messages.length === 2 * WATCHES_MAX, { what: "the answers" });
+  const ended = () => responsesOf(heavy).filter(({ canceled }) => canceled).length;
+  assert.equal(ended(), WATCHES_MAX);
+  const light = await watch(stage, "light");
+  const revisions = await put(stage, "light", 1);
+  await until(() => revisionsOf(light).length > 0, { what: "the light client's event" });
+  assert.deepEqual(revisionsOf(light), revisions);
+  await until(() => ended() === WATCHES_MAX + 1, { what: "one lost watcher" });
+  assert.equal(heavy.status, null);
+  await until(() => stage.proxy.program.stderr.includes("--max-watches"), { what: "the log" });
+}
+
+/** A response of 36 MB, which is more than a ninth of the proxy's memory, ends only its watcher. */
+export async function largeResponse(stage: Stage): Promise<void> {
+  const call = await watch(stage, "small");
+  const range = { key: Buffer.from("large"), rangeEnd: Buffer.from("large~") };
+  call.send(encodeWatchCreation({ ...range, filters: [0], prevKv: true }));
+  await until(() => call.messages.length === 2, { what: "the second watcher" });
+  const { kv } = stage.direct;
+  for (let at = 0; at < 30; at++) await kv.put(`large${at}`, new Uint8Array(1_200_000));
+  const { header } = await kv.delete("large", { prefix: true });
+  await until(() => call.messages.length === 3 || call.status !== null, { what: "the end" });
+  assert.equal(call.status, null);
+  assert.equal(responsesOf(call)[2]!.compactRevision, header.revision + 1);
+  const revisions = await put(stage, "small", 1);
+  await until(() => revisionsOf(call).length > 0, { what: "the other watcher's event" });
+  assert.deepEqual(revisionsOf(call), revisions);
+}
+
+/** The backup has no users. Yet etcd 3.4.23 then holds each call with a token from the future. */
+export async function restoreWithoutUsers(stage: Stage): Promise<void> {
+  const goBack = await stage.backUp();
+  await put(stage, "other", 200);
+  await enableAuth(stage);
+  const client = stage.client("direct", { auth: { username: "root", password: "secret" } });
+  await client.kv.put("other", "");
+  await goBack();
+  assert.equal(await client.kv.get("other"), null);
 }
