@@ -119,6 +119,21 @@ test("only a silent watch with a position is compared without a doubt, and rarel
   assert.equal(reads.length, 2);
 });
 
+test("a watch without a position causes no read", async () => {
+  const { cluster, check, reads, add } = newRig();
+  check.saw(add(0), -1);
+  await cluster.advance(2 * SILENCE_MS);
+  assert.equal(reads.length, 0);
+});
+
+test("a busy watch hides no silent one", async () => {
+  const { cluster, reads, add } = newRig();
+  add(50).confirmedAtMs = Infinity;
+  add(50);
+  await cluster.advance(2 * SILENCE_MS);
+  assert.equal(reads.length, 1);
+});
+
 test("only a linearizable response of KV below an earlier position raises a doubt", async () => {
   const { check, reads, add, answer, call } = newRig();
   const watch = add(50);

@@ -78,6 +78,7 @@ for (const [name, withToken, withoutToken, logins] of [
   ["is accepted slowly", [TIMEOUT_MS - 1, null], AT_ONCE, 0],
   ["is refused in time", [TIMEOUT_MS / 2, INVALID], AT_ONCE, 0],
   ["gets no response from a silent cluster", HELD, HELD, 0],
+  ["is held, and then the leader is lost", HELD, [0, UNAVAILABLE], 0],
   ["gets no response from a cluster without a leader", [0, UNAVAILABLE], [0, UNAVAILABLE], 0],
 ] as const) {
   test(`a token that ${name} causes ${logins} logins`, async () => {

@@ -6,8 +6,8 @@ import { FairShare, type Holding, type Party } from "../../platform/sched/fair-s
 import type { LimitLog } from "../../platform/sched/limit-log.ts";
 
 /**
- * So many streams cost etcd up to 600 MiB. A Kubernetes API server with its watch cache has one
- * watch for each kind of object, which makes some hundred.
+ * So many streams cost etcd up to 600 MiB, and as much again in garbage. A Kubernetes API server
+ * with its watch cache has one watch for each kind of object, which makes some hundred.
  */
 export const WATCHES_MAX_DEFAULT = 10_000;
 /** The reason why the limit has refused or ended a watcher. */
