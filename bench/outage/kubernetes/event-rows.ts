@@ -10,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Harness } from "../../../test/compat/programs/harness.ts";
 import { KUBECONFIG } from "../../../test/compat/programs/kubernetes.ts";
 import { until } from "../../../test/until.ts";
+import type { ServerName } from "../../servers.ts";
 import type { HostedMember } from "../cluster.ts";
 import { watchersOf } from "./faults.ts";
 
@@ -20,12 +21,26 @@ const ATTEMPTS_MAX = 20;
 /** The time in which a member counts a watcher that has begun or ended. */
 const SETTLE_MS = 1000;
 
-/**
- * True for a row of kubectl that shows neither an event nor an error. If a member ends the watch,
- * as etcd does without a leader, kubectl prints the API server's error as its last row.
- */
+/** If a member ends the watch, kubectl prints the API server's error as its last row. */
+function isErrorRow(row: string): boolean {
+  return row.startsWith("Failure ");
+}
+
+/** True for a row of kubectl that shows neither an event nor an error. */
 export function isBlankRow(row: string): boolean {
-  return !row.includes(REASON) && !row.startsWith("Failure ");
+  return !row.includes(REASON) && !isErrorRow(row);
+}
+
+/**
+ * What is wrong with the rows that kubectl has printed on `server`; null if nothing is. An etcd
+ * member without a leader ends its watches with an error. Skein must move them to another member.
+ */
+export function problemOfRows(rows: readonly string[], server: ServerName): string | null {
+  if (rows.some(isBlankRow)) {
+    return "kubectl has printed a blank row, for a notification that nobody asked for";
+  }
+  const error = server.startsWith("etcd") ? undefined : rows.find(isErrorRow);
+  return error === undefined ? null : `the watch of kubectl has failed: ${error}`;
 }
 
 /** One run of kubectl, in a namespace of its own. */
@@ -42,9 +57,9 @@ export class EventRows implements Disposable {
     this.#bin = bin;
   }
 
-  /** The rows so far that show neither an event nor an error. */
-  get blankRows(): number {
-    return this.#rows.filter(isBlankRow).length;
+  /** The rows that kubectl has printed so far. */
+  get rows(): readonly string[] {
+    return [...this.#rows];
   }
 
   /** Starts kubectl, as often as it takes until its watch is on `sick`. */

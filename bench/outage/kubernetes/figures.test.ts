@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isBlankRow } from "./event-rows.ts";
+import { isBlankRow, problemOfRows } from "./event-rows.ts";
 import { cellsOf } from "./figures.ts";
 
 test("a create is failed or slow, and a watch delay counts from the answer", () => {
@@ -11,7 +11,8 @@ test("a create is failed or slow, and a watch delay counts from the answer", () 
     { key: "slow", dueMs: 100, waitMs: 4000, eventMs: 4010 },
     { dueMs: 200, waitMs: 9000 },
   ];
-  const cells = cellsOf({ faultMs: 30_000, requests, deposed: ["kube-scheduler"], blankRows: 2 });
+  const eventRows = ["", "Benchmark", ""];
+  const cells = cellsOf({ faultMs: 30_000, requests, deposed: ["kube-scheduler"], eventRows });
   assert.deepEqual(cells, ["30 s", "1 of 3", "1", "0", "9 s", "1.5 s", "1", "2"]);
 });
 
@@ -22,4 +23,12 @@ test("the error that ends a watch is no blank row", () => {
   );
   assert.ok(isBlankRow("<unknown>                               "));
   assert.ok(isBlankRow(""));
+});
+
+test("only etcd may end a watch with an error, and no server may cause a blank row", () => {
+  const failed = ["Benchmark", "Failure     InternalError   etcdserver: no leader"];
+  assert.equal(problemOfRows(failed, "etcd-3.7"), null);
+  assert.match(problemOfRows(failed, "skein") ?? "", /has failed: .*no leader/u);
+  assert.equal(problemOfRows(["Benchmark"], "skein"), null);
+  assert.match(problemOfRows([""], "etcd-3.7") ?? "", /blank row/u);
 });

@@ -1,6 +1,7 @@
 /** Turns what Kubernetes has seen of one fault into figures. */
 import { duration, failedOf, longestMs, SLOW_MS, watchDelayMs } from "../figures.ts";
 import type { Request } from "../load.ts";
+import { isBlankRow } from "./event-rows.ts";
 
 /** One fault on one server. */
 export interface KubernetesOutcome {
@@ -9,8 +10,8 @@ export interface KubernetesOutcome {
   readonly requests: readonly Request[];
   /** The components that have lost their leader election. */
   readonly deposed: readonly string[];
-  /** The rows of `kubectl get events -w` that show neither an event nor an error. */
-  readonly blankRows: number;
+  /** The rows that `kubectl get events -w` has printed. */
+  readonly eventRows: readonly string[];
 }
 
 /** The headings of the cells of `cellsOf`. */
@@ -41,6 +42,6 @@ export function cellsOf(outcome: KubernetesOutcome): string[] {
     duration(longestMs(requests, "waitMs")),
     duration(watchDelayMs(created)),
     String(outcome.deposed.length),
-    String(outcome.blankRows),
+    String(outcome.eventRows.filter(isBlankRow).length),
   ];
 }

@@ -20,7 +20,7 @@ import { createNetwork } from "../network.ts";
 import { warmUp } from "../observe.ts";
 import { createHostCertificates, PROXY_ADDRESS, startProxy } from "../proxy.ts";
 import { RecoveringControlPlane } from "./control-plane.ts";
-import { EventRows } from "./event-rows.ts";
+import { EventRows, problemOfRows } from "./event-rows.ts";
 import { assignRoles, type KubernetesFault } from "./faults.ts";
 import { cellsOf, HEADINGS, type KubernetesOutcome } from "./figures.ts";
 import { CREATES_PER_SECOND, ObjectLoad } from "./load.ts";
@@ -63,7 +63,7 @@ async function measure(
     faultMs,
     requests: requests.map((request) => ({ ...request, dueMs: request.dueMs - beganMs })),
     deposed: controlPlane.deposed(),
-    blankRows: events.blankRows,
+    eventRows: events.rows,
   };
 }
 
@@ -71,7 +71,7 @@ async function measure(
 interface Row {
   readonly fault: KubernetesFault;
   readonly cells: string[];
-  readonly blankRows: number;
+  readonly problem: string | null;
 }
 
 /** Causes the faults with or without the proxy, under one control plane. */
@@ -100,7 +100,7 @@ async function measureServer(name: ServerName, isProxied: boolean): Promise<Row[
       const outcome = await measure(fault, members, controlPlane, { harness, connection });
       harness.write(`${fault.name}.json`, outcome);
       const line = [fault.title, titleOf(name), ...cellsOf(outcome)];
-      rows.push({ fault, cells: line, blankRows: outcome.blankRows });
+      rows.push({ fault, cells: line, problem: problemOfRows(outcome.eventRows, name) });
       console.log([line.join(" | "), ...describeErrors(outcome.requests)].join("\n"));
     }
   });
@@ -138,7 +138,8 @@ const table = options.faults.flatMap((fault) =>
 );
 console.log(`\n${aligned([COLUMNS, ...table])}\n`);
 if (options.record) record(table);
-if (rows.some(({ blankRows }) => blankRows > 0)) {
-  console.log("WRONG: kubectl has printed a blank row, for a notification that nobody asked for");
+for (const { cells, problem } of rows) {
+  if (problem === null) continue;
+  console.log(`WRONG: ${cells[0]}, on ${cells[1]}: ${problem}`);
   process.exitCode = 1;
 }
