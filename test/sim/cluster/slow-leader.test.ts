@@ -1,6 +1,7 @@
 /** A leader that is much slower than another voter gives way, and no other leader does. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Prng } from "../../../src/base/prng.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import { shardedWorld } from "../shards/world.ts";
 import { ClusterWorld, type Machine, putBytes } from "./world.ts";
@@ -140,6 +141,35 @@ test("that leader gives way although its successor's last acknowledgement never 
   world.clock.runFor(600);
   assert.deepEqual(reasons, ["late-answers"]);
   assert.ok(others.some(({ member }) => member!.replica.group.isLeader));
+});
+
+/** TCP's shortest time-out for a retransmission on Linux. */
+const RETRANSMISSION_MS = 200;
+
+/** Returns a step in which each link may lose a packet, and then holds its data as TCP does. */
+function lossOnAllLinks({ machines, network }: ClusterWorld, chance: number) {
+  const prng = new Prng(1);
+  const links = machines.flatMap((from) =>
+    machines.filter((to) => to !== from).map((to) => ({ from, to, heldUntilMs: 0 })),
+  );
+  return (atMs: number): void => {
+    for (const link of links) {
+      if (atMs < link.heldUntilMs) continue;
+      network.unblock(link.from.name, link.to.name);
+      if (!prng.chance(chance)) continue;
+      network.block(link.from.name, link.to.name);
+      link.heldUntilMs = atMs + RETRANSMISSION_MS * (prng.chance(chance) ? 3 : 1);
+    }
+  };
+}
+
+// A follower cannot tell its own losses from those of its leader, so it always seems healthier.
+test("if all links lose packets, the leadership moves now and then, and no put fails", () => {
+  const { world, reasons } = started();
+  assert.ok(underLoad(world, 600_000, lossOnAllLinks(world, 0.2)) < Infinity);
+  assert.ok(reasons.includes("late-answers"), "it stays: correct leader-priority.md");
+  // Each member is passed over for 15, 30, 60, 120 and 240 s, so it gives way at most six times.
+  assert.ok(reasons.length <= 18, `${reasons.length} transfers`);
 });
 
 test("single long pauses move nothing", () => {
