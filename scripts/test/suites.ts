@@ -2,7 +2,8 @@
 
 /** The kinds of evidence, each with what a passing run shows. test/README.md has the same list. */
 export const GROUPS = {
-  "Raft core": "The algorithm is safe, and behaves as etcd's library does.",
+  "Raft core":
+    "The algorithm is safe as we ship it, and equals etcd's library without our options.",
   "Disk simulations": "A crash or a disk fault loses no acknowledged write.",
   "Cluster simulations": "The protocols keep their guarantees under faults, in virtual time.",
   "Processes under faults": "The guarantees also hold with real sockets, disks and threads.",
@@ -828,7 +829,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Raft core",
     module: "test/raft/model-suite.ts",
     ci: "always",
-    release: { size: "ci", lane: "deterministic", minutes: 1 },
+    release: { size: "full", lane: "deterministic", minutes: 3 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",

@@ -1,27 +1,41 @@
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
-import { explore } from "../../src/raft/testing/model/explore.ts";
-import { CUT_WORLDS, LARGEST_WORLD, WHOLE_WORLDS } from "../../src/raft/testing/model/worlds.ts";
-import { variantsFor } from "../sample.ts";
+import { explore, isVerified } from "../../src/raft/testing/model/explore.ts";
+import {
+  CI_WORLDS,
+  CUT_WORLDS,
+  LARGEST_WORLD,
+  LIBRARY_WORLDS,
+  SERVER_WORLDS,
+} from "../../src/raft/testing/model/worlds.ts";
 
 /** A full run in which no small world has this many states has pruned too much. */
 const STATES_MIN = 1_000_000;
 
-/** Model-checks the Raft core in every world. At CI size, the seed chooses two small worlds. */
-export async function run(options: LongOptions): Promise<LongResult> {
-  const worlds = [WHOLE_WORLDS, CUT_WORLDS].flatMap((each) =>
-    variantsFor(Object.entries(each), options),
-  );
-  if (options.size === "full") worlds.push(["largest", LARGEST_WORLD]);
-  let passed = 0;
+/** Model-checks the Raft core. A world counts as passed only if it was explored to its end. */
+export async function run({ size }: LongOptions): Promise<LongResult> {
+  const all = { ...SERVER_WORLDS, ...LIBRARY_WORLDS, ...CUT_WORLDS, largest: LARGEST_WORLD };
+  const result = { passed: 0, failed: 0, uncounted: 0 };
   let mostStates = 0;
-  for (const [name, bounds] of worlds) {
-    const { violation, ...figures } = explore(bounds);
-    console.log(`${name}: ${JSON.stringify(figures)}`);
+  for (const [name, bounds] of Object.entries(size === "full" ? all : CI_WORLDS)) {
+    const exploration = explore(bounds);
+    const { violation, ...figures } = exploration;
+    let verdict = "verified";
+    if (isVerified(exploration)) {
+      result.passed += 1;
+    } else if (violation === null && name in CUT_WORLDS) {
+      verdict = "searched in part, not verified";
+      result.uncounted += 1;
+    } else {
+      verdict = "FAILED";
+      result.failed += 1;
+    }
+    console.log(
+      `${verdict}: ${name} (${bounds.variant ?? "etcd's defaults"}): ${JSON.stringify(figures)}`,
+    );
     if (violation !== null) console.log([violation.text, ...violation.trace].join("\n  -> "));
-    else if (figures.isComplete || name in CUT_WORLDS) passed += 1;
-    if (name in WHOLE_WORLDS) mostStates = Math.max(mostStates, figures.states);
+    if (name in LIBRARY_WORLDS) mostStates = Math.max(mostStates, figures.states);
   }
-  if (options.size === "full" && mostStates < STATES_MIN)
+  if (size === "full" && mostStates < STATES_MIN)
     throw new Error(`no small world has more than ${mostStates} states`);
-  return { passed, failed: worlds.length - passed };
+  return result;
 }

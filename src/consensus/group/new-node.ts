@@ -1,4 +1,5 @@
-import { RawNode } from "../../raft/raw-node.ts";
+import type { RawNode } from "../../raft/raw-node.ts";
+import { newRawNode } from "../raft-variants.ts";
 import type { GroupOptions } from "./options.ts";
 import type { RecentLog } from "./recent-log.ts";
 
@@ -40,23 +41,16 @@ export function appendWindow(memory: GroupOptions["memory"], isSkein: boolean): 
 export function newNode(options: GroupOptions, storage: RecentLog): RawNode {
   const { id, start, random, memory } = options;
   const window = appendWindow(memory, true);
-  return new RawNode({
+  return newRawNode(options.preVote ? "member" : "memberWithoutPreVote", {
     id,
     storage,
     applied: start.applied.index,
     electionTicks: options.electionTicks,
-    heartbeatTicks: 1,
     random: (bound) => random.uint32() % bound,
-    asyncStorageWrites: true,
-    applyUnstableEntries: true,
     bytesPerMessageMax: MESSAGE_BYTES_MAX,
     committedBytesPerReadyMax: APPLYING_BYTES_MAX,
     inflightMessagesMax: window.messages,
     inflightBytesMax: window.bytes,
-    pacesRepetitions: true,
-    sharesReadRounds: true,
-    checkQuorum: true,
-    preVote: options.preVote,
     logger: options.logger,
   });
 }

@@ -8,9 +8,10 @@ import { assert } from "../../base/assert.ts";
 import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import { Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
-import { RawNode } from "../../raft/raw-node.ts";
+import type { RawNode } from "../../raft/raw-node.ts";
 import { type Entry, NONE, StateType } from "../../raft/types.ts";
 import { needsDurability } from "../group/durable-log.ts";
+import { newRawNode } from "../raft-variants.ts";
 import { GroupApplier } from "./applier.ts";
 import { type Context, serialOf } from "./context.ts";
 import { ForkedLeader } from "./forked-leader.ts";
@@ -86,20 +87,15 @@ export class GroupReplica implements Task {
     this.#nodes = new Map(this.newest.nodes);
     // The commit index is written only along with other changes, so it may be behind.
     log.hardState = { ...log.hardState, commit: Math.max(log.hardState.commit, storedIndex) };
-    const node = (this.node = new RawNode({
+    const node = (this.node = newRawNode("multiRaft", {
       id: this.id,
       storage: log,
       random: (bound) => context.random.uint32() % bound,
       electionTicks: context.tuning.electionTicks,
-      heartbeatTicks: 1,
-      asyncStorageWrites: true,
       bytesPerMessageMax: MESSAGE_BYTES,
       uncommittedBytesMax: IN_FLIGHT_BYTES_MAX,
       inflightMessagesMax: IN_FLIGHT_MESSAGES_MAX,
       inflightBytesMax: IN_FLIGHT_BYTES_MAX,
-      checkQuorum: true,
-      preVote: true,
-      stepDownOnRemoval: true,
     }));
     const requests = (this.requests = new GroupRequests(context));
     const onMembership = (before: Membership): void => this.#membershipChanged(before);

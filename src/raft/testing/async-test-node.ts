@@ -1,11 +1,13 @@
 import { type Message, MessageType } from "../message.ts";
-import type { ConfState, HardState } from "../types.ts";
+import { type ConfState, EntryType, type HardState } from "../types.ts";
 import { TestNode, type TestNodeOptions } from "./test-node.ts";
 
 /** One member in asynchronous mode. The test decides when each write becomes durable, in order. */
 export class AsyncTestNode extends TestNode {
   /** Writes that are not durable yet, oldest first. */
   readonly #writes: Message[] = [];
+  /** Batches of committed entries that wait for the disk, oldest first. */
+  readonly #applies: Message[] = [];
   /** Messages that can be sent. */
   #outgoing: Message[] = [];
   readonly #confState: ConfState;
@@ -35,7 +37,7 @@ export class AsyncTestNode extends TestNode {
     return { term: write.term, vote: write.vote, commit: write.commit };
   }
 
-  /** Handles all Readys, applying entries at once; returns the messages that can be sent. */
+  /** Handles all Readys, and applies what it may; returns the messages that can be sent. */
   send(): readonly Message[] {
     while (this.node.hasReady()) {
       const { messages, readStates } = this.node.ready();
@@ -56,6 +58,7 @@ export class AsyncTestNode extends TestNode {
     const hardState = term === 0 && commit === 0 ? null : { term, vote, commit };
     this.persistWrite(hardState, entries, snapshot);
     this.#deliver(write.responses);
+    this.#applyReady();
   }
 
   /** Makes all writes durable, also those that follow from them. */
@@ -69,9 +72,15 @@ export class AsyncTestNode extends TestNode {
     return this.#writes;
   }
 
+  /** Batches of committed entries that wait for the disk, oldest first. */
+  get applies(): readonly Message[] {
+    return this.#applies;
+  }
+
   /** Loses everything that is not durable. The application starts with an empty state. */
   crash(): void {
     this.#writes.length = 0;
+    this.#applies.length = 0;
     this.#outgoing = [];
     this.applied.length = 0;
     this.storage.confState = this.#confState;
@@ -90,9 +99,20 @@ export class AsyncTestNode extends TestNode {
     else this.#outgoing.push(message);
   }
 
-  #apply({ entries, responses }: Message): void {
-    this.applyEntries(entries);
-    this.#deliver(responses);
+  #apply(batch: Message): void {
+    this.#applies.push(batch);
+    this.#applyReady();
+  }
+
+  /** With `applyUnstableEntries`, a change of membership waits for the disk, as in the server. */
+  #applyReady(): void {
+    for (let batch = this.#applies[0]; batch !== undefined; batch = this.#applies[0]) {
+      const change = batch.entries.findLast(({ type }) => type !== EntryType.normal);
+      if (change !== undefined && change.index > this.node.core.log.stableIndex) return;
+      this.#applies.shift();
+      this.applyEntries(batch.entries);
+      this.#deliver(batch.responses);
+    }
   }
 
   #deliver(responses: readonly Message[]): void {

@@ -7,6 +7,7 @@ import type { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualSwitch } from "../../../src/sim/world/network.ts";
 import type { MessageFaults } from "../../../src/sim/world/stream.ts";
 import { noMessageFaults } from "../../../src/sim/cluster/nemesis-target.ts";
+import type { Tally } from "../seeds/tally.ts";
 import { hostOf, Member } from "./member.ts";
 import { CLIENT_PORT, PEER_PORT, type Tuning } from "./tuning.ts";
 
@@ -36,6 +37,7 @@ export class Group implements NemesisTarget<Member> {
   readonly changed = new Queue<Machine<Member>>();
   readonly #prng: Prng;
   readonly #tuning: Tuning;
+  readonly #tally: Tally;
   readonly #onCrash: (name: string) => void;
   #lastId = 0;
 
@@ -43,12 +45,14 @@ export class Group implements NemesisTarget<Member> {
     readonly clock: VirtualClock;
     readonly prng: Prng;
     readonly tuning: Tuning;
+    readonly tally: Tally;
     readonly voters: number;
     readonly onCrash: (name: string) => void;
   }) {
     this.clock = options.clock;
     this.#prng = options.prng;
     this.#tuning = options.tuning;
+    this.#tally = options.tally;
     this.#onCrash = options.onCrash;
     this.hub = new VirtualSwitch({
       clock: this.clock,
@@ -113,7 +117,13 @@ export class Group implements NemesisTarget<Member> {
       program: (outside) => {
         this.#onCrash(hostOf(id));
         onChange();
-        return new Member(outside, { id, voters, tuning: this.#tuning, onChange });
+        return new Member(outside, {
+          id,
+          voters,
+          tuning: this.#tuning,
+          tally: this.#tally,
+          onChange,
+        });
       },
     });
     this.machines = [...this.machines, machine];

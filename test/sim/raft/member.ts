@@ -8,6 +8,7 @@ import { MemoryStorage } from "../../../src/raft/log/memory-storage.ts";
 import { Message, MessageType } from "../../../src/raft/message.ts";
 import type { ReadState } from "../../../src/raft/output/ready.ts";
 import { RawNode } from "../../../src/raft/raw-node.ts";
+import { PacingCheck } from "../../../src/raft/testing/pacing-check.ts";
 import {
   type ConfState,
   type Entry,
@@ -17,6 +18,7 @@ import {
   StateType,
 } from "../../../src/raft/types.ts";
 import { SlabCopier } from "../../../src/sim/world/slab-copier.ts";
+import type { Tally } from "../seeds/tally.ts";
 import { decodeMessage, encodeMessage, idOf, numberOf } from "./codec.ts";
 import { LogFile } from "./log-file.ts";
 import { Transport, receiveOn } from "./transport.ts";
@@ -31,6 +33,7 @@ export interface MemberOptions {
   /** Voters of a new group; empty for a member that joins an existing one. */
   readonly voters: readonly bigint[];
   readonly tuning: Tuning;
+  readonly tally: Tally;
   /** Called in each step in which anything may change in the member. */
   readonly onChange: () => void;
 }
@@ -65,6 +68,13 @@ class NewestState extends MemoryStorage {
   }
 }
 
+/** A batch of committed entries. */
+interface ApplyWork {
+  readonly apply: () => void;
+  /** The disk must have the entries up to this index before the batch is applied. */
+  readonly neededIndex: number;
+}
+
 /** A minimal member: the Raft core with a log, registers, connections and a timer. */
 export class Member {
   readonly node: RawNode;
@@ -74,6 +84,7 @@ export class Member {
   readonly #onChange: () => void;
   readonly #outside: SimPlatform;
   readonly #tuning: Tuning;
+  readonly #tally: Tally;
   readonly #storage = new NewestState(() => this.#state());
   readonly #log: LogFile;
   readonly #loop: ReadyLoop;
@@ -83,37 +94,48 @@ export class Member {
   readonly #copier = new SlabCopier();
   #isCompacting = false;
   #isCollecting = false;
-  readonly #applying = new Queue<() => void>();
+  readonly #applying = new Queue<ApplyWork>();
+  /** Work that waits until the disk has the entry at an index. */
+  #waitingForDisk: { readonly index: number; readonly action: () => void }[] = [];
+  /** The term of the last applied entry. The log on disk may not have that entry yet. */
+  #appliedTerm: number;
   /** Index of the last snapshot that was received from a leader. */
   restoredIndex = 0;
 
-  constructor(outside: SimPlatform, { id, voters, tuning, onChange }: MemberOptions) {
+  constructor(outside: SimPlatform, { id, voters, tuning, tally, onChange }: MemberOptions) {
     this.#onChange = onChange;
     this.#outside = outside;
     this.#tuning = tuning;
+    this.#tally = tally;
     this.#log = new LogFile(outside.disk, firstSnapshot(voters), tuning);
     const { snapshot, hardState, entries } = this.#log.kept;
     this.confState = snapshot.metadata.confState;
     if (snapshot.metadata.index > 0) this.#storage.applySnapshot(snapshot);
     this.registers.load(snapshot.data);
+    this.#appliedTerm = snapshot.metadata.term;
     this.#storage.append(entries);
     const commit = Math.max(hardState.commit, impliedCommit(entries));
     this.#storage.setHardState({ ...hardState, commit });
     this.node = new RawNode({
-      ...tuning,
-      answersOldLeaders: true,
+      ...tuning.switches,
+      electionTicks: tuning.electionTicks,
+      inflightMessagesMax: tuning.inflightMessagesMax,
+      bytesPerMessageMax: tuning.bytesPerMessageMax,
       id: idOf(id),
       storage: this.#storage,
       applied: snapshot.metadata.index,
       random: (bound) => outside.random.uint32() % bound,
     });
+    if (tuning.switches.pacesRepetitions) {
+      new PacingCheck(() => tally.count("paced repetitions")).observe(this.node);
+    }
     const handlers = {
       persist: this.#persist,
       apply: this.#apply,
       send: this.#send,
-      read: (reads: readonly ReadState[]) => this.#requests.confirmed(reads),
+      read: this.#read,
     };
-    this.#loop = new ReadyLoop(this.node, handlers, tuning.asyncStorageWrites);
+    this.#loop = new ReadyLoop(this.node, handlers, tuning.switches.asyncStorageWrites ?? false);
     this.#requests = new Requests(this.node, this.registers, outside);
     this.#peers = new Transport(outside, PEER_PORT, () => {});
     this.#listen();
@@ -123,6 +145,11 @@ export class Member {
   /** The term and vote on disk, which a crash cannot undo. */
   get durableState(): HardState {
     return this.#storage.initialState().hardState;
+  }
+
+  /** True if this member has applied an entry that a crash would take from its log. */
+  get isAheadOfDisk(): boolean {
+    return !this.isDurable(this.registers.applied, this.#appliedTerm);
   }
 
   /** Whether this member would vote for `other`, by the logs that both have on disk. */
@@ -166,7 +193,11 @@ export class Member {
     receiveOn(network, PEER_PORT, (bytes) => {
       const message = decodeMessage(bytes);
       if (this.#tuning.hasDriverCalls) this.node.dropCommittedPrefix(message);
+      const hadRoundlessRead = this.node.core.reads.needsRound;
       this.node.step(message);
+      if (hadRoundlessRead && message.type === MessageType.readIndex) {
+        this.#tally.count("shared read rounds");
+      }
       this.#work();
     });
     receiveOn(network, CLIENT_PORT, (bytes, answer) => {
@@ -211,6 +242,11 @@ export class Member {
     });
   }
 
+  readonly #read = (reads: readonly ReadState[]): void => {
+    if (reads.length > 0 && this.node.core.isLearner) this.#tally.count("reads at learners");
+    this.#requests.confirmed(reads);
+  };
+
   readonly #send = (messages: readonly Message[]): void => {
     for (const message of messages) {
       const { to, type } = message;
@@ -232,7 +268,7 @@ export class Member {
   readonly #persist = (writes: Writes, done: () => void): void => {
     const { hardState, entries, snapshot, mustSync } = writes;
     const isNothing = hardState === null && entries.length === 0 && snapshot === null;
-    if (isNothing && !this.#tuning.asyncStorageWrites) return done();
+    if (isNothing && !this.#tuning.switches.asyncStorageWrites) return done();
     if (snapshot !== null) {
       assert(hardState !== null, "a snapshot moves the commit index");
       this.#log.restore(snapshot, hardState, () => this.#restore(snapshot));
@@ -242,13 +278,24 @@ export class Member {
       if (hardState !== null) this.#storage.setHardState(hardState);
       this.#storage.append(entries);
       done();
+      const waiting = this.#waitingForDisk;
+      this.#waitingForDisk = [];
+      for (const { index, action } of waiting) this.#whenStored(index, action);
     });
   };
+
+  /** Calls `action` as soon as the disk has the log up to `index`. */
+  #whenStored(index: number, action: () => void): void {
+    const { log } = this.node.core;
+    if (index <= log.stableIndex) action();
+    else this.#waitingForDisk.push({ index, action });
+  }
 
   #restore(snapshot: Snapshot): void {
     this.#storage.applySnapshot(snapshot);
     this.confState = snapshot.metadata.confState;
     this.registers.load(snapshot.data);
+    this.#appliedTerm = snapshot.metadata.term;
     this.restoredIndex = snapshot.metadata.index;
   }
 
@@ -260,9 +307,16 @@ export class Member {
       this.#requests.applied();
       this.#compactLater();
     };
-    const { asyncStorageWrites, applyMs } = this.#tuning;
+    const { asyncStorageWrites } = this.#tuning.switches;
+    const { applyMs } = this.#tuning;
     if (entries.length === 0 || (applyMs === 0 && !asyncStorageWrites)) return work();
-    this.#applying.push(work);
+    // The rule of `DurableLog.mayApply`: a change of membership always waits for the disk.
+    const { appliesUnsynced } = this.#tuning;
+    const held = entries.findLast(({ type }) => type !== EntryType.normal || !appliesUnsynced);
+    const neededIndex = asyncStorageWrites ? (held?.index ?? 0) : 0;
+    if (neededIndex > this.node.core.log.stableIndex)
+      this.#tally.count("applies held for the disk");
+    this.#applying.push({ apply: work, neededIndex });
     if (this.#applying.size === 1) this.#applyNext();
   };
 
@@ -272,9 +326,11 @@ export class Member {
     const work = this.#applying.peek();
     if (work === undefined) return;
     clock.startTimer((this.#tuning.applyMs * random.uint32()) / 2 ** 32, () => {
-      work();
-      this.#applying.shift();
-      this.#applyNext();
+      this.#whenStored(work.neededIndex, () => {
+        work.apply();
+        this.#applying.shift();
+        this.#applyNext();
+      });
     });
   }
 
@@ -286,6 +342,7 @@ export class Member {
     if (entry.type !== EntryType.normal)
       this.confState = this.node.applyConfChange(decodeConfChange(entry));
     const result = this.registers.apply(entry);
+    this.#appliedTerm = entry.term;
     if (result !== null) this.#requests.commandApplied(result.command, result.outcome);
   }
 
@@ -301,13 +358,13 @@ export class Member {
   #state(): Snapshot {
     const { applied } = this.registers;
     const { confState } = this;
-    const term = this.#storage.term(applied);
+    const term = this.#appliedTerm;
     return { data: this.registers.save(), metadata: { confState, index: applied, term } };
   }
 
   /**
    * Compacts in a later event-loop iteration, so that the checker can see the applied entries
-   * before.
+   * before. The snapshot is written only when the disk has the entries that it includes.
    */
   #compactLater(): void {
     const { snapshotEntries, keptEntries } = this.#tuning;
@@ -315,12 +372,16 @@ export class Member {
     if (this.#isCompacting || grown < snapshotEntries) return;
     this.#isCompacting = true;
     this.#outside.clock.defer(() => {
-      this.#isCompacting = false;
-      const { applied } = this.registers;
-      const snapshot = this.#storage.createSnapshot(applied, this.confState, this.registers.save());
-      if (snapshot === null) return;
-      this.#storage.compact(Math.max(applied - keptEntries, this.#storage.firstIndex()));
-      this.#log.compact(snapshot);
+      const snapshot = this.#state();
+      const { index, confState } = snapshot.metadata;
+      this.#whenStored(index, () => {
+        this.#isCompacting = false;
+        // A leader's snapshot may have replaced the log meanwhile.
+        if (index <= this.#coveredIndex()) return;
+        if (this.#storage.createSnapshot(index, confState, snapshot.data) === null) return;
+        this.#storage.compact(Math.max(index - keptEntries, this.#storage.firstIndex()));
+        this.#log.compact(snapshot);
+      });
     });
   }
 }

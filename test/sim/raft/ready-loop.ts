@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { type Message, MessageType } from "../../../src/raft/message.ts";
 import type { ReadState } from "../../../src/raft/output/ready.ts";
 import type { RawNode } from "../../../src/raft/raw-node.ts";
@@ -48,6 +49,7 @@ export class ReadyLoop {
       if (this.#isAsync) this.#handOut();
       else this.#workOff();
     }
+    assert(this.#isBusy || !this.#node.core.reads.needsRound, "a read request has got no round");
   }
 
   #workOff(): void {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FAULT_KINDS } from "../../../src/sim/workload/all-faults.ts";
+import { CRASH_AHEAD } from "./crash-ahead.ts";
 import { runPlan, TROUBLE_MS_MAX } from "./run.ts";
 
 const SEED = Number(process.env["SEED"] ?? 1);
@@ -17,7 +18,11 @@ test(`a Raft group survives a seed's faults, twice in the same way (SEED=${SEED}
 });
 
 test("without faults every request is answered", () => {
-  const plan = { seed: SEED, without: [...FAULT_KINDS, "operator"], troubleMsMax: 5000 };
+  const plan = {
+    seed: SEED,
+    without: [...FAULT_KINDS, CRASH_AHEAD, "operator"],
+    troubleMsMax: 5000,
+  };
   const { wrong, message, counts } = runPlan(plan);
   assert.equal(wrong, null, message);
   assert.ok(new Map(counts).get("operations")! > 100);

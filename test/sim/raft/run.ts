@@ -8,6 +8,7 @@ import { every, merge, type Timeline } from "../../../src/sim/workload/timeline.
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { catchUpMs } from "./catch-up.ts";
 import { ClientPool } from "./client-pool.ts";
+import { crashAheadOfDisk } from "./crash-ahead.ts";
 import { callAsDriver, DRIVER_CALLS } from "./driver-calls.ts";
 import { Group } from "./group.ts";
 import { History } from "./history.ts";
@@ -30,6 +31,7 @@ const POOLS = 4;
 const CLIENTS_PER_POOL = 4;
 const FAULT_GAP_MS = { minMs: 200, maxMs: 2400 } as const;
 const DRIVER_GAP_MS = { minMs: 10, maxMs: 300 } as const;
+const CRASH_AHEAD_GAP_MS = { minMs: 50, maxMs: 800 } as const;
 const OPERATOR_GAP_MS = { minMs: 300, maxMs: 2500 } as const;
 /**
  * After the last fault, the group must have a leader and equal logs within this many election
@@ -78,10 +80,11 @@ class Run {
       clock: this.#clock,
       prng: prng.fork(),
       tuning: this.#tuning,
+      tally: this.#tally,
       voters: prng.chance(0.7) ? 3 : 5,
       onCrash: (name) => this.#checker.forget(name),
     });
-    this.#isLeaseBased = this.#tuning.readOnly === ReadOnlyOption.leaseBased;
+    this.#isLeaseBased = this.#tuning.switches.readOnly === ReadOnlyOption.leaseBased;
     const timeoutMs = this.#tuning.electionTicks * this.#tuning.tickMs;
     this.#history = new History(this.#isLeaseBased ? 2 * timeoutMs + LEASE_SLACK_MS : 0);
     this.#operator = new Operator(this.#group, prng.fork(), this.#tally);
@@ -102,11 +105,15 @@ class Run {
 
   #live(): void {
     const prng = this.#prng;
+    this.#tally.count(this.#tuning.variant ?? "library");
     const pools = Array.from({ length: POOLS }, (_, at) => this.#pool(at));
     const acts = every(prng.fork(), OPERATOR_GAP_MS, () => () => this.#operate());
     const faults = every(prng.fork(), FAULT_GAP_MS, allFaults<Member>());
     this.#play(merge<Fault<Member> | (() => void)>(faults, acts));
     if (this.#tuning.hasDriverCalls) this.#playDriverCalls(prng.fork());
+    if (this.#tuning.switches.applyUnstableEntries) {
+      this.#play(every(prng.fork(), CRASH_AHEAD_GAP_MS, crashAheadOfDisk));
+    }
     const { troubleMsMax } = this.#plan;
     if (!this.#runUntil(() => this.#hadEnough(), troubleMsMax) && troubleMsMax === TROUBLE_MS_MAX) {
       throw new Violation("liveness", `only ${this.#history.answered} operations were answered`);
@@ -166,7 +173,7 @@ class Run {
     if (this.#plan.without.includes(DRIVER_CALLS)) return;
     const call = (): void => {
       this.#tally.count(DRIVER_CALLS);
-      callAsDriver(this.#group, prng, this.#isLeaseBased);
+      callAsDriver(this.#group, prng, this.#tuning);
     };
     this.#play(every(prng.fork(), DRIVER_GAP_MS, () => call));
   }
@@ -231,7 +238,8 @@ class Run {
    * election; nor must one that cannot hear the leader, if pre-vote and check-quorum are on.
    */
   #staySettled(calmMs: number): void {
-    const { electionTicks, tickMs, preVote, checkQuorum } = this.#tuning;
+    const { electionTicks, tickMs } = this.#tuning;
+    const { preVote, checkQuorum } = this.#tuning.switches;
     const timeoutMs = electionTicks * tickMs;
     // A late message may still ask for a transfer of the leadership, or a change of the members.
     this.#runUntil(() => false, calmMs + LATE_MS_MAX + timeoutMs);
@@ -267,7 +275,8 @@ class Run {
 
   /** Checks that an isolated leader steps down within two election timeouts. */
   #stepDownAlone(): void {
-    const { electionTicks, tickMs, checkQuorum } = this.#tuning;
+    const { electionTicks, tickMs } = this.#tuning;
+    const { checkQuorum } = this.#tuning.switches;
     const leader = this.#group.leader();
     if (!checkQuorum || leader === null) return;
     const others = this.#group.machines.filter((machine) => machine !== leader);

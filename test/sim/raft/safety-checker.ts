@@ -292,7 +292,9 @@ export class SafetyChecker {
    * Checks that all entries were applied once and in order, by comparing the hash over them with
    * that of the log.
    */
-  #appliedMore(name: string, { node, registers, restoredIndex }: Member, view: View): void {
+  #appliedMore(name: string, member: Member, view: View): void {
+    const { node, registers, restoredIndex } = member;
+    if (member.isAheadOfDisk) this.#tally.count("applied ahead of the disk");
     view.applied = registers.applied;
     if (restoredIndex !== view.restored) this.#tally.count("snapshots restored");
     view.restored = restoredIndex;

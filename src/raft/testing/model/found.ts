@@ -1,5 +1,9 @@
-/** Number of members in every world. */
-export const MEMBERS = 3;
+/** Number of voters in every world. */
+export const VOTERS = 3;
+/** A world may also have one learner, which is its last member. */
+const MEMBERS_MAX = VOTERS + 1;
+/** Stands in a row for the learner of a world that has none. */
+const ABSENT = -1;
 
 /** A state of the world, made of numbers for the members' states, their history and messages. */
 export interface World {
@@ -12,7 +16,7 @@ export interface World {
 }
 
 // A world is a row of numbers: the members, then these fields.
-const GHOST = MEMBERS;
+const GHOST = MEMBERS_MAX;
 const SPENT = GHOST + 1;
 const PARENT = SPENT + 1;
 /** The next world in the same bucket, END or COVERED. */
@@ -74,7 +78,7 @@ export class Found {
     const rows = this.#rows;
     const row = number * this.#width;
     return {
-      members: listOf(rows, row, MEMBERS),
+      members: listOf(rows, row, rows[row + VOTERS] === ABSENT ? VOTERS : MEMBERS_MAX),
       ghost: rows[row + GHOST]!,
       spent: rows[row + SPENT]!,
       network: listOf(rows, row + NETWORK, rows[row + MESSAGE_COUNT]!),
@@ -90,7 +94,7 @@ export class Found {
       this.#rows = grown;
     }
     const rows = this.#rows;
-    for (let at = 0; at < MEMBERS; at += 1) rows[row + at] = members[at]!;
+    for (let at = 0; at < MEMBERS_MAX; at += 1) rows[row + at] = members[at] ?? ABSENT;
     rows[row + GHOST] = ghost;
     rows[row + SPENT] = spent;
     rows[row + PARENT] = parent;

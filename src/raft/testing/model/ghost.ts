@@ -1,3 +1,4 @@
+import { VOTERS } from "./found.ts";
 import { Interner } from "./interner.ts";
 import type { MemberView, Members } from "./members.ts";
 
@@ -35,19 +36,24 @@ export class Ghosts {
     return this.#intern({ leaders: [], committed: [], committedIn: [] });
   }
 
+  /** The highest index that any member has committed. */
+  commitIndex(ghost: number): number {
+    return this.#ghosts.value(ghost).committed.length;
+  }
+
   /** The history after a member has reached `state`. @throws Violation */
   after(ghost: number, state: number): number {
     return ((this.#next[state] ??= [])[ghost] ??= this.#extend(ghost, state));
   }
 
-  /** Checks the three members in `states` against each other and the history. @throws Violation */
+  /** Checks the three voters in `states` against each other and the history. @throws Violation */
   check(ghost: number, states: readonly number[]): void {
     const byFirst = (this.#checked[ghost] ??= []);
     const bySecond = (byFirst[this.#members.view(states[0]!).look] ??= []);
     const byThird = (bySecond[this.#members.view(states[1]!).look] ??= []);
     const { look } = this.#members.view(states[2]!);
     if (byThird[look]) return;
-    this.#checkAnew(ghost, states);
+    this.#checkAnew(ghost, states.slice(0, VOTERS));
     byThird[look] = true;
   }
 
@@ -67,6 +73,7 @@ export class Ghosts {
     const view = this.#members.view(state);
     const leaders = withLeader(before.leaders, view);
     const { committed, committedIn } = withCommitted(before, view);
+    checkApplied(committed, view);
     return this.#intern({ leaders, committed, committedIn });
   }
 
@@ -169,6 +176,13 @@ function withCommitted(
     committed: [...committed, ...added],
     committedIn: [...committedIn, ...added.map(() => view.term)],
   };
+}
+
+/** A member applies only committed entries, in order. Its own disk need not have them. */
+function checkApplied(committed: readonly string[], { applied }: MemberView): void {
+  for (const [at, entry] of applied.entries()) {
+    if (entry !== committed[at]) throw new Violation(`apply: ${entry} is not committed`);
+  }
 }
 
 /**
