@@ -85,9 +85,7 @@ test("the root of the keys is an old leaf", async () => {
   const now = new Layout(member.commit());
   for (const revision of [2, Infinity]) {
     const db = now.replaced(now.rootOf(), now, now.leafAt(revision));
-    // No free page is later than the last leaf, so the judge sees no loss then.
-    const assertRight = revision === 2 ? assertWholeButDoubted : assertWhole;
-    await assertRight(member, { db, wal: member.wal(30) });
+    await assertWholeButDoubted(member, { db, wal: member.wal(30) });
     await assertPartial(member, { db });
   }
 });

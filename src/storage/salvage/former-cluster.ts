@@ -8,6 +8,7 @@ import type { Sliced } from "../../base/sliced.ts";
 import { byteText } from "../../base/text.ts";
 import { KEY_BUCKET } from "../bolt/pages/revision-key.ts";
 import type { BucketList } from "./bucket-lists.ts";
+import { countingUndeleted } from "./deletions.ts";
 import { changesOf, type SalvagedChange } from "./leaves.ts";
 import { hasMoreRevisionsThanEntries } from "./log-point.ts";
 import { leavesOf } from "./walk.ts";
@@ -22,43 +23,52 @@ const FUTURE_PER_PAST_MAX = 3;
 /** What the free leaves that disagree with a commit say about the past. */
 export class OtherHistory {
   readonly #list: BucketList;
-  /** The keys that they show to have existed at the commit's compaction. */
+  /**
+   * Up to this revision, the commit has the same history as any former cluster, as each entry since
+   * a restore has made at most one revision. It is null if the store was not restored recently.
+   */
+  readonly sharedEnd: number | null;
+  /** The keys of that shared history that they show to have existed at the commit's compaction. */
   readonly #sought = new Set<string>();
   #soughtBytes = 0;
   #firstMain = Infinity;
   #lastMain = 0;
 
-  constructor(list: BucketList) {
+  /** `revision`: that of a store on the commit `list`. */
+  constructor(list: BucketList, revision: number) {
+    const { pages, index } = list;
     this.#list = list;
+    // Only a restore gives more revisions than entries. Later entries without one hide that.
+    const isRestored =
+      index < DOWNLOAD_ENTRIES_MAX &&
+      (hasMoreRevisionsThanEntries({ index, revision }) || pages.hasRecordOfRestore());
+    this.sharedEnd = isRestored ? revision - index : null;
   }
 
   /** Takes a leaf with a change that the commit lacks. */
   add(changes: readonly SalvagedChange[]): void {
     this.#firstMain = Math.min(this.#firstMain, changes[0]!.main);
     this.#lastMain = Math.max(this.#lastMain, changes.at(-1)!.main);
-    for (const key of keysAliveAt(this.#list.compactRevision, changes)) {
+    const shared = changes.filter(({ kv }) => kv.createRevision <= (this.sharedEnd ?? 0));
+    for (const key of keysAliveAt(this.#list.compactRevision, shared)) {
       if (this.#soughtBytes >= SOUGHT_BYTES_MAX || this.#sought.has(byteText(key))) continue;
       this.#sought.add(byteText(key));
       this.#soughtBytes += key.length;
     }
   }
 
-  /** True if a recent restore can have left these leaves beside a store at `revision`. */
-  *isOfFormerCluster(revision: number): Sliced<boolean> {
-    const { pages, index, compactRevision } = this.#list;
-    if (index >= DOWNLOAD_ENTRIES_MAX) return false;
-    // Only a restore gives more revisions than entries. Later entries without one hide that.
-    if (!hasMoreRevisionsThanEntries({ index, revision }) && !pages.hasRecordOfRestore())
-      return false;
-    if (compactRevision > 0) return yield* this.#sharingKeys();
+  /** True if a recent restore can have left these leaves beside the commit. */
+  *isOfFormerCluster(): Sliced<boolean> {
+    if (this.sharedEnd === null) return false;
+    if (this.#list.compactRevision > 0) return yield* this.#sharingKeys(this.sharedEnd);
     return this.#lastMain - this.#firstMain <= FUTURE_PER_PAST_MAX * this.#firstMain;
   }
 
   /**
    * False if the tree lacks more keys of its compaction than it has beyond one leaf. A restored
-   * tree lacks none, unless it was compacted at a revision that the former cluster also reached.
+   * tree lacks only those that were deleted since.
    */
-  *#sharingKeys(): Sliced<boolean> {
+  *#sharingKeys(sharedEnd: number): Sliced<boolean> {
     const { pages, roots, compactRevision } = this.#list;
     const lacked = new Set(this.#sought);
     let kept = 0;
@@ -74,7 +84,7 @@ export class OtherHistory {
       if (lacked.size <= kept || past.length < changes.length) break;
       yield;
     }
-    return lacked.size <= kept;
+    return lacked.size <= kept || (yield* countingUndeleted(this.#list, lacked, sharedEnd)) <= kept;
   }
 }
 

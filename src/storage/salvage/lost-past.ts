@@ -1,8 +1,9 @@
 // Decides whether a tree has lost the keys from before its compaction.
 //
-// A free leaf with such keys says nothing, as they may have been deleted. But a free branch ties
-// leaves to one commit. If that commit goes on beyond the compaction, its leaves show which keys
-// existed at the compaction's revision. Every tree with the same past has those keys.
+// A free leaf with such keys says nothing, as they may have been deleted. It counts only if it is
+// tied to the compaction's revision: by a free branch of a commit that had reached this revision,
+// or by revisions without a gap, which leave no place for a deletion. Such leaves show which keys
+// existed at that revision. Every tree with the same past has those keys.
 
 import type { Sliced } from "../../base/sliced.ts";
 import { byteText } from "../../base/text.ts";
@@ -17,9 +18,10 @@ import {
 import { KEY_BUCKET } from "../bolt/pages/revision-key.ts";
 import type { BucketList } from "./bucket-lists.ts";
 import type { DamagedPages } from "./damaged-pages.ts";
+import { countingUndeleted } from "./deletions.ts";
 import { SOUGHT_BYTES_MAX } from "./former-cluster.ts";
 import type { FreeBranch } from "./later-pages.ts";
-import { changesOf } from "./leaves.ts";
+import { changesOf, type Leaf, type SalvagedChange } from "./leaves.ts";
 import { leavesOf } from "./walk.ts";
 
 /** A false tree has one old leaf, which a later write may have split. */
@@ -31,65 +33,145 @@ const BRANCHES_MAX = 32;
 /** A deletion takes its element, a marked revision of 18 bytes, and a field with its key. */
 const DELETION_BYTES_MIN = ELEMENT_BYTES + 18 + 2;
 
-/**
- * True if the tree has almost no past, and one of `branches` leads to several leaves of keys that
- * the tree lacks, with no deletion that explains it. The branches must reach a change that the
- * commit `list` lacks.
- */
-export function* lackingPast(list: BucketList, branches: readonly FreeBranch[]): Sliced<boolean> {
-  const own = branches.length === 0 ? null : keysOfShortPast(list);
-  if (own === null) return false;
-  const newest = branches.toSorted((a, b) => b.lastMain - a.lastMain).slice(0, BRANCHES_MAX);
-  for (const { id } of newest) {
-    if ((yield* countingLostLeaves(list, id, own)) >= LOST_LEAVES_MIN) return true;
-  }
-  return false;
+/** Leaves of one time in the order of their revisions, with null for one that was overwritten. */
+interface Witness {
+  readonly leaves: Iterable<Leaf | null>;
+  /** The size of what a null stands for. */
+  readonly lostBytes: number;
+  /** The revision from which a deletion of their keys may be in other pages. */
+  readonly end: number;
 }
 
-/** The keys that a tree has up to its compaction; null if a false tree cannot have so many. */
-function keysOfShortPast({ pages, roots, compactRevision }: BucketList): Set<string> | null {
-  const keys = new Set<string>();
-  let leaves = 0;
-  for (const leaf of leavesOf(pages, roots.get(KEY_BUCKET))) {
-    const changes = leaf && changesOf(leaf);
-    // A leaf that cannot be read may have the keys.
-    if (changes === null) return null;
-    const past = changes.filter(({ main }) => main <= compactRevision);
-    if (past.length === 0) break;
-    if (++leaves > FALSE_PAST_LEAVES_MAX) return null;
-    for (const { kv } of past) keys.add(byteText(kv.key));
+/** What the free pages say about the time up to a commit's compaction. */
+export class FreePast {
+  readonly #list: BucketList;
+  /** The changes of the tree up to its compaction; null if a false tree cannot have so many. */
+  readonly #own: readonly SalvagedChange[] | null;
+  readonly #branches: FreeBranch[] = [];
+  /** The revisions at which the pages begin that reach the compaction. */
+  readonly #starts = new Set<number>();
+  /** The leaves that end before the tree, by their last revision. */
+  readonly #earlier = new Map<number, { readonly id: number; readonly firstMain: number }>();
+
+  constructor(list: BucketList) {
+    this.#list = list;
+    this.#own = this.#readShortPast();
   }
-  return keys;
+
+  /** Takes a leaf that reaches the compaction, or that ends near the tree's first change. */
+  addLeaf(id: number, changes: readonly SalvagedChange[]): void {
+    const { compactRevision } = this.#list;
+    const firstMain = changes[0]!.main;
+    const lastMain = changes.at(-1)!.main;
+    if (this.#own === null || firstMain > compactRevision) return;
+    if (lastMain >= compactRevision) this.#starts.add(firstMain);
+    // A deletion may go on in the next leaf.
+    if (lastMain < (this.#own[0]?.main ?? 0) && !changes.at(-1)!.isTombstone)
+      this.#earlier.set(lastMain, { id, firstMain });
+  }
+
+  addBranch(branch: FreeBranch): void {
+    if (this.#own !== null && branch.firstMain <= this.#list.compactRevision)
+      this.#branches.push(branch);
+  }
+
+  /**
+   * True if the tree has almost no past, and lacks several leaves of keys, with no deletion that
+   * explains it. Only puts up to `sharedEnd` count.
+   */
+  *isLacked(sharedEnd: number): Sliced<boolean> {
+    const own = new Set(this.#own?.map(({ kv }) => byteText(kv.key)));
+    for (const witness of this.#witnesses()) {
+      const lost = yield* findingLostKeys(this.#list, witness, own, sharedEnd);
+      if (new Set(lost.values()).size < LOST_LEAVES_MIN) continue;
+      return (yield* countingUndeleted(this.#list, lost.keys(), witness.end)) > lost.size / 2;
+    }
+    return false;
+  }
+
+  *#witnesses(): Generator<Witness> {
+    const { pages, compactRevision } = this.#list;
+    let tries = BRANCHES_MAX;
+    // A branch comes before its parent, whose last child begins where that branch does.
+    for (const branch of this.#branches.toSorted((a, b) => b.lastMain - a.lastMain)) {
+      const { id, firstMain, lastMain } = branch;
+      if (lastMain < compactRevision && !this.#starts.has(lastMain)) continue;
+      if (tries-- === 0) break;
+      this.#starts.add(firstMain);
+      const lostBytes = hasBranchBelow(pages, id) ? Infinity : pages.pageBytes;
+      yield { leaves: leavesOf(pages, id), lostBytes, end: lastMain };
+    }
+    if (this.#own === null || !isGapless(this.#own, compactRevision)) return;
+    const leaves: (Leaf | null)[] = [];
+    const end = this.#own[0]!.main;
+    for (let first = end; leaves.length < LOST_LEAVES_MIN;) {
+      const leaf = this.#earlier.get(first - 1);
+      if (leaf === undefined) return;
+      leaves.unshift(...leavesOf(pages, leaf.id));
+      first = leaf.firstMain;
+    }
+    yield { leaves, lostBytes: Infinity, end };
+  }
+
+  #readShortPast(): SalvagedChange[] | null {
+    const { pages, roots, compactRevision } = this.#list;
+    const own: SalvagedChange[][] = [];
+    for (const leaf of leavesOf(pages, roots.get(KEY_BUCKET))) {
+      const changes = leaf && changesOf(leaf);
+      // A leaf that cannot be read may have the keys.
+      if (changes === null) return null;
+      const past = changes.filter(({ main }) => main <= compactRevision);
+      if (past.length === 0) break;
+      if (own.push(past) > FALSE_PAST_LEAVES_MAX) return null;
+      if (changes.at(-1)!.main >= compactRevision) this.#starts.add(past[0]!.main);
+    }
+    return own.flat();
+  }
 }
 
-/** Counts the leaves below `branch` with a key that existed at the compaction, and is not `own`. */
-function* countingLostLeaves(
-  { pages, compactRevision }: BucketList,
-  branch: number,
+/** True if these changes lead to `revision`, and skip nothing but the revisions of a bump. */
+function isGapless(changes: readonly SalvagedChange[], revision: number): boolean {
+  const follows = ({ main, sub, value }: SalvagedChange, at: number): boolean => {
+    const before = changes[at - 1] ?? { main: main - 1, sub: 0 };
+    if (main === before.main) return sub === before.sub + 1;
+    return sub === 0 && (main === before.main + 1 || value.length === 0);
+  };
+  return changes.at(-1)?.main === revision && changes.every(follows);
+}
+
+/** The keys that a witness shows at the compaction and that are not `own`, with their leaves. */
+function* findingLostKeys(
+  { compactRevision }: BucketList,
+  { leaves, lostBytes }: Witness,
   own: ReadonlySet<string>,
-): Sliced<number> {
+  sharedEnd: number,
+): Sliced<Map<string, number>> {
   const leafOfLostKey = new Map<string, number>();
-  const childBytes = hasBranchBelow(pages, branch) ? Infinity : pages.pageBytes;
   let keyBytes = 0;
-  for (const leaf of leavesOf(pages, branch)) {
+  for (const leaf of leaves) {
     yield;
     const changes = leaf && changesOf(leaf);
     if (changes === null) {
       // The page was used again. It may have had deletions of the keys before it.
-      forgetDeletable(leafOfLostKey, childBytes);
+      forgetDeletable(leafOfLostKey, lostBytes);
       continue;
     }
     for (const { main, kv, isTombstone } of changes) {
-      if (main > compactRevision) return new Set(leafOfLostKey.values()).size;
+      if (main > compactRevision) return leafOfLostKey;
       const key = byteText(kv.key);
       if (isTombstone) leafOfLostKey.delete(key);
-      else if (kv.version > 0 && !own.has(key) && keyBytes < SOUGHT_BYTES_MAX) {
+      else if (
+        kv.version > 0 &&
+        main <= sharedEnd &&
+        !own.has(key) &&
+        keyBytes < SOUGHT_BYTES_MAX
+      ) {
         leafOfLostKey.set(key, leaf!.id);
         keyBytes += key.length;
       }
     }
   }
-  return new Set(leafOfLostKey.values()).size;
+  return leafOfLostKey;
 }
 
 /** Removes as many keys as the deletions in `bytes` of leaves can have deleted. */

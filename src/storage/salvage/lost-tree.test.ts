@@ -8,6 +8,7 @@ import { PATHS, worldWith } from "../../offline/recover/testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "../../offline/recover/testing/pages.ts";
 import { fill, Recording } from "../../offline/recover/testing/recording.ts";
 import { compact, del, grant, put, txn } from "../../offline/recover/testing/requests.ts";
+import { newSpan } from "../../base/span.ts";
 import { elementAt } from "../bolt/pages/format.ts";
 import { scheduleBump } from "../restore/restore.ts";
 import { writeFile } from "../restore/testing/rig.ts";
@@ -185,8 +186,8 @@ test("a restore explains another future, but not a tree without the common past"
         server.send(put("last", "1"));
         return verdictOn(withIndex(withLeaves(server.commit(), layout, ids), 1n));
       };
-      const gutted = { db: withLeafAsRoot(layout.bytes), entries: real.entries };
-      assert.equal(verdictAfter(gutted), "likely", `${isCompacted}, ${puts} puts`);
+      const lost = { db: withLeafAsRoot(layout.bytes), entries: real.entries };
+      assert.equal(verdictAfter(lost), "likely", `${isCompacted}, ${puts} puts`);
       assert.match(verdictAfter(snapshot), /sound|unlikely/, `${isCompacted}, ${puts} puts`);
     }
   }
@@ -207,11 +208,78 @@ test("a tree without the keys of its compaction is in doubt, though only new key
     const layout = new Layout(real.commit());
     assert.equal(verdictOn(layout.bytes), "sound");
     for (const { id } of [layout.leaves[0]!, layout.leaves.at(-3)!]) {
-      const gutted = asSnapshot(layout.replaced(layout.rootOf(), layout, id));
-      assert.equal(verdictOn(gutted), "likely", `${isBumped}, leaf ${id}`);
-      const reused = zeroed(gutted, layout.leafAt(90));
+      const file = asSnapshot(layout.replaced(layout.rootOf(), layout, id));
+      assert.equal(verdictOn(file), "likely", `${isBumped}, leaf ${id}`);
+      const reused = zeroed(file, layout.leafAt(90));
       assert.equal(verdictOn(reused), "likely", `${isBumped}, leaf ${id}, a page used again`);
     }
+  }
+});
+
+/** A store of 200 keys as `--bump-revision` leaves it, with the empty change at its compaction. */
+function bumped(): Recording {
+  const source = fill(new Recording(), 200);
+  source.commit();
+  const { backend } = source.state;
+  const main = scheduleBump(backend, source.revision, 1_000_000, undefined);
+  backend.appendChange({ main, sub: 0, isTombstone: false }, 0, newSpan());
+  return new Recording({ after: { db: withIndex(source.commit(), 0n), entries: [] } });
+}
+
+/** The file after leaf `id` has become the root. It has no old branch or list of buckets. */
+function gutted(layout: Layout, id: number): Buffer {
+  const branches = layout.survey.branches.map((each) => each.id);
+  const lost = branches.filter((each) => each !== layout.rootOf());
+  return asSnapshot(zeroed(layout.replaced(layout.rootOf(), layout, id), ...lost));
+}
+
+test("no leaf passes for the tree of a bumped store, however few writes have followed", () => {
+  for (const puts of [0, 1, 5, 50]) {
+    const layout = new Layout(fill(bumped(), puts, "new").commit());
+    assert.equal(verdictOn(layout.bytes), "sound");
+    for (const revision of [2, 100, 1_000_201]) {
+      const file = gutted(layout, layout.leafAt(revision));
+      assert.match(verdictOn(file), /^likely|lost/, `${puts} puts, revision ${revision}`);
+    }
+  }
+});
+
+test("the last leaf does not pass for a compacted tree if an old branch leads to it", () => {
+  const member = fill(new Recording(), 200);
+  member.send(put("twice", "1"));
+  const before = new Layout(member.commit());
+  for (const request of [put("twice", "2"), put("twice", "3")]) member.send(request);
+  member.send(compact(member.revision));
+  const layout = new Layout(member.commit());
+  const file = gutted(layout, layout.leafAt(Infinity));
+  assert.equal(verdictOn(file), "sound", "a gap in the revisions may have been a deletion");
+  assert.equal(verdictOn(withLeaves(file, before, [before.rootOf()])), "likely");
+});
+
+test("the first leaf does not pass for a tree that has filled the file", () => {
+  for (const isCompacted of [false, true]) {
+    const member = fill(new Recording(), 2, "old");
+    if (isCompacted) member.send(compact(member.revision));
+    const layout = new Layout(fill(member, 200).commit());
+    assert.equal(verdictOn(gutted(layout, layout.leaves[0]!.id)), "likely", `${isCompacted}`);
+  }
+});
+
+test("a restored store may compact at a revision that the former cluster has reached", () => {
+  for (const deletesMost of [false, true]) {
+    const former = fill(new Recording(), deletesMost ? 100 : 3);
+    const after = { db: withIndex(former.commit(), 0n), entries: [] };
+    for (let round = 0; round < 2; round++) fill(fill(former, 3), 10, "former");
+    const future = new Layout(former.commit());
+    const own = new Recording({ after });
+    if (deletesMost) own.send(del("key", "kez"));
+    for (let at = 0; at < 10; at++) own.send(put("own", "1"));
+    const deleted = new Layout(own.commit());
+    own.send(compact(own.revision));
+    const pages = future.leaves.slice(-4).map(({ id }) => id);
+    const db = withLeaves(own.commit(), future, pages);
+    const file = withLeaves(db, deleted, [deleted.leafAt(Infinity)]);
+    assert.match(verdictOn(file), /sound|unlikely/, `${deletesMost}`);
   }
 });
 

@@ -17,7 +17,8 @@
 // free pages then have puts that no compaction has removed, and that the tree lacks all the same.
 // Of the writers above, only the last one leaves such puts (`former-cluster.ts`).
 //
-// None of these writers explains a tree that lacks the keys of its compaction (`lost-past.ts`).
+// None of these writers explains a tree that lacks the keys of its compaction (`lost-past.ts`), or
+// more later leaves than the commit can have left free pages.
 //
 // A free page can also be the rest of a client's value, with any bytes. So a proof also needs a
 // sign in the pages that a meta page leads to, which no client can write.
@@ -32,20 +33,22 @@ import type { DamagedPages } from "./damaged-pages.ts";
 import { keysAliveAt, OtherHistory, SOUGHT_BYTES_MAX } from "./former-cluster.ts";
 import {
   findingLaterPages,
-  type FreeBranch,
   type LaterLeaf,
   type LaterPages,
   type LeafVisitor,
 } from "./later-pages.ts";
 import { changesOf, type SalvagedChange } from "./leaves.ts";
 import { hasMoreRevisionsThanEntries } from "./log-point.ts";
-import { lackingPast } from "./lost-past.ts";
+import { FreePast } from "./lost-past.ts";
 import { Stitcher } from "./stitch.ts";
 import type { Survey } from "./survey.ts";
 import { lastLeafOf, leafFor, leavesOf } from "./walk.ts";
 
 /** A leaf that no compaction has thinned out spans fewer revisions. */
 const LEAF_REVISIONS_MAX = 1000;
+
+/** The commits of a tree that has always been one page leave fewer pages free than this. */
+const SPARE_PAGES_MAX = 8;
 
 const LIKELY_LOSS = "the bucket `key` has probably lost changes";
 
@@ -74,6 +77,8 @@ interface TreeEnd {
   readonly end: number;
   /** The revision at which a store on this commit would be. */
   readonly revision: number;
+  /** The high-water mark: the first page that no commit up to this one has used. */
+  readonly endPage: number;
   readonly isOneLeaf: boolean;
   /** True if it is one leaf without overflow pages, so that no page begins inside a value. */
   readonly isOnePage: boolean;
@@ -95,38 +100,47 @@ export function* findingLostTree(pages: DamagedPages, hints: TreeHints): Sliced<
   const [firstLeaf] = leavesOf(pages, list.roots.get(KEY_BUCKET));
   const oldest = (firstLeaf && changesOf(firstLeaf)) ?? [];
   const firstMain = oldest[0]?.main ?? Infinity;
-  const other = new OtherHistory(list);
-  const acrossCompaction: FreeBranch[] = [];
-  let firstLacked = laterMin;
+  const { compactRevision } = list;
+  const other = new OtherHistory(list, revision);
+  const past = new FreePast(list);
+  let lacksCompaction = end < compactRevision;
+  let hasDeletionAtCompaction = false;
   const visitor: LeafVisitor = {
     wants: (lastMain) =>
-      lastMain >= list.compactRevision ||
-      (lastMain >= firstMain && lastMain < firstMain + LEAF_REVISIONS_MAX),
+      lastMain >= compactRevision || Math.abs(lastMain - firstMain) < LEAF_REVISIONS_MAX,
     visit: (id, changes) => {
       const put = lackedPutOf(last, id, changes) || rivalPutOf(oldest, changes);
       lackedPut ||= put;
-      if (put > 0) firstLacked = Math.min(firstLacked, put);
       if (put > 0 || changes.at(-1)!.main >= laterMin) other.add(changes);
+      past.addLeaf(id, changes);
+      const change = changes.findLast(({ main }) => main === compactRevision);
+      if (change === undefined) return;
+      hasDeletionAtCompaction ||= change.isTombstone;
+      lacksCompaction ||= put > 0 && lacksRevisionOf(list, change);
     },
-    visitBranch: (branch) => {
-      if (branch.firstMain > list.compactRevision || branch.lastMain <= list.compactRevision)
-        return;
-      acrossCompaction.push(branch);
-    },
+    visitBranch: (branch) => past.addBranch(branch),
   };
   const later = yield* findingLaterPages(pages, point, { ...hints, visitor });
-  if (lackedPut === 0 && later.leaves.length === 0) return null;
+  const hasOtherHistory = lackedPut > 0 || later.leaves.length > 0;
   // A store that never had a second leaf is a few pages, which etcd copies at once.
-  const isTiny = last.isOneLeaf && list.compactRevision === 0;
-  const isExplained = !isTiny && (yield* other.isOfFormerCluster(revision));
+  const isTiny = last.isOneLeaf && compactRevision === 0;
+  // Every tree has a change at its compaction's revision. Old releases of etcd remove a deletion.
+  const mayBeRestored = !isTiny && (!lacksCompaction || hasDeletionAtCompaction);
+  const isExplained = hasOtherHistory && mayBeRestored && (yield* other.isOfFormerCluster());
   const lost = yield* judgingLaterPages({ ...last, isExplained }, previousMeta, later, hints);
   if (lost?.isLikely === true) return lost;
   if (lackedPut > 0 && !isExplained) {
     return likelyLoss(`a free page has a put of revision ${lackedPut}, which the tree lacks`);
   }
-  const branches = acrossCompaction.filter(({ lastMain }) => lastMain >= firstLacked);
-  if (!(yield* lackingPast(list, branches))) return lost;
-  return likelyLoss(`it lacks keys that free pages show at revision ${list.compactRevision}`);
+  const sharedEnd = hasOtherHistory ? other.sharedEnd : null;
+  if (!(yield* past.isLacked(sharedEnd ?? Infinity))) return lost;
+  return likelyLoss(`it lacks keys that free pages show at revision ${compactRevision}`);
+}
+
+/** True if the tree has no change at all with the revision of `change`. */
+function lacksRevisionOf({ pages, roots }: BucketList, change: SalvagedChange): boolean {
+  const leaf = leafFor(pages, roots.get(KEY_BUCKET), change.key);
+  return (leaf && changesOf(leaf))?.every(({ main }) => main !== change.main) === true;
 }
 
 function likelyLoss(evidence: string): LostTree {
@@ -143,18 +157,17 @@ function* judgingLaterPages(
   const { list, end, revision } = last;
   if (later.leaves.length === 0) return null;
   const lacksKey = yield* lackingUpdatedKey(last, later.leaves, hints);
-  if (!lacksKey && !lacksSeveralCommits(last, later)) return null;
+  const room = roomFor(later.leaves, last);
+  if (!lacksKey && room === "usual" && !lacksSeveralCommits(last, later)) return null;
 
   const previous = previousMeta === undefined ? null : treeEndOf(list.pages, previousMeta);
   // No snapshot has left the pages of the previous commit, because this member has written them.
   const hasGoneBack = previous !== null && previous.end > revision && !later.hasList;
-  // A compaction keeps a put at its own revision, and free pages have one there.
-  const endsBeforeCompaction = lacksKey && end < list.compactRevision;
   // An entry makes at most one revision. A leaf beyond that may be the rest of a client's value.
   const isReachable = later.leaves.some(({ main }) => main <= revision + list.index);
-  const isLikely =
-    hasGoneBack || (isReachable && (endsBeforeCompaction || (lacksKey && !last.isExplained)));
-  const isProven = hasGoneBack || (isLikely && isSuspectByItself(last));
+  const lacksPast = isReachable && lacksKey && !last.isExplained;
+  const isLikely = hasGoneBack || lacksPast || room === "unexplained";
+  const isProven = hasGoneBack || (lacksPast && isSuspectByItself(last));
   const newest = later.leaves.reduce((max, { lastMain }) => Math.max(max, lastMain), 0);
   const evidence = `it ends at revision ${end}, but free pages go on to revision ${newest}`;
   const excuse = "Crashes and snapshots leave such pages";
@@ -165,11 +178,29 @@ function* judgingLaterPages(
 }
 
 /**
+ * Judges how many later leaves lie below the commit's high-water mark. A later writer can have used
+ * such a page only if the commit had left it free, and only a compaction frees many pages.
+ */
+function roomFor(
+  leaves: readonly LaterLeaf[],
+  { list, endPage, isOnePage }: TreeEnd,
+): "usual" | "unusual" | "unexplained" {
+  const allocated = leaves.filter(({ id }) => id < endPage);
+  // Several versions of one leaf count once.
+  const count = new Set(allocated.map(({ main, sub }) => `${main}.${sub}`)).size;
+  if (count < SPARE_PAGES_MAX) return "usual";
+  const fillsFile = 2 * count > endPage;
+  if (list.compactRevision === 0) return isOnePage || fillsFile ? "unexplained" : "usual";
+  if (!isOnePage) return "usual";
+  return fillsFile ? "unexplained" : "unusual";
+}
+
+/**
  * The revision of a put in leaf `id` that the tree must have and lacks; or 0. Two histories never
- * join again, so only the last such put of the leaf is looked up.
+ * join again, so only the last such put of the leaf is looked up. The change of a bump is a put.
  */
 function lackedPutOf(
-  { list, end }: TreeEnd,
+  { list, revision }: TreeEnd,
   id: number,
   changes: readonly SalvagedChange[],
 ): number {
@@ -177,7 +208,9 @@ function lackedPutOf(
   // A transaction can put and delete a key. Old releases of etcd compact both at its revision.
   const hasDeletion = changes.some((each) => each.isTombstone && each.main === compactRevision);
   const first = hasDeletion ? compactRevision + 1 : compactRevision;
-  const put = changes.findLast(({ main, kv }) => kv.version > 0 && main >= first && main <= end);
+  const put = changes.findLast(
+    ({ main, isTombstone }) => !isTombstone && main >= first && main <= revision,
+  );
   if (put === undefined) return 0;
   const leaf = leafFor(pages, roots.get(KEY_BUCKET), put.key);
   // A leaf that cannot be read may have the put.
@@ -210,7 +243,7 @@ export function lostTreeProblem(survey: Survey): string | null {
   return lost?.isLikely === true ? lost.text : null;
 }
 
-function treeEndOf(pages: DamagedPages, { rootPage }: Meta): TreeEnd | null {
+function treeEndOf(pages: DamagedPages, { rootPage, endPage }: Meta): TreeEnd | null {
   const list = listAt(pages, rootPage);
   const root = list?.roots.get(KEY_BUCKET);
   const leaf = lastLeafOf(pages, root);
@@ -219,7 +252,8 @@ function treeEndOf(pages: DamagedPages, { rootPage }: Meta): TreeEnd | null {
   const isOneLeaf = leaf === root || leaf!.id === root;
   const end = changes.at(-1)?.main ?? 1;
   const isOnePage = isOneLeaf && leaf!.page.length <= pages.pageBytes;
-  return { list, end, revision: Math.max(end, list.compactRevision), isOneLeaf, isOnePage };
+  const revision = Math.max(end, list.compactRevision);
+  return { list, end, revision, endPage, isOneLeaf, isOnePage };
 }
 
 /** True if a commit's own pages show that its later leaves are no imitations. */
