@@ -87,30 +87,34 @@ export function commitBase(
 }
 
 /** The last commit, unless anything in the file suggests that a write to it was lost. */
-export function intactCommit({
-  commits,
-  lists,
-  newestRevision,
-  hasRegressed,
-  likelyLoss,
-  log,
-  survey,
-}: Evidence): Commit | null {
+export function intactCommit(evidence: Evidence): Commit | null {
+  const { commits, lists, newestRevision, likelyLoss, survey } = evidence;
   const [last, previous] = commits;
-  if (!last || !previous || hasRegressed || newestRevision > last.revision) return null;
-  if (last.meta.txid !== previous.meta.txid + 1 || last.list.index !== lists.at(-1)?.index)
+  if (!last || !previous || likelyLoss !== null || showsLostWrite(evidence, last, previous))
     return null;
+  if (newestRevision > last.revision || last.list.index !== lists.at(-1)?.index) return null;
   // The revision of a commit may come from its compaction mark alone.
   const treeEnd = last.tree?.lastLeaf.last.main ?? 0;
-  if (survey.leaves.some((each) => each.last.main > treeEnd)) return null;
-  const revisions = last.revision - previous.revision;
+  return survey.leaves.some((each) => each.last.main > treeEnd) ? null : last;
+}
+
+/**
+ * True if two whole commits contradict each other or the log. Later pages alone do not count, as
+ * sound files have them too: `Evidence.likelyLoss` judges those.
+ */
+export function showsLostWrite(evidence: Evidence, last: Commit, previous: Commit): boolean {
+  const { hasRegressed, log, puts } = evidence;
+  if (hasRegressed || last.meta.txid !== previous.meta.txid + 1) return true;
   if (hasMoreRevisionsThanEntries(pointOf(last), pointOf(previous)) && !log.beginsWithRestore)
-    return null;
-  if (likelyLoss !== null) return null;
+    return true;
+  for (const { index, revision } of puts.anchors()) {
+    if (index <= last.list.index && revision > last.revision) return true;
+  }
   // Only a new change or a compaction moves the last leaf. If neither shows, it is an old copy.
   const leaf = last.tree?.lastLeaf;
   const hasMoved = leaf?.start === 0 && leaf !== previous.tree?.lastLeaf && previous.tree !== null;
-  return hasMoved && revisions === 0 && leaf.first.main > last.list.compactRevision ? null : last;
+  const isOldCopy = hasMoved && last.revision === previous.revision;
+  return isOldCopy && leaf.first.main > last.list.compactRevision;
 }
 
 /**

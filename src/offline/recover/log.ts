@@ -25,7 +25,7 @@ const SEGMENT_BYTES_MAX = 512 * 2 ** 20;
 /** Entries are read in pieces of this size, so that a walk in either direction needs few reads. */
 const WINDOW_BYTES = 256 * 1024;
 /** A restore writes its entries in this term. No leader ever has it. */
-const BOOTSTRAP_TERM = 1;
+export const BOOTSTRAP_TERM = 1;
 
 /** An open WAL segment. */
 export interface Segment {

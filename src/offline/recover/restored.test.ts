@@ -202,6 +202,7 @@ test("later writes of the former cluster in free pages are not taken unasked", a
   const wal = segmentOf([{ ...first!, term: 1 }, [RecordType.snapshot, record], ...rest]);
   const files = { db: Buffer.concat([last, ...copies]), wal };
   const open = await recovered(member, files);
+  assert.deepEqual(open.files, [], "`check` finds no damage either");
   assert.equal(open.verdict, "undecided");
   assert.equal(open.choice?.recommended, "older");
   assert.equal(open.choice.older.keys, 30);
@@ -256,6 +257,19 @@ test("a sound store that was restored with a bump is consistent", async () => {
   member.send(grant(1n), grant(2n));
   const db = fill(member, 40, "new").commit();
   assert.equal((await recoveredLast(member, { db, wal: member.wal() })).verdict, "consistent");
+});
+
+test("a deletion that etcd 3.4 has removed at its compaction is no damage", async () => {
+  const member = fill(new Recording(), 30);
+  member.send(del("key1"));
+  const before = new Layout(member.commit());
+  member.send(compact(member.revision));
+  member.commit();
+  member.state.backend.deleteChange(member.revision, 0);
+  const file = member.commit();
+  const db = Buffer.concat([file, before.page(before.leafAt(Infinity), file.length / PAGE_BYTES)]);
+  const report = await recoveredLast(member, { db, wal: member.wal() });
+  assert.deepEqual(report.files, []);
 });
 
 test("a database that `check` rejects is reported as damaged", async () => {

@@ -9,8 +9,9 @@ import { checkSnapshot } from "../../../storage/restore/snapshot-check.ts";
 import type { BucketList } from "../../../storage/salvage/bucket-lists.ts";
 import type { OpenFile } from "../../../storage/salvage/damaged-pages.ts";
 import type { Workplace } from "../attempt.ts";
-import { intactCommit } from "../bases.ts";
+import { showsLostWrite } from "../bases.ts";
 import { type Evidence, membersIn } from "../evidence.ts";
+import { BOOTSTRAP_TERM } from "../log.ts";
 import type { OldMember, RecoveryReport } from "../report.ts";
 import type { BaseSearch, Result } from "../search.ts";
 
@@ -112,6 +113,9 @@ export function otherHistoryOf(
   const { log } = evidence;
   // etcd 3.4 stores no term, which is no sign of a restart.
   const ownTerm = contents.term || log.termAt(index) || base.run.termAt(index + 1);
+  // The first start after a restore is no restart, unless the files are damaged.
+  if (fork === Infinity && ownTerm === BOOTSTRAP_TERM && describeDamage(evidence).length === 0)
+    return null;
   const term = fork < Infinity ? log.termAt(fork + 1) - 1 : ownTerm;
   const run = log.runs.find(
     (each) =>
@@ -126,7 +130,7 @@ export function otherHistoryOf(
 
 function databaseProblem(evidence: Evidence): string | null {
   const { survey, commits, log } = evidence;
-  const [last] = commits;
+  const [last, previous] = commits;
   if (survey.pages.endPage === 0) return "the database is missing or empty";
   if (commits.length < 2)
     return `the database has lost ${commits.length === 0 ? "both meta pages" : "a meta page"}`;
@@ -137,6 +141,8 @@ function databaseProblem(evidence: Evidence): string | null {
       `but it had reached entry ${log.snapshotIndex}`
     );
   if (survey.pages.hasLostChecksums) return "member/db.sums lacks the checksums of the last commit";
-  if (last.isVerified || intactCommit(evidence) !== null) return null;
-  return evidence.likelyLoss ?? "the database has pages that do not fit its last commit";
+  if (last.isVerified) return null;
+  if (evidence.likelyLoss !== null) return evidence.likelyLoss;
+  const fits = previous && !showsLostWrite(evidence, last, previous);
+  return fits ? null : "the database has pages that do not fit its last commit";
 }
