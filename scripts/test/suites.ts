@@ -765,8 +765,8 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Tools",
     module: "test/compat/recover/suite.ts",
     options:
-      "--records DIR, --cuts N, --restarts N, --histories N, --restores N, --starts-every N, " +
-      "--record REGEX, --only REGEX, --keep",
+      "--records DIR, --cuts N, --restarts N, --histories N, --restores N, --plain-stores N, " +
+      "--starts-every N, --record REGEX, --only REGEX, --keep",
     needs: ["oracles"],
     ci: "always",
     // Beside two other suites, it would exceed their time limit.

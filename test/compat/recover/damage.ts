@@ -127,10 +127,14 @@ export function lastIntactIndex({ frames }: ServerRecord, files: Files): number 
 
 /** The write of the root is lost, and its page was a leaf before. */
 export function withLeafAsRoot(files: Files, prng: Prng): Files {
+  const { shortLeaves } = readBuckets(bytesOf(files.get(DATABASE)!)).get("key")!;
+  return withRootFrom(files, prng.pick(shortLeaves.slice(0, -1)));
+}
+
+/** The root of the keys has the contents of the page `leaf`. */
+export function withRootFrom(files: Files, leaf: number): Files {
   const bytes = bytesOf(files.get(DATABASE)!);
-  const { pages, shortLeaves } = readBuckets(bytes).get("key")!;
-  const root = pages[0]!;
-  const leaf = prng.pick(shortLeaves.slice(0, -1));
+  const root = readBuckets(bytes).get("key")!.pages[0]!;
   bytes.copy(bytes, root * BLOCK_BYTES, leaf * BLOCK_BYTES, (leaf + 1) * BLOCK_BYTES);
   bytes.writeUInt32LE(root, root * BLOCK_BYTES);
   return withBytes(files, DATABASE, bytes);

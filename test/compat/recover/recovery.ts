@@ -48,7 +48,10 @@ export function outputOf({ dataDir }: Trial): string {
 }
 
 /** @throws AssertionError for a wrong consistent result, an unasked rollback or a changed file. */
-export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): Promise<Recovered> {
+export async function tryRecovery(
+  trial: Trial,
+  { triesPartial = true, isSound = false } = {},
+): Promise<Recovered> {
   const { record, damage, dataDir } = trial;
   const before = readFiles(dataDir, damage.files);
   const output = outputOf(trial);
@@ -76,6 +79,7 @@ export async function tryRecovery(trial: Trial, { triesPartial = true } = {}): P
     if (report.verdict === "consistent")
       assert.equal(difference, null, `${difference}: ${JSON.stringify(report)}`);
     checkText(report);
+    if (isSound) assert.deepEqual(report.files, [], report.damage.join());
     if (store !== null) checkCertainties(report, store, history, window);
     return { report, isRight: difference === null && index >= damage.floorIndex };
   };

@@ -34,9 +34,9 @@ import {
 import { ROOT_LOGIN, Workload } from "./workload.ts";
 
 /** The bump that etcd's guide advises. */
-const BUMP = 1_000_000_000;
+export const BUMP = 1_000_000_000;
 /** A member's id follows from these flags and the token. Nothing dials the URL of a lone member. */
-const MEMBER_FLAGS = [
+export const MEMBER_FLAGS = [
   "--name=m1",
   "--initial-cluster=m1=http://127.0.0.1:1",
   "--initial-advertise-peer-urls=http://127.0.0.1:1",
@@ -240,7 +240,7 @@ async function work(workload: Workload, steps: number): Promise<void> {
  * Saves a snapshot, and stalls the download while `meanwhile` runs. Our client's window is larger
  * than these databases, so the server would send the whole file to it at once.
  */
-async function download(
+export async function download(
   endpoint: string,
   hasAuth: boolean,
   meanwhile: () => Promise<void>,

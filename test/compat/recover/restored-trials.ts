@@ -107,7 +107,7 @@ async function judgeSound(
   copyFileSync(databaseOf(trial.dataDir), copy);
   const check = await skeinutl()(["check", copy]);
   assert.equal(check.exitCode, 0, check.stdout);
-  const outcome = await tryRecovery(trial);
+  const outcome = await tryRecovery(trial, { isSound: true });
   tally.add(`${group}, recover`, outcome);
   assert.notEqual(outcome, "old");
   if (!hasStarts) return;

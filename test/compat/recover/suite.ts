@@ -14,6 +14,7 @@ import { variantsFor } from "../../sample.ts";
 import { compareMethods, comparisonTable } from "./comparison.ts";
 import { cut, singleDamages } from "./damage.ts";
 import { writeFiles } from "./files.ts";
+import { tryPlainStore } from "./plain-trials.ts";
 import { cutRandomHistory, outputOf, tryRecovery } from "./recovery.ts";
 import {
   makeRecord,
@@ -41,7 +42,10 @@ const SECOND_CUTS = 8;
 const HISTORIES = { ci: 4, full: 200 } as const;
 /** Members that came from a restore. Each takes several starts of servers, so CI has none. */
 const RESTORES = { ci: 0, full: 12 } as const;
+/** Stores of plain keys around a restore. Each takes two short runs of etcd. */
+const PLAIN_STORES = { ci: 10, full: 200 } as const;
 const OPTIONS = {
+  "plain-stores": { type: "string" },
   histories: { type: "string" },
   restarts: { type: "string" },
   restores: { type: "string" },
@@ -118,15 +122,26 @@ export async function run(options: LongOptions): Promise<LongResult> {
       tally.add("random histories, recover", verdict);
     result.passed += 1;
   }
-  const restores = values.compare ? 0 : Number(values.restores ?? RESTORES[options.size]);
-  for (let at = 0; at < restores; at++)
-    await tryRestoredMember(options.seed + at, new RegExp(values.record), place);
+  if (!values.compare) await tryRestores(options, values, place);
   tally.print();
   if (values.compare) console.log(comparisonTable(compared));
   if (result.failed > 0) console.log(`To get the same files again, add --records ${records}`);
   if (values.keep) console.log(`The last directory is ${dataDir}`);
   else if (result.failed === 0) rmSync(scratch, { recursive: true });
   return result;
+}
+
+/** Judges the members that came from a restore, and the stores of plain keys. */
+async function tryRestores(
+  { seed, size }: LongOptions,
+  values: { record: string; restores?: string; "plain-stores"?: string },
+  place: Place,
+): Promise<void> {
+  const pattern = new RegExp(values.record);
+  for (let at = 0; at < Number(values.restores ?? RESTORES[size]); at++)
+    await tryRestoredMember(seed + at, pattern, place);
+  for (let at = 0; at < Number(values["plain-stores"] ?? PLAIN_STORES[size]); at++)
+    await tryPlainStore(seed + at, pattern, place);
 }
 
 /** Lets etcd run after a first cut, and judges several second cuts. */
