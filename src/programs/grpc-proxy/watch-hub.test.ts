@@ -29,20 +29,24 @@ function newHub() {
   ) => {
     const call = { handler, isOpen: true };
     calls.push(call);
-    return { cancel: () => (call.isOpen = false), release() {}, setCostly() {} };
+    const ignored = { release() {}, setCostly() {}, requestProgress() {}, suspectMember() {} };
+    return { ...ignored, cancel: () => (call.isOpen = false) };
   };
-  const upstream: unknown = { options: { clock: new VirtualClock() }, start };
+  const clock = new VirtualClock();
+  const connections = [{}, {}];
+  const pool = { connections: () => connections };
+  const upstream: unknown = { options: { clock, pool }, start };
   const hub = new ProxyWatchHub(upstream as Upstream, new MetricsRegistry(), () => undefined);
   /** Subscribes, and lets the member create the watcher at revision 2. */
-  const subscribe = (revision: number) => {
+  const subscribe = (revision: number, subscriber = SUBSCRIBER) => {
     const caller = { token: undefined, needsLeader: false };
-    const subscription = hub.subscribe(SPEC, { revision, overlaps: false }, caller, SUBSCRIBER);
+    const subscription = hub.subscribe(SPEC, { revision, overlaps: false }, caller, subscriber);
     const header = { ...pb.createResponseHeader(), revision: 2 };
     const created = { ...pb.createWatchResponse(), header, created: true };
     calls.at(-1)!.handler.onMessage(pb.encodeWatchResponseToBytes(created));
     return subscription;
   };
-  return { calls, subscribe };
+  return { calls, clock, connections, subscribe };
 }
 
 for (const [revision, goesOn] of [
@@ -60,3 +64,19 @@ for (const [revision, goesOn] of [
     assert.equal(successor.isOpen, goesOn);
   });
 }
+
+test("a merged subscription shows its token again once all members have restarted", () => {
+  const { calls, clock, connections, subscribe } = newHub();
+  let losses = 0;
+  const old = subscribe(0, { ...SUBSCRIBER, onLost: () => (losses += 1) });
+  connections[0] = {};
+  const recent = subscribe(0);
+  assert.equal(old.feed, recent.feed);
+  clock.step();
+  assert.equal(losses, 0, "one member has not restarted");
+  connections[1] = {};
+  clock.step();
+  assert.equal(losses, 1);
+  assert.equal(old.feed, null);
+  assert.equal(calls.filter(({ isOpen }) => isOpen).length, 1, "the other subscription goes on");
+});

@@ -11,6 +11,7 @@
 // no redirects, and requires a leader only if its clients do.
 //
 // Invariant: a subscription joins a shared feed only after a member accepted its own token.
+// Invariant: no subscription outlives a restart of all members without a new check of its token.
 // Invariant: a subscription gets each event from its start revision on exactly once, in order.
 // Invariant: no subscription moves back to a feed that a slow client has held back.
 // Invariant: a successor begins no later than any subscription that it may take over.
@@ -18,6 +19,7 @@
 
 import { joinBytes } from "../../base/span.ts";
 import { byteText } from "../../base/text.ts";
+import type { Connection } from "../../client/transport/connection.ts";
 import { encodeWatchCreation } from "../../client/transport/watch-messages.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";
 import type { Counter, Metrics } from "../../platform/metrics.ts";
@@ -42,6 +44,7 @@ const REFRESHED_FEEDS_MAX = 1000;
 const SUCCESSOR_TOKENS_MAX = 32;
 
 const STALLED: WireError = { code: Code.unavailable, message: "skein: the member is too slow" };
+const RECONNECTED: WireError = { code: Code.unavailable, message: "skein: the members restarted" };
 
 /** What a watch selects. Only watches with equal specs share a feed. */
 export type WatchSpec = Pick<pb.WatchCreateRequest, "key" | "rangeEnd" | "filters" | "prevKv">;
@@ -138,7 +141,10 @@ export class ProxyWatchHub {
 
   #refresh(): void {
     this.#isRefreshDue = false;
+    const connections = new Set(this.upstream.options.pool.connections());
     for (const feed of [...this.#lasting].slice(0, REFRESHED_FEEDS_MAX)) {
+      for (const subscription of feed.subscriptions) subscription.endIfOutlived(connections);
+      if (feed.subscriptions.size === 0) continue;
       this.forget(feed);
       this.keepFresh(feed);
       feed.refresh();
@@ -154,6 +160,8 @@ export class FeedSubscription {
   feed: Feed | null = null;
   /** Events below this revision are skipped. */
   from: number;
+  /** The proxy's connections at the time when a member accepted the token; null before that. */
+  acceptedAmong: readonly Connection[] | null = null;
 
   constructor(subscriber: Subscriber, caller: Metadata, from: number) {
     this.subscriber = subscriber;
@@ -174,6 +182,17 @@ export class FeedSubscription {
   /** Lets the feed go on after `wantsMore` returned false. */
   release(): void {
     this.feed?.call.release();
+  }
+
+  /**
+   * Reports a loss if none of `connections` is as old as the check of the token. A restart of the
+   * members ends a direct watch that has lost its rights, but a merge can carry this one past it.
+   */
+  endIfOutlived(connections: ReadonlySet<Connection>): void {
+    const { acceptedAmong } = this;
+    if (acceptedAmong === null || acceptedAmong.some((each) => connections.has(each))) return;
+    this.cancel();
+    this.subscriber.onLost(RECONNECTED);
   }
 
   /** Ends the subscription, without a callback. Idempotent. */
@@ -408,7 +427,10 @@ class Feed implements UpstreamHandler {
     this.#createdAt = header.revision;
     if (this.#startRevision === 0) this.next = header.revision + 1;
     if (this.next <= header.revision) this.#checkCatchUp(CATCH_UP_CHECK_MS.first);
-    for (const { subscriber } of this.subscriptions) subscriber.onCreated(header);
+    for (const subscription of this.subscriptions) {
+      subscription.acceptedAmong = [...this.#hub.upstream.options.pool.connections()];
+      subscription.subscriber.onCreated(header);
+    }
   }
 
   #checkCatchUp(delayMs: number): void {

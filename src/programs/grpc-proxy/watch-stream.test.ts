@@ -37,7 +37,8 @@ function newRig() {
     const cancel = (): boolean => feeds.delete(feed);
     return { cancel, release() {}, setCostly() {}, suspectMember() {}, requestProgress() {} };
   };
-  const pool = { connections: () => [] };
+  const connections = [{ ready: false }];
+  const pool = { connections: () => connections };
   const upstream: unknown = { options: { clock, pool }, start, guarded: (run: unknown) => run };
   const calls = new CallTable(clock);
   const budget = new MemoryBudget();
