@@ -15,6 +15,10 @@ import { type Cluster, type Host, serves, stateOf, statusOf } from "../world.ts"
 
 /** The key of a write, as it appears in a log entry. */
 const KEY = /<w\d+>/u;
+/** A cluster without the federation's state waits for a hello for at least this long. */
+const LISTEN_MS = 1400;
+/** After the last fault, all clusters have exchanged their claims within this time. */
+const CONTACT_MS = 3000;
 
 export function wrong(message: string): never {
   throw new Violation("answer", message);
@@ -40,7 +44,11 @@ function synchronousSiteOf({ shared, isPrimary }: FederatedState): Site | undefi
 export class Checker {
   /** True until the operator has set the witness up again. */
   isWitnessWiped = false;
+  /** Since when all clusters run and can reach each other. */
+  quietMs = Number.POSITIVE_INFINITY;
   readonly #faultTarget: FaultTarget;
+  /** When each host last opened its replica. */
+  readonly #openedMs = new Map<Host, number>();
   #lineage = 0;
   /** By cluster name: the keys that it has had at some time. */
   readonly #received = new Map<string, Set<string>>();
@@ -137,6 +145,7 @@ export class Checker {
   /** Call for each replica before it runs. */
   observe(host: Host, replica: Replica): void {
     const received = this.#received.get(host.cluster.name)!;
+    this.#openedMs.set(host, this.#faultTarget.world.clock.monotonicMs());
     const present = [...appliedKeys(host), ...queuedKeys(host)];
     for (const key of present) received.add(key);
     this.#checkSeed(host, new Set(present));
@@ -148,17 +157,20 @@ export class Checker {
       this.#replaced.set(host.member, [...appliedKeys(host), ...acknowledged]);
       replaceDatabase();
     };
-    if (stateOf(host) !== undefined) return this.#observeState(stateOf(host)!, received);
+    if (stateOf(host) !== undefined) return this.#observeState(host, received);
     const replaceKeySpace = replica.replaceKeySpace.bind(replica);
     replica.replaceKeySpace = (next) => {
       replaceKeySpace(next);
-      this.#observeState(stateOf(host)!, received);
+      this.#observeState(host, received);
     };
   }
 
   /** Call when a member acknowledges a write. */
   acknowledged(host: Host, key: string): void {
     const { shared, epoch } = stateOf(host) ?? {};
+    const ageMs = this.#faultTarget.world.clock.monotonicMs() - this.#openedMs.get(host)!;
+    if (host.member !== null && shared === undefined && ageMs < LISTEN_MS)
+      wrong(`${host.name} has lost its state, and acknowledges ${key} without waiting for a hello`);
     if (epoch === undefined || !this.#guarded.has(epoch.id)) return;
     const { standby } = shared!.mode!;
     if (!this.#received.get(standby)!.has(key))
@@ -169,10 +181,12 @@ export class Checker {
     if (!this.#mayLose) this.#owed.add(key);
   }
 
-  #observeState(state: FederatedState, received: Set<string>): void {
+  #observeState(host: Host, received: Set<string>): void {
+    const state = stateOf(host)!;
     const push = state.queue.push.bind(state.queue);
     const apply = state.apply.bind(state);
-    const applied = (before: Site | undefined): void => {
+    const applied = (before: Site | undefined, epochId: number | undefined): void => {
+      if (state.isPrimary && state.epoch!.id !== epochId) this.#checkChoice(host, state);
       this.#checkName(state, before);
       this.#applied(state);
     };
@@ -182,9 +196,27 @@ export class Checker {
     };
     state.apply = function* (...entry) {
       const before = synchronousSiteOf(state);
+      const epochId = state.epoch?.id;
       yield* apply(...entry);
-      applied(before);
+      applied(before, epochId);
     };
+  }
+
+  /** Only the operator may choose between two histories that are in contact. */
+  #checkChoice(host: Host, { stored, epoch }: FederatedState): void {
+    const { world, clusters } = this.#faultTarget;
+    if (world.clock.monotonicMs() - this.quietMs < CONTACT_MS) return;
+    if (this.#promoted.has(`${stored!.name} ${epoch!.previousId}`)) return;
+    const own = appliedKeys(host);
+    for (const other of clusters.flatMap(({ hosts }) => hosts)) {
+      if (stateOf(other)?.epoch?.id !== epoch!.previousId) continue;
+      const theirs = appliedKeys(other);
+      const lost = theirs.find((key) => !own.includes(key));
+      if (lost !== undefined && own.some((key) => !theirs.includes(key)))
+        wrong(
+          `${host.name} has chosen its history against that of ${other.name}, which has ${lost}`,
+        );
+    }
   }
 
   #checkName(state: FederatedState, before: Site | undefined): void {

@@ -8,6 +8,7 @@ import {
   force,
   restoreFrom,
   rollBack,
+  setStandbyOf,
   wipe,
 } from "../directories.ts";
 import {
@@ -21,14 +22,20 @@ import {
   primaryOf,
   promotion,
 } from "../faults.ts";
-import { type Cluster, stateOf } from "../world.ts";
-import type { Checker } from "./checker.ts";
+import { getRequest } from "../calls.ts";
+import { type Cluster, stateOf, statusOf } from "../world.ts";
+import { type Checker, wrong } from "./checker.ts";
 
 export interface EventField extends FaultTarget {
   readonly checker: Checker;
   /** Earlier copies of each cluster's volumes. */
   readonly copies: ReadonlyMap<Cluster, Copy[]>;
+  /** The volumes of the first primary from before it had a standby. */
+  readonly beginning: Map<Cluster, Copy>;
 }
+
+/** Time for an election, and for the hello that fences a cluster. */
+const FENCING_MS = 3500;
 
 /** Begins an event. Returns the function that ends it, or null if it cannot happen now. */
 type Event = (faultTarget: EventField) => (() => void) | null;
@@ -65,10 +72,69 @@ function rolledBack(faultTarget: EventField, cluster: Cluster) {
   );
 }
 
+/** A wiped cluster, of which one member may stay down, restarts where no hello reaches it. */
+function restartWhileFenced(faultTarget: EventField): (() => void) | null {
+  const { world, clusters, checker } = faultTarget;
+  const cluster = remembered(faultTarget);
+  if (cluster === null) return null;
+  checker.losing(cluster);
+  wipe(world, cluster);
+  const hosts = cluster.hosts.slice(0, 2);
+  world.start(hosts);
+  let heal = (): void => {};
+  const timer = world.clock.startTimer(FENCING_MS, () => {
+    if (!hosts.every((host) => statusOf(host)?.fenced)) return;
+    const others = clusters.flatMap((each) => (each === cluster ? [] : each.hosts));
+    heal = block(faultTarget, cluster.hosts, others);
+    world.kill(hosts);
+    world.start(hosts);
+    const host = hosts[0]!;
+    const { disk } = host;
+    world.clock.startTimer(FENCING_MS, () => {
+      if (host.disk !== disk || stateOf(host)?.shared !== undefined) return;
+      host.member?.call("Range", getRequest("any", true), ({ ok }) => {
+        if (ok) wrong(`${host.name} has forgotten its fence at a restart`);
+      });
+    });
+  });
+  return () => {
+    world.clock.cancelTimer(timer);
+    heal();
+    world.start(cluster.hosts);
+  };
+}
+
 export const EVENTS: Readonly<Record<string, Event>> = {
   wipe: (faultTarget) =>
     lose(faultTarget, remembered(faultTarget), (cluster) => wipe(faultTarget.world, cluster)),
   "roll back": (faultTarget) => rolledBack(faultTarget, anyCluster(faultTarget)),
+  "roll back to the beginning": (faultTarget) => {
+    const cluster = remembered(faultTarget);
+    const copy = cluster && faultTarget.beginning.get(cluster);
+    if (!copy) return null;
+    // A member refuses to start with both the flag and data.
+    setStandbyOf(cluster, []);
+    return lose(faultTarget, cluster, () => rollBack(faultTarget.world, cluster, copy));
+  },
+  // The primary and a standby go on with old copies. Then the history that they lack returns.
+  "roll back two": (faultTarget) => {
+    const { world, clusters, copies, checker } = faultTarget;
+    const two = [primaryOf(faultTarget), anyStandby(faultTarget)];
+    const kept = clusters.find((each) => !two.includes(each)) ?? two[0]!;
+    const right = copyOf(world, kept);
+    const { federation } = kept.config;
+    checker.allowLoss();
+    world.kill(kept.hosts);
+    const starts = two.map((cluster) =>
+      lose(faultTarget, cluster, () => rollBack(world, cluster, copies.get(cluster)!.at(-1)!)),
+    );
+    for (const start of starts) start!();
+    return () => {
+      kept.config = { ...kept.config, federation: federation! };
+      lose(faultTarget, kept, () => rollBack(world, kept, right))!();
+    };
+  },
+  "restart while fenced": restartWhileFenced,
   restore: (faultTarget) =>
     lose(faultTarget, remembered(faultTarget), (cluster) =>
       restoreFrom(faultTarget.world, cluster, anyCopy(faultTarget, cluster)),

@@ -23,6 +23,8 @@ const GAP_MS = { min: 50, max: 3000 } as const;
 const DURATION_MS = { min: 200, max: 7000 } as const;
 /** Longer than the silence after which a standby counts as gone, with time for a seed. */
 const NAMESAKE_MS = 8000;
+/** These events last for `NAMESAKE_MS`, and end together with all others. */
+const LONG_EVENTS = ["namesake", "roll back two", "restart while fenced"];
 /** After the last event: time for elections, the witness's lease, and seeds with their retries. */
 const STEADY_MS = 20_000;
 /** After the last event, a cluster that must stop has done so within this time. */
@@ -80,6 +82,11 @@ class EventSimulation {
   #setUp(): void {
     const { world, clusters, witness, usesWitness, isSynchronous, checker } = this.#faultTarget;
     const [primary, ...standbys] = clusters;
+    world.start(primary!.hosts);
+    world.until("a first cluster", () =>
+      primary!.hosts.every((host) => host.member?.host.isServing),
+    );
+    this.#faultTarget.beginning.set(primary!, copyOf(world, primary!));
     world.start([...clusters.flatMap(({ hosts }) => hosts), ...(usesWitness ? witness.hosts : [])]);
     const isReady = (): boolean => standbys.every((cluster) => serves(cluster, "STANDBY"));
     world.until("standbys", () => isReady() && serves(primary!, "PRIMARY"));
@@ -160,8 +167,9 @@ class EventSimulation {
 
   #trouble(): void {
     const faultTarget = this.#faultTarget;
-    const { world, prng, tally, clusters, usesWitness } = faultTarget;
+    const { world, prng, tally, clusters, usesWitness, checker } = faultTarget;
     const { clock } = world;
+    checker.quietMs = Number.POSITIVE_INFINITY;
     const endMs = clock.monotonicMs() + this.#plan.troubleMsMax;
     const ends = new Set<() => void>();
     const repeat = (min: number, max: number, untilMs: number, step: () => void): void => {
@@ -190,12 +198,13 @@ class EventSimulation {
         if (ends.delete(own)) end();
       };
       ends.add(own);
-      if (kind === "namesake") overMs = clock.monotonicMs() + NAMESAKE_MS;
+      if (LONG_EVENTS.includes(kind)) overMs = clock.monotonicMs() + NAMESAKE_MS;
       else clock.startTimer(prng.between(DURATION_MS.min, DURATION_MS.max), own);
     });
     clock.runFor(this.#plan.troubleMsMax);
     clock.runFor(Math.max(0, overMs - endMs));
     for (const end of ends) end();
+    checker.quietMs = clock.monotonicMs();
   }
 
   /** Returns the key. */
@@ -299,7 +308,7 @@ function newField(seed: number): EventField {
     shunned: new Set<never>(),
   };
   const copies = new Map(world.clusters.map((cluster) => [cluster, [] as Copy[]]));
-  return { ...faultTarget, checker: new Checker(faultTarget), copies };
+  return { ...faultTarget, checker: new Checker(faultTarget), copies, beginning: new Map() };
 }
 
 /** Runs one seed. */
