@@ -195,6 +195,13 @@ export class Refusals {
         "rejoin here with its client URLs. Only its loss calls for another fail-over"
       );
     }
+    const { rival } = this.#sources.fencing;
+    if (rival !== undefined) {
+      return (
+        `This cluster and ${rival} have different histories. Run skeinctl federation promote at ` +
+        "the cluster whose data you want to keep"
+      );
+    }
     return (
       "If the primary is lost, run skeinctl federation promote at the synchronous standby, or " +
       "else at the cluster with the newest data"

@@ -27,7 +27,7 @@ for (const mode of ["synchronous", "asynchronous"]) {
       const kept = keeper === "east" ? east : world.add("north", 1, east);
       const k = kept.hosts[0]!;
       world.start(kept.hosts);
-      world.until("all clusters", () => statusOf(k)!.serving);
+      world.until("all clusters", () => statusOf(k)?.serving === true);
       calls.useWitness(east, witness, 3);
       if (mode === "synchronous") calls.useSynchronous(east, west);
       world.clock.runFor(500);
@@ -47,6 +47,7 @@ for (const mode of ["synchronous", "asynchronous"]) {
       world.clock.runFor(15_000);
       assert.ok(statusOf(e)!.fenced, world.describe());
       assert.match(statusOf(w)!.problem, new RegExp(`may lack writes that ${kept.name} has`, "u"));
+      assert.doesNotMatch(statusOf(w)!.problem, /promote at the synchronous standby/u);
       world.network.heal();
       assert.ok(calls.promote(k, { force: kept === east }).ok);
       world.until("the kept history", () => serves(west, "STANDBY", 2));
