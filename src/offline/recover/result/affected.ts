@@ -16,6 +16,8 @@ export const FOUNDATIONS = [
 /** The effects that need the least from the operator, in the order in which a report ends. */
 const MINOR: readonly Effect[] = ["fromWal", "dropped", "doubtful", "repaired", "unchecked"];
 const OF_LATER_WRITES: readonly Effect[] = ["missing", "revived", "outdated"];
+/** A later write that the files lack, or one of another history, makes each of these untrue. */
+const UNDONE_BY_WRITES: readonly Effect[] = [...OF_LATER_WRITES, "fromWal", "dropped"];
 const GOES_BACK: readonly Effect[] = ["olderVersion", "outdated", "revived"];
 /** If a key has several effects, the report has the first one of this list. */
 const PRECEDENCE: readonly Effect[] = [
@@ -64,7 +66,7 @@ export class AffectedKeys {
   /** Call it if the files may lack a write that has changed one of these keys again. */
   doubtLaterWrites(): void {
     for (const [name, key] of this.#byName) {
-      if (OF_LATER_WRITES.includes(key.effect))
+      if (UNDONE_BY_WRITES.includes(key.effect))
         this.#byName.set(name, { ...key, isCertain: false });
     }
   }
