@@ -20,11 +20,15 @@ const WITNESS_TTL_MAX_S = 3600;
 const DROP_AFTER_MIN_MS = 2000;
 const NO_REQUEST = "not a request";
 
-/** Requests that are authorized before they are proposed, and not again at apply. */
-const UNCHECKED_AT_APPLY: ReadonlySet<number> = new Set([
-  RequestField.compaction,
-  RequestField.alarm,
-  RequestField.leaseGrant,
+/**
+ * The requests whose login need not be checked before apply. Apply refuses an old auth revision for
+ * keys, and AuthStatus needs no user. For other requests it looks at the user's name at most.
+ */
+const CHECKED_AT_APPLY: ReadonlySet<number> = new Set([
+  RequestField.put,
+  RequestField.deleteRange,
+  RequestField.txn,
+  RequestField.authStatus,
 ]);
 
 /** Why a standby refuses writes that add data, although its own disk has room. */
@@ -90,7 +94,7 @@ export function refusalOf(
   data: Uint8Array,
 ): WireError | null {
   const isDiskShort = storage.quota.disk.isShort;
-  const needsUser = authStore.isEnabled && UNCHECKED_AT_APPLY.has(requestFieldOf(data));
+  const needsUser = authStore.isEnabled && !CHECKED_AT_APPLY.has(requestFieldOf(data));
   const { access, prefixQuota } = service;
   if (!isDiskShort && !needsUser && prefixQuota === null) return null;
   const { header: user = ANONYMOUS, request } = decodeInternalRaftRequest(data, 0, data.length);
@@ -98,6 +102,12 @@ export function refusalOf(
     return { code: WIRE_ERRORS.diskFull.code, message: `skein: ${PRIMARY_DISK_FULL.message}` };
   }
   if (!needsUser) return prefixQuota?.refusalOf(request!) ?? null;
-  const isRead = request!.case === "alarm" && request!.value.action === AlarmRequestAlarmAction.GET;
-  return access.refuse(authorizer.checkCurrent(user, request!.case !== "leaseGrant" && !isRead));
+  const changesAlarm =
+    request!.case === "alarm" && request!.value.action !== AlarmRequestAlarmAction.GET;
+  // Apply does not check these two at all, because members propose them without a user.
+  const needsRoot = changesAlarm || request!.case === "compaction";
+  // Other changes leave a login valid, so that an administrator's calls may overlap.
+  const isValid = user.authRevision >= authStore.loginsRevision;
+  const login = isValid ? { ...user, authRevision: authStore.revision } : user;
+  return access.refuse(authorizer.checkCurrent(login, needsRoot));
 }

@@ -58,6 +58,7 @@ const LISTEN_MS = 1.5 * HELLO_INTERVAL_MS;
 
 /** The key space of a cluster in a federation. It lives as long as its replica. */
 export class FederatedKeySpace implements KeySpace {
+  readonly sharesUsers = true;
   readonly state: FederatedState;
   readonly storage: KeyStorage;
   readonly consensus: KeyConsensus;

@@ -51,8 +51,13 @@ export interface RemoteCall {
   release(): void;
 }
 
-interface Pending {
+/** A method, with the metadata that a call of it has besides the token. */
+interface Method {
   readonly path: string;
+  readonly metadata?: readonly (readonly [key: string, value: string])[] | undefined;
+}
+
+interface Pending extends Method {
   readonly request: Uint8Array;
   readonly receiver: Receiver;
   live: LiveCall | null;
@@ -111,13 +116,13 @@ export class Remote {
 
   /** Makes a unary call. `decode` may throw ProtoError. */
   call<T>(
-    { path, timeoutMs }: { readonly path: string; readonly timeoutMs: number },
+    { timeoutMs, ...method }: Method & { readonly timeoutMs: number },
     request: Uint8Array,
     decode: (bytes: Uint8Array, start: number, end: number) => T,
     done: (result: T | CallError) => void,
   ): void {
     let result: T | CallError = new CallError(GrpcCode.internal, "an answer without a message");
-    const call = this.#add(path, request, {
+    const call = this.#add(method, request, {
       onMessage: (message) => void (result = decode(message, 0, message.length)),
       onEnd: (error) => done(error ?? result),
     });
@@ -131,7 +136,7 @@ export class Remote {
 
   /** Makes a call with any number of responses. */
   stream(path: string, request: Uint8Array, receiver: Receiver): RemoteCall {
-    const call = this.#add(path, request, receiver);
+    const call = this.#add({ path }, request, receiver);
     return {
       cancel: () => {
         if (this.#calls.delete(call)) call.live?.abandon();
@@ -140,9 +145,9 @@ export class Remote {
     };
   }
 
-  #add(path: string, request: Uint8Array, receiver: Receiver): Pending {
+  #add(method: Method, request: Uint8Array, receiver: Receiver): Pending {
     const initial = { live: null, state: "ready", timer: 0, mayLogIn: true } as const;
-    const call: Pending = { path, request, receiver, ...initial };
+    const call: Pending = { ...method, request, receiver, ...initial };
     if (!this.#isClosed) this.#calls.add(call);
     this.#platform.clock.defer(() => this.#start(call));
     return call;
@@ -178,11 +183,11 @@ export class Remote {
     if (problem !== null || this.urls.length === 0)
       return this.rotate(problem ?? "no URL is known");
     const connection = (this.#connection ??= this.#connect());
-    const { path, request: message, receiver } = call;
+    const { path, metadata = [], request: message, receiver } = call;
     call.live = connection.start(
       {
         path,
-        extraFields: this.#token === "" ? [] : [["token", this.#token]],
+        extraFields: this.#token === "" ? metadata : [...metadata, ["token", this.#token]],
         message,
         isOpen: false,
         hasBackpressure: receiver.wantsMore !== undefined,

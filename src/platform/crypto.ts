@@ -39,6 +39,8 @@ export interface JwtClaims {
   readonly revision: number;
   /** Unix ms; Infinity for a token without `exp`. */
   readonly expiresMs: number;
+  /** Identifies the password of the login. Only a member of a federation states it. */
+  readonly passwordId?: string | undefined;
 }
 
 /** Signs and verifies JSON Web Tokens with one key, on another thread. */

@@ -24,6 +24,8 @@ export interface Credential {
   readonly user: string;
   /** The auth revision in a JWT. Null for other credentials, which use the current revision. */
   readonly authRevision: number | null;
+  /** If a JWT has this claim, it is valid only while its user has that password. */
+  readonly passwordId?: string | undefined;
   /** Returns false once it has expired or was revoked. Extends the life of a simple token. */
   use(): boolean;
 }

@@ -61,6 +61,8 @@ export interface KeySpace extends ApplyHook {
   readonly mayCompact: boolean;
   /** True if committed entries may be applied before this member's WAL has them (ADR 0088). */
   readonly appliesUnsynced: boolean;
+  /** True if another cluster may have later users than this one, and may replace its database. */
+  readonly sharesUsers?: true;
 
   /**
    * The handlers of all `KeySpaceMethod`s, and of the other methods that this key space answers in

@@ -516,7 +516,8 @@ export class Service implements RpcService {
   }
 
   #newAuth(): AuthService {
-    const { platform, config, stores, dispatcher, tokens } = this.#options;
+    const { platform, config, stores, dispatcher, tokens, keySpace } = this.#options;
+    const { authenticator } = this.shared.access;
     const { memory, random, logger, metrics } = platform;
     const { clusterConsensus, clusterReads, proposer, gate, scheduler, sink } = this.shared;
     return new AuthService({
@@ -528,6 +529,8 @@ export class Service implements RpcService {
       bcryptCost: config.bcryptCost,
       authStore: stores.authStore,
       tokens,
+      // Other clusters accept the JWT, and this one may have old users, or those of a stranger.
+      passwordIdOf: (name) => (keySpace().sharesUsers ? authenticator.passwordIdOf(name) : null),
       consensus: clusterConsensus,
       reads: clusterReads,
       proposer,

@@ -32,6 +32,8 @@ const WITNESS_TTL_DEFAULT_S = 8;
 const SETTLE_MS = 20_000;
 /** How long a switch-over waits for the standby to catch up, before it changes anything. */
 const CATCH_UP_MS = 5000;
+/** The metadata in which a standby names the users by which it has authorized a command. */
+const AUTHORIZED_BY = "skein-auth-revision";
 
 /** Answers a call with an encoded response, or refuses it with a message or an error. */
 export type Reply = (result: Uint8Array | string | CallError) => void;
@@ -71,7 +73,12 @@ export class AdminService {
     if (method === "Divergence") return this.#divergence(request as pb.DivergenceRequest, reply);
     afterLocalRead((isCurrent) => {
       if (!host.service.isLive(callId)) return;
-      if (!isCurrent) reply(new CallError(GrpcCode.unavailable, "this cluster has no quorum"));
+      // This member may have been behind when it admitted the call.
+      const denial = host.service.access.checkRoot(callId);
+      const authorizedBy = host.dispatcher.sink.metadata(callId, AUTHORIZED_BY) ?? this.#users;
+      if (denial !== null) host.dispatcher.calls.abort(callId, denial);
+      else if (!isCurrent) reply(new CallError(GrpcCode.unavailable, "this cluster has no quorum"));
+      else if (authorizedBy !== this.#users) reply(this.#otherUsers());
       else if (state.shared === undefined) this.#withoutState(method, request, reply);
       else if (method === "Promote") this.#promote(request as pb.PromoteRequest, reply);
       else if (method === "Rejoin") this.#rejoin(request as pb.RejoinRequest, reply);
@@ -92,6 +99,20 @@ export class AdminService {
 
   stop(): void {
     for (const setup of this.#setups) setup.close();
+  }
+
+  /** Identifies the present users and roles: the auth revision, or "off" without authentication. */
+  get #users(): string {
+    const { isEnabled, revision } = this.#context.host.authStore;
+    return isEnabled ? String(revision) : "off";
+  }
+
+  #otherUsers(): string {
+    const { name, urls } = this.#context.ownSite();
+    return (
+      "the standby has not applied the latest change of users or roles; nothing was changed. " +
+      `Try again, or run the command at ${name} (${urls.join(",")})`
+    );
   }
 
   /** A cluster that has lost its federation's state can only rejoin it, or give it up. */
@@ -146,12 +167,16 @@ export class AdminService {
     });
   }
 
-  /** Makes the same call at the primary. */
+  /**
+   * Makes the same call at the primary, under the federation's login. The primary refuses it unless
+   * it has the very users by which this member has just authorized the caller.
+   */
   #passOn(method: string, request: Uint8Array, reply: Reply): void {
     const remote = this.#options.links.current;
     if (remote === undefined) return reply("this standby cannot reach the primary");
     const timeoutMs = HELLO_TIMEOUT_MS + CATCH_UP_MS + SETTLE_MS;
-    const target = { path: `/skeinpb.Federation/${method}`, timeoutMs };
+    const metadata = [[AUTHORIZED_BY, this.#users]] as const;
+    const target = { path: `/skeinpb.Federation/${method}`, timeoutMs, metadata };
     remote.call(
       target,
       request,

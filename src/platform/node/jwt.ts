@@ -24,10 +24,10 @@ export function openJwt(options: JwtKeyOptions): Jwt {
   const { signMethod } = options;
   const { signing, verifying } = readKeys(options);
 
-  async function sign({ username, revision, expiresMs }: JwtClaims): Promise<string> {
+  async function sign({ username, revision, expiresMs, passwordId }: JwtClaims): Promise<string> {
     if (signing === null) throw new Error("auth: token signing attempted with verify-only key");
     const { SignJWT } = await import("jose/jwt/sign");
-    return new SignJWT({ exp: Math.floor(expiresMs / 1000), revision, username })
+    return new SignJWT({ exp: Math.floor(expiresMs / 1000), revision, username, passwordId })
       .setProtectedHeader({ alg: signMethod, typ: "JWT" })
       .sign(signing);
   }
@@ -36,13 +36,14 @@ export function openJwt(options: JwtKeyOptions): Jwt {
     const { jwtVerify } = await import("jose/jwt/verify");
     const rules = { algorithms: [signMethod], currentDate: new Date(wallMs) };
     const { payload } = await jwtVerify(token, verifying, rules);
-    const { username, revision, exp = Infinity } = payload;
+    const { username, revision, exp = Infinity, passwordId } = payload;
     if (typeof username !== "string" || typeof revision !== "number" || revision < 0) return null;
     // Both values go into log entries, which every member must be able to decode.
     return {
       username: username.toWellFormed(),
       revision: Math.min(Math.trunc(revision), Number.MAX_SAFE_INTEGER),
       expiresMs: exp * 1000,
+      ...(typeof passwordId === "string" && { passwordId }),
     };
   }
 

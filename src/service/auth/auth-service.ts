@@ -38,6 +38,8 @@ export interface AuthServiceOptions {
   readonly sink: ReplySink;
   readonly authStore: AuthStore;
   readonly tokens: TokenProvider;
+  /** The claim that binds a user's new JWT to its present password; null for a JWT like etcd's. */
+  readonly passwordIdOf: (name: string) => string | null;
   readonly passwords: Passwords;
   readonly bcryptCost: number;
   readonly consensus: ClusterConsensus;
@@ -253,8 +255,9 @@ export class AuthService {
       // The password may have been changed while it was checked.
       if (authStore.account(name)?.passwordHash !== checkedHash) return this.#checkPassword(login);
       if (tokens.kind === "simple") return reply(simpleToken(prefix, this.#appliedIndex));
-      const { revision } = authStore;
-      this.#offload<string>(login, (finish) => tokens.issue(name, revision, finish), reply);
+      const passwordId = this.#options.passwordIdOf(name) ?? undefined;
+      const claims = { username: name, revision: authStore.revision, passwordId };
+      this.#offload<string>(login, (finish) => tokens.issue(claims, finish), reply);
     });
     if (refusal !== null) this.#answer(callId, refusal);
   }

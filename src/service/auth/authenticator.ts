@@ -2,11 +2,17 @@
 import type { Digest } from "../../platform/crypto.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { MemoryBudget } from "../../platform/sched/memory-budget.ts";
+import { toBase64 } from "../../proto/json/base64.ts";
 import type { Call, Wait } from "../../rpc/call.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import type { CallId, Credential } from "../../rpc/rpc.ts";
-import { ANONYMOUS, type AuthInfo, type AuthStore } from "../../state/auth/auth-store.ts";
+import {
+  type Account,
+  ANONYMOUS,
+  type AuthInfo,
+  type AuthStore,
+} from "../../state/auth/auth-store.ts";
 import type { ClusterConsensus } from "../consensus.ts";
 import type { PendingReads } from "../reads.ts";
 import type { JwtTokens } from "./jwt-tokens.ts";
@@ -40,6 +46,7 @@ export interface AuthenticatorOptions {
 /** Attaches a credential to each call once, and checks at every use that it is still valid. */
 export class Authenticator {
   readonly #options: AuthenticatorOptions;
+  readonly #passwordIds = new WeakMap<Account, string>();
 
   constructor(options: AuthenticatorOptions) {
     this.#options = options;
@@ -96,8 +103,25 @@ export class Authenticator {
     return withoutScheme(sink.metadata(callId, "token") ?? sink.metadata(callId, "authorization"));
   }
 
+  /**
+   * Identifies the present password of a user; null if there is no such user. The hash has a random
+   * salt, so its digest does not help to guess the password.
+   */
+  passwordIdOf(name: string): string | null {
+    const account = this.#options.authStore.account(name);
+    if (account === null) return null;
+    if (!this.#passwordIds.has(account))
+      this.#passwordIds.set(account, toBase64(this.#sha256(account.passwordHash)));
+    return this.#passwordIds.get(account)!;
+  }
+
+  #isValid(credential: Credential): boolean {
+    const { user, passwordId } = credential;
+    return credential.use() && (passwordId === undefined || passwordId === this.passwordIdOf(user));
+  }
+
   #identityOf(credential: Credential): Identity {
-    if (!credential.use()) return "invalidAuthToken";
+    if (!this.#isValid(credential)) return "invalidAuthToken";
     const authRevision = credential.authRevision ?? this.#options.authStore.revision;
     return { username: credential.user, authRevision };
   }
@@ -137,7 +161,7 @@ export class Authenticator {
   /** A token takes precedence over a certificate, even if the token is invalid. */
   #attach(call: Call, token: string | undefined, found: Credential | undefined): void {
     const credential = token === undefined ? this.#certificateOf(call) : (found ?? INVALID);
-    const user = credential?.use() === true ? credential.user : null;
+    const user = credential !== null && this.#isValid(credential) ? credential.user : null;
     const { address, tlsIdentity } = call.caller;
     call.caller = { address, tlsIdentity, user, credential };
     if (user !== null) this.#options.memory.clients.identify(address, user);
@@ -151,10 +175,14 @@ export class Authenticator {
     return { user: caller.tlsIdentity, authRevision: null, use: alwaysValid };
   }
 
-  #logInvalid(token: string): void {
+  #sha256(text: string): Uint8Array {
     const digest = this.#options.newSha256();
-    digest.update(new TextEncoder().encode(token));
-    const start = digest.finish().subarray(0, FINGERPRINT_BYTES);
+    digest.update(new TextEncoder().encode(text));
+    return digest.finish();
+  }
+
+  #logInvalid(token: string): void {
+    const start = this.#sha256(token).subarray(0, FINGERPRINT_BYTES);
     const hex = Array.from(start, (byte) => byte.toString(16).padStart(2, "0")).join("");
     this.#options.logger.log("warn", "invalid auth token", { "token-fingerprint": hex });
   }

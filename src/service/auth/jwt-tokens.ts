@@ -41,9 +41,9 @@ export class JwtTokens {
     return this.#verified.get(token);
   }
 
-  /** Signs a token for `username` at the auth revision `revision`. */
-  issue(username: string, revision: number, done: (token: string | Error) => void): void {
-    this.#jwt.sign({ username, revision, expiresMs: this.#clock.wallMs() + this.#ttlMs }, done);
+  /** Signs a token that states `claims`, and expires after the TTL. */
+  issue(claims: Omit<JwtClaims, "expiresMs">, done: (token: string | Error) => void): void {
+    this.#jwt.sign({ ...claims, expiresMs: this.#clock.wallMs() + this.#ttlMs }, done);
   }
 
   /** Verifies a token that `find` does not know. Concurrent calls share one verification. */
@@ -64,9 +64,9 @@ export class JwtTokens {
     });
   }
 
-  #cache(token: string, { username, revision, expiresMs }: JwtClaims): Credential {
+  #cache(token: string, { username, revision, expiresMs, passwordId }: JwtClaims): Credential {
     const use = (): boolean => this.#clock.wallMs() < expiresMs;
-    const credential = { user: username, authRevision: revision, use };
+    const credential = { user: username, authRevision: revision, passwordId, use };
     this.#verified.set(token, credential);
     this.#cachedBytes += token.length;
     for (const [oldest, cached] of this.#verified) {

@@ -82,17 +82,26 @@ export class AuthStore {
   /** Existing users that were looked up since the last change. */
   readonly #accounts = new Map<string, Account>();
   #revision: number;
+  #loginsRevision: number;
   #isEnabled: boolean;
 
   constructor(backend: PlainBackend) {
     this.#backend = backend;
-    this.#revision = readAuthRevision(backend);
+    this.#revision = this.#loginsRevision = readAuthRevision(backend);
     this.#isEnabled = isAuthEnabled(backend);
   }
 
   /** Counts the changes of users and roles; it is independent of the revision of keys. */
   get revision(): number {
     return this.#revision;
+  }
+
+  /**
+   * No password was changed and no user was deleted after this revision. It is not stored, so it
+   * may be later on one member than on another, and must not decide anything at apply.
+   */
+  get loginsRevision(): number {
+    return this.#loginsRevision;
   }
 
   get isEnabled(): boolean {
@@ -159,12 +168,14 @@ export class AuthStore {
   /** For a `noPassword` user no password is stored, but the auth revision still increases. */
   changePassword(name: string, hash: HashSource): AuthError | null {
     const user = readUser(this.#backend, name);
-    return user === null ? "userNotFound" : this.#saveWithPassword(user, hash);
+    if (user === null) return "userNotFound";
+    return this.#saveWithPassword(user, hash) ?? this.#loginEnded();
   }
 
   deleteUser(name: string): AuthError | null {
     if (this.#isEnabled && name === ROOT) return "invalidAuthManagement";
-    return removeUser(this.#backend, name) ? this.#changed() : "userNotFound";
+    if (!removeUser(this.#backend, name)) return "userNotFound";
+    return this.#changed() ?? this.#loginEnded();
   }
 
   /** The root role can be granted without existing. Granting a role twice is a no-op. */
@@ -273,6 +284,11 @@ export class AuthStore {
   #saveRole(role: Role): null {
     writeRole(this.#backend, role);
     return this.#changed();
+  }
+
+  #loginEnded(): null {
+    this.#loginsRevision = this.#revision;
+    return null;
   }
 
   #changed(): null {

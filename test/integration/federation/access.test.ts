@@ -147,3 +147,27 @@ test("a write at a standby has its user's permissions and denials, and is audite
   assert.match(atPrimary(), /"request":\{"join":"west"\}/u);
   assert.doesNotMatch(atPrimary(), /Peer","outcome":"success","code":"OK"\}/u, "greetings");
 });
+
+test("a JWT counts only with its password, whichever cluster has signed it", async () => {
+  writeFileSync(`${dir}/jwt.key`, "a key that all clusters share");
+  const flags = { "auth-token": `jwt,sign-method=HS256,priv-key=${dir}/jwt.key` };
+  // `wiped` stands for a primary on an empty disk, where anyone can create the user root.
+  const [north, wiped] = await Promise.all([start("north", flags), start("wiped", flags)]);
+  const tokens: string[] = [];
+  for (const { url, root } of [north, wiped]) {
+    await root.auth.userAdd("root", "secret");
+    await root.auth.userGrantRole("root", "root");
+    await root.auth.enable();
+    const answer = await post(url, "auth/authenticate", { name: "root", password: "secret" });
+    tokens.push((JSON.parse(answer) as { token: string }).token);
+  }
+  const listUsers = async (authorization: string): Promise<string> => {
+    const request = { method: "POST", body: "{}", headers: { authorization } };
+    return (await fetch(`${north.url}/v3/auth/user/list`, request)).text();
+  };
+  assert.match(await listUsers(tokens[1]!), /invalid auth token/u, "a stranger's root");
+  await north.root.auth.roleAdd("other");
+  assert.match(await listUsers(tokens[0]!), /"users"/u, "after another change");
+  await north.root.auth.userChangePassword("root", "new");
+  assert.match(await listUsers(tokens[0]!), /invalid auth token/u, "the old password");
+});

@@ -2,13 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Transport } from "../../../src/consensus/transport/transport.ts";
 import * as fed from "../../../src/proto/gen/federationpb.ts";
+import { METHODS } from "../../../src/rpc/methods.ts";
 import { Message, MessageType } from "../../../src/raft/message.ts";
 import { EntryType, NO_DATA } from "../../../src/raft/types.ts";
 import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
 import type { Change } from "../../../src/federation/state.ts";
 import { field, message } from "../../compat/errors/proto-writer.ts";
 import type { Outcome } from "../sim-member.ts";
-import { type Calls, decoded, errorOf, putRequest } from "./calls.ts";
+import { type Calls, decoded, errorOf, modeRequest, putRequest } from "./calls.ts";
 import { enableAuth, logIn, started } from "./setup.ts";
 import { type Host, serves, stateOf } from "./world.ts";
 
@@ -63,6 +64,88 @@ test("a user whom the primary has deleted gets nothing done at a standby that la
       decoded(calls.call(w, call[0], call[1]), () => null);
   }
 });
+
+test("a password that the primary has replaced gets no write done at a standby that lags", () => {
+  const { world, calls, east, west, e, w } = started({ config, prepare: enableAuth });
+  logIn(calls, w, "root");
+  const { id } = calls.grant(w, 600);
+  calls.put(w, "held", "1", id);
+  assert.ok(calls.call(w, "Auth/UserGrantRole", message([1, "app"], [2, "root"])).ok);
+  logIn(calls, w, "app");
+  const oldToken = calls.token;
+  world.kill(east.hosts, "kill");
+  world.cut(west.hosts);
+  world.clock.runFor(100);
+  world.start(east.hosts);
+  logIn(calls, e, "root");
+  assert.ok(calls.call(e, "Auth/UserChangePassword", message([1, "app"], [2, "new"])).ok);
+  const { authStore, lessor } = e.member!.replica;
+  const { revision } = authStore;
+  const ofAuth = METHODS.filter(
+    ({ service, name }) => service === "etcdserverpb.Auth" && !/^Auth(?:ent|Status)/u.test(name),
+  );
+  const all = [
+    ...ofAuth.map(({ name }) => {
+      const request =
+        name === "RoleGrantPermission" ? field(1, "app") : message([1, "app"], [2, "root"]);
+      return [`Auth/${name}`, request] as const;
+    }),
+    ["Lease/LeaseRevoke", message([1, id])] as const,
+    ["skeinpb.Settings/FeatureEnable", field(1, "delete-denial")] as const,
+  ];
+  calls.token = oldToken;
+  // Each call is in the standby's queue before that standby learns of the change.
+  const outcomes = all.map((call) => begin(calls, w, [call]));
+  world.clock.runFor(500);
+  world.network.heal();
+  world.until("the answers", () => outcomes.flat().length === all.length);
+  for (const [at, [outcome]] of outcomes.entries())
+    assert.match(errorOf(outcome!), /auth store is old|invalid auth token/u, all[at]![0]);
+  assert.equal(authStore.revision, revision);
+  assert.ok(lessor.has(id));
+});
+
+test("an administrator's changes of roles at a standby may overlap", () => {
+  const { world, calls, w } = started({ config, prepare: enableAuth });
+  logIn(calls, w, "root");
+  const outcomes: Outcome[][] = [];
+  for (let ms = 0; ms < 20; ms += 1) {
+    outcomes.push(begin(calls, w, [["Auth/RoleAdd", field(1, `role${ms}`)]]));
+    world.clock.runFor(0.5);
+  }
+  world.until("the answers", () => outcomes.flat().length === outcomes.length);
+  for (const outcome of outcomes.flat()) decoded(outcome, () => null);
+});
+
+for (const change of ["UserDelete", "UserChangePassword", "AuthEnable"]) {
+  test(`a standby that has missed ${change} passes no command on under its own login`, () => {
+    const { world, calls, east, west, e, w } = started({ config, prepare: enableAuth });
+    logIn(calls, w, "root");
+    assert.ok(calls.call(w, "Auth/UserGrantRole", message([1, "app"], [2, "root"])).ok);
+    if (change === "AuthEnable") assert.ok(calls.call(w, "Auth/AuthDisable", NO_DATA).ok);
+    else logIn(calls, w, "app");
+    const oldToken = calls.token;
+    if (change !== "AuthEnable") logIn(calls, e, "root");
+    world.clock.runFor(1500);
+    world.cut(west.hosts);
+    assert.ok(calls.call(e, `Auth/${change}`, message([1, "app"], [2, "new"])).ok);
+    calls.token = oldToken;
+    const outcomes = begin(calls, w, [
+      ["skeinpb.Federation/Switchover", NO_DATA],
+      ["skeinpb.Federation/Configure", modeRequest("west")],
+      ["skeinpb.Federation/Remove", field(1, "west")],
+    ]);
+    world.clock.runFor(100);
+    world.network.heal();
+    world.until("the answers", () => outcomes.length === 3);
+    for (const outcome of outcomes)
+      assert.match(errorOf(outcome), /latest change of users.*run the command at east/u);
+    world.clock.runFor(2000);
+    assert.ok(serves(east, "PRIMARY", 1));
+    logIn(calls, w, "root");
+    assert.ok(calls.switchover(w).ok);
+  });
+}
 
 test("a standby that has missed AuthEnable forwards no anonymous compaction", () => {
   const { world, calls, west, e, w } = started({ config });
