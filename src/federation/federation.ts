@@ -274,7 +274,7 @@ export class FederatedKeySpace implements KeySpace {
       return reply(WIRE_ERRORS.notFederated.message);
     if (name !== "Peer") return this.#admin.handle(callId, name, request, reply);
     const { payload } = request as pb.PeerMessage;
-    this.#peers.handle(fed.decodeRequest(payload, 0, payload.length), (result) => {
+    this.#peers.handle(callId, fed.decodeRequest(payload, 0, payload.length), (result) => {
       if (typeof result === "string") return reply(result);
       const response = fed.encodeResponseToBytes({ ...fed.createResponse(), ...result });
       reply(pb.encodePeerMessageToBytes({ payload: response }));
@@ -369,6 +369,7 @@ export class FederatedKeySpace implements KeySpace {
         storage.compact();
       },
       applying: (data) => {
+        this.#refusals.applying(data);
         if (!this.state.isPrimary || this.#mayServe()) return;
         // The request takes effect, but a primary that may not serve does not confirm that.
         const { code, message } = WIRE_ERRORS.timeout;
@@ -481,6 +482,7 @@ export class FederatedKeySpace implements KeySpace {
     if (this.#phase !== "running") return;
     this.#finishAsking();
     this.#fencing.update();
+    this.#refusals.update();
     this.#fenceMark.update(this.#fencing.unrecorded);
     this.#links.update();
     if (this.#hasAsked) this.#lease.update();

@@ -57,7 +57,9 @@ export function callPeer(
     const inner = decodePeerMessage(bytes, start, end).payload;
     return pb.decodeResponse(inner, 0, inner.length);
   };
-  remote.call({ path: PEER_PATH, timeoutMs }, encodePeerMessageToBytes({ payload }), decode, done);
+  const urls = request?.case === "join" ? request.value.urls : claim?.addressee?.otherUrls;
+  const method = { path: PEER_PATH, timeoutMs, metadata: urls && remote.vouchFor(urls) };
+  remote.call(method, encodePeerMessageToBytes({ payload }), decode, done);
 }
 
 /** The connection to one other cluster. */

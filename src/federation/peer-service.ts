@@ -3,11 +3,13 @@ import type * as pb from "../proto/gen/federationpb.ts";
 import type { KeeperFailure } from "../service/lease/lease-keeper.ts";
 import { SynchronousState } from "../proto/gen/skeinpb.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
+import type { CallId } from "../rpc/rpc.ts";
 import { refusalOf, requestsProblem } from "./admission.ts";
 import { type Context, newId } from "./context.ts";
 import { founding, type PrimaryDuties } from "./duties.ts";
 import { claimOf, type Fencing } from "./fencing.ts";
 import { isInEpoch } from "./history.ts";
+import { checkUrls, isProven, UNPROVEN } from "./new-urls.ts";
 import type { Obstacles } from "./admin/obstacles.ts";
 import type { Refusals } from "./refusals.ts";
 import type { RequestOutbox } from "./outbox.ts";
@@ -20,6 +22,9 @@ import type { WitnessLease } from "./witness/witness-lease.ts";
 type Reply = (result: Partial<pb.Response> | string) => void;
 
 const NOT_PRIMARY = "this cluster is not the primary of that epoch";
+const UNPROVEN_STANDBY =
+  `the primary refuses this standby's URLs: ${UNPROVEN}. Enable that login at the primary, or ` +
+  "give both clusters the same --federation-user and password";
 const NOT_SERVING = "the primary has no quorum or no lease";
 
 export interface PeerServiceOptions {
@@ -51,19 +56,24 @@ export class PeerService {
   }
 
   /** No request is answered before the sender's history has been compared with this cluster's. */
-  handle(message: pb.Request, reply: Reply): void {
+  handle(callId: CallId, message: pb.Request, reply: Reply): void {
     const { shared, epoch } = this.#context.state;
     // A standby that was removed and then promoted, as for a drill, is a cluster of its own.
     if (shared?.removed.includes(message.primary) && message.epoch >= epoch!.number) {
       return reply("the sender's primary was removed from this federation");
     }
+    // The claim may fence this cluster in any case, but `rejoin` would dial its URLs.
+    const { lineage, addressee } = message.claim ?? {};
+    const isForeign = addressee !== undefined && lineage !== shared?.lineage;
+    if (isForeign && !isProven(this.#context, callId, addressee.otherUrls))
+      addressee.otherUrls = [];
     this.#options.fencing.check(message.claim, (isChecked) => {
-      if (isChecked) this.#answer(message, reply);
+      if (isChecked) this.#answer(callId, message, reply);
       else reply("this cluster has no quorum");
     });
   }
 
-  #answer(message: pb.Request, reply: Reply): void {
+  #answer(callId: CallId, message: pb.Request, reply: Reply): void {
     const { request } = message;
     const { fencing, isEnabled, promises, verification } = this.#options;
     if (!isEnabled() && !this.#context.isStandby()) return reply(WIRE_ERRORS.notFederated.message);
@@ -77,7 +87,11 @@ export class PeerService {
     if (fencing.fence !== undefined) return reply("the primary is fenced; see its status");
     if (message.claim !== undefined && fencing.ignores(message.claim))
       return reply("the sender has followed a member that has left this cluster by force");
-    if (request?.case === "join") return this.#join(message, request.value, reply);
+    if (request?.case === "join") {
+      return checkUrls(this.#context, callId, request.value.urls, (mayDial) =>
+        mayDial ? this.#join(message, request.value, reply) : reply(UNPROVEN_STANDBY),
+      );
+    }
     if (!this.#isPrimaryOf(message)) return reply(NOT_PRIMARY);
     switch (request?.case) {
       case "progress":

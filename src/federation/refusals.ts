@@ -1,11 +1,13 @@
 /** The federation's reasons why a member refuses reads or writes. All health signals show them. */
 import { SynchronousState } from "../proto/gen/skeinpb.ts";
+import { RequestField } from "../proto/log-request.ts";
 import type { WireError } from "../rpc/errors.ts";
 import type { RpcMethod } from "../rpc/methods.ts";
 import type { Refusal } from "../rpc/refusal.ts";
 import { Code } from "../rpc/rpc.ts";
 import type { Context } from "./context.ts";
 import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
+import { requestFieldOf } from "./entries.ts";
 import type { Fencing } from "./fencing.ts";
 import type { Links } from "./links.ts";
 import { isSuperseded, nameOf, VACANT, wantedStandby } from "./shared.ts";
@@ -24,6 +26,11 @@ const REJOINING =
 const INSTALLING: WireError = {
   code: Code.unavailable,
   message: "skein: this standby is installing the primary's database; try again",
+};
+
+const AUTH_ENABLED: WireError = {
+  code: Code.unavailable,
+  message: "skein: this standby has enabled authentication; log in and try again",
 };
 
 interface RefusalSources {
@@ -53,6 +60,7 @@ export class Refusals {
   #aloneMs: number;
   /** The oldest request that waits for the synchronous standby, and since when. */
   #oldest = { sequence: 0, sinceMs: 0 };
+  #wasFenced = false;
 
   constructor(context: Context, sources: RefusalSources) {
     this.#context = context;
@@ -97,6 +105,35 @@ export class Refusals {
     }
     this.#isLasting =
       reason !== null && (nowMs - this.#namedMs >= CUT_OFF_MS || reason.name === "FENCED");
+  }
+
+  /** A new fence also ends the calls that would go on for ever: streams, and waiting locks. */
+  update(): void {
+    const isFenced = this.#sources.fencing.fence !== undefined;
+    if (isFenced && !this.#wasFenced) this.#endLongCalls((method) => this.admit(method));
+    this.#wasFenced = isFenced;
+  }
+
+  /**
+   * Call before a request is applied. A standby that lagged or was rolled back has admitted streams
+   * without a login, perhaps long after the primary had enabled authentication.
+   */
+  applying(data: Uint8Array): void {
+    const { state, host } = this.#context;
+    if (state.isPrimary || host.authStore.isEnabled) return;
+    if (requestFieldOf(data) !== RequestField.authEnable) return;
+    this.#endLongCalls(({ kind, withoutData }) =>
+      kind !== "unary" && withoutData === "refused" ? AUTH_ENABLED : null,
+    );
+  }
+
+  #endLongCalls(errorFor: (method: RpcMethod) => WireError | null): void {
+    const { calls } = this.#context.host.dispatcher;
+    for (const callId of calls.select(({ method }) => method.isLongLived)) {
+      const call = calls.find(callId);
+      const error = call && errorFor(call.method);
+      if (error !== null) calls.abort(callId, error);
+    }
   }
 
   /** Refuses calls while this cluster has no data that it may show. */

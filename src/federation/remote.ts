@@ -13,6 +13,7 @@ import type { Platform } from "../platform/platform.ts";
 import * as pb from "../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../proto/wire.ts";
 import type { RemoteCredentials } from "../replica/config.ts";
+import { proofOf, URL_PROOF } from "./new-urls.ts";
 
 /** Time limit for connecting, with TLS, to another continent. */
 const CONNECT_TIMEOUT_MS = 2000;
@@ -112,6 +113,12 @@ export class Remote {
   use(urls: readonly string[], first: string): void {
     this.urls = urls;
     this.#at = Math.max(0, urls.indexOf(first));
+  }
+
+  /** The metadata for a call that names `urls` for the other cluster to dial. */
+  vouchFor(urls: readonly string[]): Method["metadata"] {
+    const proof = proofOf(this.#platform, this.#credentials, urls);
+    return proof === null ? [] : [[URL_PROOF, proof]];
   }
 
   /** Makes a unary call. `decode` may throw ProtoError. */

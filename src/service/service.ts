@@ -347,6 +347,7 @@ export class Service implements RpcService {
       maxRequestBytes: config.maxRequestBytes,
       progressIntervalMs: config.watchProgressNotifyIntervalMs,
       newHub: keySpace().storage.newHub,
+      sharesUsers: keySpace().sharesUsers,
     });
   }
 

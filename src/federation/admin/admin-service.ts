@@ -10,6 +10,7 @@ import { listReports, readReport } from "../divergence.ts";
 import { founding, type PrimaryDuties, SILENT_MS } from "../duties.ts";
 import type { Fencing } from "../fencing.ts";
 import { explain, HELLO_TIMEOUT_MS, type Links } from "../links.ts";
+import { checkUrls, UNPROVEN } from "../new-urls.ts";
 import type { Obstacles } from "./obstacles.ts";
 import { CallError, urlProblem } from "../remote.ts";
 import {
@@ -34,6 +35,8 @@ const SETTLE_MS = 20_000;
 const CATCH_UP_MS = 5000;
 /** The metadata in which a standby names the users by which it has authorized a command. */
 const AUTHORIZED_BY = "skein-auth-revision";
+const NAME_BY_FLAG =
+  "Restart the members with the primary's URLs in --standby-of, and run the command again";
 
 /** Answers a call with an encoded response, or refuses it with a message or an error. */
 export type Reply = (result: Uint8Array | string | CallError) => void;
@@ -68,7 +71,7 @@ export class AdminService {
   }
 
   handle(callId: CallId, method: string, request: unknown, reply: Reply): void {
-    const { host, state, afterLocalRead } = this.#context;
+    const { host, afterLocalRead } = this.#context;
     if (method === "Status") return this.#replyStatus(reply);
     if (method === "Divergence") return this.#divergence(request as pb.DivergenceRequest, reply);
     afterLocalRead((isCurrent) => {
@@ -79,13 +82,31 @@ export class AdminService {
       if (denial !== null) host.dispatcher.calls.abort(callId, denial);
       else if (!isCurrent) reply(new CallError(GrpcCode.unavailable, "this cluster has no quorum"));
       else if (authorizedBy !== this.#users) reply(this.#otherUsers());
-      else if (state.shared === undefined) this.#withoutState(method, request, reply);
-      else if (method === "Promote") this.#promote(request as pb.PromoteRequest, reply);
-      else if (method === "Rejoin") this.#rejoin(request as pb.RejoinRequest, reply);
-      else if (method === "Switchover") this.#switchover(request as pb.ClusterName, reply);
-      else if (method === "Remove") this.#remove(request as pb.ClusterName, reply);
-      else this.#configure(request as pb.ConfigureRequest, reply);
+      else {
+        checkUrls(this.#context, callId, this.#urlsIn(method, request), (mayDial) => {
+          if (mayDial) this.#run(method, request, reply);
+          else reply(`${UNPROVEN}. ${method === "Rejoin" ? NAME_BY_FLAG : "Enable it first"}`);
+        });
+      }
     });
+  }
+
+  /** The URLs at which a command would make this cluster's members log in. */
+  #urlsIn(method: string, request: unknown): readonly string[] {
+    if (method === "Rejoin") return (request as pb.RejoinRequest).endpoints;
+    const { config, state } = this.#context;
+    const { change } = request as pb.ConfigureRequest;
+    const logsIn = state.isPrimary && config.federation.witnessCredentials.user !== "";
+    return logsIn && change?.case === "witness" ? change.value.endpoints : [];
+  }
+
+  #run(method: string, request: unknown, reply: Reply): void {
+    if (this.#context.state.shared === undefined) this.#withoutState(method, request, reply);
+    else if (method === "Promote") this.#promote(request as pb.PromoteRequest, reply);
+    else if (method === "Rejoin") this.#rejoin(request as pb.RejoinRequest, reply);
+    else if (method === "Switchover") this.#switchover(request as pb.ClusterName, reply);
+    else if (method === "Remove") this.#remove(request as pb.ClusterName, reply);
+    else this.#configure(request as pb.ConfigureRequest, reply);
   }
 
   update(): void {
@@ -122,8 +143,11 @@ export class AdminService {
     if (this.#context.state.stored === null)
       return reply("first start all members of this cluster, or run skeinctl member remove");
     if (method === "Rejoin") {
-      const { endpoints } = request as pb.RejoinRequest;
-      return this.#rejoin({ endpoints: endpoints.length > 0 ? endpoints : fence.urls }, reply);
+      const { standbyOf } = this.#context.config.federation;
+      const sources = [(request as pb.RejoinRequest).endpoints, fence.urls, [...standbyOf]];
+      const endpoints = sources.find((urls) => urls.length > 0);
+      if (endpoints !== undefined) return this.#rejoin({ endpoints }, reply);
+      return reply(`no cluster with this member's password has named the primary. ${NAME_BY_FLAG}`);
     }
     const { force, dryRun } = request as pb.PromoteRequest;
     if (method === "Promote" && force) this.#beginFederation(dryRun, reply);

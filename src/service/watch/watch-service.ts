@@ -8,10 +8,11 @@ import type { Scheduler, StepOutcome, Task } from "../../platform/sched/schedule
 import type { Handler } from "../../rpc/call.ts";
 import type { RepeatingClient } from "../../rpc/redirect-status.ts";
 import type { HeaderWriter } from "../header.ts";
-import type { ReplySink, CallId } from "../../rpc/rpc.ts";
+import { type CallId, Code, type ReplySink } from "../../rpc/rpc.ts";
 import { CompactionNotices } from "./compaction-notices.ts";
 import { ResponseBatch } from "./response-batch.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
+import { rangeOf } from "./range.ts";
 import { Resumption } from "./resumption.ts";
 import { WatchResponses } from "./responses.ts";
 import { WatchStream, type WatchStreamContext, type SuspendedStream } from "./watch-stream.ts";
@@ -19,6 +20,8 @@ import type { ReadAccess } from "../auth/access-control.ts";
 
 /** Added to `--max-request-bytes` to get the size limit of a fragment. */
 const FRAGMENT_EXTRA_BYTES = 512 * 1024;
+
+const OTHER_USERS = "skein: this member's database was replaced; create the watch again";
 
 export interface WatchServiceOptions {
   readonly clock: Clock;
@@ -35,6 +38,8 @@ export interface WatchServiceOptions {
   /** --watch-progress-notify-interval. */
   readonly progressIntervalMs: number;
   readonly newHub: (options: WatchHubOptions) => WatcherHub;
+  /** True if the previous service may have had another cluster's database, with other users. */
+  readonly sharesUsers?: boolean | undefined;
 }
 
 /** The Watch service: connects the clients' streams to the watch hub. */
@@ -131,6 +136,11 @@ export class WatchService implements Handler {
   }
 
   resume(callId: CallId, state: SuspendedStream): void {
+    const { access, sink, sharesUsers } = this.#options;
+    const isDenied = ({ spec }: SuspendedStream["watchers"][number]): boolean =>
+      !access.mayWatchAgain(state.login, rangeOf(spec));
+    if (sharesUsers === true && state.watchers.some(isDenied))
+      return sink.finish(callId, Code.unavailable, OTHER_USERS);
     this.open(callId);
     const stream = this.#streams.get(callId)!;
     stream.resume(state);

@@ -1,0 +1,79 @@
+// Decides which URLs a caller may make this member dial. The member gives its password to any
+// server that asks for it there, and that password opens all clusters.
+//
+// The root role here proves nothing. A wiped primary has no users, so a stranger can call it
+// without a login, or create users and log in. A new URL therefore needs evidence of the password.
+import type { Platform } from "../platform/platform.ts";
+import { toBase64 } from "../proto/json/base64.ts";
+import type { RemoteCredentials } from "../replica/config.ts";
+import type { CallId } from "../rpc/rpc.ts";
+import type { Context } from "./context.ts";
+
+/** The metadata with the `proofOf` the URLs that a call of another cluster names. */
+export const URL_PROOF = "skein-url-proof";
+
+/** Why a member does not take the URLs of a call. */
+export const UNPROVEN =
+  "this cluster's members would send their password to these URLs, but the cluster has no " +
+  "enabled login for their --federation-user and that password";
+
+/**
+ * Shows that a holder of the password has named `urls`; null without a password. Send it only to a
+ * server that may have the password.
+ */
+export function proofOf(
+  platform: Platform,
+  credentials: RemoteCredentials,
+  urls: readonly string[],
+): string | null {
+  const password = passwordOf(credentials);
+  if (password === null) return null;
+  const digest = platform.crypto.newSha256();
+  digest.update(new TextEncoder().encode(JSON.stringify([URL_PROOF, password, urls])));
+  return toBase64(digest.finish());
+}
+
+/** True if the call proves that it knows this member's password, or if the member has none. */
+export function isProven(context: Context, callId: CallId, urls: readonly string[]): boolean {
+  const { credentials } = context.config.federation;
+  if (credentials.user === "") return true;
+  const proof = context.host.dispatcher.sink.metadata(callId, URL_PROOF);
+  return proof !== undefined && proof === proofOf(context.platform, credentials, urls);
+}
+
+/**
+ * Finds out whether the member may dial the URLs of a call that has the root role. That is so if it
+ * knows them already, if the call `isProven`, or if this cluster's users accept the member's
+ * password and so are the federation's own. `done` may run at once, and never after the call's end.
+ */
+export function checkUrls(
+  context: Context,
+  callId: CallId,
+  urls: readonly string[],
+  done: (mayDial: boolean) => void,
+): void {
+  const { platform, config, host, state } = context;
+  const { credentials, standbyOf } = config.federation;
+  const known = [
+    ...standbyOf,
+    ...(state.stored?.fence?.urls ?? []),
+    ...(state.shared?.sites.flatMap((site) => site.urls) ?? []),
+  ];
+  if (urls.every((url) => known.includes(url)) || isProven(context, callId, urls))
+    return done(true);
+  const account = host.authStore.isEnabled ? host.authStore.account(credentials.user) : null;
+  const password = passwordOf(credentials);
+  if (account === null || password === null) return done(false);
+  platform.crypto.passwords.verify(password, account.passwordHash, (matches) => {
+    if (host.service.isLive(callId)) done(matches);
+  });
+}
+
+function passwordOf({ readPassword }: RemoteCredentials): string | null {
+  try {
+    return readPassword?.() ?? null;
+  } catch {
+    // The next login reports that the file is unreadable.
+    return null;
+  }
+}
