@@ -187,11 +187,19 @@ export class Enrolment {
     pollMembers(platform, memberId, membership, (members) => {
       const lacking = members.find(({ capabilities }) => !capabilities.includes(FEDERATION));
       const fault = lacking?.reachable === true ? "runs etcd or an older Skein" : "does not answer";
-      this.problem.set(lacking === undefined ? "" : `member ${lacking.id.toString(16)} ${fault}`);
-      if (lacking !== undefined) return void (this.#dueMs = now() + RETRY_MS.background);
+      const fail = (problem: string): void => {
+        this.problem.set(problem);
+        this.#dueMs = now() + RETRY_MS.background;
+      };
+      if (lacking !== undefined) return fail(`member ${lacking.id.toString(16)} ${fault}`);
       const value = { name: FEDERATION, members };
       const entry = encodeSettingsChangeToBytes({ change: { case: "enable", value } });
-      service.proposer.proposeInternal(RequestField.settingsChange, entry, end);
+      // A restored cluster has users.
+      service.proposer.proposeAsRoot(RequestField.settingsChange, entry, (error) => {
+        if (error !== null) return fail(`cannot enable the feature ${FEDERATION}: ${error}`);
+        this.problem.set("");
+        end();
+      });
     });
   }
 }

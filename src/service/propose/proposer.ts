@@ -189,6 +189,12 @@ export class Proposer implements ProposalOwner {
     return this.#proposeInternal(field, bytes, { term: null, mayRepeat: true, done });
   }
 
+  /** Like `proposeInternal`, for a decision of the member that apply allows only to root. */
+  proposeAsRoot(field: RequestField, bytes: Uint8Array, done: InternalDone): RequestError | null {
+    const root = this.#options.access.root();
+    return this.#proposeInternal(field, bytes, { term: null, mayRepeat: true, done }, root);
+  }
+
   /**
    * Like `proposeInternal`, for a handler that answers its call by itself. The entry is sent
    * only while that call lives. At apply, it is authorized as a request of `user`.
@@ -341,7 +347,7 @@ export class Proposer implements ProposalOwner {
     field: RequestField,
     bytes: Uint8Array,
     { term, mayRepeat, callId, done }: Omit<InternalProposal, "startedMs">,
-    // Of the member's own entries, only the revocation of a lease is authorized at apply.
+    // The revocation of a lease is authorized at apply.
     user = field === RequestField.leaseRevoke ? this.#options.access.root() : ANONYMOUS,
   ): RequestError | null {
     const { clock, consensus } = this.#options;

@@ -9,7 +9,7 @@ import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { type Calls, errorOf, putRequest } from "./calls.ts";
 import { type Copy, copyOf, restoreFrom, rollBack, wipe } from "./directories.ts";
-import { started } from "./setup.ts";
+import { enableAuth, logIn, started } from "./setup.ts";
 import { type FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
 
 function putMany(calls: Calls, host: Host, prefix: string, count: number): void {
@@ -174,3 +174,25 @@ test("a standby from before a restore does not take over from the restored prima
   assert.equal(calls.get(e, "later"), "1");
   assert.ok(!stateOf(w)!.isPrimary);
 });
+
+for (const remedy of ["Rejoin", "Promote"]) {
+  test(`a restored cluster with users records its fence, which ${remedy} ends`, () => {
+    const credentials = {
+      ...DEFAULT_FEDERATION.credentials,
+      user: "root",
+      readPassword: () => "root",
+    };
+    const config = { federation: { ...DEFAULT_FEDERATION, credentials } };
+    const { world, calls, east, e, w } = started({ config, prepare: enableAuth });
+    world.clock.runFor(500);
+    restoreFrom(world, east, copyOf(world, east));
+    world.start(east.hosts);
+    world.until("the fence", () => stateOf(e)!.stored?.fence !== undefined, 10_000);
+    logIn(calls, w, "root");
+    assert.ok(calls.promote(w).ok);
+    logIn(calls, e, "root");
+    if (remedy === "Promote") assert.ok(calls.promote(e, { force: true }).ok);
+    else calls.federation(e, "Rejoin", new Uint8Array(0));
+    world.until("the end of the fence", () => statusOf(e)?.serving === true);
+  });
+}
