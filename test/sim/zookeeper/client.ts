@@ -1,4 +1,5 @@
 import { Op } from "../../../src/programs/zookeeper/protocol/codes.ts";
+import { EVENT_XID } from "../../../src/programs/zookeeper/protocol/replies.ts";
 import type { Field, Reply, ZkPeer } from "../../../src/programs/zookeeper/testing/peer.ts";
 import { Tally } from "../seeds/tally.ts";
 import { Violation } from "../seeds/violation.ts";
@@ -100,6 +101,7 @@ export class SimZkClient {
   }
 
   #onReply(reply: Reply): void {
+    if (reply.xid === EVENT_XID) return;
     const call = this.#calls.shift();
     if (call?.xid !== reply.xid) throw new Violation("answer", "a reply is out of order");
     if (reply.zxid < this.lastZxid) {

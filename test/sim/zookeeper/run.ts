@@ -7,6 +7,7 @@ import { Tally } from "../seeds/tally.ts";
 import { Violation } from "../seeds/violation.ts";
 import { SimZkClient } from "./client.ts";
 import { DEATHS, OVERLAPPING, RESTORES, type Scene, TIMEOUTS_MS } from "./nemesis.ts";
+import { BACKLOGS, checkSlowLink } from "./slow-link.ts";
 import { AppendList, EphemeralLock } from "./workloads.ts";
 import { PREFIX, ZkWorld } from "./world.ts";
 
@@ -78,6 +79,7 @@ class ZkRun {
     world.instances[2].crash("kill");
     world.instances[2].start();
     for (const { name } of world.instances) await this.#verifyAt(name);
+    await checkSlowLink(world, world.prng.pick(BACKLOGS));
   }
 
   async #verifyAt(host: string): Promise<void> {

@@ -6,6 +6,7 @@ import { Client, type ClientOptions, type TxnParts } from "../../../src/client/i
 import type { TxnResult } from "../../../src/client/types.ts";
 import { startMember } from "../../../src/member/member.ts";
 import type { LogFields, Logger } from "../../../src/platform/logger.ts";
+import type { ByteSocket } from "../../../src/platform/network.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import type { Platform } from "../../../src/platform/platform.ts";
 import { withResources } from "../../../src/platform/sched/resources.ts";
@@ -37,6 +38,8 @@ export class ZkWorld {
   readonly instances: Machine<ZooKeeperServer>[];
   /** A client of the cluster that no fault touches. */
   readonly admin: Client;
+  /** By client host: what stands between that host and its sockets. */
+  readonly links = new Map<string, (socket: ByteSocket) => ByteSocket>();
   /** For instances that start later. */
   clientOptions: ClientOptions = {};
   treeBytesMax: number | undefined;
@@ -97,7 +100,7 @@ export class ZkWorld {
     return new Promise((resolve) => {
       this.net.host(from).connect(
         { kind: "tcp", host, port: PORT },
-        (socket) => resolve(new ZkPeer(socket)),
+        (socket) => resolve(new ZkPeer(this.links.get(from)?.(socket) ?? socket)),
         () => resolve(null),
       );
     });

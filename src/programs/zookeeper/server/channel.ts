@@ -12,6 +12,11 @@ import type { ZkPlatform } from "./settings.ts";
 
 /** Input waits while unanswered requests and unsent replies take this much: two full batches. */
 export const WINDOW_BYTES = 2 * 1024 * 1024;
+/**
+ * A step ends when it has added this much output. The socket reports only whole writes, so small
+ * ones show sooner that a slow client is still reading.
+ */
+const WRITE_BYTES = 128 * 1024;
 /** Less new output than this is counted only when it is sent. */
 const UNCOUNTED_BYTES_MAX = 4096;
 /** The time in which a client must read the last reply. */
@@ -47,6 +52,8 @@ export interface FrameHandler {
   readonly frameBytesMax: number;
   /** The memory of the unanswered requests, including their expected replies. */
   readonly pendingBytes: number;
+  /** Is called when bytes arrive, even if their frames have to wait. */
+  onInput(nowMs: number): void;
   /** `frame` stays valid. @throws JuteError, which closes the connection. */
   onFrame(frame: Buffer, nowMs: number): void;
   /** Is called after the frames of one time slice. */
@@ -58,7 +65,10 @@ export interface FrameHandler {
   onClosed(): void;
 }
 
-/** Invariant: the socket is not read while a complete frame waits. */
+/**
+ * Invariant: the socket is not read while a complete frame waits, unless it waits for the client to
+ * read. Then up to `frameBytesMax` are read ahead, because the client's pings are among them.
+ */
 export class ZkChannel implements SocketHandler, ClientConnection, Task {
   readonly remoteAddress: string;
   readonly host: string;
@@ -101,6 +111,11 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
 
   get isClosed(): boolean {
     return this.#state === "closed";
+  }
+
+  /** True while the socket has not taken all output. */
+  get isCongested(): boolean {
+    return this.#isCongested;
   }
 
   /** From now on, the connection and its memory count for `user`. */
@@ -166,6 +181,8 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
     const { memory, scheduler, clock } = this.#context.platform;
     this.lastInput = ++memory.clients.inputs;
     this.inputs++;
+    const nowMs = clock.monotonicMs();
+    this.#handler.onInput(nowMs);
     if (this.#end + chunk.length > this.#input.length) {
       const rest = this.#input.subarray(this.#start, this.#end);
       this.#input = Buffer.allocUnsafe(2 * rest.length + chunk.length);
@@ -175,7 +192,7 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
     this.#input.set(chunk, this.#end);
     this.#end += chunk.length;
     const runsNow = !this.#isScheduled && scheduler.hasTime("input");
-    if (runsNow && this.step(clock.monotonicMs() + SLICE_MS.request) !== "again") return;
+    if (runsNow && this.step(nowMs + SLICE_MS.request) !== "again") return;
     this.#setPaused(true);
     this.#count(0);
     this.#isScheduled = false;
@@ -201,10 +218,11 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
     const { clock } = this.#context.platform;
     this.#isScheduled = true;
     try {
+      const outBytesMax = this.out.length + WRITE_BYTES;
       for (let nowMs = clock.monotonicMs(); this.#canParse();) {
         this.#parse(nowMs);
         nowMs = clock.monotonicMs();
-        if (nowMs >= deadlineMs) break;
+        if (nowMs >= deadlineMs || this.out.length >= outBytesMax) break;
       }
       this.#handler.afterFrames();
       this.#flush();
@@ -282,7 +300,8 @@ export class ZkChannel implements SocketHandler, ClientConnection, Task {
       this.#socket.end();
       this.closeAfter(LINGER_MS);
     }
-    this.#setPaused(hasFrame);
+    const readsAhead = this.#isCongested && this.#end - this.#start < this.#handler.frameBytesMax;
+    this.#setPaused(hasFrame && !readsAhead);
     this.#count(0);
   }
 

@@ -475,3 +475,47 @@ test("a fault in a read behind a write closes only its connection", (t) => {
   assert.equal(log.mock.callCount(), 1);
   assert.deepEqual(rig.codes(other, GET), [0]);
 });
+
+/** A client that has asked for far more than its socket takes, and a way to let time pass. */
+function congested(requests = times(100, GET)) {
+  const rig = new PortRig();
+  const peer = rig.connect();
+  rig.ask(peer, create("/a", 1, "x".repeat(100_000)));
+  peer.socket.pause();
+  rig.ask(peer, ...requests);
+  const pass = (ms: number): void => {
+    for (let left = ms; left > 0; left -= 1000) {
+      rig.clock.runFor(1000);
+      rig.confirm();
+      rig.service.sessions.sweep(rig.clock.monotonicMs());
+      rig.settle();
+    }
+  };
+  return { rig, peer, pass };
+}
+
+test("pings count although their replies have to wait for the socket", () => {
+  const { rig, peer, pass } = congested();
+  for (let pings = 0; pings < 10; pings++) {
+    pass(10_000);
+    rig.ask(peer, [Op.ping]);
+  }
+  peer.socket.resume();
+  assert.equal(rig.codes(peer).length, 110);
+});
+
+test("a client that reads nothing cannot queue any number of requests", () => {
+  const { rig, peer } = congested(times(1000, [Op.getData, "/a", false, "x".repeat(10_000)]));
+  assert.ok(peer.socket.queuedBytes() > 8e6);
+  assert.equal(rig.port.counts.evicted, 0);
+});
+
+test("a client that may still be receiving gets the time to notice its disconnection", () => {
+  const { rig, peer, pass } = congested();
+  pass(31_000);
+  assert.equal(peer.isClosed, true);
+  pass(20_000);
+  assert.equal(rig.machine.sessions.size, 1);
+  pass(1000);
+  assert.equal(rig.machine.sessions.size, 0);
+});

@@ -125,9 +125,14 @@ export class ZkConnection implements FrameHandler, Watcher {
     return this.#timer !== null && this.#isAdmitted ? REQUEST_BYTES_MAX : EARLY_FRAME_BYTES_MAX;
   }
 
+  onInput(nowMs: number): void {
+    if (this.#timer !== null) this.#timer.heardMs = nowMs;
+  }
+
   onFrame(frame: Buffer, nowMs: number): void {
     if (this.#grant === null) return this.#connect(decodeConnect(frame), nowMs);
-    if (this.#timer !== null) this.#timer.heardMs = nowMs;
+    // A frame that has waited shows that the client reads, while its pings may still be unread.
+    this.onInput(nowMs);
     const input = new JuteReader(frame);
     const xid = input.int();
     const op = input.int();
@@ -192,7 +197,9 @@ export class ZkConnection implements FrameHandler, Watcher {
   }
 
   onClosed(): void {
-    this.#context.platform.clock.cancelTimer(this.#loginTimer);
+    const { clock } = this.#context.platform;
+    clock.cancelTimer(this.#loginTimer);
+    if (this.#timer !== null && this.channel.isCongested) this.#timer.sentMs = clock.monotonicMs();
     while (this.#pending.size > 0) this.#pending.shift();
     if (this.#attachment !== null) this.#attachment.entry = null;
     this.#grant?.writes.close();

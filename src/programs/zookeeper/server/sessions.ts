@@ -6,9 +6,12 @@
 //   key has gone, all its clients have given up, and the janitor may end their sessions.
 // - An instance that gets its key back first disconnects the sessions for which that has taken
 //   more than T/3. The janitor cannot have seen the key missing for the T of any other session.
-// - An instance ends a session of its own only 2T/3 after it has last sent something.
+// - An instance ends a session of its own only 2T/3 after it has last sent something. Output
+//   that the socket has not taken counts as being sent until the connection is closed. A client
+//   that is still receiving from a buffer notices that within two pings.
 //
 // Invariant: a silent session ends once the cluster has been there for T.
+// - It ends up to 2T/3 later if its socket was congested, because of the rule above.
 // - Its timer stands still during an outage, in which no client could resume a session.
 // - Events for a client that has missed its ping are held back, so they do not delay the expiry.
 
