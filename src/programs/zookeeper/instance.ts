@@ -9,6 +9,7 @@ import { isRefused } from "../common/tokens.ts";
 import { randomBytes, type ZkPlatform, type ZkSettings } from "./server/settings.ts";
 import { ZkService } from "./server/service.ts";
 import type { Command } from "./state/machine.ts";
+import type { TreeNode } from "./state/tree.ts";
 import { ZkAppender } from "./store/appender.ts";
 import { ZkAudit } from "./store/audit.ts";
 import { advanceCheckpoint, CheckpointConflict } from "./store/checkpoint.ts";
@@ -35,6 +36,11 @@ const TAKEOVER_MS = 20_000;
 const PROBE_MS = 2000;
 /** The pause between the pages of the audit. A pass over 100,000 nodes takes seven minutes. */
 const AUDIT_MS = 1000;
+/**
+ * A TTL node that an instance has only loaded is watched for its TTL, but for at most this long.
+ * Otherwise regular restarts would keep a node with a long TTL for ever.
+ */
+const LOADED_TTL_MS_MAX = 3_600_000;
 const ID_BYTES = 8;
 
 export interface InstanceOptions {
@@ -56,6 +62,9 @@ export class ZkInstance {
   readonly #appender: ZkAppender;
   readonly #follower: ZkFollower;
   readonly #audit: ZkAudit;
+  /** When this instance has applied the last write of each TTL node. Monotonic. */
+  readonly #refreshedMs = new WeakMap<TreeNode, number>();
+  readonly #loadedMs: number;
   #auditMs = -Infinity;
   #confirmation: Confirmation | null = null;
   #confirmedMs: number;
@@ -80,7 +89,7 @@ export class ZkInstance {
     this.#options = options;
     this.#link = link;
     this.#confirmedMs = this.#checkpointMs = link.clock.monotonicMs();
-    this.#answeredMs = this.#confirmedMs;
+    this.#answeredMs = this.#loadedMs = this.#confirmedMs;
     this.#tickMs = Math.min(TICK_MS, options.settings.sessionTimeoutMsMin / TICKS_PER_TIMEOUT);
     const catchUp = (): Promise<void> => this.#catchUp();
     this.#appender = new ZkAppender(link, this.log, { id: this.id, lease, catchUp });
@@ -187,6 +196,10 @@ export class ZkInstance {
     let at = 0;
     for (const outcome of this.log.apply(batch)) {
       if ("fault" in outcome) logRequestFault(logger, outcome.fault);
+      for (const { node } of outcome.changes) {
+        const isRefreshed = node.record.ttlMs > 0 && node.record.mzxid === this.log.machine.zxid;
+        if (isRefreshed) this.#refreshedMs.set(node, clock.monotonicMs());
+      }
       this.service.onApplied(outcome, proposals[at++]);
       if (clock.monotonicMs() < this.#sliceEndMs) continue;
       await this.#link.nextIteration();
@@ -296,9 +309,18 @@ export class ZkInstance {
     const { machine } = this.log;
     const { rules } = this.#confirmation!;
     if (rules > machine.settings.rules) await this.#commit([{ type: "settings", rules }]);
-    const due = [...machine.reapable(this.#link.clock.wallMs())];
+    const due = [...machine.reapable(this.#link.clock.wallMs(), (node) => this.#isOld(node))];
     // Expiries of sessions share the queue, and must not wait behind all of these.
     while (due.length > 0) await this.#commit(due.splice(-BATCH_ENTRIES_MAX));
+  }
+
+  /** A node's `mtime` comes from another host's clock, so its TTL must also pass on this one. */
+  #isOld(node: TreeNode): boolean {
+    const { ttlMs } = node.record;
+    const refreshedMs = this.#refreshedMs.get(node);
+    const nowMs = this.#link.clock.monotonicMs();
+    if (refreshedMs !== undefined) return nowMs - refreshedMs > ttlMs;
+    return nowMs - this.#loadedMs > Math.min(ttlMs, LOADED_TTL_MS_MAX);
   }
 }
 

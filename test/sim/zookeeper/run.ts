@@ -6,6 +6,7 @@ import type { Outcome, Plan } from "../seeds/plan.ts";
 import { Tally } from "../seeds/tally.ts";
 import { Violation } from "../seeds/violation.ts";
 import { SimZkClient } from "./client.ts";
+import { checkSkew, SKEWS } from "./clocks.ts";
 import { DEATHS, OVERLAPPING, RESTORES, type Scene, TIMEOUTS_MS } from "./nemesis.ts";
 import { BACKLOGS, checkSlowLink } from "./slow-link.ts";
 import { AppendList, EphemeralLock } from "./workloads.ts";
@@ -80,6 +81,7 @@ class ZkRun {
     world.instances[2].start();
     for (const { name } of world.instances) await this.#verifyAt(name);
     await checkSlowLink(world, world.prng.pick(BACKLOGS));
+    await checkSkew(world, world.prng.pick(SKEWS));
   }
 
   async #verifyAt(host: string): Promise<void> {

@@ -43,6 +43,8 @@ export class ZkWorld {
   /** For instances that start later. */
   clientOptions: ClientOptions = {};
   treeBytesMax: number | undefined;
+  /** By host of an instance: how far its wall clock is ahead. */
+  readonly skewsMs = new Map<string, number>();
   /** Gets each log line of an instance. */
   onLog: (message: string, fields: LogFields) => void = () => {};
   /** Stands between the instances and the cluster. */
@@ -167,6 +169,7 @@ export class ZkWorld {
 
   #startInstance(host: string, outside: SimPlatform): ZooKeeperServer {
     const { net, prng, treeBytesMax } = this;
+    outside.clock.wallMs = () => this.clock.wallMs() + (this.skewsMs.get(host) ?? 0);
     const client = new Client({
       endpoints: this.#endpoints,
       platform: virtualPlatform({ clock: outside.clock, net, prng }, host),

@@ -155,10 +155,14 @@ export class ZkMachine {
     return outcome;
   }
 
-  /** The entries that delete the containers and TTL nodes that are due at this Unix time. */
-  *reapable(timeMs: number): Generator<Command> {
+  /**
+   * The entries that delete the containers and TTL nodes that are due at this Unix time. A TTL node
+   * must also pass `isOld`.
+   */
+  *reapable(timeMs: number, isOld = (_node: TreeNode) => true): Generator<Command> {
     for (const node of this.tree.perishable) {
-      if (isDue(node, timeMs)) yield { type: "reap", path: node.record.path, zxid: lastZxid(node) };
+      if (!isDue(node, timeMs) || (node.record.ttlMs !== CONTAINER && !isOld(node))) continue;
+      yield { type: "reap", path: node.record.path, zxid: lastZxid(node) };
     }
   }
 
