@@ -95,7 +95,9 @@ export async function tryRecovery(
   );
   if (!triesPartial && !isRight) return report.verdict === "partial" ? "partial" : "old";
   if (report.verdict === "partial") {
-    const isComplete = isMerelyUnchecked(report.properties);
+    // If `check` finds a loss likely, even the exact state is not called consistent.
+    const isOnlyDoubted = /^the bucket `key` has [^\n]*$/.test(report.doubts.join("\n"));
+    const isComplete = isOnlyDoubted || isMerelyUnchecked(report.properties);
     return isComplete && (isRight || (await isLaterRight())) ? "unchecked" : "partial";
   }
   if (isRight) return "right";
