@@ -214,6 +214,23 @@ async function noQuorum(dir: string): Promise<void> {
   console.log("ok no quorum");
 }
 
+/** The only agent is down for longer than its lease, so no janitor sees that. */
+async function reboot(dir: string): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  const [port] = await freePorts(1);
+  const member = cleanup.adopt(await ServerProcess.start(`${dir}/data`, port, []), (each) =>
+    each.end("SIGKILL"),
+  );
+  using client = new Client({ endpoints: member.endpoint });
+  using agent = await startConsul([member.endpoint], "--node=a");
+  const session = await agent.http.session();
+  agent.program.kill("SIGKILL");
+  await until(async () => !(await client.kv.get("consul/state/agents/a")));
+  await agent.restart("SIGKILL");
+  await until(async () => (await agent.http.send(`PUT session/renew/${session}`)).status === 404);
+  console.log("ok the death of the only agent");
+}
+
 /** In a network namespace, dig asks a new address. It accepts a response only from that address. */
 async function wildcard(): Promise<void> {
   for (const host of ["0.0.0.0", "[::]", ""]) {
@@ -227,13 +244,16 @@ async function wildcard(): Promise<void> {
   console.log("ok DNS on a wildcard address");
 }
 
-/** `--only REGEX` selects scenarios. CI runs the one that no slow machine can disturb. */
+/** `--only REGEX` selects scenarios. CI runs those that no slow machine can disturb. */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
-  const options = { only: { type: "string", default: size === "ci" ? "rollBack" : "" } } as const;
+  const options = {
+    only: { type: "string", default: size === "ci" ? "rollBack|reboot" : "" },
+  } as const;
   const { only } = parseArgs({ args: [...args], options }).values;
   const scenarios = Object.entries({
     wildcard,
     rollBack,
+    reboot,
     noQuorum,
     discovery: (dir: string) => discovery(dir, new Prng(seed)),
     losses: () => losses(new Prng(seed)),

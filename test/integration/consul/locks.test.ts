@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { EtcdError, GrpcCode, withContext } from "../../../src/client/errors.ts";
 import { testMember } from "../../../src/embed/testing.ts";
+import { ConsulWriter } from "../../../src/programs/consul/model/writer.ts";
 import { until } from "../../until.ts";
 import { type Rig, startAgent } from "./rig.ts";
 
@@ -124,3 +125,37 @@ test("a dead janitor loses its locks, and its services become critical", async (
   await b.advance(72 * 3600_000);
   assert.deepEqual(await b.http.ok("GET catalog/services"), { consul: [] });
 });
+
+for (const repairsFail of [false, true]) {
+  test(`a successor ends a dead agent's sessions; repairs fail: ${repairsFail}`, async (t) => {
+    const member = await testMember(t);
+    const dead = await startAgent(t, member.endpoints);
+    // They do not fit one transaction.
+    const [holder] = await Promise.all(Array.from({ length: 200 }, () => dead.http.session()));
+    const unchecked = await dead.http.session({ Checks: [] });
+    await dead.http.ok(`PUT kv/k?acquire=${holder}`);
+    await dead.crash();
+    await member.expireLease((await member.client.kv.get("consul/state/agents/a"))!);
+    const write = ConsulWriter.prototype.write;
+    let writes = 0;
+    // The first write registers the node, and the second goes on with its repairs.
+    t.mock.method(
+      ConsulWriter.prototype,
+      "write",
+      function (this: ConsulWriter, ...args: Parameters<typeof write>) {
+        return ++writes === 2 && repairsFail
+          ? Promise.reject(new Error("timed out"))
+          : write.apply(this, args);
+      },
+    );
+    const successor = await startAgent(t, member.endpoints);
+    await successor.advance(0);
+    const sessions: { ID: string }[] = await successor.http.ok("GET session/list");
+    assert.deepEqual(
+      sessions.map(({ ID }) => ID),
+      [unchecked],
+    );
+    assert.equal(await holderOf(successor), undefined);
+    await successor.http.session();
+  });
+}

@@ -3,12 +3,13 @@
 import { hash } from "node:crypto";
 import type { KeptLease } from "../../../client/index.ts";
 import { addressTags } from "../model/catalog.ts";
+import { AGENT_FAILED, repairSome } from "../model/repair.ts";
 import { CALL_TIMEOUT_MS } from "../store/follower.ts";
 import { runningAgents } from "../store/handover.ts";
 import type { WritePlan } from "../store/plan.ts";
 import { AGENT_CHECK, type AgentRecord, type NodeRecord, OWN_SERVICE } from "../store/records.ts";
 import type { ConsulState } from "../store/state.ts";
-import { agentKey, checkKey, nodeKey, serviceKey } from "../store/tables.ts";
+import { agentKey, checkKey, LINKS, nodeKey, serviceKey } from "../store/tables.ts";
 import type { AgentParts } from "./parts.ts";
 
 /** A dead agent is noticed after this time, about as fast as by Consul. It outlasts an election. */
@@ -164,7 +165,7 @@ export class AgentMembership {
     this.#waitingSinceMs = Infinity;
     // The node must not become healthy while the catalog has old results of its checks.
     if (!wasAlive) await this.#sendInstances();
-    await writer.ensure((plan) => (this.holdsNode(plan) ? this.#markAlive(plan) : undefined));
+    await writer.ensure((plan) => this.#recover(plan));
   }
 
   #waitForRival(): void {
@@ -183,8 +184,22 @@ export class AgentMembership {
     plan.put(agentKey(Node), self, lease);
     plan.put(nodeKey(Node), this.node);
     plan.put(serviceKey(Node, OWN_SERVICE), { Node, ID: OWN_SERVICE, Service: OWN_SERVICE, Port });
+    const check = plan.get(checkKey(Node, AGENT_CHECK));
     // Without this check, nobody would notice if the agent died now.
-    if (!plan.get(checkKey(Node, AGENT_CHECK))) this.#markAlive(plan);
+    if (!check) this.#markAlive(plan);
+    // The last process has died, perhaps with its host, and no janitor may have seen that.
+    else if (!other && !this.#hasHadNode && check.record.IsLocal)
+      plan.put(check.key, { ...check.record, ...AGENT_FAILED });
+  }
+
+  /** Invariant: a failed node becomes healthy only after all sessions of its check have ended. */
+  #recover(plan: WritePlan): void {
+    if (!this.holdsNode(plan)) return;
+    const key = checkKey(this.node.Node, AGENT_CHECK);
+    const hasFailed = plan.get(key)?.record.Status === "critical";
+    const sessions = hasFailed ? plan.state.linked(LINKS.sessions(key)) : [];
+    const keys = sessions.map((session) => session.key);
+    if (repairSome(plan, keys).length === 0) this.#markAlive(plan);
   }
 
   #markAlive(plan: WritePlan): void {

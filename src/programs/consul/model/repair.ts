@@ -37,6 +37,12 @@ const DEAD_NODE_MS = 72 * 3600 * 1000;
 /** As the notes of an agent's check, removes the node once it fails. A live agent clears them. */
 export const FORCED_TO_LEAVE = "An operator has asked to remove this node";
 
+/** The result of an agent's check once its lease has ended. */
+export const AGENT_FAILED = {
+  Status: "critical",
+  Output: "Agent not live or unreachable",
+} as const;
+
 /** The key that the renewals of a session write. */
 export function renewalKey(session: Stored<SessionRecord>) {
   return keyIn(RENEWALS, session.key.slice(SESSIONS.dir.length));
@@ -69,7 +75,7 @@ function repairCheck(plan: WritePlan, { key, record, seenMs }: Stored<CheckRecor
   if (CheckID !== AGENT_CHECK || !IsLocal || plan.get(agentKey(Node))) return;
   const isLongDead = Status === "critical" && plan.nowMs >= seenMs + DEAD_NODE_MS;
   if (isLongDead || record.Notes === FORCED_TO_LEAVE) plan.delete(nodeKey(Node));
-  else plan.put(key, { ...record, Status: "critical", Output: "Agent not live or unreachable" });
+  else plan.put(key, { ...record, ...AGENT_FAILED });
 }
 
 /** Changes or deletes the record at `key`, if it breaks a rule. */
