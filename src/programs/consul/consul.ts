@@ -87,7 +87,7 @@ export class ConsulAgent {
       this.local.send(),
     ));
     this.local = new LocalNode(parts, membership, options.local);
-    this.#janitor = new Janitor(parts, prefixes.registry !== "");
+    this.#janitor = new Janitor(parts, prefixes);
     const timers = client.platform;
     this.api = new ConsulApi(
       {

@@ -27,6 +27,7 @@ export interface RigOptions {
   readonly dnsLogin?: string | null;
   readonly memoryBytes?: number;
   readonly dataDir?: string;
+  readonly prefix?: string;
   readonly defaultLogin?: string;
 }
 
@@ -48,7 +49,7 @@ export async function startAgent(
     platform,
     client,
     callers,
-    prefixes: { own: "consul/", registry: "services/" },
+    prefixes: { own: options.prefix ?? "consul/", registry: "services/" },
     datacenter: "dc1",
     self: {
       Node: node,

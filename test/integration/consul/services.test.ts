@@ -121,6 +121,29 @@ test("the client library and the catalog see each other's instances", async (t) 
   assert.equal((await client.kv.get("services/db/db@a"))!.text(), "not ours");
 });
 
+test("an agent changes no key of the registry that it has not written", async (t) => {
+  const { endpoints, client } = await testMember(t);
+  const staging = await startAgent(t, endpoints, { prefix: "staging/" });
+  await staging.http.ok("PUT agent/service/register", { Name: "web" });
+  await staging.http.ok("PUT agent/service/register", { Name: "db", Check: { TTL: "1h" } });
+  await staging.advance(0);
+  await staging.crash();
+  for (const [path, value] of Object.entries({
+    "billing/config": { consul: true, db: "postgres://db1" },
+    "billing/ann@example": { Consul: true, Addr: "10.0.0.1:80" },
+    "billing/origin": { consul: true, copied_from: "consul/" },
+    ".failing/billing/x@a": { consul: true },
+  }))
+    await client.kv.put(`services/${path}`, JSON.stringify(value));
+  const keys = async () => (await client.kv.range("services/", { prefix: true })).kvs;
+  const before = await keys();
+  assert.equal(before.length, 6);
+  const { http, advance } = await startAgent(t, endpoints);
+  await http.ok("PUT agent/service/register", { Name: "web", Port: 81 });
+  await advance(0);
+  assert.deepEqual(await keys(), before);
+});
+
 test("DNS: an alias within the domain comes with its addresses", async (t) => {
   const { http, agent } = await startAgent(t, (await testMember(t)).endpoints);
   const addresses = {

@@ -6,7 +6,7 @@ import { copyInstance, pathsOf } from "../model/registry.ts";
 import { dependentsOf, dueKeys, repair } from "../model/repair.ts";
 import type { WritePlan } from "../store/plan.ts";
 import type { ConsulState, Stored } from "../store/state.ts";
-import { REGISTRY } from "../store/tables.ts";
+import { type Prefixes, REGISTRY } from "../store/tables.ts";
 import type { AgentParts } from "./parts.ts";
 
 /** Concurrent transactions: enough to share the cluster's disk syncs. */
@@ -21,7 +21,7 @@ const LOGGED_CHARACTERS_MAX = 200;
 /** A task is the key of a record to repair, or the registry key of an instance to copy. */
 export class Janitor {
   readonly #parts: AgentParts;
-  readonly #hasRegistry: boolean;
+  readonly #prefixes: Prefixes;
   readonly #tasks = new Set<string>();
   /** Tasks that wait for the next tick, so that they do not block the others. */
   readonly #failed = new Set<string>();
@@ -29,9 +29,9 @@ export class Janitor {
   /** The state whose records have all been queued; null while another agent is the janitor. */
   #state: ConsulState | null = null;
 
-  constructor(parts: AgentParts, hasRegistry: boolean) {
+  constructor(parts: AgentParts, prefixes: Prefixes) {
     this.#parts = parts;
-    this.#hasRegistry = hasRegistry;
+    this.#prefixes = prefixes;
     parts.mirror.listeners.add(({ entries }) => {
       if (this.#state === parts.mirror.state) this.#review(entries);
     });
@@ -57,7 +57,7 @@ export class Janitor {
     for (const entry of entries) {
       if (entry.key.startsWith("state/")) this.#tasks.add(entry.key);
       for (const key of dependentsOf(state, entry, state.get(entry.key))) this.#tasks.add(key);
-      if (!this.#hasRegistry) continue;
+      if (this.#prefixes.registry === "") continue;
       for (const path of pathsOf(state, entry)) this.#tasks.add(REGISTRY.dir + path);
     }
     const count = Math.min(WORKERS_MAX - this.#workers.size, this.#tasks.size);
@@ -83,7 +83,7 @@ export class Janitor {
     const { writer, warn } = this.#parts;
     const planner = (plan: WritePlan): void =>
       task.startsWith(REGISTRY.dir)
-        ? copyInstance(plan, task.slice(REGISTRY.dir.length))
+        ? copyInstance(plan, task.slice(REGISTRY.dir.length), this.#prefixes.own)
         : repair(plan, task);
     try {
       if ("conflict" in (await writer.attempt(planner))) this.#failed.add(task);

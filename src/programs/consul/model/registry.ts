@@ -30,8 +30,11 @@ export function pathsOf(state: ConsulState, entry: Stored): string[] {
   return state.instancesOf(entry).map(({ record }) => pathOf(record));
 }
 
-/** Brings the copy of the instance at `path` up to date, on whichever side the copy is. */
-export function copyInstance(plan: WritePlan, path: string): void {
+/**
+ * Brings the copy of the instance at `path` up to date, on whichever side the copy is. `prefix` is
+ * that of the catalog.
+ */
+export function copyInstance(plan: WritePlan, path: string, prefix: string): void {
   const id = lossyText(path);
   if (!/^[^/]+\/./.test(path) || toByteString(id) !== path) return;
   const keys = [keyIn(REGISTRY, path), keyIn(FAILURES, path)] as const;
@@ -42,10 +45,11 @@ export function copyInstance(plan: WritePlan, path: string): void {
   if (failing?.address && !failing.Consul)
     return copyToCatalog(plan, id, failing.address, {}, failing.error);
   plan.delete(serviceKey(REGISTRY_NODE, id));
-  // Invariant: a key that another program has written is never changed.
-  const isForeign = (key: string, record?: { Consul: boolean }): boolean =>
-    plan.state.revisionOf(key) > 0 && record?.Consul !== true;
-  if (!isForeign(keys[0], listed) && !isForeign(keys[1], failing)) copyToRegistry(plan, path);
+  // Invariant: a key that another program or catalog has written is never changed.
+  const isForeign = (key: string, record?: { Consul: boolean; CopiedFrom: string }): boolean =>
+    plan.state.revisionOf(key) > 0 && !(record?.Consul && record.CopiedFrom === prefix);
+  if (!path.includes("@") || isForeign(keys[0], listed) || isForeign(keys[1], failing)) return;
+  copyToRegistry(plan, path, prefix);
 }
 
 /** The library allows any text as an address. `host:port` and URLs are understood. */
@@ -82,7 +86,7 @@ function copyToCatalog(
 }
 
 /** Reads the catalog without guards, because each later change causes another call. */
-function copyToRegistry(plan: WritePlan, path: string): void {
+function copyToRegistry(plan: WritePlan, path: string, CopiedFrom: string): void {
   const { state } = plan;
   const listedKey = keyIn(REGISTRY, path);
   const failureKey = keyIn(FAILURES, path);
@@ -111,10 +115,11 @@ function copyToRegistry(plan: WritePlan, path: string): void {
       address,
       error: errors.join("\n").slice(0, ERROR_CHARACTERS_MAX),
       Consul: true,
+      CopiedFrom,
     });
   } else {
     const Metadata = Tags.length > 0 ? { ...Meta, tags: [...Tags] } : (Meta ?? {});
     plan.delete(failureKey);
-    plan.put(listedKey, { Addr: address, Metadata, Consul: true }, lease);
+    plan.put(listedKey, { Addr: address, Metadata, Consul: true, CopiedFrom }, lease);
   }
 }

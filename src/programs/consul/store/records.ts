@@ -172,7 +172,16 @@ const metadata: Decoder<Readonly<Record<string, string | string[]>>> = (value, n
   return Object.fromEntries(kept);
 };
 
-/** A healthy instance in the client library's registry. `Consul` marks a copy from the catalog. */
-export const LISTED = struct({ Op: integer, Addr: text, Metadata: metadata, Consul: boolean });
+/**
+ * A healthy instance in the client library's registry. `Consul` marks a copy from a catalog, and
+ * `CopiedFrom` is the `--prefix` of that catalog.
+ */
+export const LISTED = struct({
+  Op: integer,
+  Addr: text,
+  Metadata: metadata,
+  Consul: boolean,
+  CopiedFrom: text,
+});
 /** An instance in that registry whose check fails. */
-export const FAILING = struct({ address: text, error: text, Consul: boolean });
+export const FAILING = struct({ address: text, error: text, Consul: boolean, CopiedFrom: text });
