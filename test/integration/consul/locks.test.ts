@@ -159,3 +159,22 @@ for (const repairsFail of [false, true]) {
     await successor.http.session();
   });
 }
+
+test("a session outlasts a full cluster, and the agent that cannot renew it says so", async (t) => {
+  const member = await testMember(t, { flags: { "quota-backend-bytes": 1_000_000 } });
+  const a = await startAgent(t, member.endpoints);
+  const b = await startAgent(t, member.endpoints, { node: "b", clock: a.clock });
+  const session = await b.http.session({ TTL: "10s" });
+  await assert.rejects(member.client.kv.put("large", "x".repeat(1_100_000)), { code: "NoSpace" });
+  assert.equal((await b.http.send(`PUT session/renew/${session}`)).status, 500);
+  assert.match(b.agent.problem()!, /disarm/);
+  for (let left = 3; left > 0; left--) await a.advance(10_000);
+  assert.equal((await b.http.ok("GET session/list")).length, 1);
+  assert.match(a.agent.problem()!, /disarm/);
+  // From now on, the janitor finds space again.
+  t.mock.method(ConsulWriter.prototype, "probeRenewal", async () => {});
+  await a.advance(19_999);
+  assert.equal((await b.http.ok("GET session/list")).length, 1);
+  await a.advance(1);
+  assert.equal((await b.http.ok("GET session/list")).length, 0);
+});

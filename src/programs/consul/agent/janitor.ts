@@ -3,7 +3,7 @@
 
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { copyInstance, pathsOf } from "../model/registry.ts";
-import { dependentsOf, dueKeys, repair } from "../model/repair.ts";
+import { dependentsOf, dueKeys, overdueRenewal, repair } from "../model/repair.ts";
 import type { WritePlan } from "../store/plan.ts";
 import type { ConsulState, Stored } from "../store/state.ts";
 import { type Prefixes, REGISTRY } from "../store/tables.ts";
@@ -15,6 +15,8 @@ const WORKERS_MAX = 32;
 const TASKS_PER_TURN = 8;
 /** Bounds the load on a cluster that refuses all tasks, as for a missing permission. */
 const RETRIES_PER_TICK = 64;
+/** The pause between checks that an overdue renewal is possible. The shortest TTL is 10 s. */
+const PROBE_MS = 2000;
 /** Of a key in the log. */
 const LOGGED_CHARACTERS_MAX = 200;
 
@@ -28,6 +30,7 @@ export class Janitor {
   readonly #workers = new Set<Promise<void>>();
   /** The state whose records have all been queued; null while another agent is the janitor. */
   #state: ConsulState | null = null;
+  #nextProbeMs = -Infinity;
 
   constructor(parts: AgentParts, prefixes: Prefixes) {
     this.#parts = parts;
@@ -40,6 +43,7 @@ export class Janitor {
   /** Starts the work that is due, and resolves when no worker runs. Never rejects. */
   async tick(isOnDuty: boolean): Promise<void> {
     const { mirror, writer } = this.#parts;
+    if (isOnDuty && this.#parts.nowMs() >= this.#nextProbeMs) await this.#probe();
     const isNew = this.#state !== mirror.state;
     this.#state = isOnDuty ? mirror.state : null;
     if (!isOnDuty) return this.#tasks.clear();
@@ -50,6 +54,15 @@ export class Janitor {
     }
     this.#review(isNew ? mirror.state.under("") : []);
     await Promise.all(this.#workers);
+  }
+
+  /** A session must not end because a full cluster has refused its renewals, at any agent. */
+  async #probe(): Promise<void> {
+    const { writer, nowMs, warn } = this.#parts;
+    this.#nextProbeMs = nowMs() + PROBE_MS;
+    const key = overdueRenewal(writer.newPlan());
+    if (key === undefined) return;
+    await writer.probeRenewal(key).catch((error: unknown) => warn("check for space", error));
   }
 
   #review(entries: readonly Stored[]): void {

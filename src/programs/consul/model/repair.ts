@@ -60,10 +60,10 @@ export function sessionProblem(plan: WritePlan, session: SessionRecord): string 
 }
 
 /** The renewal is guarded, so a session never ends by a deadline that was extended meanwhile. */
-function hasExpired(plan: WritePlan, session: Stored<SessionRecord>): boolean {
+function hasExpired(plan: WritePlan, session: Stored<SessionRecord>, fraction = 1): boolean {
   const { LifetimeMs } = session.record;
   const isOver = ({ seenMs }: Stored): boolean =>
-    plan.nowMs >= Math.max(seenMs, plan.reachableSinceMs) + LifetimeMs;
+    plan.nowMs >= Math.max(seenMs, plan.reachableSinceMs) + fraction * LifetimeMs;
   return LifetimeMs > 0 && isOver(session) && isOver(plan.get(renewalKey(session)) ?? session);
 }
 
@@ -123,6 +123,12 @@ function dependents(state: ConsulState, entry: Stored): (Stored | undefined)[] {
     ...state.under(checkKey(Node)),
     ...state.under(deadlineKey(Node)),
   ];
+}
+
+/** The key of a renewal that is overdue: its session has used up half of its lifetime. */
+export function overdueRenewal(plan: WritePlan): string | undefined {
+  const session = plan.state.under(SESSIONS.dir).find((each) => hasExpired(plan, each, 1 / 2));
+  return session && renewalKey(session);
 }
 
 /** The keys that may need a repair only because time has passed. */

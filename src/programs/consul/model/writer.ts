@@ -1,6 +1,6 @@
 // The only path by which records change: plan, check the permissions, commit, repeat on a conflict.
 
-import { EtcdError, ops } from "../../../client/index.ts";
+import { compare, EtcdError, ops } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import { isRefused } from "../../common/tokens.ts";
 import { CALL_TIMEOUT_MS, type FollowOptions } from "../store/follower.ts";
@@ -26,6 +26,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
   PrefixQuotaExceeded: "run `skeinctl doctor` for the next steps",
   PermissionDenied: RIGHTS_REMEDY,
 };
+const NO_SPACE: ReadonlySet<string> = new Set(["NoSpace", "PrefixQuotaExceeded"]);
 /** Such a refusal is reported for this long. Most checks try again sooner. */
 const REFUSAL_MS = 30_000;
 /** Enough for the address and the status of a probe. */
@@ -61,6 +62,8 @@ export class ConsulWriter {
   readonly #queues = new Map<string, Promise<unknown>>();
   #inFlightBytes = 0;
   #refusal = { reason: "", untilMs: -Infinity };
+  /** When `probeRenewal` last found the cluster full, by `nowMs`. */
+  #fullMs = -Infinity;
 
   constructor(options: FollowOptions, mirror: ConsulMirror) {
     this.#options = options;
@@ -73,7 +76,8 @@ export class ConsulWriter {
   }
 
   newPlan(): WritePlan {
-    return new WritePlan(this.#mirror.state, this.#options.nowMs(), this.#mirror.reachableSinceMs);
+    const sinceMs = Math.max(this.#mirror.reachableSinceMs, this.#fullMs);
+    return new WritePlan(this.#mirror.state, this.#options.nowMs(), sinceMs);
   }
 
   /** A linearizable write; the program's own without `requester`. @throws HttpError, EtcdError */
@@ -110,9 +114,23 @@ export class ConsulWriter {
     return client.kv.runTxn({ failure }, { timeoutMs }).then(() => true, isRefused);
   }
 
+  /** Restarts all sessions' TTLs if the cluster has no space for this renewal. Changes no key. */
+  async probeRenewal(renewalKey: string): Promise<void> {
+    const { client, prefixes, nowMs } = this.#options;
+    const key = clusterKey(prefixes, renewalKey);
+    const txn = { compare: [compare.version(key, "<", 0)], success: [ops.put(key, '""')] };
+    await client.kv.runTxn(txn, { timeoutMs: CALL_TIMEOUT_MS }).catch((error: unknown) => {
+      if (!(error instanceof EtcdError)) throw error;
+      // The mirror reports an outage.
+      if (!NO_SPACE.has(error.code)) return;
+      this.#fullMs = nowMs();
+      this.#noteRefusal(error);
+    });
+  }
+
   /** One try, on the state as it is now. @throws HttpError, EtcdError */
   async attempt<T>(planner: Planner<T>, requester?: Requester): Promise<Attempt<T>> {
-    const { client, prefixes, bytesMax, nowMs } = this.#options;
+    const { client, prefixes, bytesMax } = this.#options;
     const prepare = () => {
       const plan = this.newPlan();
       const result = planner(plan);
@@ -142,14 +160,19 @@ export class ConsulWriter {
       const { succeeded, header } = await client.kv.runTxn(txn, options);
       return succeeded ? { result, revision: header.revision, rest } : { conflict };
     } catch (error) {
-      if (!requester && error instanceof EtcdError && error.code in REMEDIES) {
-        const reason = `the catalog may be out of date: ${error.message}; ${REMEDIES[error.code]}`;
-        this.#refusal = { reason, untilMs: nowMs() + REFUSAL_MS };
-      }
+      // Only a full cluster refuses the writes of all callers.
+      if (error instanceof EtcdError && (!requester || error.code === "NoSpace"))
+        this.#noteRefusal(error);
       throw error;
     } finally {
       this.#inFlightBytes -= bytes;
     }
+  }
+
+  #noteRefusal({ code, message }: EtcdError): void {
+    if (!(code in REMEDIES)) return;
+    const reason = `the catalog may be out of date: ${message}; ${REMEDIES[code]}`;
+    this.#refusal = { reason, untilMs: this.#options.nowMs() + REFUSAL_MS };
   }
 
   /** Makes the remaining repairs of a write. If that fails, the janitor makes them. */

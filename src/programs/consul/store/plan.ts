@@ -28,7 +28,7 @@ export class WritePlan {
   /** The state without the plan's writes. Reads from it are not guarded. */
   readonly state: ConsulState;
   readonly nowMs: number;
-  /** See `ConsulMirror.reachableSinceMs`. */
+  /** The end of the last outage, or the last time that the cluster had no space for a renewal. */
   readonly reachableSinceMs: number;
   /** What the caller must be allowed. `put` and `delete` add the permissions of their records. */
   readonly needs: Need[] = [];
