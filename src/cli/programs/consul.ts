@@ -1,6 +1,7 @@
 // `skein consul`: Consul's HTTP API and DNS in front of any cluster that has the v3 API.
 
 import { hostname, networkInterfaces } from "node:os";
+import { isLoopback } from "../../base/address.ts";
 import { splitHostPort } from "../../base/go-url.ts";
 import { toByteString } from "../../base/text.ts";
 import type { ExchangeHandler } from "../../edge/http/exchange.ts";
@@ -221,24 +222,36 @@ function dnsSettingsOf(flags: FlagSet): DnsSettings | null {
   return { domain, login, staleMsMax, marksTruncation: flags.flag("dns-enable-truncate") };
 }
 
+/** The first IPv4 address of this host that is not a loopback address. */
+function externalAddress(): string | undefined {
+  try {
+    return Object.values(networkInterfaces())
+      .flat()
+      .find((each) => !each!.internal && each!.family === "IPv4")?.address;
+  } catch {
+    // A sandbox may refuse to list the interfaces.
+    return undefined;
+  }
+}
+
 /** `bound` is the address of the HTTP listener, or the path of its unix socket. */
 function selfOf(flags: FlagSet, bound: string): AgentRecord {
   const [host, port] = splitHostPort(bound) ?? ["127.0.0.1", HTTP_PORT];
-  const external = (): string | undefined =>
-    Object.values(networkInterfaces())
-      .flat()
-      .find((each) => !each!.internal && each!.family === "IPv4")?.address;
+  const external = externalAddress();
   const Address =
     flags.text("advertise-addr") ||
-    (["", "0.0.0.0", "::"].includes(host) ? (external() ?? "127.0.0.1") : host);
+    (["", "0.0.0.0", "::"].includes(host) ? (external ?? "127.0.0.1") : host);
   const Node = flags.text("node") || (port === HTTP_PORT ? hostname() : `${hostname()}-${port}`);
   if (Node.toLowerCase() === REGISTRY_NODE)
     throw new UsageError(`--node: ${REGISTRY_NODE} is reserved`);
+  // Clones of a host have one name, and each has its own loopback listener.
+  const isLocal = isLoopback({ address: { kind: "tcp", host: Address, port: 0 } });
+  const hostAddress = isLocal ? (external ?? Address) : Address;
   return {
     Node,
     Address,
     Port: Number(port),
-    Process: `${bound} on ${hostname()} (${Address})`,
+    Process: `${bound} on ${hostname()} (${hostAddress})`,
     IsStopped: false,
   };
 }

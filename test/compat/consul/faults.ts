@@ -237,11 +237,34 @@ async function wildcard(): Promise<void> {
     const script = `ip link set lo up; "$0" scripts/start.cjs consul --dns-addr='${host}:8600' &
       ask() { until dig -p 8600 -b 127.0.0.1 +time=1 +tries=1 @$1 consul; do sleep 1; done; }
       ask 127.0.0.1; ip address add 10.0.0.1/32 dev lo; ask 10.0.0.1`;
-    const isolated = "unshare --map-root-user --net --pid --kill-child timeout 60 sh -c".split(" ");
-    const program = new Program([...isolated, script, process.execPath], cleanEnv(), ROOT);
-    assert.equal((await program.exited).code, 0, program.stdout + program.stderr);
+    await runIsolated(script);
   }
   console.log("ok DNS on a wildcard address");
+}
+
+/** Two hosts have the same name and the default listener. The second must not take the node. */
+async function twins(dir: string): Promise<void> {
+  const member = "http://10.0.0.1:2379";
+  const agent = `"$0" scripts/start.cjs consul --endpoints=${member}`;
+  await runIsolated(`ip link set lo up; ip link add v0 type veth peer name v1
+    ip address add 10.0.0.1/24 dev v0; ip link set v0 up
+    "$0" scripts/start.cjs --data-dir=${dir}/data \
+      --listen-client-urls=${member} --advertise-client-urls=${member} &
+    ${agent} &
+    until curl -fs 127.0.0.1:8500/health; do sleep 1; done
+    unshare --net sh -c 'until ip link set v1 up; do sleep 1; done; ip link set lo up
+      ip address add 10.0.0.2/24 dev v1; ${agent}' "$0" 2>${dir}/log &
+    until grep -qs . ${dir}/log; do sleep 1; done; ip link set v1 netns $!
+    until grep -q 'is in use by' ${dir}/log; do sleep 1; done
+    curl -fs 127.0.0.1:8500/health`);
+  console.log("ok two hosts with one name");
+}
+
+/** Runs a script, whose `$0` is Node, in a network namespace. */
+async function runIsolated(script: string): Promise<void> {
+  const isolated = "unshare --map-root-user --net --pid --kill-child timeout 60 sh -c".split(" ");
+  const program = new Program([...isolated, script, process.execPath], cleanEnv(), ROOT);
+  assert.equal((await program.exited).code, 0, program.stdout + program.stderr);
 }
 
 /** `--only REGEX` selects scenarios. CI runs those that no slow machine can disturb. */
@@ -252,6 +275,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const { only } = parseArgs({ args: [...args], options }).values;
   const scenarios = Object.entries({
     wildcard,
+    twins,
     rollBack,
     reboot,
     noQuorum,
