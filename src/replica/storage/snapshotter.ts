@@ -56,6 +56,8 @@ export class Snapshotter {
   #recordedIndex: number;
   /** The previous snapshot. The WAL is kept from there, as a restart may not use the newest. */
   #previousIndex: number;
+  /** The cluster version in the last snapshot that was tried since the start. */
+  #triedVersion: Membership["clusterVersion"] = null;
   #isBusy = false;
   #isStopped = false;
   /** The WAL ticket of the snapshot record in flight, or -1. */
@@ -95,6 +97,7 @@ export class Snapshotter {
     // The membership is only known as it is now, not as it was at `index`.
     if (membership.changeIndex > index) return;
     this.#isBusy = true;
+    this.#triedVersion = membership.clusterVersion;
     this.#tried = { index, term, savedBytes: wal.savedBytes() };
     this.#save(index, term);
   }
@@ -116,6 +119,9 @@ export class Snapshotter {
     if (index <= tried.index) return false;
     // An etcd that takes over this directory sends followers all entries after the last snapshot.
     if (tried.index < membership.replayBarrier && membership.replayBarrier <= index) return true;
+    // etcd 3.4 does not read the settings record. It stops at the cluster version in a snapshot.
+    if (membership.features.length > 0 && membership.clusterVersion !== this.#triedVersion)
+      return true;
     if (index - tried.index > entries || wal.savedBytes() - tried.savedBytes >= bytes) return true;
     // A single member begins a term at each start, which changes no leadership.
     return term > tried.term && membership.list().length > 1;

@@ -1,5 +1,6 @@
 /** Histories of membership changes, whose directories Skein must read as their own etcd does. */
 import assert from "node:assert/strict";
+import { globSync, readFileSync } from "node:fs";
 import type { Prng } from "../../../src/base/prng.ts";
 import { waitFor } from "../../until.ts";
 import type { OldCluster } from "./old-cluster.ts";
@@ -170,4 +171,21 @@ export async function besideEtcd34(old: OldCluster): Promise<void> {
   await old.dropEntries();
   await old.grow();
   await old.put();
+}
+
+/** etcd 3.4 ignores the record that keeps later versions off a directory with a feature. */
+export async function keepOutEtcd34(old: OldCluster): Promise<void> {
+  const [member] = old.members;
+  await old.put();
+  await old.stop();
+  await old.start("skein");
+  await waitFor("the feature", () => old.call((each) => each.settings.featureEnable("federation")));
+  const snapshots = (): string[] => globSync(`${member.dataDir}/member/snap/*.snap`);
+  const hasVersion = (file: string): boolean => /"3\.[5-9]\.0"/u.test(readFileSync(file, "utf8"));
+  await waitFor("a log snapshot with the version", async () => snapshots().some(hasVersion));
+  await old.put();
+  await old.stop();
+  old.launch("etcd-3.4", member);
+  assert.match(await old.failure(member), /invalid downgrade/u);
+  await old.start("skein");
 }

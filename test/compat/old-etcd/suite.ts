@@ -11,6 +11,7 @@ import { oraclePath } from "../oracles/oracles.ts";
 import {
   besideEtcd34,
   joinBySnapshot,
+  keepOutEtcd34,
   moveAfter,
   randomSteps,
   startRestored,
@@ -23,7 +24,7 @@ import { refuseAtStart, refuseFromPeers, refuseSnapshot, V2_USES } from "./v2-us
 const PLACES = { snap: ["--snapshot-count=4"], wal: [] } as const;
 const V2 = "--enable-v2";
 /** CI runs one scenario of each of these kinds. None depends on the timing of an election. */
-const CI_KINDS = [/^etcd-3\.[45] restored/u, /^etcd-3\.[45] v2-data/u];
+const CI_KINDS = [/^etcd-3\.[45] restored/u, /^etcd-3\.[45] v2-data/u, /kept-out/u];
 
 function scenariosOf(maker: Maker, random: Prng): [string, () => Promise<void>][] {
   const scenarios: [string, () => Promise<void>][] = [];
@@ -46,8 +47,10 @@ function scenariosOf(maker: Maker, random: Prng): [string, () => Promise<void>][
     }
   }
   add("restored", 3, [], startRestored);
-  if (maker === "etcd-3.4") add("beside", 2, [], besideEtcd34);
-  else {
+  if (maker === "etcd-3.4") {
+    add("beside", 2, [], besideEtcd34);
+    add("kept-out", 1, [], keepOutEtcd34);
+  } else {
     add("join", 1, PLACES.snap, joinBySnapshot);
     add("v2-peers", 3, [V2], refuseFromPeers);
     add("v2-snapshot", 1, [V2, ...PLACES.snap], refuseSnapshot);
