@@ -111,13 +111,17 @@ export class Follower {
     this.#remote.close();
   }
 
+  get #wantsSeed(): boolean {
+    return this.#context.state.stored!.difference?.isRejoining === true;
+  }
+
   #isOutdated({ term, own, theirs, isSeeding }: Session): boolean {
     const { state, host } = this.#context;
     const next = this.#links.primary?.view!.epoch;
     if (term !== host.group.term || own?.number !== state.epoch?.number) return true;
     if (theirs === undefined) return false;
     const isStreaming = !isSeeding && theirs.number === own?.number;
-    if (isStreaming && state.shared!.ended) return true;
+    if (isStreaming && (state.shared!.ended || this.#wantsSeed)) return true;
     if (next === undefined || next.number <= theirs.number) return false;
     // A standby that still gets the rest of the old primary's log needs no new seed.
     const isBehind =
@@ -175,7 +179,8 @@ export class Follower {
     session.theirs = theirs;
     if (shared === undefined || epoch === undefined) return this.#seed(session, "it has no data");
     if (isSameEpoch(theirs, epoch) && !shared.ended) {
-      if (this.#misses < this.#remote.urls.length) this.#stream(session);
+      if (this.#wantsSeed) this.#seed(session, "its data differs");
+      else if (this.#misses < this.#remote.urls.length) this.#stream(session);
       else this.#seed(session, "the primary's log no longer reaches back to its position");
     } else if (theirs.number <= epoch.number) this.#end(session, "it is not the primary any more");
     else if (!continuesWith(shared, theirs)) {
@@ -189,7 +194,8 @@ export class Follower {
     session.idleMaxMs = SEARCH_MAX_MS[Math.min(this.#slowSearches, SEARCH_MAX_MS.length - 1)]!;
     const request = pb.encodeChangesRequestToBytes({ after, withoutEffects: false });
     this.#open(session, { path: "/skeinpb.Changes/Stream", request }, (message) => {
-      const { entries, position } = pb.decodeChangesResponse(message, 0, message.length);
+      const response = pb.decodeChangesResponse(message, 0, message.length);
+      const { entries, position, header, appliedIndex } = response;
       this.#misses = 0;
       this.#slowSearches = 0;
       session.idleMaxMs = STREAM_IDLE_MAX_MS;
@@ -197,9 +203,10 @@ export class Follower {
       if (!session.isAccepted) this.#context.wake();
       session.isAccepted = true;
       if (entries.length === 0) return;
+      const revision = position?.index === appliedIndex ? (header?.revision ?? 0) : 0;
       this.#propose(
         session,
-        { case: "mirror", value: { after, position, entries } },
+        { case: "mirror", value: { after, position, entries, revision } },
         message.length,
       );
       after = position;

@@ -72,10 +72,20 @@ export class Installer {
     const theirs = readSettings(next).features.includes(FEDERATION) ? readStored(next) : null;
     if (theirs?.shared === undefined || !mayInstall(own.shared, theirs.id, theirs.shared))
       return false;
-    yield* writingReport(this.#context, forkOf(own.shared, theirs.shared), next);
+    const fork = forkOf(own.shared, theirs.shared);
+    const revision = Math.min(fork.revision, own.difference?.afterRevision || Infinity);
+    yield* writingReport(this.#context, { ...fork, revision }, next);
     copyLocalRecords(host.storage.backend, next);
     const cursor = own.seed!.position;
-    writeStored(next, { ...own, shared: theirs.shared, cursor, seed: undefined, fence: undefined });
+    writeStored(next, {
+      ...own,
+      shared: theirs.shared,
+      cursor,
+      seed: undefined,
+      fence: undefined,
+      difference: undefined,
+      agreedRevision: 0,
+    });
     writeConsistentIndex(next, host.storage.committer.applied);
     next.commit();
     return true;

@@ -6,6 +6,7 @@ import { Code } from "../rpc/rpc.ts";
 import type { ClusterConsensus, Consensus } from "../service/consensus.ts";
 import { refusalOf } from "./admission.ts";
 import type { Context } from "./context.ts";
+import { recordAlarm } from "./admin/difference.ts";
 import { kindOf, requestFieldOf } from "./entries.ts";
 import { callPeer, type Links } from "./links.ts";
 import type { Refusals } from "./refusals.ts";
@@ -75,7 +76,10 @@ export class RequestOutbox {
     if (isDirect) return this.#local.propose(data, hasPriority);
     // An alarm stops all clusters, so the members of a standby raise none.
     const isOwnAlarm = requestFieldOf(data) === RequestField.alarm && !this.#isAwaited(data);
-    if (isOwnAlarm && this.#context.isStandby()) return "too many requests";
+    if (isOwnAlarm && this.#context.isStandby()) {
+      recordAlarm(this.#context, data);
+      return "too many requests";
+    }
     this.#hold({ data, hasPriority, atMs: this.#context.now() });
     return null;
   }

@@ -6,6 +6,7 @@ import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { CallId } from "../rpc/rpc.ts";
 import { refusalOf, requestsProblem } from "./admission.ts";
 import { type Context, newId } from "./context.ts";
+import { doubtOf } from "./admin/difference.ts";
 import { founding, type PrimaryDuties } from "./duties.ts";
 import { claimOf, type Fencing } from "./fencing.ts";
 import { isInEpoch } from "./history.ts";
@@ -145,6 +146,7 @@ export class PeerService {
       generation: shared?.generation ?? 0,
       problem: problem(),
       obstacle: this.#options.obstacles.own,
+      isInDoubt: doubtOf(this.#context) !== "",
       refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,
       isDiskShort: host.storage.quota.disk.isShort,
       site: stored?.id ?? 0,

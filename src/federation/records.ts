@@ -71,6 +71,11 @@ export function eraseRecords(backend: Backend): void {
   }
 }
 
+/** The number of requests that `RequestQueue.save` has written. */
+export function queueSizeIn(reader: BackendReader): number {
+  return Array.from(recordsBelow(reader, QUEUE_PREFIX), ({ key }) => key).length;
+}
+
 function* recordsBelow(
   reader: BackendReader,
   prefix: string,

@@ -6,6 +6,7 @@ import type { RpcMethod } from "../rpc/methods.ts";
 import type { Refusal } from "../rpc/refusal.ts";
 import { Code } from "../rpc/rpc.ts";
 import type { Context } from "./context.ts";
+import { differenceOf } from "./admin/difference.ts";
 import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import { requestFieldOf } from "./entries.ts";
 import type { Fencing } from "./fencing.ts";
@@ -18,6 +19,9 @@ const REPORT_AFTER_MS = 1000;
 const CUT_OFF_MS = 10_000;
 /** A write has waited for the synchronous standby for this long, or would have: two reports. */
 const STALLED_MS = 2000;
+
+/** These reasons do not end by themselves, so no request waits for their end. */
+const NEED_OPERATOR: ReadonlySet<string | undefined> = new Set(["FENCED", "STANDBY_DIFFERS"]);
 
 const REJOINING =
   "this cluster waits for a seed from the primary; to go on with its own data instead, run " +
@@ -84,7 +88,8 @@ export class Refusals {
     const reason = this.#reason();
     const sinceMs = this.#writableMs ?? Number.NEGATIVE_INFINITY;
     const isBrief = this.#context.now() - sinceMs < REPORT_AFTER_MS;
-    return isBrief && reason?.refusesSerializableReads !== true ? null : reason;
+    const isFinal = reason?.refusesSerializableReads || NEED_OPERATOR.has(reason?.name);
+    return isBrief && !isFinal ? null : reason;
   }
 
   /** Call on each tick. */
@@ -104,7 +109,7 @@ export class Refusals {
       this.#namedMs = nowMs;
     }
     this.#isLasting =
-      reason !== null && (nowMs - this.#namedMs >= CUT_OFF_MS || reason.name === "FENCED");
+      reason !== null && (nowMs - this.#namedMs >= CUT_OFF_MS || NEED_OPERATOR.has(reason.name));
   }
 
   /** A new fence also ends the calls that would go on for ever: streams, and waiting locks. */
@@ -203,6 +208,8 @@ export class Refusals {
   #ofStandby(): Refusal | null {
     const { state, now } = this.#context;
     const { links, duties, problem } = this.#sources;
+    const difference = differenceOf(this.#context);
+    if (difference !== "") return refusingReads("STANDBY_DIFFERS", difference);
     if (links.primary === undefined) {
       return refusingReads(
         "NO_PRIMARY",

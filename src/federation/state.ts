@@ -111,7 +111,7 @@ export class FederatedState {
   }
 
   get isPrimary(): boolean {
-    return this.shared?.ended === false && this.epoch!.primary === this.stored!.id;
+    return this.stored !== null && isPrimary(this.stored);
   }
 
   /** True if this cluster has lost its state, and the operator has not told it to follow. */
@@ -163,6 +163,7 @@ export class FederatedState {
     else if (change.case === "fence") stored.fence ??= change.value;
     else if (isPrimary) return;
     else if (change.case === "mirror") yield* this.#mirror(change.value, run);
+    else if (change.case === "difference") this.#differ(change.value);
     else if (change.case === "chunk") yield* this.#chunk(change.value);
     else if (change.case === "seed") {
       const { id, chunks } = change.value;
@@ -215,7 +216,7 @@ export class FederatedState {
     beginHistory(this.stored.shared);
   }
 
-  *#mirror({ after, position, entries }: pb.Mirror, run: RunRequest): Sliced<void> {
+  *#mirror({ after, position, entries, revision }: pb.Mirror, run: RunRequest): Sliced<void> {
     const stored = this.stored!;
     const { shared, cursor } = stored;
     const isNext = after?.clusterId === cursor?.clusterId && after?.index === cursor?.index;
@@ -227,6 +228,22 @@ export class FederatedState {
       yield;
     }
     stored.cursor = position;
+    // After the end of its epoch, the old primary may have bumped its revision.
+    if (revision !== 0 && !shared.ended) this.#compareRevision(revision);
+  }
+
+  /** Another program may have written to this cluster's directories, or to the primary's. */
+  #compareRevision(theirs: number): void {
+    const stored = this.stored!;
+    const own = this.#host.revision();
+    if (own === theirs) return void (stored.agreedRevision = own);
+    const cause = `this standby had revision ${own} where the primary had revision ${theirs}`;
+    this.#differ({ cause, afterRevision: stored.agreedRevision || 1, isRejoining: false });
+  }
+
+  #differ(difference: pb.Difference): void {
+    if (difference.isRejoining) this.stored!.difference = difference;
+    else this.stored!.difference ??= difference;
   }
 
   /** Takes an entry of the primary's log, and applies all that is released. */
@@ -254,6 +271,13 @@ export class FederatedState {
     // A request that waits must not keep a whole message or a slab of proposals alive.
     this.queue.push({ sequence: shared.sequence, data: waits ? copyOf(data) : data });
     if (!waits) shared.released = shared.sequence;
+  }
+
+  /** Applies all queued requests. The primary may have acknowledged any that a standby has. */
+  *releaseAll(run: RunRequest): Sliced<void> {
+    const shared = this.shared!;
+    shared.released = shared.sequence;
+    yield* this.#drain(shared, run);
   }
 
   *#drain(shared: pb.Shared, run: RunRequest): Sliced<void> {
@@ -330,9 +354,7 @@ export class FederatedState {
     const bump = given.lossless ? 0 : REVISION_BUMP * (given.number - epochOf(shared).number);
     if (bump > REVISION_MAX - this.#host.revision()) return;
     yield* this.#dropSeed();
-    // The old primary may have acknowledged any request that has reached this cluster.
-    shared.released = shared.sequence;
-    yield* this.#drain(shared, run);
+    yield* this.releaseAll(run);
     const previous = epochOf(shared);
     const point = {
       start: position,
@@ -350,6 +372,8 @@ export class FederatedState {
     if (bump > 0) this.#host.bump(bump);
     this.#host.clearCheckpoints();
     rules.beginEpoch(shared, epoch);
+    // A primary raises the alarm if its members still differ, and its standbys compare revisions.
+    if (isOwn) stored.difference = undefined;
     if (isOwn) this.#liftFence();
     else stored.fence = undefined;
     stored.cursor = epoch.start;
@@ -376,6 +400,11 @@ export class FederatedState {
     }
     stored.seed = undefined;
   }
+}
+
+/** True for the record of a primary that has not stepped down. */
+export function isPrimary({ id, shared }: pb.Stored): boolean {
+  return shared?.ended === false && epochOf(shared).primary === id;
 }
 
 /** True for the entry with which a primary steps down. */

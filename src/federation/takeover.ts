@@ -4,6 +4,7 @@ import { createEpoch, type Shared } from "../proto/gen/federationpb.ts";
 import { ttlMinSeconds } from "../state/lease/limits.ts";
 import { SynchronousState } from "../proto/gen/skeinpb.ts";
 import { type Context, newId, Problem } from "./context.ts";
+import { doubtOf } from "./admin/difference.ts";
 import type { Fencing } from "./fencing.ts";
 import { contains, epochOf, isInEpoch, lacksReleased, pointOf } from "./history.ts";
 import type { Links } from "./links.ts";
@@ -133,8 +134,15 @@ export class Takeover {
       const remedy = "if that one and the primary are lost, run skeinctl federation promote here";
       return done(`another cluster is the synchronous standby of this name; ${remedy}`);
     }
-    const offer = (plan: Plan | string): void =>
-      done(typeof plan === "string" ? plan : this.#checkQueue(plan, isAutomatic));
+    const offer = (plan: Plan | string): void => {
+      const doubt = doubtOf(this.#context);
+      if (typeof plan === "string") return done(plan);
+      if (doubt !== "" && isAutomatic)
+        return done(
+          "its data is in doubt; if the primary stays down, run skeinctl federation promote",
+        );
+      done(this.#checkQueue({ ...plan, lossless: plan.lossless && doubt === "" }, isAutomatic));
+    };
     if (witness === null || isForced) {
       const plan = this.#planAlone(state.shared, isForced);
       return offer(isAutomatic && !plan.lossless ? "" : plan);

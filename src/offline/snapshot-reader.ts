@@ -28,6 +28,7 @@ import { DAMAGE_REMEDY, toolErrorOf } from "./failure.ts";
 import { openLocked, refuseSharded } from "./open-database.ts";
 import { openSource, type Source, type SourceRequest } from "./source/open-source.ts";
 import { PrivateFile } from "./source/private-file.ts";
+import { warnOfQueue } from "./standby-queue.ts";
 import { newProgress, type World } from "./world.ts";
 
 /** Another reader holds the lock only for a moment, and a server holds it for good. */
@@ -231,6 +232,7 @@ export class SnapshotFile implements Disposable {
     this.revision = Math.max(FIRST_REVISION, report.revision, this.compactRevision);
     this.changeCount = report.changes;
     this.schema = this.#readSchema();
+    warnOfQueue(world, file, path);
   }
 
   #owning(files: DisposableStack): this {

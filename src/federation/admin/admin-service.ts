@@ -6,6 +6,7 @@ import { alarmName, AlarmType } from "../../state/membership/alarms.ts";
 import { rangeProblem } from "../admission.ts";
 import type { CallId } from "../../rpc/rpc.ts";
 import type { Context } from "../context.ts";
+import { doubtOf } from "./difference.ts";
 import { listReports, readReport } from "../divergence.ts";
 import { founding, type PrimaryDuties, SILENT_MS } from "../duties.ts";
 import type { Fencing } from "../fencing.ts";
@@ -335,6 +336,7 @@ export class AdminService {
         isSuperseded(shared) &&
         "Another cluster has a later epoch, whose writes this one lacks.",
       ahead !== undefined && `This cluster lacks acknowledged writes that ${ahead} has.`,
+      doubtOf(this.#context) !== "" && "This cluster's data may be wrong; see its status.",
       !lossless &&
         `Writes after revision ${revision} may be lost, also to locks and permissions.${age}`,
       !lossless && !lacksEpoch && this.#synchronousWarning(),
@@ -383,6 +385,8 @@ export class AdminService {
     const problem = urls.map(urlProblem).find((each) => each !== null);
     if (problem !== undefined) return reply(problem);
     if (urls.length > 0) propose({ case: "hints", value: { ...createSite(), urls } });
+    const { difference } = state.stored!;
+    if (difference) propose({ case: "difference", value: { ...difference, isRejoining: true } });
     links.seek(SETTLE_MS);
     this.#until(
       () => !state.isPrimary && links.primary !== undefined && !state.awaitsRejoin,

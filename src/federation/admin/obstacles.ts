@@ -6,6 +6,7 @@ import { readStatus, STATUS_PATH } from "../../service/cluster/member-statuses.t
 import { pollPeers } from "../../service/cluster/peer-poll.ts";
 import { DISK_FULL } from "../../service/maintenance/no-space-alarm.ts";
 import { type Context, Problem } from "../context.ts";
+import { doubtOf } from "./difference.ts";
 import { callPeer, HELLO_TIMEOUT_MS, type Links } from "../links.ts";
 import { CallError, Remote } from "../remote.ts";
 import type { Takeover } from "../takeover.ts";
@@ -25,7 +26,8 @@ interface MemberStorage {
 
 /**
  * An obstacle refuses a switch-over, which would give up a primary that works. It stops neither
- * following nor a fail-over, after which the cluster at least serves reads and deletes.
+ * following nor a fail-over, after which the cluster at least serves reads and deletes. Only
+ * a doubt about the data also stops an automatic fail-over.
  */
 export class Obstacles {
   /** Names a standby's own obstacle, and those of the standbys on the primary. */
@@ -53,7 +55,7 @@ export class Obstacles {
 
   /** The obstacle that this member knows of its own standby, with a remedy; or empty. */
   get own(): string {
-    return this.ofStorage || this.#takeover.witnessError;
+    return doubtOf(this.#context) || this.ofStorage || this.#takeover.witnessError;
   }
 
   /** The part of `own` that would last after a promotion. */

@@ -2,7 +2,9 @@
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Shared, Site } from "../../proto/gen/federationpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
+import { AlarmType } from "../../state/membership/alarms.ts";
 import type { Context } from "../context.ts";
+import { doubtOf } from "./difference.ts";
 import { type PrimaryDuties, SILENT_MS } from "../duties.ts";
 import type { Links } from "../links.ts";
 import type { Obstacles } from "./obstacles.ts";
@@ -35,7 +37,14 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
   const problem = sources.problem();
   // The message of an unseeded standby only refers to this status.
   const reason = refusal === null || refusal.name === "UNSEEDED" ? "" : refusal.message;
+  // The member's other parts have reasons too, and the alarm CORRUPT refuses all writes.
+  const others = host.dispatcher
+    .refusals()
+    .filter(({ name, refusesReads }) => refusesReads && name !== refusal?.name)
+    .map(({ message }) => message);
+  if (host.alarms.active(AlarmType.corrupt)) others.push("the alarm CORRUPT is raised");
   const problems = [
+    ...others,
     reason,
     reason.includes(problem) ? "" : problem,
     sources.obstacles.problem.text,
@@ -47,7 +56,7 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
     name: ownSite().name,
     lineage: shared?.lineage ?? 0,
     epoch: epoch?.number ?? 0,
-    serving: isConfirmed && refusal === null,
+    serving: isConfirmed && refusal === null && others.length === 0,
     fenced: refusal?.name === "FENCED",
     seeding: !isPrimary && (refusal?.name === "UNSEEDED" || stored?.seed !== undefined),
     problem: problems.filter(Boolean).join("; "),
@@ -68,14 +77,17 @@ function clusterIdsOf({ sites, epochs }: Shared): string[] {
 
 /** ACTIVE promises that a fail-over loses nothing, so it needs more than this cluster's record. */
 function synchronousStateOf(
-  { state }: Context,
+  context: Context,
   { links, lease }: StatusSources,
   isConfirmed: boolean,
 ): pb.FederationStatus["synchronousState"] {
-  const { shared, isPrimary } = state;
+  const { stored, shared, isPrimary } = context.state;
   if (shared?.state !== SynchronousState.ACTIVE) return shared?.state ?? SynchronousState.OFF;
   if (!isConfirmed || links.isDisplaced) return SynchronousState.UNCONFIRMED;
   const { waitsFor } = shared;
+  const isInDoubt =
+    waitsFor === stored!.id ? doubtOf(context) !== "" : links.viewOf(waitsFor)?.isInDoubt;
+  if (isInDoubt) return SynchronousState.UNCONFIRMED;
   const isReplaced =
     waitsFor !== wantedStandby(shared) || (links.viewOf(waitsFor)?.site ?? waitsFor) !== waitsFor;
   // The primary needs the witness's confirmation. A standby's copy of the record may be out of

@@ -152,7 +152,8 @@ export class TestSite {
 
   /** Copies the entries of `primary` after the cursor. */
   mirror({ log, position }: TestSite, after = this.stored.cursor): void {
-    this.control({ case: "mirror", value: { after, position, entries: log.slice(after?.index) } });
+    const entries = log.slice(after?.index);
+    this.control({ case: "mirror", value: { after, position, entries, revision: 0 } });
   }
 
   /** As much of a context as the deciding parts use. Reads and proposals end at once. */

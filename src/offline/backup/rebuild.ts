@@ -44,6 +44,8 @@ export interface Rebuild {
    * outgrow the quota of the cluster.
    */
   readonly mayCompact?: boolean;
+  /** True to apply a standby's queue too, if the replay reaches the end of the backup. */
+  readonly appliesQueue?: boolean;
   /** True if the keys are not to be compared with what the cluster reported. */
   readonly skipsHashes?: boolean;
   /** Called after the snapshot and after each entry. The replay ends when it returns false. */
@@ -137,6 +139,8 @@ class ChangeReader {
         throw new BackupError(`${backup.id} ends at entry ${this.#index}, not ${backup.end.index}`);
       }
       this.#completeMs = backup.end.completeMs;
+      // The changes of a watch bypass the queue, so the snapshot's is out of date.
+      if (this.#work.appliesQueue && !backup.isWatched) this.#replay.applyQueue();
     }
     const guessedLeases = backup.isWatched ? this.#finishWatch() : 0;
     return {

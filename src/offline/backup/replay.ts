@@ -1,7 +1,7 @@
 import { assert } from "../../base/assert.ts";
 import { type ByteSpan, newSpan } from "../../base/span.ts";
 import type { Entry } from "../../raft/types.ts";
-import { ReplayRouter } from "../../federation/replay.ts";
+import { RELEASE_QUEUE, ReplayRouter } from "../../federation/replay.ts";
 import { addToKeyHash } from "../../shards/changes/key-hash.ts";
 import type { Applier } from "../../state/apply/applier.ts";
 import { type Committer, MAINTAIN_BYTES } from "../../state/apply/committer.ts";
@@ -71,6 +71,17 @@ export class Replay implements Disposable {
       `this standby was seeded again after revision ${this.store.currentRevision}; ` +
         "restore up to that revision, or from a later backup",
     );
+  }
+
+  /**
+   * Ends the replay of a standby as a promotion would: applies the requests that the primary may
+   * have acknowledged. Returns their number.
+   */
+  applyQueue(): number {
+    const { queued } = this.#router;
+    const { index, term } = this.#committer.applied;
+    if (queued > 0) this.apply({ type: NORMAL, index: index + 1, term, data: RELEASE_QUEUE });
+    return queued;
   }
 
   /** Does what a member does in the background, which keeps the file and the memory small. */

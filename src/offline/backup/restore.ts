@@ -85,7 +85,7 @@ export async function restoreBackup(
   try {
     disk.mkdirSync(`${replicaDir}/member`);
     beginRestore(disk, replicaDir);
-    const rebuilt = await rebuild({ ...work, path });
+    const rebuilt = await rebuild({ ...work, path, appliesQueue: true });
     progress.end();
     const cluster = work.cluster(rebuilt);
     const replayed = { ...destination, source: path, skipDigest: true, cluster };

@@ -1524,6 +1524,8 @@ export interface Stored {
   hints: string[];
   seed: Seed | undefined;
   fence: Fence | undefined;
+  difference: Difference | undefined;
+  agreedRevision: number;
 }
 
 export function createStored(): Stored {
@@ -1535,6 +1537,8 @@ export function createStored(): Stored {
     hints: [],
     seed: undefined,
     fence: undefined,
+    difference: undefined,
+    agreedRevision: 0,
   };
 }
 
@@ -1590,6 +1594,16 @@ export function mergeStored(m: Stored, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 162: {
+        const outer = enter(c, readUint(c));
+        const value = (m.difference ??= createDifference());
+        mergeDifference(value, c);
+        leave(c, outer);
+        break;
+      }
+      case 168:
+        m.agreedRevision = readInt(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -1618,6 +1632,12 @@ export function sizeStored(m: Stored): number {
   }
   if (m.fence !== undefined) {
     n += 1 + delimitedSize(sizeFence(m.fence));
+  }
+  if (m.difference !== undefined) {
+    n += 2 + delimitedSize(sizeDifference(m.difference));
+  }
+  if (m.agreedRevision !== 0) {
+    n += 2 + varintSize(m.agreedRevision);
   }
   return n;
 }
@@ -1656,12 +1676,105 @@ export function encodeStored(m: Stored, into: Uint8Array, start: number): number
     at = writeVarint(sizeFence(m.fence), into, at);
     at = encodeFence(m.fence, into, at);
   }
+  if (m.difference !== undefined) {
+    into[at++] = 162;
+    into[at++] = 1;
+    at = writeVarint(sizeDifference(m.difference), into, at);
+    at = encodeDifference(m.difference, into, at);
+  }
+  if (m.agreedRevision !== 0) {
+    into[at++] = 168;
+    into[at++] = 1;
+    at = writeVarint(m.agreedRevision, into, at);
+  }
   return finish(into, at);
 }
 
 export function encodeStoredToBytes(m: Stored): Uint8Array {
   const into = new Uint8Array(sizeStored(m));
   encodeStored(m, into, 0);
+  return into;
+}
+
+/** federationpb.Difference */
+export interface Difference {
+  cause: string;
+  afterRevision: number;
+  isRejoining: boolean;
+}
+
+export function createDifference(): Difference {
+  return {
+    cause: "",
+    afterRevision: 0,
+    isRejoining: false,
+  };
+}
+
+export function decodeDifference(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Difference {
+  const m = createDifference();
+  const c = new Cursor(bytes, start, end);
+  mergeDifference(m, c);
+  return m;
+}
+
+export function mergeDifference(m: Difference, c: Cursor): void {
+  while (c.pos < c.end) {
+    const tag = readTag(c);
+    switch (tag) {
+      case 10:
+        m.cause = readString(c);
+        break;
+      case 16:
+        m.afterRevision = readInt(c);
+        break;
+      case 24:
+        m.isRejoining = readBool(c);
+        break;
+      default:
+        skipField(c, tag);
+    }
+  }
+}
+
+export function sizeDifference(m: Difference): number {
+  let n = 0;
+  if (m.cause.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.cause));
+  }
+  if (m.afterRevision !== 0) {
+    n += 1 + varintSize(m.afterRevision);
+  }
+  if (m.isRejoining) {
+    n += 1 + 1;
+  }
+  return n;
+}
+
+export function encodeDifference(m: Difference, into: Uint8Array, start: number): number {
+  let at = start;
+  if (m.cause.length !== 0) {
+    into[at++] = 10;
+    at = writeText(m.cause, into, at);
+  }
+  if (m.afterRevision !== 0) {
+    into[at++] = 16;
+    at = writeVarint(m.afterRevision, into, at);
+  }
+  if (m.isRejoining) {
+    into[at++] = 24;
+    into[at++] = m.isRejoining ? 1 : 0;
+  }
+  return finish(into, at);
+}
+
+export function encodeDifferenceToBytes(m: Difference): Uint8Array {
+  const into = new Uint8Array(sizeDifference(m));
+  encodeDifference(m, into, 0);
   return into;
 }
 
@@ -1769,6 +1882,7 @@ export type ControlChange =
   | { case: "fence"; value: Fence }
   | { case: "promise"; value: boolean }
   | { case: "intent"; value: boolean }
+  | { case: "difference"; value: Difference }
   | undefined;
 
 /** federationpb.Control */
@@ -1962,6 +2076,17 @@ export function mergeControl(m: Control, c: Cursor): void {
       case 136:
         m.change = { case: "intent", value: readBool(c) };
         break;
+      case 242: {
+        const outer = enter(c, readUint(c));
+        let o = m.change;
+        if (o?.case !== "difference") {
+          m.change = o = { case: "difference", value: createDifference() };
+        }
+        const value = o.value;
+        mergeDifference(value, c);
+        leave(c, outer);
+        break;
+      }
       default:
         skipField(c, tag);
     }
@@ -2038,6 +2163,10 @@ export function sizeControl(m: Control): number {
       }
       case "intent": {
         n += 2 + 1;
+        break;
+      }
+      case "difference": {
+        n += 2 + delimitedSize(sizeDifference(o0.value));
         break;
       }
     }
@@ -2148,6 +2277,13 @@ export function encodeControl(m: Control, into: Uint8Array, start: number): numb
         into[at++] = 136;
         into[at++] = 1;
         into[at++] = o0.value ? 1 : 0;
+        break;
+      }
+      case "difference": {
+        into[at++] = 242;
+        into[at++] = 1;
+        at = writeVarint(sizeDifference(o0.value), into, at);
+        at = encodeDifference(o0.value, into, at);
         break;
       }
     }
@@ -2282,6 +2418,7 @@ export interface Mirror {
   after: Position | undefined;
   position: Position | undefined;
   entries: Entry[];
+  revision: number;
 }
 
 export function createMirror(): Mirror {
@@ -2289,6 +2426,7 @@ export function createMirror(): Mirror {
     after: undefined,
     position: undefined,
     entries: [],
+    revision: 0,
   };
 }
 
@@ -2329,6 +2467,9 @@ export function mergeMirror(m: Mirror, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 32:
+        m.revision = readInt(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -2345,6 +2486,9 @@ export function sizeMirror(m: Mirror): number {
   }
   for (const v of m.entries) {
     n += 1 + delimitedSize(sizeEntry(v));
+  }
+  if (m.revision !== 0) {
+    n += 1 + varintSize(m.revision);
   }
   return n;
 }
@@ -2365,6 +2509,10 @@ export function encodeMirror(m: Mirror, into: Uint8Array, start: number): number
     into[at++] = 26;
     at = writeVarint(sizeEntry(v), into, at);
     at = encodeEntry(v, into, at);
+  }
+  if (m.revision !== 0) {
+    into[at++] = 32;
+    at = writeVarint(m.revision, into, at);
   }
   return finish(into, at);
 }
@@ -3441,6 +3589,7 @@ export interface View {
   sites: Site[];
   obstacle: string;
   sender: Site | undefined;
+  isInDoubt: boolean;
 }
 
 export function createView(): View {
@@ -3464,6 +3613,7 @@ export function createView(): View {
     sites: [],
     obstacle: "",
     sender: undefined,
+    isInDoubt: false,
   };
 }
 
@@ -3560,6 +3710,9 @@ export function mergeView(m: View, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 240:
+        m.isInDoubt = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -3624,6 +3777,9 @@ export function sizeView(m: View): number {
   }
   if (m.sender !== undefined) {
     n += 2 + delimitedSize(sizeSite(m.sender));
+  }
+  if (m.isInDoubt) {
+    n += 2 + 1;
   }
   return n;
 }
@@ -3714,6 +3870,11 @@ export function encodeView(m: View, into: Uint8Array, start: number): number {
     into[at++] = 1;
     at = writeVarint(sizeSite(m.sender), into, at);
     at = encodeSite(m.sender, into, at);
+  }
+  if (m.isInDoubt) {
+    into[at++] = 240;
+    into[at++] = 1;
+    into[at++] = m.isInDoubt ? 1 : 0;
   }
   return finish(into, at);
 }

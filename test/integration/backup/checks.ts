@@ -56,7 +56,12 @@ export class Place {
   }
 
   /** Runs `skeinutl backup COMMAND --from …`. */
-  async utl(command: string, ...flags: string[]): Promise<Outcome> {
+  utl(command: string, ...flags: string[]): Promise<Outcome> {
+    return this.run("backup", command, "--from", this.location, ...this.keyFlags, ...flags);
+  }
+
+  /** Runs skeinutl. */
+  async run(...args: string[]): Promise<Outcome> {
     let out = "";
     let err = "";
     const world = {
@@ -66,7 +71,6 @@ export class Place {
       out: (text: string) => void (out += text),
       err: (text: string) => void (err += text),
     };
-    const args = ["backup", command, "--from", this.location, ...this.keyFlags, ...flags];
     return { code: await runUtl(args, world, "test"), out, err };
   }
 

@@ -3,14 +3,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Changes } from "../../../src/client/admin/changes.ts";
 import { GrpcCode } from "../../../src/client/errors.ts";
-import { EtcdError, ops } from "../../../src/client/index.ts";
+import { type Client, EtcdError, ops } from "../../../src/client/index.ts";
+import { startMember } from "../../../src/embed/embedded-member.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { type Encoded, WatchEncoder } from "../../../src/programs/backup/watch/encoder.ts";
 import { TargetError } from "../../../src/programs/backup/target.ts";
+import { runHere } from "../../compat/ctl/in-process.ts";
+import type { Step } from "../../compat/ctl/step.ts";
 import { waitFor } from "../../until.ts";
 import { stateOf } from "./checks.ts";
 import { Operator } from "./operator.ts";
 import { Rig } from "./rig.ts";
+import type { Site } from "./site.ts";
 
 test("a cluster is wiped and passes its old revision while the backup is stopped", async (t) => {
   const operator = await Operator.start(t, 1);
@@ -91,6 +95,46 @@ test("a standby's entries with many requests are recorded with the right revisio
   await rig.put(primary.client, "last");
   await rig.stop();
   assert.equal((await rig.utl("verify")).err, "");
+});
+
+test("a restore applies a standby's queue, and the other tools say that they do not", async (t) => {
+  const operator = await Operator.start(t, 1);
+  await operator.rig.stop();
+  const { site: primary } = operator;
+  const standby = await operator.newSite(primary);
+  // While the synchronous standby is away, writes stay in the queue of every cluster.
+  const absent = await operator.newSite(primary);
+  await primary.client.federation.setSynchronous((await absent.client.federation.status()).name);
+  const rig = new Rig(t);
+  await rig.start(standby.endpoints);
+  await absent.stop();
+  primary.client.kv.put("queued", "1").catch(() => {});
+  const metrics = async () => (await fetch(`http://${standby.endpoints[0]}/metrics`)).text();
+  await waitFor("the queue", async () => /waiting_requests 1$/mu.test(await metrics()));
+  const file = `${rig.dir}/snapshot`;
+  const save = async ({ endpoints }: Site): Promise<void> => {
+    const args = [`--endpoints=${endpoints[0]}`, "snapshot", "save", file];
+    assert.equal((await runHere({ stdin: "" } as Step, args)).exitCode, 0);
+  };
+  await save(primary);
+  assert.doesNotMatch((await rig.run("snapshot", "status", file)).err, /queued/u);
+  await save(standby);
+  for (const words of [["snapshot", "status"], ["hashkv"]])
+    assert.match((await rig.run(...words, file)).err, /has queued writes \(1\)/u);
+
+  const assertHasKey = async ({ kv }: Client) => assert.equal(await kv.getText("queued"), "1");
+  for (const shards of [0, 2]) {
+    const dataDir = `${rig.dir}/restored-${shards}`;
+    const flags = [`--data-dir=${dataDir}`, `--shards=${shards}`];
+    const { err } = await rig.run("snapshot", "restore", file, ...flags);
+    assert.match(err, /Queued writes of the standby applied: 1/u);
+    await using member = await startMember({ dataDir });
+    await assertHasKey(member.client());
+  }
+  const { raftAppliedIndex } = await standby.client.maintenance.status();
+  await rig.reached(1, ({ end }) => end.index >= raftAppliedIndex);
+  await rig.stop();
+  await rig.restored([], assertHasKey);
 });
 
 for (const when of ["at the start", "later"]) {

@@ -202,7 +202,10 @@ test("a malformed federation entry from a peer stops no member", (t) => {
     entry([1012, NO_DATA], [4, put]),
     control({ case: "forwarded", value: { requests: [entry([4, truncated])] } }),
     control({ case: "forwarded", value: { requests: [entry([2046, NO_DATA])] } }),
-    control({ case: "mirror", value: { after: cursor, position: cursor, entries: mirrored } }),
+    control({
+      case: "mirror",
+      value: { after: cursor, position: cursor, entries: mirrored, revision: 0 },
+    }),
     control({ case: "seed", value: { id: 0, chunks: 0, position: cursor } }),
     control({ case: "begin", value: { ...next, ttlMinSeconds: -1 } }),
     control({

@@ -294,7 +294,7 @@ export const FEDERATION: Command = {
     {
       name: "rejoin",
       args: "[primary's URLs]",
-      summary: "Makes this cluster follow a new primary that it cannot find by itself",
+      summary: "Makes this cluster follow a primary that it cannot find, or differs from",
       run: runRejoin,
     },
     {

@@ -10,6 +10,7 @@ import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { warnOfLoss } from "../../../offline/check.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { refuseSharded } from "../../../offline/open-database.ts";
+import { warnOfQueue } from "../../../offline/standby-queue.ts";
 import { openSource } from "../../../offline/source/open-source.ts";
 import { formatOf, hashText, type KvHash } from "../print/print.ts";
 
@@ -64,6 +65,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
     progress.end();
     world.out(hashText(found, format));
     warnOfLoss(world, source.file, path);
+    warnOfQueue(world, source.file, path);
   } finally {
     progress.end();
   }

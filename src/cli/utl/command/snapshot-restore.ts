@@ -4,7 +4,7 @@ import { type Alarm, alarmName, AlarmType } from "../../../state/membership/alar
 import { DiskError, type FileId } from "../../../platform/disk.ts";
 import { Creations, resolved } from "../../../offline/creations.ts";
 import { isHalfRestored } from "../../../storage/restore/half-restored.ts";
-import { restore, type Restore } from "../../../storage/restore/restore.ts";
+import type { restore, Restore } from "../../../storage/restore/restore.ts";
 import { snapshotShape } from "../../../storage/restore/snapshot-file.ts";
 import type { MemberDirs } from "../../../storage/member-dirs.ts";
 import { withoutUnit } from "../../common/size.ts";
@@ -18,6 +18,7 @@ import { logInfo } from "../log.ts";
 import { quoted } from "../print/print.ts";
 import { matchesKeys, refuseSharded, warnOfChecksums } from "../../../offline/open-database.ts";
 import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
+import { restoreWithQueue } from "../../../offline/standby-queue.ts";
 import { openSource } from "../../../offline/source/open-source.ts";
 
 /** The flags that `destinationOf` reads. */
@@ -273,7 +274,8 @@ async function run(invocation: Invocation): Promise<number> {
   // A partially restored directory must not be left for a member to start from.
   using made = new Creations(world);
   made.member(work, sharded !== null);
-  const clusterId = (sharded?.restore ?? restore)({ ...work, cluster, sourceFile: opened.file });
+  const whole = { ...work, cluster, sourceFile: opened.file };
+  const clusterId = restoreWithQueue(world, whole, sharded?.restore);
   made.keep();
   for (const { id, name, peerUrls } of cluster.members) {
     logInfo(world, "added member", {

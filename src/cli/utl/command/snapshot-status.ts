@@ -10,6 +10,7 @@ import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { warnOfLoss } from "../../../offline/check.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { refuseSharded } from "../../../offline/open-database.ts";
+import { warnOfQueue } from "../../../offline/standby-queue.ts";
 import { openSource } from "../../../offline/source/open-source.ts";
 import { formatOf, statusText } from "../print/print.ts";
 
@@ -41,6 +42,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const format = formatOf(textFlag(flags, "write-out"));
   world.out(statusText(statusOf(world, source.file, path), format));
   warnOfLoss(world, source.file, path);
+  warnOfQueue(world, source.file, path);
   return Exit.ok;
 }
 
