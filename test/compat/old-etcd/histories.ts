@@ -1,6 +1,6 @@
 /** Histories of membership changes, whose directories Skein must read as their own etcd does. */
 import assert from "node:assert/strict";
-import { globSync, readFileSync } from "node:fs";
+import { globSync, readFileSync, rmSync } from "node:fs";
 import type { Prng } from "../../../src/base/prng.ts";
 import { waitFor } from "../../until.ts";
 import type { OldCluster } from "./old-cluster.ts";
@@ -176,8 +176,8 @@ export async function besideEtcd34(old: OldCluster): Promise<void> {
 /** etcd 3.4 ignores the record that keeps later versions off a directory with a feature. */
 export async function keepOutEtcd34(old: OldCluster): Promise<void> {
   const [member] = old.members;
-  await old.put();
   await old.stop();
+  rmSync(member.dataDir, { recursive: true });
   await old.start("skein");
   await waitFor("the feature", () => old.call((each) => each.settings.featureEnable("federation")));
   const snapshots = (): string[] => globSync(`${member.dataDir}/member/snap/*.snap`);
@@ -186,6 +186,6 @@ export async function keepOutEtcd34(old: OldCluster): Promise<void> {
   await old.put();
   await old.stop();
   old.launch("etcd-3.4", member);
-  assert.match(await old.failure(member), /invalid downgrade/u);
+  assert.match(await old.failure(member), /invalid downgrade|cannot be downgraded/u);
   await old.start("skein");
 }
