@@ -33,6 +33,7 @@ import { Follower } from "./follower.ts";
 import { Installer } from "./install.ts";
 import { FederatedKeeper, LessorDuty } from "./leases.ts";
 import { HELLO_INTERVAL_MS, Links } from "./links.ts";
+import { checkingPeerUrls } from "./new-urls.ts";
 import { Obstacles } from "./admin/obstacles.ts";
 import { RequestOutbox } from "./outbox.ts";
 import { PeerService } from "./peer-service.ts";
@@ -254,6 +255,10 @@ export class FederatedKeySpace implements KeySpace {
     const handlers = this.#local.handlers(usual);
     for (const { service, path } of METHODS) {
       if (service === "skeinpb.Federation") handlers[path as MethodPath] = handler;
+    }
+    for (const name of ["MemberAdd", "MemberUpdate"] as const) {
+      const path = `etcdserverpb.Cluster/${name}` as const;
+      handlers[path] = checkingPeerUrls(this.#context, handlers[path] ?? usual[path]);
     }
     return handlers;
   }

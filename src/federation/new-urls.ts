@@ -3,10 +3,13 @@
 //
 // The root role here proves nothing. A wiped primary has no users, so a stranger can call it
 // without a login, or create users and log in. A new URL therefore needs evidence of the password.
+import { copyOf } from "../base/span.ts";
 import type { Platform } from "../platform/platform.ts";
+import type { MemberAddRequest } from "../proto/gen/etcdserverpb.ts";
 import { toBase64 } from "../proto/json/base64.ts";
 import type { RemoteCredentials } from "../replica/config.ts";
-import type { CallId } from "../rpc/rpc.ts";
+import type { Handler } from "../rpc/call.ts";
+import { type CallId, Code } from "../rpc/rpc.ts";
 import type { Context } from "./context.ts";
 
 /** The metadata with the `proofOf` the URLs that a call of another cluster names. */
@@ -14,7 +17,7 @@ export const URL_PROOF = "skein-url-proof";
 
 /** Why a member does not take the URLs of a call. */
 export const UNPROVEN =
-  "this cluster's members would send their password to these URLs, but the cluster has no " +
+  "these URLs could obtain the password of this cluster's members, but the cluster has no " +
   "enabled login for their --federation-user and that password";
 
 /**
@@ -67,6 +70,26 @@ export function checkUrls(
   platform.crypto.passwords.verify(password, account.passwordHash, (matches) => {
     if (host.service.isLive(callId)) done(matches);
   });
+}
+
+/**
+ * Puts `checkUrls` before the handler of MemberAdd or MemberUpdate. A stranger's member would get
+ * the seed, and could name further URLs through the log.
+ */
+export function checkingPeerUrls(context: Context, usual: Handler): Handler {
+  const { calls } = context.host.dispatcher;
+  const message = `skein: ${UNPROVEN}. Enable it first`;
+  return {
+    cancel: (callId) => usual.cancel?.(callId),
+    request: (callId, bytes, start, end) => {
+      const copy = copyOf(bytes, start, end);
+      const request = calls.find(callId)!.method.decode(copy, 0, copy.length);
+      checkUrls(context, callId, (request as MemberAddRequest).peerURLs, (mayDial) => {
+        if (mayDial) usual.request!(callId, copy, 0, copy.length);
+        else calls.finish(callId, Code.failedPrecondition, message);
+      });
+    },
+  };
 }
 
 function passwordOf({ readPassword }: RemoteCredentials): string | null {

@@ -156,7 +156,13 @@ export class AdminService {
   }
 
   #beginFederation(isDryRun: boolean, reply: Reply): void {
-    const { state, host, propose } = this.#context;
+    const { state, host, config, propose } = this.#context;
+    if (config.federation.credentials.user !== "" && !host.authStore.isEnabled) {
+      return reply(
+        "this cluster has no authentication, so it cannot tell an operator from a stranger. To " +
+          "go on with its data, restart its members without --federation-user, and try again",
+      );
+    }
     const response = pb.encodePromoteResponseToBytes({
       ...pb.createPromoteResponse(),
       header: this.#options.status().header,

@@ -24,7 +24,7 @@ const credentials = {
 };
 const federation = { ...DEFAULT_FEDERATION, credentials, witnessCredentials: credentials };
 const config = { federation, snapshotCount: 20, snapshotCatchupEntries: 5 };
-const UNPROVEN = /would send their password to these URLs/u;
+const UNPROVEN = /these URLs could obtain the password/u;
 
 /** Enables authentication, with the user `fed` for the members. Later calls are those of root. */
 function secure(calls: Calls, host: Host, password = PASSWORD): void {
@@ -105,7 +105,21 @@ for (const hasOwnUsers of [false, true]) {
     assert.match(refusalOf("Rejoin", NO_BYTES), /has named the primary.*--standby-of/u);
     assert.match(refusalOf("Rejoin", rejoinRequest(urls)), UNPROVEN);
 
-    assert.ok(stranger.promote(e, { force: true }).ok);
+    const own = e.member!.replica.group.id;
+    const add = etcd.encodeMemberAddRequestToBytes({
+      ...etcd.createMemberAddRequest(),
+      peerURLs: urls,
+      isLearner: true,
+    });
+    const update = etcd.encodeMemberUpdateRequestToBytes({ id: own, peerURLs: urls });
+    assert.match(errorOf(stranger.call(e, "Cluster/MemberAdd", add)), UNPROVEN);
+    assert.match(errorOf(stranger.call(e, "Cluster/MemberUpdate", update)), UNPROVEN);
+
+    const promotion = stranger.promote(e, { force: true });
+    world.clock.runFor(3000);
+    assert.deepEqual(dialled, []);
+    if (!hasOwnUsers) return assert.match(errorOf(promotion), /an operator from a stranger/u);
+    assert.ok(promotion.ok);
     assert.match(refusalOf("Peer", join), UNPROVEN);
     assert.match(refusalOf("Rejoin", rejoinRequest(urls)), UNPROVEN);
     assert.match(refusalOf("Configure", witnessRequest(urls)), UNPROVEN);
@@ -136,6 +150,16 @@ test("a primary with the federation's users takes a standby with another login",
     standbyConfig: { federation: { ...federation, credentials: other } },
     prepare,
   });
+});
+
+test("root adds members to a cluster with the federation's users", () => {
+  const { calls, e, w } = started({ config, prepare });
+  const learner = { peerURLs: ["http://new:2380"], isLearner: true };
+  const add = etcd.encodeMemberAddRequestToBytes({ ...etcd.createMemberAddRequest(), ...learner });
+  for (const host of [e, w]) {
+    logIn(calls, host, "root");
+    assert.ok(calls.call(host, "Cluster/MemberAdd", add).ok, host.name);
+  }
 });
 
 test("a fence ends streams and waiting locks", () => {
