@@ -80,6 +80,8 @@ export function failoverFields({ runId }: Identity): HeadField[] {
 export const LAYOUT_FIELD = "x-skein-shards";
 /** The answer to a peer that would ignore that field. */
 export const LAYOUT_REFUSAL = "etcd cannot join a sharded cluster";
+/** In the response to `/members`, while `Membership.allowsOneLearner` holds. */
+export const ONE_LEARNER_FIELD = "x-skein-one-learner";
 
 /** Why a peer that sent these header fields is refused while `features` are enabled, or null. */
 export function capabilityRefusal(

@@ -23,6 +23,7 @@ import {
   capabilityRefusal,
   LAYOUT_FIELD,
   LAYOUT_REFUSAL,
+  ONE_LEARNER_FIELD,
 } from "../../consensus/transport/identity.ts";
 import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
 import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
@@ -109,8 +110,10 @@ export class PeerRoutes {
     const { membership } = this.#options;
     const body = `[${membership.list().map(encodeMember).join(",")}]\n`;
     const { layout } = membership.rules;
-    if (layout === "") this.#answerGet(exchange, "application/json", body);
-    else if (exchange.request.headers.has("x-skein-capabilities")) {
+    if (layout === "") {
+      const fields: HeadField[] = membership.allowsOneLearner ? [[ONE_LEARNER_FIELD, "true"]] : [];
+      this.#answerGet(exchange, "application/json", body, fields);
+    } else if (exchange.request.headers.has("x-skein-capabilities")) {
       this.#answerGet(exchange, "application/json", body, [[LAYOUT_FIELD, layout]]);
     } else exchange.reply(errorReply(412, LAYOUT_REFUSAL));
   }

@@ -1,5 +1,6 @@
 // How a member without usable files finds its cluster, and a healthy majority in it.
 
+import { ONE_LEARNER_FIELD } from "../../consensus/transport/identity.ts";
 import { assert } from "../../base/assert.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import type { PeerConnection } from "../../consensus/transport/snapshot-receiver.ts";
@@ -69,7 +70,11 @@ export interface ClusterView {
   readonly reporterUrl: string;
   readonly revision: number;
   readonly members: readonly ClusterMember[];
+  /** See `Membership.allowsOneLearner`. */
+  readonly allowsOneLearner: boolean;
 }
+
+type Listing = Pick<ClusterView, "members" | "allowsOneLearner">;
 
 /** A cluster in which a healthy majority agrees. */
 export interface HealthyCluster extends ClusterView {
@@ -91,7 +96,7 @@ export function* viewCluster(
   if (urls.length === 0) throw new RepairRefused("no other member is known");
   const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
   let unable = 0;
-  const first = yield* routine.request<Omit<ClusterView, "members"> | null>((platform, done) => {
+  const first = yield* routine.request<Omit<ClusterView, keyof Listing> | null>((platform, done) => {
     let pending = urls.length;
     for (const url of urls) {
       requestHash(platform, [url], { clusterId, revision: -1, timeoutMs }, (answer) => {
@@ -105,14 +110,18 @@ export function* viewCluster(
   });
   if (unable === urls.length) throw new RepairRefused("no other member supports self-repair");
   if (first === null) return "no other member has a leader";
-  const members = yield* routine.request<readonly ClusterMember[] | null>((platform, done) => {
-    const read = ({ body }: PeerResponse) => readMemberList(new TextDecoder().decode(body));
+  const listing = yield* routine.request<Listing | null>((platform, done) => {
     const request = { method: "GET", path: "/members", timeoutMs } as const;
-    tryUrls(platform, { ...request, urls: [first.reporterUrl] }, read, done);
+    tryUrls(platform, { ...request, urls: [first.reporterUrl] }, readListing, done);
   });
-  if (members === null) return "no other member lists the cluster";
-  yield* requireSameHistory(context, members, first.reporter);
-  return { ...first, members };
+  if (listing === null) return "no other member lists the cluster";
+  yield* requireSameHistory(context, listing.members, first.reporter);
+  return { ...first, ...listing };
+}
+
+function readListing({ fields, body }: PeerResponse): Listing | null {
+  const members = readMemberList(new TextDecoder().decode(body));
+  return members && { members, allowsOneLearner: fields.has(ONE_LEARNER_FIELD) };
 }
 
 /**

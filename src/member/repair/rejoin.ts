@@ -85,19 +85,19 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
   const { platform, config, routine } = context;
   const peerUrls = config.initialAdvertisePeerUrls.map(({ text }) => text).sort();
   const isOwn = (member: ClusterMember): boolean => urlsKey(member.peerUrls) === urlsKey(peerUrls);
-  const { own, members, reporter } = yield* findMajority(
-    context,
-    contactsOf(context, isOwn),
-    isOwn,
-  );
+  const cluster = yield* findMajority(context, contactsOf(context, isOwn), isOwn);
+  const { own, members, reporter } = cluster;
   const { clusterId } = reporter;
   const oldId = own.id;
   // Only the operator can say that these files may make way for another member.
   if (!context.isRequested && (context.past.memberId ?? oldId) !== oldId) {
     throw new NoMemberRefusal("the cluster lists another member id at this member's peer URLs");
   }
-  if (!hasLearnerCapacity(context, members, oldId)) {
-    throw new RepairRefused("the cluster has --max-learners learners already");
+  if (!hasLearnerCapacity(context, cluster, oldId)) {
+    const limit = cluster.allowsOneLearner
+      ? "the one learner that its version allows"
+      : "--max-learners learners";
+    throw new RepairRefused(`the cluster has ${limit} already`);
   }
   const query = { clusterId, revision: -1, timeoutMs: config.electionTimeoutMs };
   const rival = yield* routine.request((scoped, done) => {
@@ -157,10 +157,11 @@ function contactsOf(
 
 function hasLearnerCapacity(
   { config }: RepairContext,
-  members: readonly ClusterMember[],
+  { members, allowsOneLearner }: ClusterView,
   oldId: bigint,
 ): boolean {
   const learners = members.filter(({ id, isLearner }) => isLearner && id !== oldId);
+  if (allowsOneLearner && learners.length > 0) return false;
   return learners.length < config.maxLearners;
 }
 
@@ -199,7 +200,7 @@ function* replaceMember(
       }
       isOwnUrl ||= holder !== undefined && (yield* isDialled(context, oldId, 0));
       if (holder !== undefined && !isOwnUrl) obstacle = NOT_DIALLED;
-      else if (hasLearnerCapacity(context, view.members, oldId)) {
+      else if (hasLearnerCapacity(context, view, oldId)) {
         removals = holder === undefined ? 0 : removals + 1;
         if (removals > QUIET_REMOVALS) obstacle = removalObstacle(config);
         yield* propose(context, plan, view, holder === undefined ? addition : removal);

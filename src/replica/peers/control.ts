@@ -40,6 +40,13 @@ export function newControl(options: ControlOptions): ClusterControl {
     isStrict,
     learnersMax,
     learnerReads,
+    secondLearnerRefused: () => {
+      platform.logger.log("warn", "refused a second learner, which etcd 3.5 cannot replay", {
+        remedy:
+          "Add one learner at a time. Or restart all members with --max-cluster-version=3.6, " +
+          "after which the cluster cannot return to etcd 3.5.",
+      });
+    },
     newMemberId: (urls) => {
       const seconds = Math.floor(platform.clock.wallMs() / 1000);
       return memberId(platform.crypto, urls, String(seconds));

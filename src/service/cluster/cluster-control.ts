@@ -11,6 +11,8 @@ export interface ClusterControl {
   readonly isStrict: boolean;
   /** --max-learners. */
   readonly learnersMax: number;
+  /** Logs that the cluster version, and not --max-learners, has refused a learner. */
+  secondLearnerRefused(): void;
   /** --learner-reads. */
   readonly learnerReads: boolean;
   /** The id for a member that is added now; it depends on its URLs and the time, as in etcd. */

@@ -95,7 +95,9 @@ export class MemberChanges {
   #refusalByLimit(change: Omit<ConfChange, "id">): RequestError | null {
     const { membership, control } = this.#options;
     const refusal = refusalOfChange(membership, change, control.learnersMax);
-    return refusal === "tooManyLearners" ? refusal : null;
+    if (refusal !== "tooManyLearners") return null;
+    if (membership.allowsOneLearner && control.learnersMax > 1) control.secondLearnerRefused();
+    return refusal;
   }
 
   remove(id: bigint, done: ChangeDone, callId?: CallId): void {

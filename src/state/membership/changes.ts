@@ -19,7 +19,7 @@ type Refusal =
 
 /**
  * Returns the reason for rejecting a committed change, or null (etcd: ValidateConfigurationChange).
- * `learnersMax` is the maximum number of learners.
+ * `learnersMax` is the maximum number of learners, unless `Membership.allowsOneLearner` lowers it.
  */
 export function refusalOfChange(
   membership: Membership,
@@ -51,8 +51,10 @@ export function refusalOfChange(
   const others = membership.list().filter(({ id }) => id !== nodeId);
   const taken = new Set(others.flatMap(({ peerUrls }) => peerUrls));
   if (wanted.peerUrls.some((url) => taken.has(url))) return "peerUrlExists";
+  if (!wanted.isLearner || isUpdate) return null;
   const learners = others.filter(({ isLearner }) => isLearner).length;
-  return wanted.isLearner && !isUpdate && learners >= learnersMax ? "tooManyLearners" : null;
+  const isFull = learners >= learnersMax || (learners > 0 && membership.allowsOneLearner);
+  return isFull ? "tooManyLearners" : null;
 }
 
 /** etcd refuses every demotion, as the addition of an existing member. So it needs the feature. */

@@ -1,4 +1,6 @@
+import { hasV2Store } from "../../base/old-etcd.ts";
 import { type ConfState, NO_CONF_STATE } from "../../raft/types.ts";
+import { UNDECIDED_VERSION } from "./emulated-version.ts";
 
 /** One member of the cluster as every member knows it. */
 export interface ClusterMember {
@@ -70,6 +72,16 @@ export class Membership {
   get replayBarrier(): number {
     const settingsIndex = this.features.length === 0 ? this.settingsIndex : 0;
     return Math.max(this.downgradeIndex, settingsIndex, this.oldEntryIndex);
+  }
+
+  /**
+   * True while etcd 3.5 may be a member, or may take over a directory. It refuses a second learner
+   * whatever its flags are, also when it replays the log. So all members must refuse that learner.
+   */
+  get allowsOneLearner(): boolean {
+    const { clusterVersion, features, rules } = this;
+    if (clusterVersion === null || clusterVersion === UNDECIDED_VERSION) return false;
+    return hasV2Store(clusterVersion) && features.length === 0 && !rules.choosesVoters;
   }
 
   /** True if any member is a learner. Cached, because a lookup by id is too slow per request. */

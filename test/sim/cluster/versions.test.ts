@@ -3,7 +3,10 @@ import { test } from "node:test";
 import { RequestField } from "../../../src/proto/log-request.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
-import { ClusterWorld } from "./world.ts";
+import { ConfChangeType } from "../../../src/raft/conf-change.ts";
+import { encodeMemberAddRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import { encodeMemberContext } from "../../../src/state/membership/membership.ts";
+import { ClusterWorld, peerUrl } from "./world.ts";
 
 /** Time for an election and several of the leader's looks at the versions, ms. */
 const SETTLE_MS = 20_000;
@@ -36,6 +39,38 @@ for (const size of [1, 3]) {
     assert.deepEqual(versionsWith(world, ""), ["3.6.0"]);
     assert.deepEqual(versionsWith(world, "3.5"), ["3.6.0"], "it never falls");
     assert.deepEqual(versionsWith(world, "3.7"), ["3.7.0"]);
+  });
+}
+
+for (const [ver, learners] of [
+  ["3.5.0", 1],
+  ["3.6.0", 2],
+] as const) {
+  test(`with --max-learners=2, a cluster of version ${ver} takes ${learners}`, () => {
+    const world = new ClusterWorld(7, 3, { config: { maxLearners: 2 } });
+    world.start();
+    const leader = world.newLeader();
+    const { service, membership, group } = leader.member!.replica;
+    world.clock.runFor(SETTLE_MS);
+    const version = encodeClusterVersionSetRequestToBytes({ ver });
+    service.proposer.proposeInternal(RequestField.clusterVersionSet, version, () => {});
+    world.clock.runFor(SETTLE_MS);
+    const { lastIndex } = group;
+    for (const name of ["first", "second"]) {
+      const request = { peerURLs: [peerUrl(name)], isLearner: true };
+      world.call(leader, "Cluster/MemberAdd", encodeMemberAddRequestToBytes(request));
+    }
+    assert.equal(membership.confState().learners.length, learners);
+    assert.equal(group.lastIndex - lastIndex, learners, "a refused learner is not in the log");
+
+    // etcd proposes a learner without a check, and so does a member that is behind.
+    const peerUrls = [peerUrl("unchecked")];
+    const context = encodeMemberContext({ id: 9n, name: "", peerUrls, clientUrls: [], isLearner: true });
+    const change = { type: ConfChangeType.addLearnerNode, nodeId: 9n, context };
+    const results: unknown[] = [];
+    service.proposer.proposeChange(change, (error) => results.push(error));
+    world.clock.runFor(SETTLE_MS);
+    assert.deepEqual(results, ["tooManyLearners"]);
   });
 }
 

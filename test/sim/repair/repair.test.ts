@@ -5,8 +5,11 @@ import { sendRequest } from "../../../src/consensus/transport/http-client.ts";
 import { MEMBER_DEMOTION } from "../../../src/proto/features.ts";
 import {
   decodeStatusResponse,
+  encodeMemberAddRequestToBytes,
   encodeMemberPromoteRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
+import { encodeClusterVersionSetRequestToBytes } from "../../../src/proto/gen/membershippb.ts";
+import { RequestField } from "../../../src/proto/log-request.ts";
 import { encodeFeatureRequestToBytes } from "../../../src/proto/gen/skeinpb.ts";
 import { DEFAULT_FEATURE_GATES, type MemberConfig } from "../../../src/replica/config.ts";
 import { ClusterWorld, peerUrl } from "../cluster/world.ts";
@@ -152,6 +155,19 @@ test("a demoted member that loses its disk stays a learner, despite --learner-au
   world.clock.runFor(5000);
   assert.deepEqual(replicaOf(leader)!.membership.confState().learners, [lost.id]);
   assert.equal(world.get(lost.machine, CANARY.key, true), CANARY.value);
+});
+
+test("at cluster version 3.5, a member keeps its id while another one is a learner", () => {
+  const { world, hosts } = started({ maxLearners: 2, strictReconfigCheck: false }, 5);
+  const [leader, lost] = hosts;
+  const { service, membership } = replicaOf(leader)!;
+  const old = encodeClusterVersionSetRequestToBytes({ ver: "3.5.0" });
+  service.proposer.proposeInternal(RequestField.clusterVersionSet, old, () => {});
+  const addition = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("new")], isLearner: true });
+  assert.ok(world.call(leader.machine, "Cluster/MemberAdd", addition).ok);
+  restart(lost, () => deleteLog(lost, true));
+  world.clock.runFor(LONG_MS);
+  assert.deepEqual(membership.removed, [], "the cluster would refuse its new id");
 });
 
 for (const part of ["database", "log"]) {
