@@ -56,7 +56,7 @@ import { restoreDowngrade } from "./storage/version-mark.ts";
 import { lastSettingsIndex } from "../state/apply/settings-entries.ts";
 import { lastOldEntryIndex } from "../state/apply/v2-entry.ts";
 import { readSuccessors } from "../storage/schema/members.ts";
-import { readSettings } from "../storage/schema/settings.ts";
+import { hasSettingsRecord, readSettings } from "../storage/schema/settings.ts";
 import { SelfCheck } from "./repair/self-check.ts";
 import { membershipLog } from "./membership-log.ts";
 import type { ReplicaEvents } from "./replica-events.ts";
@@ -323,7 +323,13 @@ export class Replica implements Stores {
     this.selfCheck?.stop();
     // A group that is stopped cannot transfer its leadership.
     if (this.storage.committer.isSealed || this.isInstallingSnapshot) this.#stop();
-    else this.service.cluster.leader.handOver(() => this.#stop());
+    else this.service.cluster.leader.handOver(() => this.#stopForEtcd());
+  }
+
+  /** An operator may start etcd on this directory next. */
+  #stopForEtcd(): void {
+    if (this.#phase === "running") this.storage.admitEtcd(() => this.#stop());
+    else this.#stop();
   }
 
   #stop(): void {
@@ -355,7 +361,10 @@ export class Replica implements Stores {
     for (const id of readSuccessors(backend)) this.membership.successors.add(id);
     restoreDowngrade(this.membership, schema);
     this.membership.features = readSettings(backend).features;
-    this.membership.settingsIndex = lastSettingsIndex(start.entries, schema.consistentIndex);
+    this.membership.unreplayableIndex = lastSettingsIndex(start.entries, schema.consistentIndex);
+    if (this.membership.features.length === 0 && hasSettingsRecord(backend)) {
+      this.membership.unreplayableIndex = schema.consistentIndex;
+    }
     this.membership.oldEntryIndex = lastOldEntryIndex(start.entries, schema.consistentIndex);
     for (const { memberId, type } of schema.alarms) this.alarms.activate(memberId, type);
   }
@@ -368,6 +377,7 @@ export class Replica implements Stores {
       membership: this.membership,
       group: () => this.group,
       isReached: (id) => this.#peers.transport.activeSinceMs(id) !== null,
+      hasEtcdPeer: () => this.#peers.transport.hasEtcdPeer(),
       onBegin: () => {
         this.#stopKeySpace();
         this.selfCheck?.stop();

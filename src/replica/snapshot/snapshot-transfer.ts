@@ -28,6 +28,7 @@ export interface SnapshotTransferOptions {
   readonly group: () => Group;
   /** True when member `id` is connected. */
   readonly isReached: (id: bigint) => boolean;
+  readonly hasEtcdPeer: () => boolean;
   /** An install begins: everything that changes the state must stop. */
   readonly onBegin: () => void;
   /** The snapshot is durable. Reopening the storage completes the install. */
@@ -52,9 +53,13 @@ export class SnapshotTransfer {
     return this.#isInstalling;
   }
 
-  /** Opens a Raft snapshot of the applied state; null while an entry is half applied. */
+  /**
+   * Opens a Raft snapshot of the applied state. Null while an entry is half applied, or while the
+   * receiver may be an etcd that could not open the database yet.
+   */
   openSnapshot(): OutgoingSnapshot | null {
-    const { membership, storage } = this.#options;
+    const { membership, storage, hasEtcdPeer } = this.#options;
+    if (storage.awaitsBarrier && hasEtcdPeer()) return null;
     const database = storage.openSnapshot();
     if (database === null) return null;
     const metadata = { ...storage.committer.applied, confState: membership.confState() };

@@ -14,6 +14,7 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { BackendRoot } from "../../storage/backend/backend.ts";
 import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 import type { FileSnapshot } from "../../storage/bolt/pages/file-snapshot.ts";
+import { hasSettingsRecord, readSettings, writeSettings } from "../../storage/schema/settings.ts";
 import type { Wal } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { maintenanceMetrics, type MaintenanceTimes } from "../metrics/maintenance-metrics.ts";
@@ -40,6 +41,12 @@ const MAINTAIN_STEPS_PER_TICK = 8;
  * member, write a few keys, kill it, and expect the keys in the database file, as with etcd.
  */
 const EARLY_COMMITS = 20;
+
+/**
+ * How long a shutdown waits for the snapshot that admits etcd. That is enough for ten syncs of a
+ * slow disk, and half of the time after which Docker kills a process.
+ */
+const ADMIT_ETCD_MS = 5000;
 
 /** A database snapshot: the bytes of the file at one moment. */
 export type OpenSnapshot = Pick<FileSnapshot, "totalBytes" | "prepare" | "read" | "close">;
@@ -90,6 +97,8 @@ export class ReplicaStorage {
   readonly #index: KeyIndex;
   readonly #indexFile: IndexFile;
   readonly #oldSegments: Sliced<void>;
+  /** The last `Membership.etcdBarrier` for which the database no longer keeps etcd out. */
+  #passedBarrier = 0;
   #isReplaced = false;
   #isCleaningOver = false;
   #cleaningStepsLeft = 0;
@@ -238,11 +247,50 @@ export class ReplicaStorage {
     const { clock, memory } = this.#platform;
     memory.buffers.trim(clock.monotonicMs());
     this.#version.tick(clock.monotonicMs(), this.#snapshotter.durableIndex);
-    this.#snapshotter.tick();
+    this.#tickSnapshots();
     this.committer.tick(clock.monotonicMs());
     this.#defragmentation.tick(() => this.quota);
     this.#cleaningStepsLeft = MAINTAIN_STEPS_PER_TICK;
     if (this.#cleaning.step() === "again") this.#platform.scheduler.add(this.#cleaning);
+  }
+
+  /** True while the database keeps etcd out only because a snapshot of the log is missing. */
+  get awaitsBarrier(): boolean {
+    return this.#membership.etcdBarrier > this.#passedBarrier;
+  }
+
+  /** Takes the snapshot that is due, and admits etcd once it would replay nothing of Skein's. */
+  #tickSnapshots(): void {
+    const { backend, committer } = this;
+    this.#snapshotter.tick();
+    if (!this.awaitsBarrier) return;
+    const { etcdBarrier, changeIndex } = this.#membership;
+    if (this.#snapshotter.durableIndex >= etcdBarrier) {
+      this.#passedBarrier = etcdBarrier;
+      // This deletes the record unless a feature is enabled.
+      if (hasSettingsRecord(backend)) writeSettings(backend, readSettings(backend));
+      this.clusterChanged();
+    } else if (committer.isFree && committer.durable.index < Math.max(etcdBarrier, changeIndex)) {
+      committer.tryCommit();
+    }
+  }
+
+  /** Call before `stop`. Waits for a limited time until `awaitsBarrier` is false. */
+  admitEtcd(done: () => void): void {
+    const { clock, logger } = this.#platform;
+    const endMs = clock.monotonicMs() + ADMIT_ETCD_MS;
+    const isOver = (): boolean => {
+      if (!this.awaitsBarrier || this.committer.isSealed || this.#isReplaced) return true;
+      return clock.monotonicMs() >= endMs;
+    };
+    pollUntil(clock, POLL_MS.step, isOver, () => {
+      if (this.awaitsBarrier) {
+        logger.log("warn", "stopping before etcd can open the data directory", {
+          remedy: "Before you start etcd on it, start Skein again and stop it with SIGTERM.",
+        });
+      }
+      done();
+    });
   }
 
   /** Reclaims memory of the backend and the index, and verifies old WAL segments. */

@@ -118,7 +118,8 @@ export class Snapshotter {
     const tried = this.#tried;
     if (index <= tried.index) return false;
     // An etcd that takes over this directory sends followers all entries after the last snapshot.
-    if (tried.index < membership.replayBarrier && membership.replayBarrier <= index) return true;
+    const barrier = membership.replayBarrier;
+    if (this.#recordedIndex < barrier && barrier <= index) return true;
     // etcd 3.4 does not read the settings record. It stops at the cluster version in a snapshot.
     if (membership.features.length > 0 && membership.clusterVersion !== this.#triedVersion)
       return true;
@@ -156,7 +157,7 @@ export class Snapshotter {
         this.#record(snapshot);
         return;
       }
-      // The WAL only stays longer. The next attempt follows after the usual interval.
+      // The WAL only stays longer. The next attempt follows when a snapshot is due again.
       logger.log("warn", "failed to write a snapshot of the log", { error: error.message });
       this.#isBusy = false;
     };

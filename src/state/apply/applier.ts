@@ -33,6 +33,7 @@ import { MembershipEntries } from "./membership-entries.ts";
 import { newPutEntry, ownId, peekPutKey, PutEntryReader } from "./put-entry.ts";
 import type { Quota } from "./quota.ts";
 import type { ApplyEvents, ApplyHook, ApplyObserver, ApplyResults, RunEntry } from "./results.ts";
+import { keepEtcdOut } from "./settings-entries.ts";
 import { STEP_BYTES } from "../kv/steps.ts";
 import { Comparer } from "../kv/txn/compare.ts";
 import { Executor, hasSeveralOperations, readsFirst, type TxnRun } from "../kv/txn/execute.ts";
@@ -232,7 +233,7 @@ export class Applier implements StateMachine {
     }
     const { alarms, authorizer } = this.#options;
     // etcd cannot replay a settings entry even if it is refused below.
-    if (inner.case === "settingsChange") this.#options.membership.settingsIndex = entry.index;
+    if (inner.case === "settingsChange") keepEtcdOut(this.#options, entry.index);
     const cost = requestCost(inner);
     const refused = refusedByAlarm(alarms, inner.case, cost) ?? authorizer.check(user, inner);
     if (refused !== null) {

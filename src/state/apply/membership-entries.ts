@@ -8,6 +8,7 @@ import { writeConfState } from "../../storage/schema/conf-state.ts";
 import { removeMember, writeMember, writeSuccessor } from "../../storage/schema/members.ts";
 import { compareVersions, parseVersion, type Version } from "../../storage/schema/version.ts";
 import type { RequestError } from "../kv/errors.ts";
+import { keepEtcdOut } from "./settings-entries.ts";
 
 /** From this cluster version on, the leader checks that a promoted id is a known learner. */
 const CHECKS_PROMOTIONS: Version = { major: 3, minor: 6 };
@@ -48,6 +49,8 @@ export class MembershipEntries {
     const { backend, membership, learnersMax, applyConfChange } = this.#context;
     const error = refusalOfChange(membership, change, learnersMax);
     if (error === "memberNotFound") this.#requireKnownLearner(change);
+    // etcd would remove the last voter, and panic.
+    if (error === "notEnoughStarted") keepEtcdOut(this.#context, entry.index);
     if (error === null) this.#take(change);
     membership.changeIndex = entry.index;
     // A node id of 0 stands for no change.

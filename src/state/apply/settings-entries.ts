@@ -11,7 +11,7 @@ import {
 import { type Entry, EntryType } from "../../raft/types.ts";
 import type { Backend, BackendReader } from "../../storage/backend/backend.ts";
 import { readRole } from "../../storage/schema/auth.ts";
-import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
+import { ensureSettingsRecord, readSettings, writeSettings } from "../../storage/schema/settings.ts";
 import { type AuthStore, ROOT } from "../auth/auth-store.ts";
 import { isSameRange, isValidRange } from "../auth/permissions.ts";
 import type { RequestError } from "../kv/errors.ts";
@@ -78,9 +78,22 @@ export function applySettingsChange(
   const plan = planChange(backend, membership, change);
   if (plan === null || typeof plan === "string") return plan;
   writeSettings(backend, plan);
+  keepEtcdOut({ backend, membership }, index);
   membership.features = plan.features;
   if (change.case === "denyDelete" || change.case === "allowDelete") authStore.denialsChanged();
   return null;
+}
+
+/**
+ * Call for an entry that etcd cannot replay. etcd cannot open the database until a snapshot of the
+ * log covers entry `index`, and the replica has deleted the settings record.
+ */
+export function keepEtcdOut(
+  { backend, membership }: Pick<SettingsContext, "backend" | "membership">,
+  index: number,
+): void {
+  membership.unreplayableIndex = index;
+  ensureSettingsRecord(backend);
 }
 
 /** The index of the last settings entry at or below `appliedIndex`; 0 if there is none. */

@@ -53,8 +53,8 @@ export class Membership {
   changeIndex = 0;
   /** The enabled Skein features, which every member must support. Empty in the default mode. */
   features: readonly string[] = [];
-  /** Index of the last applied settings entry, even a refused one; 0 if the recent log has none. */
-  settingsIndex = 0;
+  /** Index of the last applied entry that etcd cannot replay; 0 if the recent log has none. */
+  unreplayableIndex = 0;
   /** Index of the entry that lowered the cluster version, or a later one; 0 if there is none. */
   downgradeIndex = 0;
   /** Index of the last applied entry that only an old etcd can apply; 0 if none is in memory. */
@@ -70,8 +70,12 @@ export class Membership {
    * After a downgrade, the older etcd panics on the entry that set the higher cluster version.
    */
   get replayBarrier(): number {
-    const settingsIndex = this.features.length === 0 ? this.settingsIndex : 0;
-    return Math.max(this.downgradeIndex, settingsIndex, this.oldEntryIndex);
+    return Math.max(this.etcdBarrier, this.oldEntryIndex);
+  }
+
+  /** The database keeps etcd out until a snapshot of the log covers this index; 0 if it does not. */
+  get etcdBarrier(): number {
+    return Math.max(this.downgradeIndex, this.features.length === 0 ? this.unreplayableIndex : 0);
   }
 
   /**

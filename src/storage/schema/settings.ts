@@ -3,7 +3,8 @@
  * The value is deliberately not JSON. etcd parses every member at startup, so it cannot open the
  * database. A restore clears the bucket without parsing, so etcdutl can restore any snapshot.
  *
- * Invariant: the record exists exactly while a feature is enabled.
+ * Invariant: the record exists while a feature is enabled, and while etcd would replay an entry
+ * that it cannot apply as Skein did.
  */
 import { assert } from "../../base/assert.ts";
 import { joinBytes } from "../../base/span.ts";
@@ -61,6 +62,16 @@ export function writeSettings(backend: PlainBackend, settings: ClusterSettings):
   }
   assert(settings.deleteDenials.length === 0, "schema: delete denials without their feature");
   deleteEntry(backend, SETTINGS);
+}
+
+/** True if the database has the record, even one without features. */
+export function hasSettingsRecord(reader: BackendReader): boolean {
+  return readEntry(reader, SETTINGS) !== null;
+}
+
+/** Keeps etcd out until the next `writeSettings`, even if no feature is enabled. */
+export function ensureSettingsRecord(backend: PlainBackend): void {
+  if (!hasSettingsRecord(backend)) writeEntry(backend, SETTINGS, MAGIC);
 }
 
 function hasMagic(value: Uint8Array): boolean {

@@ -4,8 +4,10 @@ import { DELETE_DENIAL } from "../../../src/proto/features.ts";
 import { encodeMemberAddRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { RequestField } from "../../../src/proto/log-request.ts";
+import { ConfChangeType } from "../../../src/raft/conf-change.ts";
+import { NO_DATA } from "../../../src/raft/types.ts";
 import { ownReport } from "../../../src/service/settings/member-reports.ts";
-import { writeSettings } from "../../../src/storage/schema/settings.ts";
+import { hasSettingsRecord, writeSettings } from "../../../src/storage/schema/settings.ts";
 import { ClusterWorld, type Machine, peerUrl } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 25);
@@ -129,6 +131,60 @@ for (const restarts of [false, true]) {
     assert.equal(world.replaced, 1);
   });
 }
+
+/** Restarts the machine. Returns whether etcd could open its directory, after checking the log. */
+function admitsEtcd(world: ClusterWorld, machine: Machine, barrier: number): boolean {
+  world.start([machine]);
+  const { storage, start } = machine.member!.replica;
+  if (hasSettingsRecord(storage.backend)) return false;
+  assert.ok(start.snapshotIndex >= barrier, "etcd would replay an entry that it cannot apply");
+  return true;
+}
+
+/** Each leaves an entry that etcd cannot replay at the end of the log, and no feature enabled. */
+const UNREPLAYABLE: Record<string, (world: ClusterWorld, at: Machine) => void> = {
+  "feature disable": (world, at) => {
+    assert.equal(feature(world, at, "Enable"), "ok");
+    pass(world, 2000);
+    assert.equal(feature(world, at, "Disable"), "ok");
+  },
+  "a refused removal of the last voter": (world, at) => {
+    const { service, start } = at.member!.replica;
+    const change = { type: ConfChangeType.removeNode, nodeId: start.memberId, context: NO_DATA };
+    let isRefused = false;
+    service.proposer.proposeChange(change, (error) => void (isRefused = error !== null));
+    assert.ok(world.clock.runUntil(() => isRefused, 1000));
+  },
+};
+
+for (const [name, write] of Object.entries(UNREPLAYABLE)) {
+  test(`a shutdown right after ${name} leaves a directory for etcd`, () => {
+    const { world, leader } = started(1);
+    write(world, leader);
+    const { lastIndex } = leader.member!.replica.group;
+    let isClosed = false;
+    leader.member!.host.close(() => void (isClosed = true));
+    assert.ok(world.clock.runUntil(() => isClosed, 2000));
+    world.kill(leader, "power");
+    assert.ok(admitsEtcd(world, leader, lastIndex));
+  });
+}
+
+test("a crash after feature disable keeps etcd out until a snapshot covers the entry", () => {
+  const outcomes = new Set<boolean>();
+  for (let ms = 0; ms <= 1000; ms += 50) {
+    const { world, leader } = started(1);
+    UNREPLAYABLE["feature disable"]!(world, leader);
+    const { lastIndex } = leader.member!.replica.group;
+    pass(world, ms);
+    world.kill(leader, ms % 100 === 0 ? "kill" : "power");
+    outcomes.add(admitsEtcd(world, leader, lastIndex));
+    pass(world, 3000);
+    world.kill(leader, "power");
+    assert.ok(admitsEtcd(world, leader, lastIndex), `the next start, after ${ms} ms`);
+  }
+  assert.equal(outcomes.size, 2, "crashes before and after the snapshot");
+});
 
 test("an unknown feature in the log stops the member", () => {
   const { world, leader } = started(1);
