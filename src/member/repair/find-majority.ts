@@ -96,18 +96,20 @@ export function* viewCluster(
   if (urls.length === 0) throw new RepairRefused("no other member is known");
   const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
   let unable = 0;
-  const first = yield* routine.request<Omit<ClusterView, keyof Listing> | null>((platform, done) => {
-    let pending = urls.length;
-    for (const url of urls) {
-      requestHash(platform, [url], { clusterId, revision: -1, timeoutMs }, (answer) => {
-        const reporter = answer?.reporter ?? null;
-        if (answer !== null && reporter === null) unable += 1;
-        if (reporter !== null && ids?.has(reporter.id) !== false) {
-          done({ reporter, reporterUrl: url, revision: answer!.revision });
-        } else if ((pending -= 1) === 0) done(null);
-      });
-    }
-  });
+  const first = yield* routine.request<Omit<ClusterView, keyof Listing> | null>(
+    (platform, done) => {
+      let pending = urls.length;
+      for (const url of urls) {
+        requestHash(platform, [url], { clusterId, revision: -1, timeoutMs }, (answer) => {
+          const reporter = answer?.reporter ?? null;
+          if (answer !== null && reporter === null) unable += 1;
+          if (reporter !== null && ids?.has(reporter.id) !== false) {
+            done({ reporter, reporterUrl: url, revision: answer!.revision });
+          } else if ((pending -= 1) === 0) done(null);
+        });
+      }
+    },
+  );
   if (unable === urls.length) throw new RepairRefused("no other member supports self-repair");
   if (first === null) return "no other member has a leader";
   const listing = yield* routine.request<Listing | null>((platform, done) => {

@@ -11,7 +11,11 @@ import {
 import { type Entry, EntryType } from "../../raft/types.ts";
 import type { Backend, BackendReader } from "../../storage/backend/backend.ts";
 import { readRole } from "../../storage/schema/auth.ts";
-import { ensureSettingsRecord, readSettings, writeSettings } from "../../storage/schema/settings.ts";
+import {
+  ensureSettingsRecord,
+  readSettings,
+  writeSettings,
+} from "../../storage/schema/settings.ts";
 import { type AuthStore, ROOT } from "../auth/auth-store.ts";
 import { isSameRange, isValidRange } from "../auth/permissions.ts";
 import type { RequestError } from "../kv/errors.ts";

@@ -73,7 +73,7 @@ export class Membership {
     return Math.max(this.etcdBarrier, this.oldEntryIndex);
   }
 
-  /** The database keeps etcd out until a snapshot of the log covers this index; 0 if it does not. */
+  /** The database keeps etcd out until a snapshot of the log covers this index, which may be 0. */
   get etcdBarrier(): number {
     return Math.max(this.downgradeIndex, this.features.length === 0 ? this.unreplayableIndex : 0);
   }

@@ -16,6 +16,7 @@ import { HandedLeases } from "./leases.ts";
 import { assertNoDoubt, databaseOf, programs } from "./programs.ts";
 import { intrude, Races } from "./races.ts";
 import { HandedUsers } from "./users.ts";
+import { wayBack } from "./way-back.ts";
 
 const VERSIONS = ["3.7", "3.6", "3.5"] as const;
 /**
@@ -83,6 +84,7 @@ export async function run({ seed, size }: LongOptions): Promise<LongResult> {
       rmSync(dir, { recursive: true, force: true });
     }
   }
+  passed += await wayBack();
   console.log(`${raced} races for the lock passed`);
   return { passed: passed + raced, failed };
 }

@@ -65,7 +65,13 @@ for (const [ver, learners] of [
 
     // etcd proposes a learner without a check, and so does a member that is behind.
     const peerUrls = [peerUrl("unchecked")];
-    const context = encodeMemberContext({ id: 9n, name: "", peerUrls, clientUrls: [], isLearner: true });
+    const context = encodeMemberContext({
+      id: 9n,
+      name: "",
+      peerUrls,
+      clientUrls: [],
+      isLearner: true,
+    });
     const change = { type: ConfChangeType.addLearnerNode, nodeId: 9n, context };
     const results: unknown[] = [];
     service.proposer.proposeChange(change, (error) => results.push(error));

@@ -19,17 +19,40 @@ const SHARDED =
 
 /** A listing of the top level of a v2 store. The server reads no larger store either. */
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;
+/** Where Skein stores the keys of the v2 API (ADR 0030). */
+const V2_PREFIX = "/skein/v2/";
+/** A path of the v2 API whose reply is short. */
+const V2_PROBE = "/v2/stats/self";
+
+function httpGet(url: string, path: string, session: Session): ReturnType<typeof sendHttp> {
+  const { tls } = session.clientOptions;
+  return sendHttp(parseEndpoint(url, false), {
+    path,
+    tls: typeof tls === "object" ? tls : undefined,
+    signal: AbortSignal.timeout(session.timeoutMs),
+    responseBytesMax: LISTING_BYTES_MAX,
+  });
+}
+
+/** See `MemberFacts.ownV2`. @throws Error if the member does not answer. */
+async function ownV2Of(
+  { clientURLs }: Member,
+  isSkein: boolean,
+  session: Session,
+): Promise<MemberFacts["ownV2"]> {
+  // Every reply of the v2 API has this header, also one that refuses the caller.
+  const reply = isSkein && (await httpGet(clientURLs[0], V2_PROBE, session).catch(() => null));
+  if (reply && reply.headers["x-etcd-cluster-id"] !== undefined) return "served";
+  const { kv } = await session.client(clientURLs);
+  const { timeoutMs } = session;
+  const query = { prefix: true, countOnly: true, serializable: true, timeoutMs };
+  const { count } = await kv.range(V2_PREFIX, query);
+  return count > 0 ? "stored" : null;
+}
 
 /** See `MemberFacts.v2Paths`. @throws Error if the member does not answer. */
 async function v2PathsAt(url: string, session: Session): Promise<string[] | null> {
-  const { tls } = session.clientOptions;
-  const get = (path: string) =>
-    sendHttp(parseEndpoint(url, false), {
-      path,
-      tls: typeof tls === "object" ? tls : undefined,
-      signal: AbortSignal.timeout(session.timeoutMs),
-      responseBytesMax: LISTING_BYTES_MAX,
-    });
+  const get = (path: string) => httpGet(url, path, session);
   // With --listen-client-http-urls, this URL speaks only gRPC.
   const keys = await get("/v2/keys").catch(() => null);
   if (keys?.headers["x-etcd-cluster-id"] === undefined) return null;
@@ -99,6 +122,7 @@ async function inspect(session: Session, member: Member): Promise<MemberFacts | 
       errors: status.errors,
       features: settings?.features ?? null,
       v2Paths: hasV2Store(status.version) ? await v2PathsAt(clientURLs[0], session) : null,
+      ownV2: await ownV2Of(member, settings !== null, session),
     };
   } catch (error) {
     const reason = lossyText(errorText(error));

@@ -12,6 +12,7 @@ const ETCD: MemberFacts = {
   errors: [],
   features: null,
   v2Paths: null,
+  ownV2: null,
 };
 const old = (version: string): MemberFacts => ({ ...ETCD, version, storageVersion: "" });
 
@@ -40,6 +41,22 @@ test("the plan names each blocker", () => {
     assert.equal(plan.isBlocked, true);
     assert.match(plan.text, pattern);
   }
+});
+
+test("Skein's v2 API blocks the way back, and keys that a proxy may serve are a warning", () => {
+  const served: MemberFacts = { ...ETCD, features: [], ownV2: "served" };
+  const blocked = migrationPlan([ETCD, served], null, null, "3.6");
+  assert.equal(blocked.isBlocked, true);
+  assert.match(blocked.text, /Blockers:\n.*v2-proxy/u);
+
+  const warned = migrationPlan([{ ...served, ownV2: "stored" }], null, null, "3.6");
+  assert.equal(warned.isBlocked, false);
+  assert.match(warned.text, /Warnings:\n.*\n.*v2-proxy/u);
+
+  const forward = migrationPlan([served]);
+  assert.equal(forward.isBlocked, false);
+  assert.match(forward.text, /Back to etcd:\n {2}1\. .*v2-proxy/u);
+  assert.doesNotMatch(migrationPlan([ETCD], null, null, "3.6").text, /v2-proxy/u);
 });
 
 test("the way back begins by disabling Skein's features", () => {

@@ -20,6 +20,10 @@ const DROP_ENTRIES =
   "Restart each member twice with --snapshot-count=1. Otherwise a member that you add later " +
   "gets Skein's log entries, which this etcd cannot apply.";
 
+const V2_PROXY_STEP =
+  "etcd does not serve Skein's v2 keys, so v2 clients would lose their keys and locks. Move " +
+  "those clients to skein v2-proxy, and run all members without --enable-v2.";
+
 /** What one voting member reports about itself. */
 export interface MemberFacts {
   readonly name: string;
@@ -34,6 +38,8 @@ export interface MemberFacts {
   readonly features: readonly string[] | null;
   /** The paths that an etcd with a v2 store lists through its v2 API; null if that API is off. */
   readonly v2Paths: readonly string[] | null;
+  /** Whether the member serves Skein's v2 keys, or only stores some. Null if it does neither. */
+  readonly ownV2: "served" | "stored" | null;
 }
 
 /**
@@ -82,6 +88,10 @@ export function migrationPlan(
   }
   if (flags?.refusal) blockers.add(`Skein would not start with these flags: ${flags.refusal}`);
   const warnings = [...warningsOf(members, isRolling, reports.length), ...(flags?.warnings ?? [])];
+  // A v2 proxy may serve these keys already, and then nothing blocks.
+  if (backTo !== null && members.some(usesOwnV2) && !blockers.has(V2_PROXY_STEP)) {
+    warnings.push(V2_PROXY_STEP);
+  }
   const etcds = members.filter(({ features }) => features === null);
   const sections = [
     section("Members", members.map(describe)),
@@ -95,6 +105,10 @@ export function migrationPlan(
 
 function describe({ name, version, features, isLeader }: MemberFacts): string {
   return `${name}: ${features === null ? `etcd ${version}` : "Skein"}${isLeader ? ", leader" : ""}`;
+}
+
+function usesOwnV2({ ownV2 }: MemberFacts): boolean {
+  return ownV2 !== null;
 }
 
 function canMix(version: string): boolean {
@@ -164,6 +178,7 @@ function disableStep(feature: string): string {
 /** etcd takes over the data of its own release, and of the release before it. */
 function blockersBack(facts: MemberFacts, target: string): string[] {
   const blockers = (facts.features ?? []).map(disableStep);
+  if (facts.ownV2 === "served") blockers.push(V2_PROXY_STEP);
   const release = releaseOf(facts);
   const refusal = `etcd ${target} cannot take over data of version ${release}.`;
   const next = releaseAfter(release, 1);
@@ -192,6 +207,7 @@ function stepsBack(members: readonly MemberFacts[], backTo: string | null): stri
   const release = backTo ?? oldest;
   return [
     ...[...features].map(disableStep),
+    ...(members.some(usesOwnV2) ? [V2_PROXY_STEP] : []),
     ...replacements(members, `etcd ${release}`, canMix(release)),
     ...(canMix(release) ? [] : [DROP_ENTRIES]),
   ];
