@@ -72,9 +72,11 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
   const harmless = ["unchecked", "repaired", "fromWal", "dropped"];
   const affectedKeys = later.affected.filter(({ effect }) => !harmless.includes(effect)).length;
   const { revision, keys } = later.contents;
+  // The later writes may be those that the former cluster took while its snapshot was downloaded.
+  const mayBeFormer = mayHaveFormerLeaves(evidence) && evidence.likelyLoss === null;
   const choice: Choice = {
     isOpen: !isShort,
-    recommended: isShort || losesMore ? "older" : "later",
+    recommended: isShort || losesMore || mayBeFormer ? "older" : "later",
     older: olderSide,
     later: { revision, keys, flags: ["--allow-partial"], doubts, affectedKeys },
   };
