@@ -138,6 +138,8 @@ export interface RecoveryReport extends Contents {
   readonly uncommittedEntries: number;
   /** The highest revision of which the directory has a trace. */
   readonly newestRevision: number;
+  /** The `--bump-revision` that puts the result beyond all revisions that clients may have seen. */
+  readonly advisedBump: number;
   /** Set if the files have the writes of another history, which are not in the result. */
   readonly otherHistory: string | null;
   /** The value of `--from-entry` that recovers that server's state instead. */

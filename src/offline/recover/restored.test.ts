@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
+import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
 import { writeEntry } from "../../storage/schema/entry.ts";
 import { encodeSnapshot } from "../../storage/wal/codec.ts";
@@ -211,6 +212,21 @@ test("later writes of the former cluster in free pages are not taken unasked", a
   assert.equal(own.state, stateText(member.state));
 });
 
+test("a sound restored store with writes of its own is recommended before a mix", async () => {
+  const former = fill(new Recording(), 30);
+  const member = restore(former);
+  const future = new Layout(fill(former, 60, "future").commit());
+  for (const name of ["a", "b", "c"]) fill(member, 3, name).commit();
+  const last = member.commit();
+  const later = future.leaves.filter(({ first }) => first.main > 45);
+  const copies = later.map(({ id }, at) => future.page(id, last.length / PAGE_BYTES + at));
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const [first, ...rest] = member.entries;
+  const wal = segmentOf([{ ...first!, term: 1 }, [RecordType.snapshot, record], ...rest]);
+  const { choice } = await recoveredLast(member, { db: Buffer.concat([last, ...copies]), wal });
+  assert.equal(choice?.recommended, "older");
+});
+
 /** A store of 60 keys, restored with a bump: its tree ends before its compaction. */
 function restoreWithBump(): Recording {
   const source = new Recording();
@@ -220,6 +236,17 @@ function restoreWithBump(): Recording {
   writeEntry(source.state.backend, { bucket: "meta", key: "scheduledCompactRev" }, mark);
   return restore(source);
 }
+
+test("without a database, the advised bump is beyond that of an earlier restore", async () => {
+  const member = fill(restore(fill(new Recording(), 30)), 5, "new");
+  const whole = await recoveredLast(member, { db: member.commit(), wal: member.wal() });
+  assert.equal(whole.advisedBump, ADVISED_BUMP);
+  const [first, ...rest] = member.entries;
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const restored = segmentOf([{ ...first!, term: 1 }, [RecordType.snapshot, record], ...rest]);
+  const lost = await recovered(member, { wal: restored }, { allowsPartial: true });
+  assert.ok(lost.advisedBump > 100 * ADVISED_BUMP);
+});
 
 /** The files after the first leaf has become the root, and a server has written to that tree. */
 function afterLostRoot(member: Recording): { db: Buffer; wal: Buffer } {

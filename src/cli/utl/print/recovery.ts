@@ -10,7 +10,6 @@ import {
   type RecoveryReport,
 } from "../../../offline/recover/report.ts";
 import { FOUNDATIONS } from "../../../offline/recover/result/affected.ts";
-import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
 import { affectedLines, danglingLines, namesOf } from "./recovered-keys.ts";
 
 /** Longer lists are complete only in JSON. */
@@ -60,7 +59,7 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     "--initial-cluster": urls.map((url) => `${name}=${url}`).join(),
     "--initial-advertise-peer-urls": urls.join(),
     "--initial-cluster-token": `recovered-${place.suffix}`,
-    "--bump-revision": String(ADVISED_BUMP + report.newestRevision - report.revision),
+    "--bump-revision": String(report.advisedBump),
   };
   const walDir = place.walDir === "" ? `${dataDir}/member/wal` : absolutePath(place.walDir);
   const restore = [
