@@ -48,6 +48,27 @@ export function peerObstacle(name: string, version: string, servesV2: boolean): 
   };
 }
 
+/**
+ * The first patch of each release that checks the permissions of a write as Skein does. All members
+ * check each write, so an earlier one can acknowledge a write that Skein refuses.
+ */
+const SAME_PERMISSIONS_PATCH: Readonly<Record<string, number>> = { 3.5: 35, 3.6: 16, 3.7: 1 };
+
+/** Why etcd `version` cannot run beside Skein while authentication is on; or null. */
+export function permissionObstacle(version: string): Obstacle | null {
+  const [major, minor, patch = "0"] = version.split(".");
+  const needed = SAME_PERMISSIONS_PATCH[`${major}.${minor}`] ?? 0;
+  if (Number.parseInt(patch, 10) >= needed) return null;
+  return {
+    message:
+      `etcd ${version} checks permissions differently from Skein, ` +
+      "so a cluster of both can lose writes",
+    remedy:
+      `Use etcd ${major}.${minor}.${needed} or later, ` +
+      "or stop all members before you replace any.",
+  };
+}
+
 /** Why Skein cannot open the data of `holder`, which etcd `version` has written; or null. */
 export function releaseObstacle(holder: string, version: string): Obstacle | null {
   if (!isBefore(version, "3.4")) return null;

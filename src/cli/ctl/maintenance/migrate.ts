@@ -7,7 +7,7 @@ import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 import type { FlagReport } from "../../server/flags/report.ts";
 import { etcdReleaseIn, type MemberFacts, migrationPlan } from "./migration-plan.ts";
-import { hasV2Store, type Obstacle } from "../../../base/old-etcd.ts";
+import { hasV2Store, isBefore, type Obstacle } from "../../../base/old-etcd.ts";
 import { parseEndpoint } from "../../../client/transport/endpoint.ts";
 import { sendHttp } from "../../../programs/common/http-client.ts";
 import { directoryObstacle } from "../../utl/old-directory.ts";
@@ -90,7 +90,7 @@ function backToOf({ flags }: Invocation): string | null {
   const text = flags.text("back-to");
   if (text === "") return null;
   const release = etcdReleaseIn(text);
-  if (release !== null) return release;
+  if (release !== null) return /\d+\.\d+\.\d+/u.exec(text.split(":").at(-1)!)?.[0] ?? release;
   const wanted = "a version of etcd from 3.4 to 3.7, or an image with such a tag";
   throw new ToolError(Exit.badArgs, `--back-to needs ${wanted}, not "${text}"`);
 }
@@ -119,6 +119,11 @@ async function inspect(session: Session, member: Member): Promise<MemberFacts | 
       storageVersion: status.storageVersion,
       isLeader: status.leader === status.header.memberId,
       isDowngrading: status.downgradeInfo?.enabled ?? false,
+      // etcd 3.4 has no such call, and later ones need a leader for it.
+      hasAuth:
+        !isBefore(status.version, "3.5") &&
+        status.errors.length === 0 &&
+        (await client.auth.status({ timeoutMs })).enabled,
       errors: status.errors,
       features: settings?.features ?? null,
       v2Paths: hasV2Store(status.version) ? await v2PathsAt(clientURLs[0], session) : null,

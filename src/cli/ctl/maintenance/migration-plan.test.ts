@@ -9,6 +9,7 @@ const ETCD: MemberFacts = {
   storageVersion: "3.6.0",
   isLeader: false,
   isDowngrading: false,
+  hasAuth: false,
   errors: [],
   features: null,
   v2Paths: null,
@@ -57,6 +58,27 @@ test("Skein's v2 API blocks the way back, and keys that a proxy may serve are a 
   assert.equal(forward.isBlocked, false);
   assert.match(forward.text, /Back to etcd:\n {2}1\. .*v2-proxy/u);
   assert.doesNotMatch(migrationPlan([ETCD], null, null, "3.6").text, /v2-proxy/u);
+});
+
+test("with authentication, an etcd with other permission checks blocks both directions", () => {
+  const isBlocked = (version: string, hasAuth: boolean, count = 3): boolean =>
+    migrationPlan(Array.from({ length: count }, () => ({ ...old(version), hasAuth }))).isBlocked;
+  for (const [early, good] of [
+    ["3.5.34", "3.5.35"],
+    ["3.6.15", "3.6.16"],
+    ["3.7.0", "3.7.1"],
+  ]) {
+    assert.equal(isBlocked(early, true), true, early);
+    assert.equal(isBlocked(early, false), false, `${early} without authentication`);
+    assert.equal(isBlocked(early, true, 1), false, `${early} alone`);
+    assert.equal(isBlocked(good, true), false, good);
+  }
+  const skein = { ...ETCD, version: "3.7.4", features: [], hasAuth: true };
+  const back = (to: string) => migrationPlan([skein, skein, skein], null, null, to);
+  assert.equal(back("3.6.4").isBlocked, true);
+  assert.equal(back("3.6.16").isBlocked, false);
+  assert.equal(back("3.6").isBlocked, false);
+  assert.match(back("3.6").text, /Warnings:\n.*3\.6\.16 or later/u);
 });
 
 test("the way back begins by disabling Skein's features", () => {

@@ -9,6 +9,7 @@ import {
   type Obstacle,
   oldestPeerVersion,
   peerObstacle,
+  permissionObstacle,
   releaseObstacle,
   v2DataObstacle,
 } from "../../../base/old-etcd.ts";
@@ -32,6 +33,7 @@ export interface MemberFacts {
   readonly storageVersion: string;
   readonly isLeader: boolean;
   readonly isDowngrading: boolean;
+  readonly hasAuth: boolean;
   /** Alarms, and the lack of a leader. */
   readonly errors: readonly string[];
   /** The enabled Skein features; null if the member runs etcd. */
@@ -58,7 +60,7 @@ const majorMinor = (version: string): string => version.split(".", 2).join(".");
  * The plan for both directions. A string in `reports` says why a member could not be inspected.
  * `isBlocked` is true if no member should be replaced yet. `directory` is what a check of one
  * data directory has found, and `flags` what a check of one configuration has found. With
- * `backTo`, a release such as `3.6`, whatever keeps that etcd from taking over blocks too.
+ * `backTo`, such as `3.6` or `3.6.4`, whatever keeps that etcd from taking over blocks too.
  */
 export function migrationPlan(
   reports: readonly (MemberFacts | string)[],
@@ -80,7 +82,7 @@ export function migrationPlan(
     ...textsOf([directory]),
   ]);
   if (backTo !== null) {
-    for (const blocker of members.flatMap((each) => blockersBack(each, backTo))) {
+    for (const blocker of members.flatMap((each) => blockersBack(each, majorMinor(backTo)))) {
       blockers.add(blocker);
     }
   } else if (members.some(({ isDowngrading }) => isDowngrading)) {
@@ -88,6 +90,14 @@ export function migrationPlan(
   }
   if (flags?.refusal) blockers.add(`Skein would not start with these flags: ${flags.refusal}`);
   const warnings = [...warningsOf(members, isRolling, reports.length), ...(flags?.warnings ?? [])];
+  if (backTo !== null && mixes && members.some(({ hasAuth }) => hasAuth)) {
+    // Without a patch number, the operator may still choose a good one.
+    const hasPatch = backTo !== majorMinor(backTo);
+    for (const text of textsOf([permissionObstacle(backTo)])) {
+      if (hasPatch) blockers.add(text);
+      else warnings.push(`Early ${text}`);
+    }
+  }
   // A v2 proxy may serve these keys already, and then nothing blocks.
   if (backTo !== null && members.some(usesOwnV2) && !blockers.has(V2_PROXY_STEP)) {
     warnings.push(V2_PROXY_STEP);
@@ -98,7 +108,7 @@ export function migrationPlan(
     section("Blockers", [...blockers]),
     section("Warnings", warnings),
     section("To Skein", numbered([...checksOf(etcds), ...replacements(etcds, "skein", isRolling)])),
-    section("Back to etcd", numbered(stepsBack(members, backTo))),
+    section("Back to etcd", numbered(stepsBack(members, backTo && majorMinor(backTo)))),
   ];
   return { text: sections.join("\n"), isBlocked: blockers.size > 0 };
 }
@@ -152,6 +162,7 @@ function blockersOf(facts: MemberFacts, mixes: boolean): string[] {
     releaseObstacle(name, version),
     v2Paths !== null && v2Paths.length > 0 ? v2DataObstacle("The cluster", v2Paths) : null,
     mixes ? peerObstacle(name, version, v2Paths !== null) : null,
+    mixes && facts.hasAuth ? permissionObstacle(version) : null,
   ];
   blockers.push(...textsOf(obstacles));
   if (isBefore(EMULATED_VERSION, version)) {
