@@ -2,8 +2,8 @@ import { ops } from "../../../client/index.ts";
 import type { Client, KeyValue, Op } from "../../../client/index.ts";
 
 /**
- * Maximum value bytes per transaction, below the 1.5 MiB request limit. A larger value is sent
- * alone.
+ * Maximum bytes of keys and values per transaction, below the 1.5 MiB request limit. A larger pair
+ * is sent alone.
  */
 const TXN_BYTES = 1024 * 1024;
 
@@ -48,7 +48,7 @@ export class Copier {
       for (const { type, kv } of events) {
         if (kv.modRevision !== revision) await this.#commit();
         revision = kv.modRevision;
-        await (type === "put" ? this.#put(kv) : this.#add(ops.delete(this.#keyOf(kv)), 0));
+        await (type === "put" ? this.#put(kv) : this.#delete(kv));
       }
       await this.#commit();
     }
@@ -60,15 +60,21 @@ export class Copier {
   }
 
   #put(kv: KeyValue): Promise<void> {
-    return this.#add(ops.put(this.#keyOf(kv), kv.value), kv.value.length);
+    const key = this.#keyOf(kv);
+    return this.#add(ops.put(key, kv.value), key.length + kv.value.length);
   }
 
-  async #add(operation: Op, valueBytes: number): Promise<void> {
+  #delete(kv: KeyValue): Promise<void> {
+    const key = this.#keyOf(kv);
+    return this.#add(ops.delete(key), key.length);
+  }
+
+  async #add(operation: Op, bytes: number): Promise<void> {
     const { txnOpsMax } = this.#plan;
-    const isFull = this.#operations.length >= txnOpsMax || this.#bytes + valueBytes > TXN_BYTES;
+    const isFull = this.#operations.length >= txnOpsMax || this.#bytes + bytes > TXN_BYTES;
     if (isFull) await this.#commit();
     this.#operations.push(operation);
-    this.#bytes += valueBytes;
+    this.#bytes += bytes;
   }
 
   async #commit(): Promise<void> {
