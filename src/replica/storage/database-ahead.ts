@@ -79,7 +79,9 @@ export function refuseDatabaseAhead(
   const missing = `The log has lost its end. ${DAMAGED_FILE_REMEDY}`;
   const finding = `${path} has entries up to ${index}, and the log in ${walDir} ${end}`;
   const message = isForced ? `${FORCED_AHEAD}: ${finding}` : finding;
-  if (wasOurs || !isOneOfSeveral(start, schema)) throw new DamageError("log", message, missing);
+  // An etcd that is started without its log creates an empty one, and crashes.
+  const isLost = wasOurs || start.lastIndex === 0 || !isOneOfSeveral(start, schema);
+  if (isLost) throw new DamageError("log", message, missing);
   throw new StartError(
     message,
     "An etcd that crashes while it catches up may leave that: start it, let it catch up, " +
