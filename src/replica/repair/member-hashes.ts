@@ -36,6 +36,8 @@ const ANSWER_BYTES_MAX = 4096;
 /** The hash of one member's keys. */
 export interface MemberHash extends Pick<HashAnswer, "hash" | "compactRevision"> {
   readonly member: ClusterMember;
+  /** The member's newest revision, if this is its answer. */
+  readonly revision?: number;
   /**
    * What the member reports about itself. Null for an etcd member, and for a member with
    * `--self-repair=false`.

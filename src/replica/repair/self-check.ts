@@ -248,9 +248,11 @@ export class SelfCheck implements RepairHelper {
     // If the store has no keys, an etcd member's hash depends on the progress of its compaction.
     const others = answers.filter(({ reporter }) => reporter !== null || own.hasKeys);
     const verdict = judge(members, { ...own, member, reporter: this.reporter() }, others);
-    this.#comparisons.with(verdict.kind).add(1);
+    const isUnconfirmed = verdict.kind === "agreed" && !verdict.isConfirmed;
+    this.#comparisons.with(isUnconfirmed ? "undecided" : verdict.kind).add(1);
     if (verdict.kind === "agreed") {
       if (verdict.isConfirmed) this.#confirmed(own.hashRevision);
+      else yield* this.#warnIfAhead(own.hashRevision);
       return [];
     }
     if (verdict.kind === "outvoted" && mayRepair(config, history, answers, verdict.majority)) {
@@ -259,6 +261,23 @@ export class SelfCheck implements RepairHelper {
       yield* this.#leave(new DamageError("database", message, remedy));
     }
     return suspectsOf(verdict, member.id);
+  }
+
+  /**
+   * No member can hash a revision that it lacks. Skein answers after a read index, so it has
+   * applied every entry that this member had applied at `revision`.
+   */
+  *#warnIfAhead(revision: number): Steps<void> {
+    const answers = yield* this.#askPeers(this.#checks, { revision: -1 }, this.#connectedPeers());
+    const behind = answers.filter((each) => each.reporter !== null && each.revision! < revision);
+    if (behind.length === 0) return;
+    this.#options.platform.logger.log("error", "this member has writes that other members lack", {
+      revision,
+      members: behind.map(({ member }) => member.name),
+      remedy:
+        "Save this member's data with skeinctl snapshot save, and run skeinctl doctor. " +
+        "After further writes, a majority outvotes this member.",
+    });
   }
 
   #query(asked: AskedHash): HashQuery {

@@ -157,6 +157,21 @@ test("a demoted member that loses its disk stays a learner, despite --learner-au
   assert.equal(world.get(lost.machine, CANARY.key, true), CANARY.value);
 });
 
+test("a member that is a revision ahead counts no agreement", () => {
+  const { world, hosts } = started();
+  const [, ahead] = hosts;
+  const { store } = replicaOf(ahead)!;
+  store.begin();
+  const key = { bytes: Buffer.from("k"), start: 0, end: 1 };
+  store.put(key, key, 0n);
+  store.end();
+  replicaOf(ahead)!.selfCheck!.differed();
+  world.clock.runFor(10_000);
+  const metrics = ahead.machine.member!.metricsText();
+  assert.match(metrics, /skein_hash_comparisons_total\{result="undecided"\}/u);
+  assert.doesNotMatch(metrics, /skein_hash_comparisons_total\{result="agreed"\}/u);
+});
+
 test("at cluster version 3.5, a member keeps its id while another one is a learner", () => {
   const { world, hosts } = started({ maxLearners: 2, strictReconfigCheck: false }, 5);
   const [leader, lost] = hosts;
