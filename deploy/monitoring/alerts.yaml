@@ -153,8 +153,12 @@ groups:
     rules:
       - alert: SkeinBackupTooOld
         # The range keeps the alert working while the backup process is down.
+        # A time in the future comes from a wrong clock, and counts as 0.
         expr: |
-          time() - max by (job) (max_over_time(skein_backup_last_success_timestamp_seconds[7d]))
+          time() - max by (job) (
+            last_over_time(skein_backup_last_success_timestamp_seconds[7d])
+              * (last_over_time(skein_backup_last_success_timestamp_seconds[7d]) < bool time() + 120)
+          )
             > max by (job) (last_over_time(skein_backup_age_limit_seconds[7d]))
         for: 5m
         labels: { severity: critical }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backupOf } from "../../programs/backup/testing/backups.ts";
 import { END } from "./rebuild.ts";
-import { choose, requireNotEmptied } from "./restore.ts";
+import { choose, hasDoubtfulTimes, requireNotEmptied } from "./restore.ts";
 
 test("a restore uses the newest backup that reaches its goal, unless two histories do", () => {
   const backups = [
@@ -40,4 +40,17 @@ test("the newest backup is not taken unasked if the revision has fallen before i
   assert.throws(() => requireNotEmptied([lost, emptied, emptiedAgain], emptiedAgain), choice);
   assert.doesNotThrow(() => requireNotEmptied([lost, emptied, restored], restored));
   assert.doesNotThrow(() => requireNotEmptied([emptied], emptied), "--backup has chosen it");
+});
+
+test("times in the future are doubted, and for --to-time also those that are out of order", () => {
+  const hourMs = 3_600_000;
+  const doubted = (goal: object, ...hours: [number, number][]): boolean[] => {
+    const backups = hours.map(([start, end]) => backupOf(start * hourMs, end * hourMs));
+    return backups.map((each) => hasDoubtfulTimes(backups, each, { ...END, ...goal }, 10 * hourMs));
+  };
+  const byTime = { timeMs: hourMs };
+  assert.deepEqual(doubted(byTime, [1, 3], [2, 10]), [false, false], "backups overlap");
+  assert.deepEqual(doubted({}, [1, 99], [99, 99], [2, 3]), [true, true, false]);
+  assert.deepEqual(doubted(byTime, [1, 8], [2, 3]), [true, false], "the wrong time has passed");
+  assert.deepEqual(doubted(byTime, [5, 6], [0, 7]), [false, true], "the clock was behind");
 });

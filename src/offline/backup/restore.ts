@@ -1,6 +1,12 @@
 // Chooses the backup that reaches a goal, and makes a data directory from it.
 
-import { type Backup, beforeHistoryOf, chainOf } from "../../programs/backup/catalog.ts";
+import {
+  type Backup,
+  beforeHistoryOf,
+  chainOf,
+  isAhead,
+  latestMs,
+} from "../../programs/backup/catalog.ts";
 import { BackupError } from "../../programs/backup/target.ts";
 import { beginRestore } from "../../storage/restore/half-restored.ts";
 import { restore, type Restore } from "../../storage/restore/restore.ts";
@@ -111,4 +117,18 @@ export function historyWarning(backups: readonly Backup[], backup: Backup): stri
         ". For its data from before " +
         `(revision ${earlier.end.revision}), use --backup ${earlier.id}.\n`;
   return warning(certain, "was") + (possible === certain ? "" : warning(possible, "may have been"));
+}
+
+/** True if a wrong clock may have dated `backup`, or may have made it the choice for the goal. */
+export function hasDoubtfulTimes(
+  backups: readonly Backup[],
+  backup: Backup,
+  { timeMs }: Goal,
+  nowMs: number,
+): boolean {
+  if (isAhead(latestMs(backup), nowMs)) return true;
+  if (timeMs === Infinity) return false;
+  const at = backups.indexOf(backup);
+  if (at > 0 && isAhead(backups[at - 1]!.start.timeMs, backup.start.timeMs)) return true;
+  return backups.slice(at + 1).some((later) => isAhead(latestMs(backup), latestMs(later)));
 }

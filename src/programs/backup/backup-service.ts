@@ -1,7 +1,15 @@
 import { EtcdError } from "../../client/index.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
-import { type Backup, changesFiles, link, manifestFile, newBackupId } from "./catalog.ts";
+import {
+  type Backup,
+  changesFiles,
+  isAhead,
+  latestMs,
+  link,
+  manifestFile,
+  newBackupId,
+} from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
 import { addAnchor, relationAt, relationOf, relationUpTo } from "./history.ts";
 import type { Member, Members, Session } from "./members.ts";
@@ -17,7 +25,7 @@ import {
   type OpenSnapshot,
   storeSnapshot,
 } from "./snapshot.ts";
-import { TargetError } from "./target.ts";
+import { LOST_TARGET_REMEDY, TargetError } from "./target.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** How often the status key is written. Each write adds a revision to the cluster. */
@@ -117,6 +125,7 @@ export class BackupService {
     });
     const newest = this.#catalog.backups.at(-1);
     if (newest?.hasChanges === false) this.#noteGap("it is a snapshot without changes");
+    this.#checkClock();
     if (newest !== undefined && this.#gap === null) {
       this.#current = this.#record(newest, null);
       const fields = { backup: newest.id, revision: newest.end.revision };
@@ -141,6 +150,7 @@ export class BackupService {
     for (let attempts = 0; !signal.aborted;) {
       const gap = this.#current?.recorder.gap ?? null;
       if (gap !== null) this.#noteGap(gap);
+      this.#checkClock();
       const ageMs = Date.now() - (this.#catalog.backups.at(-1)?.start.completeMs ?? 0);
       const snapshotInMs = this.#gap !== null ? 0 : snapshotIntervalMs - ageMs;
       const hashes = hashIntervalMs > 0 && this.#current !== null;
@@ -167,6 +177,18 @@ export class BackupService {
     const text = "the last backup cannot be continued; taking a new snapshot";
     this.#options.logger.log("warn", text, { reason });
     this.#scheduleDue.wake();
+  }
+
+  /** Notes a gap if this host's clock has gone back, as the times of a backup must be in order. */
+  #checkClock(): void {
+    const newest = this.#catalog.backups.at(-1);
+    if (newest === undefined) return;
+    // The other times come from the members' clocks, which a new snapshot would not correct.
+    const ownMs = newest.isWatched ? latestMs(newest) : newest.start.completeMs;
+    if (!isAhead(ownMs, Date.now())) return;
+    this.#noteGap(
+      `it is dated ${new Date(ownMs).toISOString()}; this host's clock is or was wrong`,
+    );
   }
 
   #obstacle(): string | null {
@@ -202,9 +224,10 @@ export class BackupService {
     // All files seem to be lost while a mount is gone, and it can come back at any moment.
     if ((await repository.target.get(CATALOG)) === null) {
       const { location } = repository.target;
-      throw new TargetError(`${location} has lost its files; if that lasts, restart skein backup`);
+      throw new TargetError(`${location} has lost its files; ${LOST_TARGET_REMEDY}`);
     }
     const [missing] = await repository.missingFiles(saved);
+    if (missing !== undefined) this.monitor.unrestorableId = saved.id;
     const isNewest = saved.id === this.#catalog.backups.at(-1)?.id;
     if (missing !== undefined && isNewest) this.#noteGap(`${missing} is missing`);
   }
@@ -347,6 +370,8 @@ export class BackupService {
       const newest = this.#catalog.saved;
       // A backup of etcd writes nothing to the cluster.
       if (newest?.hasChanges !== true || newest.isWatched) continue;
+      // The console reports a status that is not renewed as late.
+      if (this.monitor.problem(Date.now()) !== null) continue;
       const status = JSON.stringify({
         target: repository.target.location,
         time: new Date(newest.end.completeMs),

@@ -2,7 +2,7 @@ import { type Backup, type Catalog, randomId, retained } from "./catalog.ts";
 import { DamagedBackupError, ifDamaged } from "./envelope.ts";
 import { recoverBackups, withUnlisted } from "./recovery.ts";
 import { CATALOG, CATALOG_COPY, type Repository } from "./repository.ts";
-import { BackupError, TargetError } from "./target.ts";
+import { BackupError, LOST_TARGET_REMEDY, TargetError } from "./target.ts";
 
 /** How old the catalog's copy may get. */
 const COPY_INTERVAL_MS = 60_000;
@@ -122,7 +122,7 @@ export class CatalogWriter {
       const copy = await this.#copyIfIntact();
       if (copy !== null) return copy;
       // The other files may be gone too, so a new catalog could promise too much.
-      throw new TargetError(`${location}: ${error.message}; if that lasts, restart skein backup`);
+      throw new TargetError(`${location}: ${error.message}; ${LOST_TARGET_REMEDY}`);
     });
     if ((JSON.parse(content.toString()) as Catalog).writer === this.id) return;
     throw new BackupError(`another skein backup now writes to ${location}; run one per target`);

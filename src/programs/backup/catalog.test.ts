@@ -93,3 +93,12 @@ test("a watch meets a backup of the log by revision, and not by index", () => {
   assert.equal(hasGap(log(4, 99), watch), true);
   assert.ok(hasGap(log(5, 1), log(5, 2)));
 });
+
+test("a snapshot that a wrong clock has dated displaces no recent backup", () => {
+  const kept = (...starts: number[]): number[] => {
+    const backups = starts.map((at) => backupOf(at, at));
+    return retained(backups, 100).map(({ start }) => start.index);
+  };
+  assert.deepEqual(kept(80, 90, 110, 120, 1, 130), [90, 110, 120, 1, 130]);
+  assert.deepEqual(kept(50, 9999, 60, 70, 110), [50, 9999, 70, 110], "others still expire");
+});

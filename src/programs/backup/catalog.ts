@@ -94,6 +94,19 @@ export interface SourceHash {
 /** Matches the ids of backups. Other folders in a target are not ours. */
 export const BACKUP_ID = /^\d{8}T\d{6}Z-[0-9a-f]{8}$/;
 
+/** Clocks may differ by this much. It is also the age that a healthy backup may have. */
+const CLOCK_SKEW_MAX_MS = 120_000;
+
+/** True if `timeMs` is so far after `laterMs`, which should follow it, that a clock was wrong. */
+export function isAhead(timeMs: number, laterMs: number): boolean {
+  return timeMs - laterMs > CLOCK_SKEW_MAX_MS;
+}
+
+/** The latest of the times in a backup's entry. */
+export function latestMs({ start, end }: Backup): number {
+  return Math.max(start.completeMs, end.completeMs, end.timeMs);
+}
+
 /** Eight random hexadecimal digits. */
 export function randomId(): string {
   return randomBytes(4).toString("hex");
@@ -172,5 +185,10 @@ export function beforeHistoryOf(backups: readonly Backup[], backup: Backup): Bac
  */
 export function retained(backups: readonly Backup[], sinceMs: number): Backup[] {
   const first = backups.findLastIndex(({ start }) => start.completeMs <= sinceMs);
-  return backups.filter((each, at) => at >= first || chainOf(each) !== chainOf(backups[at + 1]!));
+  // A snapshot that was taken with a slow clock looks old, and must not displace recent ones.
+  const isRecent = ({ start }: Backup): boolean => start.completeMs > sinceMs;
+  return backups.filter((each, at) => {
+    const next = backups[at + 1]!;
+    return at >= first || isRecent(each) || isRecent(next) || chainOf(each) !== chainOf(next);
+  });
 }

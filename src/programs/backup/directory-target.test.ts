@@ -7,6 +7,7 @@ import { before, mock, test } from "node:test";
 import { utf8 } from "../../base/testing/bytes.ts";
 import { needs } from "../../base/testing/needs.ts";
 import { DirectoryTarget } from "./directory-target.ts";
+import { openRepository } from "./repository.ts";
 
 const OPTIONS = needs("syncs of directories");
 /** What a power loss would keep, by inode: the names in a directory, or the text of a file. */
@@ -51,3 +52,19 @@ for (const name of ["catalog", "folder/snapshot"]) {
     },
   );
 }
+
+test("an empty file and a dangling link count as lost", OPTIONS, async () => {
+  using dir = fs.mkdtempDisposableSync(path.join(tmpdir(), "skein-target-"));
+  const target = new DirectoryTarget(dir.path);
+  await target.put("folder/whole", utf8("data"));
+  await target.put("folder/empty", utf8(""));
+  fs.symlinkSync("nowhere", path.join(dir.path, "folder/link"));
+  assert.deepEqual(await target.files("folder"), ["folder/whole"]);
+});
+
+test("a mistyped URL is not taken for a directory", async () => {
+  const open = (location: string) => openRepository(location, () => "", {});
+  for (const location of ["s3:/bucket/prod", "s3:bucket", "S3://bucket", "gs:/bucket"])
+    await assert.rejects(open(location), /must be a directory or s3:/, location);
+  for (const location of ["C:/backups", "s3/backups", "./s3:"]) await open(location);
+});

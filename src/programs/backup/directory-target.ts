@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { mkdir, open, readdir, readFile, rename, rm } from "node:fs/promises";
+import { mkdir, open, readdir, readFile, rename, rm, stat } from "node:fs/promises";
 import path from "node:path";
 import { undecodedProblem } from "../../base/text.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
@@ -69,7 +69,13 @@ export class DirectoryTarget implements Target {
   files(folder: string): Promise<string[]> {
     return withTargetErrors(async () => {
       const names = await readdir(this.#path(folder)).catch(on("ENOENT", []));
-      return names.map((name) => `${folder}/${name}`);
+      const files: string[] = [];
+      // No file is written empty, so an empty one is lost, as is the file of a dangling link.
+      for (const name of names.map((each) => `${folder}/${each}`)) {
+        const found = await stat(this.#path(name)).catch(on("ENOENT", null));
+        if (found !== null && found.size > 0) files.push(name);
+      }
+      return files;
     });
   }
 

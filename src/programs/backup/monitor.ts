@@ -2,7 +2,7 @@ import { EtcdError } from "../../client/index.ts";
 import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Logger } from "../../platform/logger.ts";
 import type { Counter, Labelled, Metrics } from "../../platform/metrics.ts";
-import type { Backup } from "./catalog.ts";
+import { type Backup, isAhead } from "./catalog.ts";
 
 /** A continuous backup that is older is unhealthy. It leaves time for a restart of the cluster. */
 const CONTINUOUS_AGE_MAX_MS = 120_000;
@@ -29,6 +29,8 @@ export class Monitor {
   readonly writtenBytes: Counter;
   /** Failed attempts to use the target so far. */
   storeFailures = 0;
+  /** The id of a backup that is known not to be restorable, or null. */
+  unrestorableId: string | null = null;
   readonly #options: MonitorOptions;
   readonly #newest: () => Backup | null;
   readonly #failures: Labelled<Counter>;
@@ -46,10 +48,11 @@ export class Monitor {
     const named = (name: string, help: string) => ({ name: `skein_backup_${name}`, help });
     const gauge = (name: string, help: string, read: () => number | undefined): void =>
       metrics.sampled({ ...named(name, help), type: "gauge" }, () => read() ?? 0);
+    const restorable = () => (newest()?.id === this.unrestorableId ? null : newest());
     gauge(
       "last_success_timestamp_seconds",
       "Everything that was committed before this time can be restored.",
-      () => (newest()?.end.completeMs ?? 0) / 1000,
+      () => (restorable()?.end.completeMs ?? 0) / 1000,
     );
     gauge(
       "last_snapshot_timestamp_seconds",
@@ -58,7 +61,11 @@ export class Monitor {
     );
     gauge("age_limit_seconds", "An older backup is unhealthy.", () => this.ageMaxMs / 1000);
     gauge("snapshot_interval_seconds", "--snapshot-interval.", () => snapshotIntervalMs / 1000);
-    gauge("revision", "The newest revision that can be restored.", () => newest()?.end.revision);
+    gauge(
+      "revision",
+      "The newest revision that can be restored.",
+      () => restorable()?.end.revision,
+    );
     gauge("healthy", "1 while /health passes.", () => Number(this.problem(Date.now()) === null));
     this.gaps = metrics.counter(named("gaps_total", "Times that changes could not be continued."));
     this.writtenBytes = metrics.counter(named("written_bytes_total", "Bytes of stored files."));
@@ -104,6 +111,10 @@ export class Monitor {
   problem(nowMs: number): string | null {
     const newest = this.#newest();
     if (newest === null) return `there is no backup yet${this.#lastFailure}`;
+    if (isAhead(newest.end.completeMs, nowMs)) {
+      const time = new Date(newest.end.completeMs).toISOString();
+      return `the last backup is dated ${time}; check the clocks of this host and of the members`;
+    }
     const ages = [
       ["backup", nowMs - newest.end.completeMs, this.ageMaxMs],
       [

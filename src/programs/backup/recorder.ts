@@ -1,7 +1,7 @@
 import { EtcdError } from "../../client/index.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
-import { type Backup, changesFile, type Point, type SourceHash } from "./catalog.ts";
+import { type Backup, changesFile, isAhead, type Point, type SourceHash } from "./catalog.ts";
 import type { CatalogWriter } from "./catalog-writer.ts";
 import { anchorAfter, changesAfter, relationAfter } from "./history.ts";
 import type { Member, Members, Session } from "./members.ts";
@@ -199,11 +199,12 @@ export class Recorder {
       this.#batches.push(encoded);
       this.#batchBytes += encoded.length;
     }
+    const wasClockAhead = completeMs > 0 && isAhead(before.completeMs, completeMs);
     this.#received = {
       ...position,
       revision: Math.max(before.revision, revision),
       timeMs: entries.length > 0 ? timeMs : before.timeMs,
-      completeMs: Math.max(before.completeMs, completeMs),
+      completeMs: wasClockAhead ? completeMs : Math.max(before.completeMs, completeMs),
     };
     if (completeMs > 0) {
       this.#isFollowing = true;
@@ -253,7 +254,7 @@ export class Recorder {
       backup.storedBytes += bytes;
       monitor.writtenBytes.add(bytes);
     } else {
-      const isRecent = end.completeMs - backup.end.completeMs < IDLE_SAVE_MS;
+      const isRecent = Math.abs(end.completeMs - backup.end.completeMs) < IDLE_SAVE_MS;
       const isSame = end.revision === backup.end.revision && hashes === backup.hashes;
       if (isRecent && isSame && !isLast) return;
     }

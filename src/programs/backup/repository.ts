@@ -87,7 +87,8 @@ export async function openRepository(
     const { S3Target } = await import("./s3-target.ts");
     return new Repository(new S3Target(location, env), keys);
   }
-  if (location === "" || /^\w+:\/\//.test(location)) {
+  // A mistyped URL must not become a local directory. A single letter is a drive of Windows.
+  if (location === "" || /^(s3:|\w+:\/\/|\w{2,}:\/)/i.test(location)) {
     throw new BackupError("the target must be a directory or s3://BUCKET/PREFIX");
   }
   return new Repository(new DirectoryTarget(location), keys);

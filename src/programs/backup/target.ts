@@ -10,7 +10,7 @@ export interface Target {
   put(name: string, bytes: Uint8Array): Promise<void>;
   /** The names of the folders in the root. */
   folders(): Promise<string[]>;
-  /** The files in a folder, as `folder/file`; none if it does not exist. */
+  /** The files in a folder, as `folder/file`; none if it does not exist. It may omit empty ones. */
   files(folder: string): Promise<string[]>;
   removeFolder(folder: string): Promise<void>;
 }
@@ -24,3 +24,7 @@ export class BackupError extends Error {
 export class TargetError extends BackupError {
   override readonly name = "TargetError";
 }
+
+/** A restart makes the target anew, which below an empty mount point is on the wrong disk. */
+export const LOST_TARGET_REMEDY =
+  "if it is on a mount, mount that again; only if the files are gone for good, restart skein backup";

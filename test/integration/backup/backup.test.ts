@@ -8,7 +8,9 @@ import { Client } from "../../../src/client/index.ts";
 import { startMember } from "../../../src/embed/embedded-member.ts";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
 import { type Backup, changesFiles } from "../../../src/programs/backup/catalog.ts";
+import { Monitor } from "../../../src/programs/backup/monitor.ts";
 import { FILE_BYTES } from "../../../src/programs/backup/repository.ts";
+import { TargetError } from "../../../src/programs/backup/target.ts";
 import { ProcessCluster } from "../../compat/cluster/processes.ts";
 import { needOracle } from "../../compat/oracles/oracles.ts";
 import { waitFor } from "../../until.ts";
@@ -56,8 +58,61 @@ test(`restores equal the source, across a restart and a compaction (SEED=${SEED}
     const { out } = await rig.utl("restore", `--data-dir=${dataDir}`, `--to-revision=${revision}`);
     return /id is (\w+)/.exec(out)![1]!;
   };
+  const byDefault = await rig.utl("restore", `--data-dir=${rig.dir}/default`);
+  assert.match(byDefault.err, /raised by 1000000000. If clients have used an earlier restore/);
   assert.equal(await idAt(end.revision), await idAt(end.revision));
   assert.notEqual(await idAt(end.revision), await idAt(end.revision - 1));
+});
+
+test("a time in the future fails the health, and does not outlast a restart", async (t) => {
+  const { client, endpoints } = await testMember(t);
+  const futureMs = Date.now() + 720 * HOUR_MS;
+  // The start is dated by the backup's clock, and the end by a member's.
+  for (const point of ["start", "end"] as const) {
+    const rig = new Rig(t);
+    const { service } = await rig.start(endpoints);
+    const backup = await rig.put(client, "a");
+    assert.match(service.monitor.problem(Date.now() - HOUR_MS)!, /check the clocks/);
+    await rig.stop();
+    const backups = [{ ...backup, [point]: { ...backup[point], completeMs: futureMs } }];
+    const catalog = Buffer.from(JSON.stringify({ writer: "", backups }));
+    await (await rig.repository()).write("catalog", catalog);
+    const { out, err } = await rig.utl("restore", `--data-dir=${rig.dir}/restored`);
+    assert.match(err, /a clock is or was wrong/);
+    assert.doesNotMatch(out, /every change before/);
+    await rig.start(endpoints);
+    assert.equal(rig.metric("gaps_total"), Number(point === "start"));
+    await rig.reached(1, (newest) => newest[point].completeMs < futureMs);
+    await rig.stop();
+  }
+});
+
+test("a backup that has lost its snapshot is not reported as restorable", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const repository = await rig.repository();
+  await rig.start(endpoints, { repository });
+  const { id } = await rig.put(client, "a");
+  const write = repository.write.bind(repository);
+  repository.write = (name, content) =>
+    name.includes("/snapshot-") ? Promise.reject(new TargetError("full")) : write(name, content);
+  writeFileSync(`${rig.dir}/target/${id}/snapshot-000001`, "");
+  await waitFor("the gap", async () => rig.metric("gaps_total") === 1);
+  assert.equal(rig.metric("last_success_timestamp_seconds"), 0);
+  assert.equal(rig.metric("revision"), 0);
+  repository.write = write;
+  await waitFor("a new snapshot", async () => rig.metric("revision") > 0);
+});
+
+test("the status key is not written while the backup is unhealthy", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const problem = t.mock.method(Monitor.prototype, "problem", (): string | null => "a problem");
+  await rig.start(endpoints, { statusKey: "status", snapshotIntervalMs: 50 });
+  await waitFor("three snapshots", async () => (await rig.backups()).length >= 3);
+  assert.equal((await client.kv.range("status")).kvs.length, 0);
+  problem.mock.mockImplementation(() => null);
+  await waitFor("the status", async () => (await client.kv.range("status")).kvs.length === 1);
 });
 
 test("users are restored, refused writes stay refused, and no token is stored", async (t) => {

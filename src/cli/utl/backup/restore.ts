@@ -1,6 +1,7 @@
 import {
   bumpBeyond,
   choose,
+  hasDoubtfulTimes,
   requireNotEmptied,
   restoreBackup,
   historyWarning,
@@ -83,6 +84,19 @@ const ONE_MEMBER_NOTE =
   "several members, restore each with --name, " +
   "--initial-advertise-peer-urls and --initial-cluster.\n";
 
+const CLOCK_WARNING =
+  "Warning: a clock is or was wrong, so the times of this backup cannot be trusted. Check the " +
+  "restored data, or choose the state with --to-revision.\n";
+
+/** The default must be equal on all hosts, so it can depend only on what the target has seen. */
+function secondRestoreNote(bumpRevision: number): string {
+  return (
+    `Note: the revision is raised by ${bumpRevision}. If clients have used an earlier restore ` +
+    "that was never backed up to this target, their watches can miss changes. In that case, " +
+    `restore all members with a --bump-revision that is ${ADVISED_BUMP} above its revision.\n`
+  );
+}
+
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
   const goal = goalOf(flags);
@@ -125,12 +139,15 @@ async function run(invocation: Invocation): Promise<number> {
   const complete = timeText(rebuilt.completeMs);
   if (rebuilt.hasGap)
     world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
+  const isDoubtful = hasDoubtfulTimes(backups, backup, goal, world.clock.wallMs());
+  if (isDoubtful) world.err(CLOCK_WARNING);
+  if (!isExact) world.err(secondRestoreNote(bumpRevision!));
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   if (backup.isWatched) world.err(watchNote(backup, rebuilt.guessedLeases));
   if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${givenDirsOf(flags).dataDir}.\n`);
-  world.out(`It has every change before ${complete}.\n`);
+  if (!isDoubtful) world.out(`It has every change before ${complete}.\n`);
   world.out(`The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`);
   return Exit.ok;
 }
