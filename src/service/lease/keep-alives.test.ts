@@ -13,6 +13,7 @@ import { ProtoError } from "../../proto/wire.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
+import type { ReadAccess } from "../auth/access-control.ts";
 import type { KeyConsensus } from "../consensus.ts";
 import { HeaderWriter } from "../header.ts";
 import { Proposer } from "../propose/proposer.ts";
@@ -49,7 +50,7 @@ class Rig {
   /** The client may send no more. */
   isHeld = false;
 
-  constructor(renewsAfterApply = false) {
+  constructor(renewsAfterApply = false, access: ReadAccess = OPEN_ACCESS) {
     const { clock, lessor, said } = this;
     lessor.promote(0, 0);
     const consensus = this.#newConsensus();
@@ -84,11 +85,11 @@ class Rig {
     const leadership = new LeadershipCheck({ clock, lessor, consensus, electionTimeoutMs: 1000 });
     leadership.tick();
     const options = {
-      access: OPEN_ACCESS,
+      access,
       leadership,
       renewsAfterApply,
       keeper: NOBODY,
-      memory: new MemoryBudget(Infinity, { keepAlives: 16 * ALL_WAITING_MAX }).account(
+      memory: new MemoryBudget(Infinity, { keepAlives: 24 * ALL_WAITING_MAX }).account(
         "keepAlives",
       ),
       clock,
@@ -213,6 +214,38 @@ for (const isForwarded of [false, true]) {
     }
   });
 }
+
+test("a confirmation answers the queued renewals that it covers, and no later one", () => {
+  const rig = new Rig();
+  for (const id of [1n, 2n, 3n]) rig.lessor.grant(id, 5, 0);
+  rig.isCaughtUp = false;
+  rig.confirmationMs = 2000;
+  rig.sendRequest(1n);
+  rig.clock.runFor(1000);
+  rig.sendRequest(2n);
+  rig.clock.runFor(1);
+  rig.sendRequest(3n);
+  rig.clock.runFor(999);
+  rig.reads.readable(rig.nextRound++);
+  assert.deepEqual(rig.said, ["1:5 at 1", "2:5 at 1"]);
+});
+
+test("a queued renewal keeps its lease from expiring, if the caller may renew it", () => {
+  const verdict: ReadAccess["verdict"] = (_, request) =>
+    request.case === "leaseKeepAlive" && request.value.id === 3n
+      ? "permissionDenied"
+      : null;
+  const rig = new Rig(false, { ...OPEN_ACCESS, isEnabled: true, verdict });
+  for (const id of [1n, 2n, 3n]) rig.lessor.grant(id, 5, 0);
+  rig.isCaughtUp = false;
+  rig.confirmationMs = 2000;
+  rig.clock.runFor(4000);
+  rig.sendRequest(1n, 2n, 3n);
+  const expired: bigint[] = [];
+  rig.lessor.takeExpired(6000, 3, expired);
+  assert.deepEqual(expired, [3n]);
+  assert.deepEqual(rig.said, []);
+});
 
 test("a checkpoint is cleared through the log before a renewal", () => {
   const rig = new Rig();

@@ -24,8 +24,9 @@ import type { ReadAccess } from "../auth/access-control.ts";
  * queue more while the memory account allows it.
  */
 const WAITING_MAX = 256;
-/** Memory of a queued request: the two halves of its lease id. */
-const REQUEST_BYTES = 16;
+/** A queued request is three numbers: the two halves of its lease id, and its time of arrival. */
+const REQUEST_NUMBERS = 3;
+const REQUEST_BYTES = REQUEST_NUMBERS * Float64Array.BYTES_PER_ELEMENT;
 /** Answers of one call in one step of a task: some 50 µs. */
 const STEP_ANSWERS = 64;
 const TAG_ID = 0x08;
@@ -53,7 +54,7 @@ interface KeepAliveCall {
   /** The revocation that the call waits for, or null. `revision` goes in that response's header. */
   ending: Ending | null;
   revision: number;
-  /** Lease ids, as two halves each, and where the next one is. */
+  /** The queued requests, as `REQUEST_NUMBERS` numbers each, and where the next one is. */
   ids: number[];
   next: number;
   isHeld: boolean;
@@ -61,7 +62,7 @@ interface KeepAliveCall {
   /** The lease of the request in progress; valid while `isUnanswered`. */
   readonly current: LeaseId;
   isUnanswered: boolean;
-  /** When the request in progress was first attempted, monotonic ms. */
+  /** When the request in progress arrived at this member, monotonic ms. */
   requestedMs: number;
   /** True from a `send` that returned false until `writable`. */
   isBlocked: boolean;
@@ -147,7 +148,7 @@ export class KeepAlives implements Handler {
   suspend(callId: CallId): SuspendedCall {
     const call = this.#calls.get(callId)!;
     const ids = call.ids.slice(call.next);
-    if (call.isUnanswered) ids.unshift(call.current.high, call.current.low);
+    if (call.isUnanswered) ids.unshift(call.current.high, call.current.low, call.requestedMs);
     this.#forget(call);
     return { ids, isHalfClosed: call.isHalfClosed, isBlocked: call.isBlocked };
   }
@@ -155,7 +156,7 @@ export class KeepAlives implements Handler {
   resume(callId: CallId, state: SuspendedCall): void {
     this.open(callId);
     const call = Object.assign(this.#calls.get(callId)!, state);
-    this.#options.memory.takeFor(callId, (REQUEST_BYTES * state.ids.length) / 2);
+    this.#options.memory.takeFor(callId, REQUEST_BYTES * queuedIn(call));
     if (call.isBlocked) call.isWaiting = true;
     else this.#proceed(call);
   }
@@ -165,20 +166,35 @@ export class KeepAlives implements Handler {
     if (call === undefined) return;
     this.#readId(bytes, start, end);
     const { high, low } = this.#id;
-    if (call.isWaiting) this.#queue(call, high, low);
-    else this.#renew(call, high, low);
+    const nowMs = this.#options.clock.monotonicMs();
+    if (call.isWaiting) return this.#queue(call, high, low, nowMs);
+    call.requestedMs = nowMs;
+    this.#renew(call, high, low);
   }
 
-  #queue(call: KeepAliveCall, high: number, low: number): void {
-    const waiting = (call.ids.length - call.next) / 2;
+  #queue(call: KeepAliveCall, high: number, low: number, nowMs: number): void {
+    const waiting = queuedIn(call);
     const { memory } = this.#options;
     if (waiting < WAITING_MAX) memory.takeFor(call.callId, REQUEST_BYTES);
     else if (!memory.tryTakeFor(call.callId, REQUEST_BYTES)) {
       this.#end(call, Code.resourceExhausted, "skein: too many keep-alives wait for their answers");
       return;
     }
-    call.ids.push(high, low);
+    call.ids.push(high, low, nowMs);
     if (waiting >= STEP_ANSWERS) this.#hold(call, true);
+    if (this.#mayExtend(call, high, low)) this.#options.lessor.extend(high, low, nowMs);
+  }
+
+  /**
+   * True if a queued request may keep its lease from expiring until its turn. That promises
+   * nothing, so it needs no confirmation of leadership, but it needs the caller's permission.
+   */
+  #mayExtend({ callId }: KeepAliveCall, high: number, low: number): boolean {
+    const { lessor, access, renewalCheck } = this.#options;
+    if (!lessor.isPrimary || renewalCheck?.isNeeded(callId) === true) return false;
+    if (!access.isEnabled) return true;
+    const value = { id: joinLeaseId(high, low) };
+    return access.verdict(callId, { case: "leaseKeepAlive", value }) === null;
   }
 
   #hold(call: KeepAliveCall, isHeld: boolean): void {
@@ -246,7 +262,6 @@ export class KeepAlives implements Handler {
     call.current.low = low;
     // A request that is still unanswered is being repeated, and has had this check.
     const needsCheck = !call.isUnanswered && this.#options.renewalCheck?.isNeeded(call.callId);
-    if (!call.isUnanswered) call.requestedMs = nowMs;
     call.isUnanswered = true;
     if (needsCheck) return this.#checkKeys(call, high, low);
     if (lessor.isPrimary && !leadership.isSure(call.requestedMs)) {
@@ -382,7 +397,8 @@ export class KeepAlives implements Handler {
     const { ids } = call;
     for (let left = STEP_ANSWERS; left > 0 && call.next < ids.length && !call.isWaiting; left--) {
       const at = call.next;
-      call.next += 2;
+      call.next += REQUEST_NUMBERS;
+      call.requestedMs = ids[at + 2]!;
       this.#options.memory.releaseFor(call.callId, REQUEST_BYTES);
       this.#renew(call, ids[at]!, ids[at + 1]!);
     }
@@ -447,10 +463,7 @@ export class KeepAlives implements Handler {
     this.#calls.delete(call.callId);
     this.#options.reads.cancel(call.callId);
     this.#resumed.delete(call);
-    this.#options.memory.releaseFor(
-      call.callId,
-      (REQUEST_BYTES * (call.ids.length - call.next)) / 2,
-    );
+    this.#options.memory.releaseFor(call.callId, REQUEST_BYTES * queuedIn(call));
     Object.assign(call, newQueue());
     const { ending } = call;
     if (ending === null) return;
@@ -478,6 +491,11 @@ export class KeepAlives implements Handler {
       } else skipField(cursor, tag);
     }
   }
+}
+
+/** The number of requests that wait behind the one in progress. */
+function queuedIn({ ids, next }: KeepAliveCall): number {
+  return (ids.length - next) / REQUEST_NUMBERS;
 }
 
 function newQueue(): Pick<KeepAliveCall, "ids" | "next" | "isHeld"> {

@@ -33,8 +33,14 @@ export class LeadershipCheck {
 
   /**
    * True when a lease may be renewed here at once; otherwise only after a pending read, when it is
-   * certain which member leads. `requestedMs` is the monotonic time of the renewal's first attempt,
-   * from which its TTL is promised. Under overload, every confirmation is too old for the present.
+   * certain which member leads. `requestedMs` is the monotonic time at which the renewal arrived,
+   * from which its TTL is promised. Under overload, or between distant members, every confirmation
+   * is too old for the present.
+   *
+   * How long the renewal has waited since then does not matter. A quorum still followed this member
+   * after `ledMs`, so any newer leader is promoted later, and keeps the lease until at least
+   * `ledMs + #sureMs + TTL`. That is no earlier than `requestedMs + TTL`, and the holder has sent
+   * its request before `requestedMs`. This member itself counts the TTL from its answer.
    */
   isSure(requestedMs: number): boolean {
     const { consensus } = this.#options;

@@ -108,6 +108,7 @@ export class LeaseCalls {
   tick(): void {
     this.#leadership.tick();
     this.keepAlives.tick();
+    this.peers.tick();
     this.expiry.tick();
     this.#checkpoints.tick();
   }

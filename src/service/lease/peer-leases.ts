@@ -24,10 +24,19 @@ export interface PeerLeasesOptions extends Pick<RangeContext, "clock" | "store">
   readonly renewsAfterApply?: boolean;
 }
 
+/** A renewal that waits for a confirmation of leadership. */
+interface Unconfirmed {
+  readonly id: bigint;
+  readonly done: (ttl: number | NoLease) => void;
+  readonly requestedMs: number;
+}
+
 /** Handles lease requests that followers forward, because only the leader tracks expiry. */
 export class PeerLeases {
   readonly #options: PeerLeasesOptions;
   readonly #id = newLeaseId();
+  /** Oldest first. Each also has a pending read, which limits its wait. */
+  readonly #unconfirmed = new Set<Unconfirmed>();
 
   constructor(options: PeerLeasesOptions) {
     this.#options = options;
@@ -45,9 +54,15 @@ export class PeerLeases {
     splitLeaseId(id, this.#id);
     if (lessor.isPrimary && !leadership.isSure(requestedMs)) {
       lessor.extend(this.#id.high, this.#id.low, nowMs);
+      const renewal = { id, done, requestedMs };
+      this.#unconfirmed.add(renewal);
       reads.add(
-        () => this.renew(id, done, true, requestedMs),
-        () => done("not now"),
+        () => {
+          if (this.#unconfirmed.delete(renewal)) this.renew(id, done, true, requestedMs);
+        },
+        () => {
+          if (this.#unconfirmed.delete(renewal)) done("not now");
+        },
       );
       return;
     }
@@ -70,6 +85,18 @@ export class PeerLeases {
         else done("not now");
       });
     } else done("not now");
+  }
+
+  /**
+   * Call once per tick. Answers the renewals that an earlier read round than their own has
+   * confirmed. A follower forwards a stream's renewals one at a time, so their waits add up.
+   */
+  tick(): void {
+    for (const renewal of this.#unconfirmed) {
+      if (!this.#options.leadership.isSure(renewal.requestedMs)) return;
+      this.#unconfirmed.delete(renewal);
+      this.renew(renewal.id, renewal.done, false, renewal.requestedMs);
+    }
   }
 
   /** `done` gets the bytes of a LeaseTimeToLiveResponse with an empty header. */

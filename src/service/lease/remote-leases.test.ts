@@ -79,8 +79,12 @@ test("a renewal times out if the leader does not respond", () => {
 });
 
 test("with a long election timeout, a renewal waits longer for a distant leader", () => {
-  assert.equal(newRig(3000).results[0], "timeout");
-  assert.equal(newRig(3000, [1], [], 5000).results[0], "not found");
+  assert.equal(newRig(5000).results[0], "timeout");
+  assert.equal(newRig(5000, [1], [], 5000).results[0], "not found");
+});
+
+test("a renewal that was given up too early gets more time at its next attempt", () => {
+  assert.ok(newRig(3000).results.includes("not found"));
 });
 
 test("a client that renews after each response does not starve others", () => {

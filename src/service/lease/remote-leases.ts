@@ -19,6 +19,8 @@ import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 /**
  * A request is sent again after this time, or after so many election timeouts if that is longer.
  * On a new TLS connection it needs three round trips, which take seconds between distant members.
+ * The leader may need another one to confirm its leadership, so a later attempt also gets the time
+ * that has already passed. Otherwise no attempt could succeed on such a link.
  */
 const ANSWER = { msMin: 2000, electionTimeouts: 2 } as const;
 /**
@@ -41,6 +43,15 @@ export interface RemoteLeasesOptions {
   readonly historyFields: () => readonly HeadField[];
   readonly timeoutMs: number;
   readonly electionTimeoutMs: number;
+}
+
+/** One attempt of a request to member `to`. It is given up after `waitMs`. */
+interface Attempt {
+  readonly to: bigint;
+  readonly url: string;
+  readonly path: string;
+  readonly body: Uint8Array;
+  readonly waitMs: number;
 }
 
 /** A request that waits for the answer of member `to`. */
@@ -102,7 +113,8 @@ export class RemoteLeases implements LeaseKeeper {
   ): void {
     const { platform, leader, isPrimary, timeoutMs } = this.#options;
     const { clock } = platform;
-    const endMs = clock.monotonicMs() + timeoutMs;
+    const startMs = clock.monotonicMs();
+    const endMs = startMs + timeoutMs;
     const take = (answer: PeerResponse | null | "redirected"): void => {
       if (answer === "redirected") return attempt();
       const result = answer?.status === 200 ? numberIn(answer.body, read) : null;
@@ -125,8 +137,11 @@ export class RemoteLeases implements LeaseKeeper {
       }
       const to = leader();
       const url = this.#urlOf(to);
+      const nowMs = clock.monotonicMs();
+      const longerMs = Math.min(this.#answerMs + nowMs - startMs, endMs - nowMs);
+      const waitMs = Math.max(this.#answerMs, longerMs);
       if (url === undefined) clock.startTimer(RETRY_MS.request, attempt);
-      else this.#post({ to, url, path, body }, take);
+      else this.#post({ to, url, path, body, waitMs }, take);
     };
     attempt();
   }
@@ -145,7 +160,7 @@ export class RemoteLeases implements LeaseKeeper {
   }
 
   #post(
-    { to, url, path, body }: { to: bigint; url: string; path: string; body: Uint8Array },
+    { to, url, path, body, waitMs }: Attempt,
     done: (answer: PeerResponse | null | "redirected") => void,
   ): void {
     const { platform, historyFields, poolOf } = this.#options;
@@ -167,7 +182,7 @@ export class RemoteLeases implements LeaseKeeper {
     const pool = probed?.reaches(url) === true ? probed : this.#pool;
     const fields = [["Content-Type", "application/protobuf"], ...historyFields()] as const;
     const request = { url, method: "POST", path, fields, body, pool } as const;
-    const cancel = sendRequest(platform, { ...request, timeoutMs: this.#answerMs }, (answer) => {
+    const cancel = sendRequest(platform, { ...request, timeoutMs: waitMs }, (answer) => {
       if (answer === null) this.#failing = url;
       if (answer !== null) this.#answering = url;
       else if (this.#answering === url) this.#answering = "";

@@ -160,3 +160,79 @@ for (const isAlive of [true, false]) {
     assert.equal(hasLease(leader), isAlive);
   });
 }
+
+/** A cluster with `count` leases of 10 s, whose messages take `oneWayMs` from now on. */
+function distant(count: number, oneWayMs: number) {
+  const cluster = started();
+  const { world, leader } = cluster;
+  // The first probe of a peer opens the connection that forwarded renewals use.
+  world.clock.runFor(4100);
+  const ids = Array.from({ length: count }, (_, at) => BigInt(at + 1));
+  for (const id of ids) {
+    const request = etcd.encodeLeaseGrantRequestToBytes({ id, ttl: 10 });
+    assert.ok(world.call(leader, "Lease/LeaseGrant", request).ok);
+  }
+  // A sudden delay would look like a lost leader.
+  for (let step = 1; step <= 10; step += 1) {
+    world.network.latencyMs = { min: (oneWayMs * step) / 10, max: (oneWayMs * step) / 10 };
+    world.clock.runFor(200);
+  }
+  return { ...cluster, ids };
+}
+
+for (const [at, count, oneWayMs] of [
+  ["leader", 30, 550],
+  ["leader", 30, 900],
+  ["next", 4, 550],
+  ["next", 1, 750],
+] as const) {
+  test(`${count} leases on one stream at ${at} survive round trips of ${2 * oneWayMs} ms`, () => {
+    const cluster = distant(count, oneWayMs);
+    const { world, leader, ids } = cluster;
+    const member = cluster[at].member!;
+    const ttls: number[] = [];
+    const call = member.open("Lease/LeaseKeepAlive", (bytes) => {
+      ttls.push(etcd.decodeLeaseKeepAliveResponse(bytes, 0, bytes.length).ttl);
+    });
+    for (let period = 1; period <= 4; period += 1) {
+      for (const id of ids) member.send(call, etcd.encodeLeaseKeepAliveRequestToBytes({ id }));
+      world.clock.runFor(7000);
+      assert.deepEqual(ttls.splice(0), new Array(count).fill(10), `answers in period ${period}`);
+    }
+    assert.equal(leader.member!.replica.lessor.size, count);
+  });
+}
+
+for (const isForwarded of [false, true]) {
+  test(`a distant leader's last promises are kept (forwarded: ${isForwarded})`, () => {
+    const { world, leader, next, third } = distant(Number(ID), 550);
+    const { clock } = world;
+    const member = leader.member!;
+    const sentMs: number[] = [];
+    let promisedMs = 0;
+    const call = member.open("Lease/LeaseKeepAlive", (bytes) => {
+      const { ttl } = etcd.decodeLeaseKeepAliveResponse(bytes, 0, bytes.length);
+      promisedMs = Math.max(promisedMs, sentMs.shift()! + ttl * 1000);
+    });
+    const renewFor = (durationMs: number): void => {
+      for (let left = durationMs; left > 0 && member.replica.group.isLeader; left -= 50) {
+        const nowMs = clock.monotonicMs();
+        sentMs.push(nowMs);
+        if (!isForwarded) member.send(call, etcd.encodeLeaseKeepAliveRequestToBytes({ id: ID }));
+        else {
+          member.replica.service.leases.peers.renew(ID, (ttl) => {
+            if (typeof ttl === "number") promisedMs = Math.max(promisedMs, nowMs + ttl * 1000);
+          });
+        }
+        clock.runFor(50);
+      }
+    };
+    renewFor(3000);
+    world.network.partition([leader.name], [next.name, third.name]);
+    const cutMs = clock.monotonicMs();
+    renewFor(5000);
+    assert.ok(promisedMs > 0);
+    // The next leader may be promoted at the cut. It adds 1 s to the TTL.
+    assert.ok(promisedMs <= cutMs + 11_000, `promised until ${promisedMs - cutMs} ms after the cut`);
+  });
+}
