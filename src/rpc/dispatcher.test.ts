@@ -3,6 +3,7 @@ import { test } from "node:test";
 import { MemoryBudget } from "../platform/sched/memory-budget.ts";
 import { decodeWatchRequest } from "../proto/gen/etcdserverpb.ts";
 import { VirtualClock } from "../sim/world/clock.ts";
+import { isRedirect, REDIRECTS_KEY } from "../wire/grpc/redirect.ts";
 import type { Handler, RpcService } from "./call.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { WIRE_ERRORS } from "./errors.ts";
@@ -10,11 +11,11 @@ import { methodIdOf, METHODS } from "./methods.ts";
 import { anonymousCaller, type ByteSource, type CallId, type FrontEnd } from "./rpc.ts";
 import { auditRig } from "./testing/audit-rig.ts";
 import { SILENT_SINK } from "./testing/silent-sink.ts";
-import { SERVICE_WAIT_MS } from "./waiting-calls.ts";
+import { RENEWAL_WAIT_MS, SERVICE_WAIT_MS } from "./waiting-calls.ts";
 
 const serviceOf = (handler: Handler): RpcService => ({ handlers: METHODS.map(() => handler) });
 
-function newRig() {
+function newRig(metadata = new Map<string, string>()) {
   const clock = new VirtualClock();
   const memory = new MemoryBudget(Infinity, { waitingCalls: 10_000 });
   const dispatcher = new Dispatcher({ clock, memory });
@@ -22,6 +23,7 @@ function newRig() {
   const sources: ByteSource[] = [];
   const frontEnd: FrontEnd = {
     ...SILENT_SINK,
+    metadata: (_id, key) => metadata.get(key),
     reply: (id, bytes, start, end) =>
       results.set(id, Buffer.from(bytes.subarray(start, end)).toString()),
     replyFrom: (_id, _bytes, source) => sources.push(source),
@@ -65,6 +67,25 @@ test("waiting is limited by memory, time and shutdown", () => {
   for (const id of [waiting, put("b")])
     assert.equal(results.get(id), "14 etcdserver: server stopped");
   assert.equal(memory.usedBytes, 0);
+});
+
+test("without a service, a login is sent elsewhere if its client will repeat it", () => {
+  const { clock, memory, dispatcher, results, begin } = newRig(new Map([[REDIRECTS_KEY, "1"]]));
+  const [login, put] = [begin("Auth/Authenticate"), begin("KV/Put")];
+  for (const callId of [login, put]) dispatcher.open(callId);
+  clock.runFor(RENEWAL_WAIT_MS + 1);
+  assert.ok(isRedirect(results.get(login)!.slice("14 ".length)));
+  assert.equal(results.has(put), false, "other calls wait");
+  dispatcher.cancel(put);
+  assert.equal(memory.usedBytes, 0);
+});
+
+test("a login that waits for admission by a service is not sent elsewhere", () => {
+  const { clock, dispatcher, results, begin, echo } = newRig(new Map([[REDIRECTS_KEY, "1"]]));
+  dispatcher.attach({ ...echo, admit: () => () => () => {} });
+  dispatcher.open(begin("Auth/Authenticate"));
+  clock.runFor(SERVICE_WAIT_MS - 1);
+  assert.equal(results.size, 0);
 });
 
 test("detach fails calls in flight and releases sources that read the old store", () => {

@@ -338,9 +338,9 @@ export class Dispatcher {
 
   #wait(call: Call, request: Uint8Array): void {
     const { id } = call;
+    const proceed = (): void => this.#dispatch(id, request, 0, request.length);
     if (this.#isClosed) this.calls.abort(id, WIRE_ERRORS.stopped);
-    else
-      this.#waiting.add(call, request.length, () => this.#dispatch(id, request, 0, request.length));
+    else this.#waiting.add(call, request.length, proceed, this.#service !== null);
   }
 
   #delay(call: Call, request: Uint8Array, wait: Wait): void {

@@ -1,21 +1,32 @@
 import { copyOf } from "../base/span.ts";
 import type { Clock, TimerHandle } from "../platform/clock.ts";
 import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
+import { redirectText } from "../wire/grpc/redirect.ts";
 import type { CallTable } from "./call-table.ts";
 import type { Call, Handler, Wait } from "./call.ts";
 import type { WireError } from "./errors.ts";
+import type { MethodPath } from "./methods.ts";
+import { redirectStatus, repeatingClientOf } from "./redirect-status.ts";
 import type { Refusal } from "./refusal.ts";
 import { type CallId, Code } from "./rpc.ts";
 
 /** Long enough to open a large database. After that, the client should try another member. */
 export const SERVICE_WAIT_MS = 30_000;
+/**
+ * Without a service, a keep-alive stream waits for only this long if its client will open it again
+ * elsewhere, because its leases run out meanwhile. So does a login, which etcd's Go client needs
+ * before each new stream. That client's 100 attempts then still outlast `SERVICE_WAIT_MS`.
+ */
+export const RENEWAL_WAIT_MS = 500;
+const LOGIN: MethodPath = "etcdserverpb.Auth/Authenticate";
 /** Estimated memory of a waiting call or event, without its message. */
 export const WAITING_CALL_BYTES = 256;
 
+const NO_SERVICE = "this member is starting or installing a Raft snapshot";
 /** The reason why calls wait while no service is attached. */
 export const STARTING: Refusal = {
   name: "STARTING",
-  message: "this member is starting or installing a Raft snapshot; try another member",
+  message: `${NO_SERVICE}; try another member`,
   refusesReads: true,
 };
 const NOT_READY: WireError = { code: Code.unavailable, message: `skein: ${STARTING.message}` };
@@ -47,14 +58,28 @@ export class WaitingCalls implements Handler {
     this.#memory = memory;
   }
 
-  /** Makes `call` wait, or ends it if there is no memory for the `bytes` that `proceed` holds. */
-  add(call: Call, bytes: number, proceed: () => void): void {
+  /**
+   * Makes `call` wait, or ends it if there is no memory for the `bytes` that `proceed` holds.
+   * `hasService` is true if the call waits only for admission.
+   */
+  add(call: Call, bytes: number, proceed: () => void, hasService = false): void {
     const { id } = call;
-    const timer = this.#clock.startTimer(SERVICE_WAIT_MS, () => this.#calls.abort(id, NOT_READY));
+    const redirect = hasService ? null : this.#redirectOf(call);
+    const timer =
+      redirect === null
+        ? this.#clock.startTimer(SERVICE_WAIT_MS, () => this.#calls.abort(id, NOT_READY))
+        : this.#clock.startTimer(RENEWAL_WAIT_MS, () => this.#calls.sendBack(id, redirect));
     call.handler = this;
     this.#waiting.set(id, { proceed, events: [], timer, reservedBytes: 0 });
     this.#calls.holdInput(id, true);
     this.#reserve(id, bytes);
+  }
+
+  /** The status that sends a renewal or a login elsewhere, or null. Both are safe to repeat. */
+  #redirectOf({ id, method }: Call): WireError | null {
+    if (method.effect !== "renewal" && method.path !== LOGIN) return null;
+    const client = repeatingClientOf(this.#calls, id);
+    return client && redirectStatus(client, method, redirectText(NO_SERVICE));
   }
 
   /** Starts the work that a call waits for, after `add`. */
