@@ -71,7 +71,8 @@ test("waiting is limited by memory, time and shutdown", () => {
 
 test("without a service, a login is sent elsewhere if its client will repeat it", () => {
   const { clock, memory, dispatcher, results, begin } = newRig(new Map([[REDIRECTS_KEY, "1"]]));
-  const [login, put] = [begin("Auth/Authenticate"), begin("KV/Put")];
+  const login = begin("Auth/Authenticate");
+  const put = begin("KV/Put");
   for (const callId of [login, put]) dispatcher.open(callId);
   clock.runFor(RENEWAL_WAIT_MS + 1);
   assert.ok(isRedirect(results.get(login)!.slice("14 ".length)));

@@ -232,9 +232,7 @@ test("a confirmation answers the queued renewals that it covers, and no later on
 
 test("a queued renewal keeps its lease from expiring, if the caller may renew it", () => {
   const verdict: ReadAccess["verdict"] = (_, request) =>
-    request.case === "leaseKeepAlive" && request.value.id === 3n
-      ? "permissionDenied"
-      : null;
+    request.case === "leaseKeepAlive" && request.value.id === 3n ? "permissionDenied" : null;
   const rig = new Rig(false, { ...OPEN_ACCESS, isEnabled: true, verdict });
   for (const id of [1n, 2n, 3n]) rig.lessor.grant(id, 5, 0);
   rig.isCaughtUp = false;

@@ -233,6 +233,9 @@ for (const isForwarded of [false, true]) {
     renewFor(5000);
     assert.ok(promisedMs > 0);
     // The next leader may be promoted at the cut. It adds 1 s to the TTL.
-    assert.ok(promisedMs <= cutMs + 11_000, `promised until ${promisedMs - cutMs} ms after the cut`);
+    assert.ok(
+      promisedMs <= cutMs + 11_000,
+      `promised until ${promisedMs - cutMs} ms after the cut`,
+    );
   });
 }
