@@ -14,6 +14,7 @@ import {
 } from "../storage/restore/snapshot-check.ts";
 import { DamagedPages } from "../storage/salvage/damaged-pages.ts";
 import { findingLostTree, type LostTree } from "../storage/salvage/lost-tree.ts";
+import { findUnexplainedPuts, UNEXPLAINED_KEYS } from "../storage/salvage/restored-keys.ts";
 import { newProgress, type World } from "./world.ts";
 
 /** How the progress of each stage is shown. */
@@ -58,7 +59,10 @@ export function judgeWithProgress(world: World, file: FileId, path: string): Che
     const lost = lostTreeOf(world, file, path);
     if (lost?.isProven === true) return { ...report, problems: [lost.text] };
     if (lost?.isLikely === true) return { ...report, doubt: lost.text };
-    return { ...report, warning: lost?.text ?? null };
+    if (lost !== null) return { ...report, warning: lost.text };
+    if (snapshotShape(disk, file).digest !== null) return report;
+    const puts = findUnexplainedPuts(new DamagedPages({ disk, file, path }), null);
+    return puts === "too many" || puts.size > 0 ? { ...report, warning: UNEXPLAINED_KEYS } : report;
   } finally {
     progress.end();
   }

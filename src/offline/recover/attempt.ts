@@ -31,6 +31,7 @@ import { keyAt, LookBack } from "./look-back.ts";
 import {
   checkLaterChanges,
   checkLostChanges,
+  checkRestoredKeys,
   checkSurvivors,
   checkTreeEnd,
   checkVersions,
@@ -116,6 +117,7 @@ export function attempt(place: Workplace, plan: AttemptPlan): Attempt {
     checkVersions(trial);
     checkTreeEnd(trial);
     checkLostChanges(trial, lookBack);
+    checkRestoredKeys(trial, lookBack);
     if (base.trust !== "salvaged") checkLeasesOfKeys(trial);
     if (isOver()) return failure;
     replay.run();

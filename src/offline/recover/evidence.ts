@@ -20,6 +20,7 @@ import {
 import { type Commit, commitOf } from "../../storage/salvage/commits.ts";
 import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
+import { findUnexplainedPuts, type UnexplainedPuts } from "../../storage/salvage/restored-keys.ts";
 import { Stitcher } from "../../storage/salvage/stitch.ts";
 import { type KeyPage, Survey } from "../../storage/salvage/survey.ts";
 import { leavesOf } from "../../storage/salvage/walk.ts";
@@ -66,6 +67,8 @@ export class Evidence {
   readonly commits: readonly (Commit | null)[];
   /** Why `check` finds that the last commit has probably lost keys; or null. */
   readonly likelyLoss: string | null;
+  /** The puts that the last commit of a restored store lacks, although no page has a reason. */
+  readonly unexplainedPuts: UnexplainedPuts;
   /** True if an anchor or a commit has more revisions than entries, as only after a restore. */
   readonly hasRestoredRevisions: boolean;
   /** True if the member came from a restore, so that it had keys before its first entry. */
@@ -112,6 +115,9 @@ export class Evidence {
     this.allLists = all;
     this.hasRestoredRevisions = this.#findRestoredRevisions(all);
     this.wasRestored = log.beginsWithRestore || this.hasRestoredRevisions;
+    this.unexplainedPuts = this.commits[0]
+      ? findUnexplainedPuts(survey.pages, { isRestored: this.wasRestored })
+      : new Map();
     const found = this.#listsOfThisCluster(all);
     this.lists = withoutRegressions(found);
     this.hasRegressed = this.lists.length < found.length;

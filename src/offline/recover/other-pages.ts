@@ -6,6 +6,7 @@ import { byteBuffer, byteText } from "../../base/text.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../state/mvcc/types.ts";
 import { byRevision, type Revision, type SalvagedChange } from "../../storage/salvage/leaves.ts";
+import { type FreePut, UNEXPLAINED_KEYS } from "../../storage/salvage/restored-keys.ts";
 import { leavesIn } from "../../storage/salvage/stitch.ts";
 import type { KeyPage } from "../../storage/salvage/survey.ts";
 import { storedChanges } from "../snapshot-reader.ts";
@@ -116,6 +117,16 @@ export function checkLostChanges(trial: Trial, lookBack: LookBack): void {
     if ((deleted.get(key) ?? 0) < main)
       findings.refute("tree", "keys that another page has are missing", byteBuffer(key));
   }
+}
+
+/** Before the replay: a restored key that only free pages have needs a reason for its absence. */
+export function checkRestoredKeys(trial: Trial, lookBack: LookBack): void {
+  const { evidence, base, state, findings } = trial;
+  if (base.trust === "exact" || base.trust === "salvaged") return;
+  const puts = evidence.unexplainedPuts;
+  const isExplained = ([name, { lease }]: [string, FreePut]): boolean =>
+    (lease !== 0n && !state.lessor.has(lease)) || lookBack.explainsAbsence(byteBuffer(name));
+  if (puts === "too many" || ![...puts].every(isExplained)) findings.doubt("tree", UNEXPLAINED_KEYS);
 }
 
 /** True for an old revision whose put came only after the base, and after a restart. */

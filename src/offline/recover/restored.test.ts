@@ -5,9 +5,13 @@ import { test } from "node:test";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
 import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
+import { UNEXPLAINED_KEYS } from "../../storage/salvage/restored-keys.ts";
 import { writeEntry } from "../../storage/schema/entry.ts";
 import { encodeSnapshot } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
+import { judgeWithProgress } from "../check.ts";
+import { machineWith, PATH } from "../testing/machine.ts";
+import type { Recovery } from "./recover.ts";
 import { type Files, recovered } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
 import { fill, Recording, segmentOf, stateText } from "./testing/recording.ts";
@@ -28,8 +32,8 @@ function withListOf(other: Buffer, db: Buffer): Buffer {
 }
 
 /** A consistent result must be the last state of `member`. */
-function recoveredLast(member: Recording, files: Files) {
-  return recovered({ stateAt: () => stateText(member.state) }, files);
+function recoveredLast(member: Recording, files: Files, options: Partial<Recovery> = {}) {
+  return recovered({ stateAt: () => stateText(member.state) }, files, options);
 }
 
 test("a list of the former cluster is ignored, and the member's own lists are not", async () => {
@@ -227,11 +231,15 @@ test("a sound restored store with writes of its own is recommended before a mix"
   assert.equal(choice?.recommended, "older");
 });
 
-/** A store of 60 keys, restored with a bump: its tree ends before its compaction. */
-function restoreWithBump(): Recording {
+function storeOf(keys: number): Recording {
   const source = new Recording();
   // Values of this length leave room for a few short ones in the first leaf.
-  for (let at = 0; at < 60; at++) source.send(put(`key${at}`, `old ${at}`.padEnd(600, ".")));
+  for (let at = 0; at < keys; at++) source.send(put(`key${at}`, `old ${at}`.padEnd(600, ".")));
+  return source;
+}
+
+/** A store that was restored with a bump: its tree ends before its compaction. */
+function restoreWithBump(source = storeOf(60)): Recording {
   const mark = encodeRevision(1_000_000, 0, false);
   writeEntry(source.state.backend, { bucket: "meta", key: "scheduledCompactRev" }, mark);
   return restore(source);
@@ -278,6 +286,63 @@ for (const [when, newKeys, hasOldLeaves] of [
     if (hasOldLeaves) assert.ok(taken.keys >= 60 + newKeys, `only ${taken.keys} keys`);
   });
 }
+
+/** The files of a restored member without writes, so that both commits have the same tree. */
+function idleFiles(member: Recording): { now: Layout; wal: Buffer } {
+  member.send(grant(1n));
+  member.commit();
+  member.send(grant(2n));
+  return { now: new Layout(member.commit()), wal: member.wal() };
+}
+
+function warningOf(db: Buffer): string | null {
+  const { world, disk } = machineWith(db);
+  const { problems, doubt, warning } = judgeWithProgress(world, disk.openSync(PATH, {}), PATH);
+  assert.deepEqual(problems, []);
+  assert.equal(doubt, null, "a start makes no copy");
+  return warning;
+}
+
+for (const [which, place] of Object.entries({ first: 0, middle: 1, last: 2 })) {
+  test(`a small bumped store whose root is its ${which} leaf is not proven whole`, async () => {
+    const member = restoreWithBump(storeOf(15));
+    const { now, wal } = idleFiles(member);
+    assert.equal(now.leaves.length, 3);
+    assert.equal(warningOf(now.bytes), null);
+    const db = now.replaced(now.rootOf(), now, now.leaves[place]!.id);
+    assert.equal(warningOf(db), UNEXPLAINED_KEYS);
+    assert.notEqual((await recoveredLast(member, { db, wal })).verdict, "consistent");
+    assert.equal((await recoveredLast(member, { db, wal }, { allowsPartial: true })).keys, 15);
+  });
+}
+
+test("the former cluster's later deletions explain no lost key", () => {
+  const source = storeOf(15);
+  const member = restoreWithBump(source);
+  source.send(del("key", "kez"));
+  const future = new Layout(source.commit());
+  const { now } = idleFiles(member);
+  const gutted = now.replaced(now.rootOf(), now, now.leaves.at(-1)!.id);
+  const deletions = future.page(future.leafAt(Infinity), gutted.length / PAGE_BYTES);
+  assert.equal(warningOf(Buffer.concat([gutted, deletions])), UNEXPLAINED_KEYS);
+});
+
+test("a deletion since the restore explains a key, in a page or in the log", async () => {
+  const member = restoreWithBump(storeOf(15));
+  const restored = new Layout(member.commit());
+  member.send(grant(3n), del("key0"));
+  const deleted = new Layout(member.commit());
+  member.send(put("last", "1"));
+  member.send(compact(member.revision));
+  const { now, wal } = idleFiles(member);
+  const free = now.survey.leaves.filter((leaf) => !now.leaves.includes(leaf));
+  const withLeaf = (db: Buffer, layout: Layout, revision: number): Buffer =>
+    Buffer.concat([db, layout.page(layout.leafAt(revision), db.length / PAGE_BYTES)]);
+  const db = withLeaf(zeroed(now.bytes, ...free.map(({ id }) => id)), restored, 2);
+  assert.equal(warningOf(db), UNEXPLAINED_KEYS);
+  assert.equal((await recoveredLast(member, { db, wal })).verdict, "consistent");
+  assert.equal(warningOf(withLeaf(db, deleted, Infinity)), null);
+});
 
 test("a sound store that was restored with a bump is consistent", async () => {
   const member = restoreWithBump();

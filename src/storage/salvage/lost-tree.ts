@@ -71,7 +71,7 @@ export interface TreeHints {
 }
 
 /** Where the keys of a commit end. */
-interface TreeEnd {
+export interface TreeEnd {
   readonly list: BucketList;
   /** The revision of its last change; 1 if it has none. */
   readonly end: number;
@@ -243,7 +243,8 @@ export function lostTreeProblem(survey: Survey): string | null {
   return lost?.isLikely === true ? lost.text : null;
 }
 
-function treeEndOf(pages: DamagedPages, { rootPage, endPage }: Meta): TreeEnd | null {
+/** Where the keys of a commit end; null if its list or its last leaf cannot be read. */
+export function treeEndOf(pages: DamagedPages, { rootPage, endPage }: Meta): TreeEnd | null {
   const list = listAt(pages, rootPage);
   const root = list?.roots.get(KEY_BUCKET);
   const leaf = lastLeafOf(pages, root);

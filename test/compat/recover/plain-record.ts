@@ -21,6 +21,8 @@ const COMMIT_MS = 5;
 const PAUSES = 8;
 /** A mass deletion leaves this many keys. */
 const SURVIVORS = 3;
+/** One of so many seeds is a small store with a bump. */
+const SMALL_BUMPED_EVERY = 4;
 
 /** What a cluster does last. A deletion is of most keys, and a compaction is of all history. */
 const ENDINGS = [
@@ -56,9 +58,10 @@ export interface PlainRecord {
   readonly keys: number;
 }
 
-/** The plan of a seed. Five consecutive seeds have each number of later writes. */
+/** The plan of a seed. Ten consecutive seeds have each number of later writes. */
 export function plainPlanOf(seed: number): PlainPlan {
   const prng = new Prng(seed);
+  if (seed % SMALL_BUMPED_EVERY === 0) return smallBumpedPlanOf(seed, prng);
   const version = prng.pick(["3.7", "3.7", "3.6", "3.5", "3.4"]);
   const tool = prng.pick(["etcdutl", "etcdutl", "etcdutl", "skeinutl", "skeinutl", null] as const);
   const ending = (): Ending => (prng.chance(0.4) ? "nothing" : prng.pick(ENDINGS));
@@ -74,6 +77,23 @@ export function plainPlanOf(seed: number): PlainPlan {
     isBumped: tool !== null && version !== "3.4" && prng.chance(0.5),
     laterWrites: [0, 1, 5, 50, 1000][seed % 5]!,
     ending: ending(),
+  };
+}
+
+/** The bump's compaction thins out a few leaves, and no later write shows that one is lost. */
+function smallBumpedPlanOf(seed: number, prng: Prng): PlainPlan {
+  return {
+    seed,
+    version: prng.pick(["3.7", "3.6", "3.5"]),
+    keys: prng.pick([8, 12, 20, 50]),
+    valueBytes: prng.pick([400, 900]),
+    updates: prng.pick([40, 400]),
+    sourceEnding: prng.pick(["nothing", "a compaction"] as const),
+    downloadWrites: prng.pick([0, 5]),
+    tool: "etcdutl",
+    isBumped: true,
+    laterWrites: 0,
+    ending: "nothing",
   };
 }
 

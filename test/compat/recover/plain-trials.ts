@@ -48,6 +48,7 @@ export async function tryPlainStore(seed: number, pattern: RegExp, place: Place)
       tally.add(`${group}, the ${which} leaf as root, check`, verdict);
       if (mustShow(plan, which)) assert.notEqual(exitCode, 0, `the ${which} leaf is ${verdict}`);
       if (exitCode !== 0) await judgeLost(record, dataDir, hasStarts);
+      else if (plan.isBumped) await judgeUnnoticed(record, dataDir, verdict);
     }
     result.passed += 1;
   } catch (error) {
@@ -83,6 +84,15 @@ async function judgeLost(record: PlainRecord, dataDir: string, hasStarts: boolea
   assert.deepEqual(report.files, ["the database is damaged"]);
   assertKeys(report, record.keys);
   if (hasStarts) assert.notEqual(await start(dataDir), "serves");
+}
+
+/** After a bump, a loss that `check` does not find likely is still neither sound nor consistent. */
+async function judgeUnnoticed(record: PlainRecord, dataDir: string, verdict: string): Promise<void> {
+  const own = await recovery(dataDir, { allowsRollback: true });
+  if (own.keys >= record.keys) return assertKeys(own, record.keys);
+  assert.notEqual(own.verdict, "consistent", `${own.keys} of ${record.keys} keys`);
+  assert.equal(verdict, "inconclusive");
+  assertKeys(await recovery(dataDir, { allowsRollback: false }), record.keys);
 }
 
 /** A partial result may have deleted keys too, or those of the former cluster. */

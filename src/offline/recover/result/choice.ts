@@ -1,6 +1,7 @@
 // Decides whether the best proven result may be written unasked, although another leads further.
 
 import { byteText } from "../../../base/text.ts";
+import { UNEXPLAINED_KEYS } from "../../../storage/salvage/restored-keys.ts";
 import type { Workplace } from "../attempt.ts";
 import type { Evidence } from "../evidence.ts";
 import { isMerelyUnchecked } from "../properties.ts";
@@ -54,7 +55,11 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
     return { older, later: null, choice: { isOpen: true, recommended, older: olderSide, later } };
   }
   if (older.base.trust === "salvaged" && mayHaveFormerLeaves(evidence))
-    return withoutFormerLeaves(place, search, older);
+    return ownOrAll(finish(place, search, search.salvaged(true)), older);
+  if (older.findings.doubts.includes(UNEXPLAINED_KEYS)) {
+    const all = finish(place, search, search.salvaged());
+    if (all.contents.keys > older.contents.keys) return ownOrAll(older, all);
+  }
   const later = laterResult(place, search, older);
   const gain = later === null ? 0 : gainOf(later, older);
   if (later === null || gain <= 0) return { older, later: null, choice: null };
@@ -84,15 +89,14 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
 }
 
 /**
- * The free pages of a restored file may have the former cluster's later writes, or the real tree
- * after a lost root. Nothing proves which, so the user chooses if that changes the result.
+ * The free pages of a restored file may have deleted keys and the former cluster's later writes, or
+ * the real tree after a lost root. Nothing proves which, so the user chooses if the results differ.
  */
-function withoutFormerLeaves(place: Workplace, search: BaseSearch, all: Finished): Offer {
-  const own = finish(place, search, search.salvaged(true));
+function ownOrAll(own: Finished, all: Finished): Offer {
   const { revision, keys } = all.contents;
   if (own.contents.revision === revision && own.contents.keys === keys)
     return { older: all, later: null, choice: null };
-  const doubts = ["it has free pages that may be from the cluster before the restore"];
+  const doubts = ["its keys from free pages may be deleted ones, or be of the former cluster"];
   const choice: Choice = {
     isOpen: true,
     recommended: own.contents.keys < keys / 2 ? "later" : "older",
