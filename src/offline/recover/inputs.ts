@@ -171,12 +171,12 @@ export async function givenBase(
 ): Promise<Base> {
   const {
     world,
-    evidence: { log, survey, lists },
+    evidence: { log, survey, lists, wasRestored },
   } = place;
   matchesKeys(world, path);
   const { file } = files.use(await openSource(world, { path }));
   const base = baseIn(place, { disk: world.disk, file, path });
-  const remedy = "Give another --base, or none.";
+  const remedy = remedyForBase(wasRestored);
   if (typeof base === "string")
     throw refusal(
       `${path} is damaged, or is not a snapshot: ${base.replace(/\.$/u, "")}. ${remedy}`,
@@ -184,12 +184,26 @@ export async function givenBase(
   const own = log.memberId === null ? lists.flatMap(membersIn).map(({ id }) => id) : [log.memberId];
   if (own.length > 0 && !membersIn(base.list!).some(({ id }) => own.includes(id)))
     throw refusal(`${path} is from another cluster, or from before this member joined. ${remedy}`);
-  // Beside a database, it can still have intact copies of damaged values.
-  if (base.run.length === 0 && survey.leaves.length === 0)
-    throw refusal(
-      `${path} ends with entry ${base.index} of term ` +
-        `${base.list!.term}, which the WAL does not have. ` +
-        `${remedy} To use the snapshot alone, run skeinutl snapshot restore.`,
-    );
+  if (base.run.length > 0) return base;
+  const { index, term } = base.list!;
+  const problem = `${path} ends with entry ${index} of term ${term}, which the WAL does not have.`;
+  const alone = "To use the snapshot alone, run skeinutl snapshot restore.";
+  if (survey.leaves.length === 0) throw refusal(`${problem} ${remedy} ${alone}`);
+  place.progress.end();
+  world.err(`Warning: ${problem} It can repair damaged values, but adds no keys. ${alone}\n`);
   return base;
+}
+
+/** What to do about a `--base` that was refused. */
+export function remedyForBase(wasRestored: boolean): string {
+  const reason = "This member came from a restore, and only a later snapshot can fit. ";
+  return `${wasRestored ? reason : ""}Give another --base, or none.`;
+}
+
+/** Names the snapshots that can help. The WAL cannot continue the one that was restored. */
+export function adviceForBase(wasRestored: boolean): string {
+  return wasRestored
+    ? "If you have a snapshot from after this member's restore, give it with --base. " +
+        "An earlier one can only be restored again, without the later writes."
+    : "If you have an older snapshot, give it with --base.";
 }

@@ -126,7 +126,8 @@ export function checkRestoredKeys(trial: Trial, lookBack: LookBack): void {
   const puts = evidence.unexplainedPuts;
   const isExplained = ([name, { lease }]: [string, FreePut]): boolean =>
     (lease !== 0n && !state.lessor.has(lease)) || lookBack.explainsAbsence(byteBuffer(name));
-  if (puts === "too many" || ![...puts].every(isExplained)) findings.doubt("tree", UNEXPLAINED_KEYS);
+  if (puts === "too many" || ![...puts].every(isExplained))
+    findings.doubt("tree", UNEXPLAINED_KEYS);
 }
 
 /** True for an old revision whose put came only after the base, and after a restart. */

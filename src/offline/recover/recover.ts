@@ -17,6 +17,7 @@ import { newProgress, type World } from "../world.ts";
 import { markCompacted, PAGE_BYTES, type Workplace } from "./attempt.ts";
 import { Evidence } from "./evidence.ts";
 import {
+  adviceForBase,
   checkDirectory,
   givenBase,
   isBareDatabase,
@@ -127,8 +128,8 @@ async function recoverFromEntry(world: World, recovery: Recovery): Promise<Recov
       const cause = [...report.damage, "the WAL does not have the whole history"].join("; ");
       throw new ToolError(
         Exit.error,
-        `no key can be recovered from ${dataDir}: ${cause}. If you have an older snapshot, ` +
-          "give it with --base. If the WAL is elsewhere, give --wal-dir.",
+        `no key can be recovered from ${dataDir}: ${cause}. ` +
+          `${adviceForBase(evidence.wasRestored)} If the WAL is elsewhere, give --wal-dir.`,
       );
     }
     if (isOpen || (report.verdict === "partial" && !allowsPartial)) return report;
@@ -242,6 +243,7 @@ function reportOf(
     encryptedValues: result.encryptedValues,
     isEncrypted: world.disk instanceof EncryptedDisk,
     hasWal: evidence.log.runs.length > 0,
+    wasRestored: evidence.wasRestored,
     ...contents,
     source:
       index > base.index

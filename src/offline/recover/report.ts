@@ -125,6 +125,8 @@ export interface RecoveryReport extends Contents {
   readonly hasDirectory: boolean;
   /** False if no WAL was found, perhaps because the member has a `--wal-dir`. */
   readonly hasWal: boolean;
+  /** True if the member came from a restore. No snapshot from before that can be a base. */
+  readonly wasRestored: boolean;
   /** What the result was built from. */
   readonly source: string;
   /** The state of the files in a few words, and in detail. */

@@ -1,6 +1,7 @@
 // A restore keeps the free pages of its snapshot, and uses each index and term a second time.
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
 import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
@@ -11,8 +12,8 @@ import { encodeSnapshot } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
 import { judgeWithProgress } from "../check.ts";
 import { machineWith, PATH } from "../testing/machine.ts";
-import type { Recovery } from "./recover.ts";
-import { type Files, recovered } from "./testing/directory.ts";
+import { recover, type Recovery } from "./recover.ts";
+import { type Files, PATHS, recovered, worldWith } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
 import { fill, Recording, segmentOf, stateText } from "./testing/recording.ts";
 import { addUser, compact, del, grant, put, txn } from "./testing/requests.ts";
@@ -374,4 +375,23 @@ test("a database that `check` rejects is reported as damaged", async () => {
   const report = await recoveredLast(member, { db: bytes, wal: member.wal() });
   assert.deepEqual(report.files, ["the database is damaged"]);
   assert.match(report.damage.join(), /changes are missing before revision/);
+});
+
+test("the restored snapshot is neither advised as a base nor ignored in silence", async () => {
+  const source = fill(new Recording(), 30);
+  const saved = source.commit();
+  const base = Buffer.concat([saved, createHash("sha256").update(saved).digest()]);
+  const member = restore(source);
+  member.send(grant(1n), grant(2n));
+  const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+  const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+  await assert.rejects(recovered(member, { wal }), /a snapshot from after this member's restore/);
+  await assert.rejects(recovered(member, { wal, base }), /only a later snapshot can fit/);
+  const warnings: string[] = [];
+  const world = {
+    ...worldWith({ db: member.commit(), wal, base }),
+    err: warnings.push.bind(warnings),
+  };
+  await recover(world, { dataDir: "/data", output: "/out", base: PATHS.base });
+  assert.match(warnings.join(), /which the WAL does not have.*adds no keys/);
 });

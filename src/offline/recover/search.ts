@@ -17,6 +17,7 @@ import {
   linkedBases,
   mayLag,
 } from "./bases.ts";
+import { remedyForBase } from "./inputs.ts";
 import { verdictOf } from "./properties.ts";
 import type { Contents } from "./report.ts";
 import type { Run } from "./run.ts";
@@ -64,13 +65,10 @@ export class BaseSearch {
     const { findings } = this.#attempt({ ...base, isGiven: true });
     if (!findings.isRefuted) return;
     const [reason] = findings.doubts;
-    const restored = this.#place.evidence.wasRestored
-      ? "This member came from a restore, and only a later snapshot can fit. "
-      : "";
     throw new ToolError(
       Exit.error,
       `${base.source} does not fit the history of this directory: ` +
-        `${reason}. ${restored}Give another --base, or none.`,
+        `${reason}. ${remedyForBase(this.#place.evidence.wasRestored)}`,
     );
   }
 

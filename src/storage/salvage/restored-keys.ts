@@ -47,7 +47,8 @@ export function findUnexplainedPuts(pages: DamagedPages, log: LogFacts | null): 
   const sought = new Map<string, FreePut>();
   if (last === null || pages.checksumsOf(meta!) !== undefined) return sought;
   const { list, revision } = last;
-  if (log?.isRestored !== true && new OtherHistory(list, revision).sharedEnd === null) return sought;
+  if (log?.isRestored !== true && new OtherHistory(list, revision).sharedEnd === null)
+    return sought;
   const counts = (main: number): boolean =>
     main <= list.compactRevision || (log === null && main > revision);
   // No entry since the restore has made a revision up to this one.

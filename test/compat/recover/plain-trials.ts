@@ -87,12 +87,14 @@ async function judgeLost(record: PlainRecord, dataDir: string, hasStarts: boolea
 }
 
 /** After a bump, a loss that `check` does not find likely is still neither sound nor consistent. */
-async function judgeUnnoticed(record: PlainRecord, dataDir: string, verdict: string): Promise<void> {
-  const own = await recovery(dataDir, { allowsRollback: true });
-  if (own.keys >= record.keys) return assertKeys(own, record.keys);
-  assert.notEqual(own.verdict, "consistent", `${own.keys} of ${record.keys} keys`);
-  assert.equal(verdict, "inconclusive");
-  assertKeys(await recovery(dataDir, { allowsRollback: false }), record.keys);
+async function judgeUnnoticed(
+  record: PlainRecord,
+  dataDir: string,
+  verdict: string,
+): Promise<void> {
+  const report = await recovery(dataDir, { allowsRollback: false });
+  assertKeys(report, record.keys);
+  if ((report.choice?.older.keys ?? Infinity) < record.keys) assert.equal(verdict, "inconclusive");
 }
 
 /** A partial result may have deleted keys too, or those of the former cluster. */

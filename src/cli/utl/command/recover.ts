@@ -4,7 +4,7 @@ import { absolutePath, USER_SHELL } from "../../../platform/node/system.ts";
 import type { Disk } from "../../../platform/disk.ts";
 import { readTextFile } from "../../../platform/text-file.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { isBareDatabase } from "../../../offline/recover/inputs.ts";
+import { adviceForBase, isBareDatabase } from "../../../offline/recover/inputs.ts";
 import { recover } from "../../../offline/recover/recover.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
@@ -122,8 +122,8 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   if (report.verdict === "consistent") return Exit.ok;
   const next =
     report.output === null
-      ? ", so no file was written. If you have an older snapshot, " +
-        "give it with --base. To take the result as it is, add --allow-partial."
+      ? `, so no file was written. ${adviceForBase(report.wasRestored)} ` +
+        "To take the result as it is, add --allow-partial."
       : `. Check the keys in ${report.output} before you rely on them.`;
   throw new ToolError(Exit.error, `the result is partial${next}`);
 }
