@@ -9,7 +9,7 @@ import type { Platform } from "../../platform/platform.ts";
 import type { FormerCluster } from "../../replica/bootstrap/forced-cluster.ts";
 import { RequestScope } from "../../replica/bootstrap/request-scope.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { confirmQuorum, QUORUM_ANSWER_MS } from "../../replica/peers/live-quorum.ts";
+import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.ts";
 import { Marks } from "../../replica/repair/marks.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { StartError } from "../../replica/start-error.ts";
@@ -30,7 +30,8 @@ interface ForceCheckContext {
 }
 
 /**
- * Checks whether the member may be forced out of `former`. It takes five seconds at most.
+ * Checks whether the member may be forced out of `former`. It takes five seconds at most,
+ * with the default election timeout.
  * @throws StartError if the other members have a quorum, and would reach this process; DiskError.
  */
 export function* checkForce(context: ForceCheckContext, former: FormerCluster): Steps<void> {
@@ -45,7 +46,7 @@ export function* checkForce(context: ForceCheckContext, former: FormerCluster): 
   if (callers === null) return;
   // The callers may have joined after this member's log ends.
   const peers = [...former.members, ...callers].filter(({ id }) => id !== former.memberId);
-  const live = yield* findQuorum(context.routine, peers, former.clusterId);
+  const live = yield* findQuorum(context, peers, former.clusterId);
   if (live === null) return;
   const isRepeated = marks.has("force-refused");
   marks.set("force-refused", isRepeated ? REPEATED : "");
@@ -65,16 +66,17 @@ function refusal(reason: string, marks: Marks | null): StartError {
 
 /** The peer URLs of one of `peers` that confirms a quorum in time, or null. */
 function* findQuorum(
-  routine: Routine,
+  { routine, config }: ForceCheckContext,
   peers: readonly { readonly peerUrls: readonly string[] }[],
   clusterId: bigint,
 ): Steps<readonly string[] | null> {
   if (peers.length === 0) return null;
+  const timeoutMs = quorumAnswerMs(config.electionTimeoutMs);
   return yield* routine.request<readonly string[] | null>((scoped, done) => {
     let pending = peers.length;
-    scoped.clock.startTimer(QUORUM_ANSWER_MS, () => done(null));
+    scoped.clock.startTimer(timeoutMs, () => done(null));
     for (const { peerUrls } of peers) {
-      confirmQuorum(scoped, peerUrls, clusterId, (isConfirmed) => {
+      confirmQuorum(scoped, peerUrls, { clusterId, timeoutMs }, (isConfirmed) => {
         pending -= 1;
         if (isConfirmed) done(peerUrls);
         else if (pending === 0) done(null);

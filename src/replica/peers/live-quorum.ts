@@ -2,7 +2,14 @@ import type { Platform } from "../../platform/platform.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 
 /** Time for an election at the default timeout, in case the leader has only just stopped. */
-export const QUORUM_ANSWER_MS = 3000;
+const ANSWER_MS_MIN = 3000;
+/** A connection, a request and a read round can each take almost a whole election timeout. */
+const ANSWER_ELECTION_TIMEOUTS = 3;
+
+/** How long a member that is part of a quorum may need to confirm that, in ms. */
+export function quorumAnswerMs(electionTimeoutMs: number): number {
+  return Math.max(ANSWER_MS_MIN, ANSWER_ELECTION_TIMEOUTS * electionTimeoutMs);
+}
 
 /**
  * Asks the member at the peer URLs `urls` whether it is part of a quorum of cluster `clusterId`.
@@ -12,13 +19,13 @@ export const QUORUM_ANSWER_MS = 3000;
 export function confirmQuorum(
   platform: Pick<Platform, "clock" | "network">,
   urls: readonly string[],
-  clusterId: bigint,
+  { clusterId, timeoutMs }: { readonly clusterId: bigint; readonly timeoutMs: number },
   done: (isConfirmed: boolean) => void,
 ): void {
   const path = "/downgrade/enabled";
   tryUrls(
     platform,
-    { urls, method: "GET", path, timeoutMs: QUORUM_ANSWER_MS, responseBytesMax: "false".length },
+    { urls, method: "GET", path, timeoutMs, responseBytesMax: "false".length },
     ({ status, fields }) =>
       status === 200 && fields.get("x-etcd-cluster-id") === clusterId.toString(16) ? true : null,
     (isConfirmed) => done(isConfirmed === true),

@@ -208,6 +208,7 @@ export class Peers {
     return new Rivals({
       platform,
       dataDir: config.dataDir,
+      electionTimeoutMs: config.electionTimeoutMs,
       identity: () => transport.identity,
       hasLeftBehind: (id) => this.forks.hasLeftBehind(id),
       isMember: (id) => membership.get(id) !== undefined,

@@ -29,6 +29,7 @@ function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
   const rivals = new Rivals({
     platform: rig.platform,
     dataDir: "data",
+    electionTimeoutMs: 1000,
     // The flag with the peer URLs may be missing or stale.
     identity: () => ({ ...ids, serverVersion: "3.7.1", peerUrls: [] }),
     hasLeftBehind: () => false,

@@ -22,7 +22,7 @@ import { tryUrls } from "../bootstrap/try-urls.ts";
 import { Marks } from "../repair/marks.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
 import { Routine, type Steps } from "../repair/routine.ts";
-import { confirmQuorum } from "./live-quorum.ts";
+import { confirmQuorum, quorumAnswerMs } from "./live-quorum.ts";
 
 /** The pause between two questions to one peer, and the time that it has for an answer. */
 const ASK_MS = 1000;
@@ -60,6 +60,7 @@ function readFormerMembers(disk: Disk, dataDir: string): readonly ClusterMember[
 export interface RivalsOptions {
   readonly platform: ProcessPlatform;
   readonly dataDir: string;
+  readonly electionTimeoutMs: number;
   readonly identity: () => Identity;
   /** Whether a forced start has removed member `id`. */
   readonly hasLeftBehind: (id: bigint) => boolean;
@@ -213,7 +214,8 @@ export class Rivals {
 
   *#hasQuorum(routine: Routine, urls: readonly string[]): Steps<boolean> {
     const { clusterId } = this.#options.identity();
-    return yield* routine.request((scoped, done) => confirmQuorum(scoped, urls, clusterId, done));
+    const query = { clusterId, timeoutMs: quorumAnswerMs(this.#options.electionTimeoutMs) };
+    return yield* routine.request((scoped, done) => confirmQuorum(scoped, urls, query, done));
   }
 }
 

@@ -131,6 +131,19 @@ test("a refused force changes no file, and passes once the others are stopped", 
   assert.ok(host.isServing);
 });
 
+test("the flag is refused beside a quorum that is slow, but within its election timeout", () => {
+  const { cluster, hosts } = founded();
+  const [host, ...others] = hosts;
+  const slow = { electionTimeoutMs: 5000 };
+  for (const other of others) start(other, slow);
+  host.crash("kill");
+  cluster.hub.latencyMs = { min: 800, max: 800 };
+  cluster.run(6 * SETTLE_MS);
+  start(host, { ...slow, forceNewCluster: true });
+  cluster.run(2 * SETTLE_MS, () => host.exit !== null);
+  assert.match(String(host.exit), /--force-new-cluster is refused/u);
+});
+
 test("after repeated refusals, a force needs the deletion of a file that it names", () => {
   const { cluster, accidents, hosts } = founded();
   const [host, ...others] = hosts;
