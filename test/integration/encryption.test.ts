@@ -111,6 +111,35 @@ test("no marker is on disk after a Raft snapshot, maintenance, a rotation and ki
     }
   }));
 
+test("a rotation is reported only if the files have got another key", () =>
+  withTempDir(async (dir) => {
+    const [port, peerPort] = await freePorts(2);
+    const keyFile = `${dir}/key`;
+    const old = newKey();
+    const next = newKey();
+    fs.writeFileSync(keyFile, old);
+    const server = await ServerProcess.start(`${dir}/data`, port, [
+      `--encryption-key-file=${keyFile}`,
+      `--listen-peer-urls=http://127.0.0.1:${peerPort}`,
+    ]);
+    const outcomes = () => server.log.match(/rotated the encryption key|key is unchanged/g) ?? [];
+    const reload = async (keys: string): Promise<string | undefined> => {
+      const before = outcomes().length;
+      fs.writeFileSync(keyFile, keys);
+      process.kill(server.pid, "SIGHUP");
+      await waitFor("the reload", async () => outcomes().length > before);
+      return outcomes().at(-1);
+    };
+    try {
+      assert.equal(await reload(old), "key is unchanged", "the new file has not arrived");
+      assert.equal(await reload(old + next), "key is unchanged", "the new key was appended");
+      assert.equal(await reload(next + old), "rotated the encryption key");
+      assert.equal(await reload(next + old), "key is unchanged", "a second reload");
+    } finally {
+      await server.end("SIGKILL");
+    }
+  }));
+
 test("the tools convert a directory, and a key that does not fit changes nothing", () =>
   withTempDir(async (dir) => {
     const dataDir = `${dir}/data`;

@@ -9,7 +9,7 @@ import type { MemberConfig } from "../../replica/config.ts";
 import { checkMember, EncryptionError } from "../../storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../storage/encryption/encrypted-disk.ts";
 import { MasterKeys } from "../../storage/encryption/header.ts";
-import { rotateKeys } from "../../storage/encryption/rotation.ts";
+import { rotateKeys, type Rotation } from "../../storage/encryption/rotation.ts";
 
 /** The encrypting disk of one member, and the rotation of its master key. */
 export class Encryption {
@@ -66,9 +66,9 @@ export class Encryption {
     checkMember(this.disk.inner, this.#config, keys);
     this.disk.keys = keys;
     const { dataDir, walDir } = this.#config;
-    const skipped = await new Promise<readonly string[]>((resolve, reject) => {
-      rotateKeys(this.disk, { dataDir, walDir, isLink }, (error, paths) =>
-        error === null ? resolve(paths) : reject(error),
+    const { skipped, replacedKeyIds } = await new Promise<Rotation>((resolve, reject) => {
+      rotateKeys(this.disk, { dataDir, walDir, isLink }, (error, rotation) =>
+        error === null ? resolve(rotation) : reject(error),
       );
     });
     if (skipped.length > 0) {
@@ -77,8 +77,16 @@ export class Encryption {
         remedy: "If they hold encrypted files that you need, keep a copy of the earlier keys.",
       });
     }
+    if (replacedKeyIds.length === 0) {
+      this.#logger.log("warn", "the encryption key is unchanged; the files need the first key", {
+        "key-id": keys.ids[0],
+        remedy: "Keep the first key. To rotate, put a new key in a line before it, and reload.",
+      });
+      return;
+    }
     this.#logger.log("info", "rotated the encryption key; earlier keys can be removed", {
       "key-id": keys.ids[0],
+      "replaced-key-ids": replacedKeyIds,
     });
   }
 }
