@@ -13,11 +13,13 @@ test("a restore uses the newest backup that reaches its goal, unless two histori
     backupOf(70, 70, { history: "other", hasChanges: false }),
   ];
   const chosen = (goal: object): number => backups.indexOf(choose(backups, { ...END, ...goal }));
-  assert.equal(chosen({ revision: 10 }), 0);
-  assert.equal(chosen({ revision: 19 }), 0);
-  assert.equal(chosen({ revision: 20 }), 1);
-  assert.equal(chosen({ revision: 30 }), 1);
-  assert.equal(chosen({ revision: 49 }), 2);
+  const inFirstHistory = (revision: number): number =>
+    backups.indexOf(choose(backups.slice(0, 3), { ...END, revision }));
+  assert.equal(inFirstHistory(10), 0);
+  assert.equal(inFirstHistory(19), 0);
+  assert.equal(inFirstHistory(20), 1);
+  assert.equal(inFirstHistory(30), 1);
+  assert.equal(inFirstHistory(49), 2);
   assert.equal(chosen({ revision: 51 }), 3);
   assert.equal(chosen({ timeMs: 10 }), 0);
   assert.equal(chosen({ timeMs: 19 }), 0);
@@ -53,4 +55,15 @@ test("times in the future are doubted, and for --to-time also those that are out
   assert.deepEqual(doubted({}, [1, 99], [99, 99], [2, 3]), [true, true, false]);
   assert.deepEqual(doubted(byTime, [1, 8], [2, 3]), [true, false], "the wrong time has passed");
   assert.deepEqual(doubted(byTime, [5, 6], [0, 7]), [false, true], "the clock was behind");
+});
+
+test("a revision that only an earlier history has needs --backup", () => {
+  const earlier = backupOf(1, 21);
+  const goal = { ...END, revision: 7 };
+  const refusal = RegExp(`newest history has revision 7.* add --backup ${earlier.id}`);
+  for (const start of [2, 38, 1e9]) {
+    const newest = backupOf(start, start, { history: "new" });
+    assert.throws(() => choose([earlier, newest], goal), refusal);
+  }
+  assert.equal(choose([earlier], goal), earlier, "--backup has chosen it");
 });

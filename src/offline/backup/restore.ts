@@ -27,13 +27,23 @@ export function recordsRevision({ start, end, hasChanges }: Backup, revision: nu
   return hasChanges && start.revision <= revision && revision <= end.revision;
 }
 
-/** The newest backup that reaches the goal. @throws BackupError, also if that is ambiguous. */
+/**
+ * The newest backup that reaches the goal. A revision means one of the newest history.
+ * @throws BackupError, also if the goal is ambiguous.
+ */
 export function choose(backups: readonly Backup[], { revision, timeMs }: Goal): Backup {
   const hasRevision = (backup: Backup): boolean => recordsRevision(backup, revision);
   const chosen = backups.findLast((backup) =>
     revision === Infinity ? backup.start.timeMs <= timeMs : hasRevision(backup),
   );
   if (chosen !== undefined) {
+    if (revision !== Infinity && chosen.history !== backups.at(-1)!.history) {
+      throw new BackupError(
+        `no backup of the newest history has revision ${revision}. ${chosen.id} has such a ` +
+          "revision, but the cluster was emptied, restored or replaced after that backup. " +
+          `To use it anyway, add --backup ${chosen.id}`,
+      );
+    }
     const other = beforeHistoryOf(backups, chosen).findLast(hasRevision);
     if (other === undefined) return chosen;
     throw new BackupError(

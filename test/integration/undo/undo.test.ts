@@ -140,6 +140,45 @@ test("a backup is read by age, and one of another history only if it is named", 
   assert.deepEqual(readdirSync(rig.dir), ["target"]);
 });
 
+test("a backup of an earlier history is not used unasked, even for an empty range", async (t) => {
+  const rig = new Rig(t);
+  const earlier = await afterMistake(t, "earlier");
+  await rig.start(earlier.endpoints);
+  await rig.put(earlier.client, "q/a");
+  const { id, end } = await rig.put(earlier.client, "q/b");
+  await rig.stop();
+  const { client, endpoints, expect } = await afterMistake(t);
+  for (let at = 0; at < 5; at++) await client.kv.put("r", "");
+  await client.kv.compact(9);
+  await rig.start(endpoints);
+  await rig.reached(9);
+  await rig.stop();
+  const from = `--from ${rig.location} --yes`;
+  const time = new Date(end.timeMs).toISOString();
+  for (const goal of ["--prefix q/ --to-revision 5", `--prefix q/ --to-time ${time}`, "q/a"]) {
+    await expect(`undo ${goal} ${from}`, 1, RegExp(`add --backup ${id}`));
+  }
+  await expect(`undo q/a ${from} --backup ${id}`, 0, /another history[^]*Put back 1 key/);
+});
+
+test("a backup that lacks changes is not trusted to have the newest deletion", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints, expect } = await afterMistake(t);
+  const namespace = "/registry/namespaces/shop";
+  const createAndDelete = async (): Promise<number> => {
+    for (const key of ["j", namespace]) await client.kv.put(key, json("n"));
+    await client.kv.delete("j");
+    return (await client.kv.delete(namespace)).header.revision;
+  };
+  await rig.start(endpoints);
+  await rig.reached(await createAndDelete());
+  await rig.stop();
+  const lines = ["j", "--namespace shop"].map((s) => `undo ${s} --from ${rig.location} --dry-run`);
+  for (const line of lines) assert.doesNotMatch(await expect(line, 0, /began/), /lacks changes/);
+  await client.kv.compact(await createAndDelete());
+  for (const line of lines) await expect(line, 0, /lacks changes after revision 8, .* at 12/);
+});
+
 test("undo and restore warn of a time in a gap of the backup, however short", async (t) => {
   const rig = new Rig(t);
   const { client, endpoints, expect } = await afterMistake(t);

@@ -20,11 +20,13 @@ import type { Invocation } from "../io.ts";
 import { isFile } from "../snapshot/flags.ts";
 import { currentOf, prefixOf, refuse, type Selector, stateText } from "./selector.ts";
 import {
+  type FoundDeletion,
   historySource,
   namesRevision,
   searchStartOf,
   type UndoContext,
   type UndoSource,
+  warnOfUnseenDeletions,
   withHistory,
 } from "./source.ts";
 
@@ -69,7 +71,7 @@ function isGuess({ revision, version }: NamespaceGoal): boolean {
 }
 
 /** @throws UndoError if `source` does not show when the deletion began. */
-async function findGoal(source: UndoSource, target: NamespaceTarget): Promise<NamespaceGoal> {
+async function findGoal(source: UndoSource, target: NamespaceTarget): Promise<FoundDeletion> {
   const { store, prefix, name } = target;
   const current = await currentOf(store, namespaceKey(target));
   const goal = await source.findDeletion(namespaceKey(target), current);
@@ -112,6 +114,9 @@ async function openPast(
   if (flags.changed("from") && !past.isForeign) {
     const history = historySource(context);
     const newest = await history.findDeletion(namespaceKey(target), undefined);
+    if (newest === null && goal.revision !== Infinity) {
+      await warnOfUnseenDeletions(context, source, namespaceKey(target), goal);
+    }
     if (newest !== null && !isGuess(newest) && newest.revision > past.revision) {
       const finding = `cluster's history has ${name} at the later revision ${newest.revision}`;
       // The name of a file or of one backup asks for that state.

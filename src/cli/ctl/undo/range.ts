@@ -18,6 +18,7 @@ import {
   searchStartOf,
   type UndoContext,
   type UndoSource,
+  warnOfUnseenDeletions,
   withHistory,
 } from "./source.ts";
 
@@ -48,9 +49,12 @@ async function deletedKey(
   const isFromFile = isFile(flags.text("from")) === true;
   const goal = await source.findDeletion(key, isFromFile ? undefined : await currentOf(store, key));
   if (goal === null || (isFromFile && goal.revision === Infinity)) return null;
-  if (goal.revision === Infinity)
+  if (goal.revision === Infinity) {
     warn(`${source.name} ends before the deletion, and may lack changes.`);
-  else io.out(`The deletion of this key began after revision ${goal.revision}.\n`);
+  } else {
+    io.out(`The deletion of this key began after revision ${goal.revision}.\n`);
+    await warnOfUnseenDeletions(context, source, key, goal);
+  }
   const past = await source.open(oneKey(key), goal.revision);
   return { ...atRevision(oneKey(key), past), goal: "undelete" };
 }

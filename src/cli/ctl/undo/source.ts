@@ -34,12 +34,18 @@ export interface UndoContext extends Invocation {
   readonly warn: (text: string) => void;
 }
 
+/** The newest deletion that a source has. */
+export interface FoundDeletion extends NamespaceGoal {
+  /** The revision up to which a file or a backup has all later changes. */
+  readonly searchEnd?: number;
+}
+
 /** The cluster's history, a backup or a snapshot file. The methods throw ToolError or EtcdError. */
 export interface UndoSource {
   /** For messages, such as "the backup". */
   readonly name: string;
   /** Searches the changes of `key`. See `namespaceGoal`. */
-  findDeletion(key: ByteString, current: Version | undefined): Promise<NamespaceGoal | null>;
+  findDeletion(key: ByteString, current: Version | undefined): Promise<FoundDeletion | null>;
   /**
    * Opens the revision that `findDeletion` has found, or else the one that the flags name. `keys`
    * are compared with the cluster's, to notice a source of another history.
@@ -50,6 +56,21 @@ export interface UndoSource {
 /** True if the user has said which moment to go back to. */
 export function namesRevision(flags: FlagSet): boolean {
   return flags.changed("to-revision") || flags.changed("to-time");
+}
+
+/** Warns if the cluster has revisions that the search for the deletion of `key` has not seen. */
+export async function warnOfUnseenDeletions(
+  { store, warn }: UndoContext,
+  source: UndoSource,
+  key: ByteString,
+  { searchEnd = Infinity }: FoundDeletion,
+): Promise<void> {
+  const newest = await store.revision(key);
+  if (searchEnd >= newest) return;
+  warn(
+    `${source.name} lacks changes after revision ${searchEnd}, and the cluster is at ${newest}. ` +
+      "If there was another deletion in between, this undo brings back an older state.",
+  );
 }
 
 /** Adds the search for earlier versions to a past that `source` has opened. */

@@ -97,10 +97,10 @@ export function backupSource(context: UndoContext): UndoSource {
     name: "the backup",
     findDeletion: (key, current) =>
       asUtl(context, async (utl) => {
-        for await (const { backup, versions } of versionsInBackups(utl, rawBytes(key))) {
+        for await (const { backup, versions, searchEnd } of versionsInBackups(utl, rawBytes(key))) {
           searched = backup;
           const goal = namespaceGoal(versions.map(kvOf), current);
-          if (goal !== null) return goal;
+          if (goal !== null) return { ...goal, searchEnd };
         }
         return null;
       }),
@@ -126,7 +126,9 @@ export function backupSource(context: UndoContext): UndoSource {
       const isRelated =
         BigInt(`0x${backup.clusterId}`) === clusterId ||
         (await federatedIds(client, timeoutMs)).includes(backup.clusterId);
-      if (isRelated && !(await isContradicted(context, keys, past))) return past;
+      // A range that is empty and compacted contradicts no history, so the catalog counts too.
+      const mayBeOwn = isRelated && !opened.isOfEarlierHistory;
+      if (mayBeOwn && !(await isContradicted(context, keys, past))) return past;
       const origin = isRelated
         ? OTHER_HISTORY
         : `another cluster (${backup.clusterId}, not ${clusterId.toString(16)})`;
@@ -159,7 +161,8 @@ export async function fileSource(context: UndoContext): Promise<UndoSource> {
         if (compareBytes(kv.key, wanted) === 0) versions.push(kvOf(kv));
       }
       // Without a deletion, a file stands for its last revision, also if the namespace exists.
-      return namespaceGoal(versions, current) ?? namespaceGoal(versions);
+      const goal = namespaceGoal(versions, current) ?? namespaceGoal(versions);
+      return goal && { ...goal, searchEnd: file.revision };
     },
     async open(keys, found = Number(flags.number("to-revision")) || Infinity) {
       const revision = found === Infinity ? file.revision : found;

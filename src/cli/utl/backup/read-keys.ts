@@ -8,7 +8,7 @@ import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
 import { parseTime } from "../../../offline/backup/times.ts";
 import { Creations } from "../../../offline/creations.ts";
 import { newProgress } from "../../../offline/world.ts";
-import type { Backup } from "../../../programs/backup/catalog.ts";
+import { type Backup, hasGap } from "../../../programs/backup/catalog.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import type { KvStore } from "../../../state/mvcc/store/store.ts";
@@ -26,6 +26,8 @@ export interface BackupKeys {
   readonly revision: number;
   /** Set if the keys are older than `--to-time`: the time up to which they have every change. */
   readonly endMs?: number;
+  /** True if the target has backups of a later history. */
+  readonly isOfEarlierHistory: boolean;
   readonly store: KvStore;
   close(): void;
 }
@@ -51,7 +53,7 @@ function chooseForReading(backups: readonly Backup[], goal: Goal): Backup {
   return isRecorded || later === undefined ? choose(backups, goal) : later;
 }
 
-function keysOf(replay: Replay, backup: Backup, revision: number): BackupKeys {
+function keysOf(replay: Replay, backup: Backup, revision: number) {
   const { store } = replay;
   const close = (): void => replay[Symbol.dispose]();
   if (store.checkRevision(revision) !== null) {
@@ -75,7 +77,7 @@ export async function openBackupKeys(
   const goal = chosen
     ? { ...END, revision: chosen.revision }
     : goalOf(invocation.flags, world.clock.wallMs());
-  const { repository, backups } = await openSource(invocation);
+  const { repository, backups, newestHistory } = await openSource(invocation);
   const backup = chosen?.backup ?? chooseForReading(backups, goal);
   using made = new Creations(world);
   const path = `${made.scratch(`${textFlag(invocation.flags, "temp-dir") || tmpdir()}/skein-`)}/db`;
@@ -84,21 +86,29 @@ export async function openBackupKeys(
   try {
     const rebuilt = await rebuild({ world, progress, repository, backup, goal, path });
     const revision = goal.revision === Infinity ? rebuilt.revision : goal.revision;
-    const keys = keysOf(new Replay(world, path), backup, revision);
+    const isOfEarlierHistory = backup.history !== newestHistory;
+    const keys = { ...keysOf(new Replay(world, path), backup, revision), isOfEarlierHistory };
     return rebuilt.hasGap ? { ...keys, endMs: rebuilt.completeMs } : keys;
   } finally {
     progress.end();
   }
 }
 
-/** Yields the puts and deletions of `key` in each backup, the newest backup first. */
+/**
+ * Yields the puts and deletions of `key` in each backup, the newest backup first. `searchEnd` is
+ * the revision up to which the later backups continue that backup without a gap.
+ */
 export async function* versionsInBackups(
   invocation: Invocation,
   key: Uint8Array,
-): AsyncGenerator<{ backup: Backup; versions: KeyValue[] }> {
+): AsyncGenerator<{ backup: Backup; versions: KeyValue[]; searchEnd: number }> {
   const { world, flags } = invocation;
   const { repository, backups } = await openSource(invocation);
+  let later: Backup | undefined;
+  let searchEnd = 0;
   for (const backup of backups.toReversed()) {
+    if (later === undefined || hasGap(backup, later)) searchEnd = backup.end.revision;
+    later = backup;
     const versions: KeyValue[] = [];
     await readChanges({
       world,
@@ -111,6 +121,6 @@ export async function* versionsInBackups(
       toRevision: Infinity,
       onChange: ({ kv }) => void versions.push(kv),
     });
-    yield { backup, versions };
+    yield { backup, versions, searchEnd };
   }
 }

@@ -2,6 +2,7 @@
 
 import { stat } from "node:fs/promises";
 import type { Backup } from "../../../programs/backup/catalog.ts";
+import { withUnlisted } from "../../../programs/backup/recovery.ts";
 import {
   BACKUP_KEY_FLAGS,
   openRepository,
@@ -24,6 +25,8 @@ export interface Source {
   readonly backups: readonly Backup[];
   /** The highest revision in the target, also in backups that are not selected. */
   readonly revisionMax: number;
+  /** The history of the target's newest backup, also if that is not selected. */
+  readonly newestHistory: string;
 }
 
 /** `id` selects one backup, or all if it is empty. @throws BackupError */
@@ -37,10 +40,15 @@ export async function openSource(
     throw new BackupError(`${flag("from")} is a file, not the --to of a skein backup. ${remedy}`);
   }
   const repository = await openRepository(flag("from"), flag, world.env);
-  const all = (await repository.readCatalog())?.backups ?? [];
+  const listed = (await repository.readCatalog())?.backups ?? [];
+  // The catalog lacks a folder that was put back, until `skein backup` starts again.
+  const isListed = id === "" || listed.some((backup) => backup.id === id);
+  const all = isListed ? listed : await withUnlisted(repository, listed);
   const backups = all.filter((backup) => id === "" || backup.id === id);
   const revisionMax = all.reduce((max, { end }) => Math.max(max, end.revision), 0);
-  if (backups.length > 0) return { repository, backups, revisionMax };
+  if (backups.length > 0) {
+    return { repository, backups, revisionMax, newestHistory: all.at(-1)!.history };
+  }
   const { location } = repository.target;
   if (all.length > 0) throw new BackupError(`${location} has no backup ${id}; see backup list`);
   throw new BackupError(`${location} has no backup; it must be the --to of a skein backup`);
