@@ -32,6 +32,8 @@ import { Wakeup } from "./wakeup.ts";
 const STATUS_INTERVAL_MS = 60_000;
 /** How often the health is logged. */
 const HEALTH_INTERVAL_MS = 5000;
+/** How often all endpoints are asked for their cluster id. */
+const SURVEY_INTERVAL_MS = 5000;
 /** The target is checked after this many flush intervals, for each page of an S3 listing. */
 const CHECK_FLUSHES = 3;
 const LISTING_PAGE_FILES = 1000;
@@ -77,6 +79,7 @@ export class BackupService {
   readonly #stopping = new AbortController();
   readonly #scheduleDue = new Wakeup();
   readonly #statusDue = new Wakeup();
+  readonly #surveyDue = new Wakeup();
   readonly #recordings = new Set<Recording>();
   /** The recording of the newest backup. */
   #current: Recording | null = null;
@@ -84,6 +87,8 @@ export class BackupService {
   #gap: string | null = null;
   /** Snapshots that members have begun to send since the last one that could be continued. */
   #downloads = 0;
+  /** True while the newest backup needs an earlier key, which the operator may soon remove. */
+  #needsEarlierKey = false;
   #isTargetReadable = true;
   #hashedMs = Date.now();
   #fatal: { readonly error: unknown } | null = null;
@@ -109,6 +114,7 @@ export class BackupService {
       options.logger.log("warn", "rebuilt a missing or damaged catalog", { remedy });
     }
     await service.#checkFiles();
+    await service.#checkKeys();
     return service;
   }
 
@@ -132,7 +138,12 @@ export class BackupService {
       this.#options.logger.log("info", "continuing the last backup", fields);
     }
     const logging = setInterval(() => this.monitor.logHealth(), HEALTH_INTERVAL_MS);
-    const loops = [this.#schedule(), this.#watchTarget(), this.#reportStatus()];
+    const loops = [
+      this.#schedule(),
+      this.#watchTarget(),
+      this.#watchEndpoints(),
+      this.#reportStatus(),
+    ];
     await Promise.all(loops.map((loop) => loop.catch(this.#fail)));
     clearInterval(logging);
     await Promise.all([...this.#recordings].map(({ ended }) => ended));
@@ -152,7 +163,8 @@ export class BackupService {
       if (gap !== null) this.#noteGap(gap);
       this.#checkClock();
       const ageMs = Date.now() - (this.#catalog.backups.at(-1)?.start.completeMs ?? 0);
-      const snapshotInMs = this.#gap !== null ? 0 : snapshotIntervalMs - ageMs;
+      const isDue = this.#gap !== null || this.#needsEarlierKey;
+      const snapshotInMs = isDue ? 0 : snapshotIntervalMs - ageMs;
       const hashes = hashIntervalMs > 0 && this.#current !== null;
       const hashInMs = hashes ? this.#hashedMs + hashIntervalMs - Date.now() : Infinity;
       if (snapshotInMs <= 0) {
@@ -193,11 +205,23 @@ export class BackupService {
 
   #obstacle(): string | null {
     const { saved, backups } = this.#catalog;
+    const { problem } = this.#options.members;
+    if (problem !== null) return problem;
     if (this.#gap !== null) return `the last backup cannot be continued: ${this.#gap}`;
     if (!this.#isTargetReadable) return "the target cannot be read";
     const newest = backups.at(-1);
     if (newest?.followsGap && newest.id !== saved?.id) return "the new snapshot is not listed yet";
     return this.#current?.recorder.problem ?? null;
+  }
+
+  /** Notices an endpoint of another cluster, before an outage makes the backup use it. */
+  async #watchEndpoints(): Promise<void> {
+    const { signal } = this.#stopping;
+    while (!signal.aborted) {
+      const newest = this.#catalog.backups.at(-1);
+      if (newest !== undefined) await this.#options.members.survey(newest.clusterId, signal);
+      await this.#surveyDue.wait(SURVEY_INTERVAL_MS, signal);
+    }
   }
 
   /** Notices lost files, and makes room on a target that may be full. */
@@ -230,6 +254,18 @@ export class BackupService {
     if (missing !== undefined) this.monitor.unrestorableId = saved.id;
     const isNewest = saved.id === this.#catalog.backups.at(-1)?.id;
     if (missing !== undefined && isNewest) this.#noteGap(`${missing} is missing`);
+  }
+
+  /** Notes a gap if the given keys cannot open the newest backup. @throws TargetError */
+  async #checkKeys(): Promise<void> {
+    const { repository } = this.#options;
+    const { saved } = this.#catalog;
+    if (saved === null || !repository.isEncrypted) return;
+    const given = repository.keyIds;
+    const needed = await repository.neededKeyIds(saved);
+    this.#needsEarlierKey = needed.some((id) => id !== given[0]);
+    const missing = needed.find((id) => !given.includes(id));
+    if (missing !== undefined) this.#noteGap(`it needs the key ${missing}, which was not given`);
   }
 
   /** Stores and lists a snapshot, from a member that runs Skein if possible. False if it fails. */
@@ -265,7 +301,14 @@ export class BackupService {
     snapshot: OpenSnapshot,
     previous: Backup | undefined,
   ): Promise<StoredSnapshot> {
-    const { repository } = this.#options;
+    const { members, repository } = this.#options;
+    const { clusterId } = snapshot;
+    if (previous !== undefined && clusterId !== previous.clusterId) {
+      const wanted = await members.survey(previous.clusterId, session.signal);
+      if (wanted !== null && wanted !== clusterId) {
+        throw new BadSnapshotError(`the member is of the cluster ${clusterId}, not ${wanted}`);
+      }
+    }
     const backup = newBackup(snapshot, this.#gap !== null);
     this.#catalog.begunId = backup.id;
     this.#downloads += 1;
@@ -295,6 +338,7 @@ export class BackupService {
     const previous = this.#current;
     this.#current = next;
     this.#gap = null;
+    this.#needsEarlierKey = false;
     this.#catalog.backups.push(backup);
     for (
       let failures = 0;
@@ -305,6 +349,7 @@ export class BackupService {
       await pause(backoffMs("snapshot", failures), signal);
     }
     this.#statusDue.wake();
+    this.#surveyDue.wake();
     const wasWatched = previous?.recorder.backup.isWatched;
     const hasLostStream = backup.isWatched && !wasWatched;
     if (hasLostStream || backup.followsGap || backup.history === backup.id)

@@ -98,9 +98,33 @@ test("a deleted folder is dropped from the catalog, unless the newest one is gon
 test("an unfinished backup is deleted, but not the current one or a foreign folder", async () => {
   const { files, writer, add } = await stored();
   const { id } = await add(40);
+  files.delete(manifestFile({ id }));
   writer.begunId = (await add(50)).id;
   for (const name of ["photos", `${id}.old`, `old-${id}`]) files.set(`${name}/a`, Uint8Array.of(1));
   assert.deepEqual(await writer.prune(0), [id]);
+});
+
+test("a backup that is put back is left alone, also while its files still arrive", async () => {
+  const { files, writer, a, b } = await stored();
+  const archive = [...files].filter(([name]) => name.startsWith(a.id) || name.startsWith(b.id));
+  assert.deepEqual(await writer.prune(30), [a.id, b.id]);
+  for (const [name, bytes] of archive) files.set(name, bytes);
+  files.delete(snapshotFile(b, 1));
+  assert.deepEqual(await writer.prune(0), []);
+  assert.deepEqual(await writer.prune(30), []);
+});
+
+test("an interrupted deletion is finished, by the same process or by the next", async () => {
+  for (const isRestarted of [false, true]) {
+    const { files, target, repository, writer, a } = await stored();
+    const removeFolder = target.removeFolder.bind(target);
+    target.removeFolder = () => Promise.reject(new TargetError("down"));
+    await assert.rejects(writer.prune(20), TargetError);
+    files.delete(snapshotFile(a, 1));
+    target.removeFolder = removeFolder;
+    const next = isRestarted ? await CatalogWriter.open(repository) : writer;
+    assert.deepEqual(await next.prune(0), [a.id]);
+  }
 });
 
 test("a process neither saves nor deletes after another has taken over", async () => {

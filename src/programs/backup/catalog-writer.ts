@@ -1,4 +1,4 @@
-import { type Backup, type Catalog, randomId, retained } from "./catalog.ts";
+import { type Backup, type Catalog, manifestFile, randomId, retained } from "./catalog.ts";
 import { DamagedBackupError, ifDamaged } from "./envelope.ts";
 import { recoverBackups, withUnlisted } from "./recovery.ts";
 import { CATALOG, CATALOG_COPY, type Repository } from "./repository.ts";
@@ -22,6 +22,8 @@ export class CatalogWriter {
   /** True if `open` found no usable catalog, and made one from the other files. */
   isRebuilt = false;
   readonly #repository: Repository;
+  /** The ids of the folders whose deletion has been interrupted, or has yet to end. */
+  readonly #dropped = new Set<string>();
   #copiedMs = Number.NEGATIVE_INFINITY;
   #queue: Promise<unknown> = Promise.resolve();
 
@@ -45,6 +47,9 @@ export class CatalogWriter {
       if (!(error instanceof DamagedBackupError)) throw error;
       writer.backups = await recoverBackups(repository);
       writer.isRebuilt = true;
+    }
+    for (const id of await repository.backupFolders()) {
+      if (!writer.backups.some((each) => each.id === id)) writer.#dropped.add(id);
     }
     writer.saved = writer.backups.at(-1) ?? null;
     if (!(await writer.#tryWrite())) await writer.#delete(await writer.#unwanted(sinceMs));
@@ -73,9 +78,14 @@ export class CatalogWriter {
     const { saved } = this;
     const durable = this.backups.slice(0, this.backups.findIndex(({ id }) => id === saved?.id) + 1);
     const folders = await this.#repository.backupFolders();
-    const isUnfinished = (id: string): boolean =>
+    const isUnlisted = (id: string): boolean =>
       id !== this.begunId && !this.backups.some((each) => each.id === id);
-    const unfinished = folders.filter(isUnfinished);
+    const unfinished: string[] = [];
+    for (const id of folders.filter(isUnlisted)) {
+      // A folder with a manifest was put back by someone. The next `open` lists it.
+      const manifest = await this.#repository.target.get(manifestFile({ id }));
+      if (manifest === null || this.#dropped.has(id)) unfinished.push(id);
+    }
     // All folders seem to be deleted while a mount is gone.
     if (saved === null || !folders.includes(saved.id)) return unfinished;
     // A backup expires only in favour of a later one that the saved catalog lists, with all files.
@@ -91,8 +101,12 @@ export class CatalogWriter {
   /** Drops the backups from both catalogs before it deletes their files, if the target allows. */
   async #delete(ids: readonly string[]): Promise<void> {
     this.backups = this.backups.filter(({ id }) => !ids.includes(id));
+    for (const id of ids) this.#dropped.add(id);
     const isDropped = await this.#inTurn(() => this.#tryWrite());
-    for (const id of ids) await this.#repository.target.removeFolder(id);
+    for (const id of ids) {
+      await this.#repository.target.removeFolder(id);
+      this.#dropped.delete(id);
+    }
     if (!isDropped) await this.#inTurn(() => this.#write());
   }
 

@@ -68,6 +68,13 @@ export async function unseal(name: string, file: Uint8Array, keys: BackupKeys): 
   return promisify(zstdDecompress)(body);
 }
 
+/** The id of the key that a sealed file needs; null if it is not encrypted. */
+export function keyIdOf(file: Uint8Array): string | null {
+  if (file[MAGIC.length] !== ENCRYPTED) return null;
+  const start = MAGIC.length + 1;
+  return bufferText(Buffer.from(file.subarray(start, start + KEY_ID_BYTES)), 0, KEY_ID_BYTES);
+}
+
 function encrypt(name: string, packed: Buffer, masterKey: Uint8Array): Buffer[] {
   const salt = randomBytes(SALT_BYTES);
   const cipher = createCipheriv("aes-256-gcm", fileKey(name, masterKey, salt), NONCE);

@@ -44,3 +44,30 @@ test("the time limits double while members time out over their history", async (
   }
   assert.deepEqual(limitsMs, [1, 1, 2, 4, 4, 1]);
 });
+
+test("another cluster is backed up only if most endpoints answer, and all name it", async () => {
+  // Each letter is the cluster id of an endpoint, and `-` is silent. The backup is of `a`.
+  const cases = [
+    { answers: "aa-", wanted: "a", usable: "aa-" },
+    { answers: "aab", wanted: "a", usable: "aa" },
+    { answers: "--b", wanted: "a", usable: "--" },
+    { answers: "-b", wanted: "a", usable: "-" },
+    { answers: "abb", wanted: "a", usable: "a" },
+    { answers: "bc", wanted: "a", usable: "" },
+    { answers: "-bb", wanted: "b", usable: "-bb" },
+  ];
+  for (const { answers, wanted, usable } of cases) {
+    const list = answers.split("").map((endpoint) => {
+      const range = async () => {
+        if (endpoint === "-") throw new EtcdError(GrpcCode.unavailable, "down");
+        return { header: { clusterId: BigInt(`0x${endpoint}`) } };
+      };
+      return { endpoint, client: { kv: { range } } as unknown as Client };
+    });
+    const members = new Members(list, 1000);
+    assert.equal(await members.survey("a", AbortSignal.any([])), wanted, answers);
+    const endpoints = members.inTurn().map(({ endpoint }) => endpoint);
+    assert.equal(endpoints.join(""), usable, answers);
+    assert.equal(members.problem === null, usable === answers, answers);
+  }
+});

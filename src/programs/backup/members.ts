@@ -30,7 +30,10 @@ export interface Member {
 }
 
 /** The cheapest linearizable read. On a standby, it needs the primary. @throws EtcdError */
-export function confirmedRead({ client, signal, patience }: Session, limitMs = READ_TIMEOUT_MS) {
+export function confirmedRead(
+  { client, signal, patience }: Pick<Session, "client" | "signal" | "patience">,
+  limitMs = READ_TIMEOUT_MS,
+) {
   const timeoutMs = limitMs * patience.factor;
   return client.kv.range("skein", { countOnly: true, signal, timeoutMs });
 }
@@ -53,15 +56,56 @@ export class Members {
   /** The index of the member that has last made progress. */
   #preferred = 0;
   readonly #patience = new Patience();
+  /** The members that the last survey has found in another cluster. They get no work. */
+  #foreign: readonly Member[] = [];
+  /** Why the last survey has found the endpoints to be wrong, or null. */
+  problem: string | null = null;
 
   constructor(members: readonly Member[], probeTimeoutMs: number) {
     this.#members = members;
     this.#probeTimeoutMs = probeTimeoutMs;
   }
 
-  /** All members, beginning with the one that has last made progress. */
+  /** The members of the cluster, beginning with the one that has last made progress. */
   inTurn(): Member[] {
-    return [...this.#members.slice(this.#preferred), ...this.#members.slice(0, this.#preferred)];
+    const all = [
+      ...this.#members.slice(this.#preferred),
+      ...this.#members.slice(0, this.#preferred),
+    ];
+    return all.filter((member) => !this.#foreign.includes(member));
+  }
+
+  /**
+   * Asks all endpoints for their cluster id, and resolves with the id of the cluster to back up.
+   * Another cluster replaces `knownId` only if most endpoints answer, and all answers name it. So
+   * a wrong endpoint cannot outvote members that are down. Resolves with null if there is only
+   * one endpoint, which nothing can contradict.
+   */
+  async survey(knownId: string, signal: AbortSignal): Promise<string | null> {
+    if (this.#members.length === 1) return null;
+    const ids = await Promise.all(this.#members.map((member) => this.#clusterIdOf(member, signal)));
+    const answers = ids.filter((id) => id !== null);
+    const isAgreed = new Set(answers).size === 1 && 2 * answers.length > ids.length;
+    const wanted = isAgreed ? answers[0]! : knownId;
+    this.#foreign = this.#members.filter((_, at) => ids[at] !== null && ids[at] !== wanted);
+    const names = this.#foreign.map(({ endpoint }) => endpoint).join(", ");
+    this.problem =
+      names === ""
+        ? null
+        : `the backup is of the cluster ${wanted}, but another cluster answers at ${names}; ` +
+          "list only the members of one cluster in --endpoints";
+    return wanted;
+  }
+
+  /** In hexadecimal; null if the member does not answer. */
+  async #clusterIdOf({ client }: Member, signal: AbortSignal): Promise<string | null> {
+    try {
+      const session = { client, signal, patience: this.#patience };
+      return (await confirmedRead(session, this.#probeTimeoutMs)).header.clusterId.toString(16);
+    } catch (error) {
+      if (error instanceof EtcdError) return null;
+      throw error;
+    }
   }
 
   /** Runs `work`, and aborts it if the member turns out to be unusable. @throws as `work`. */

@@ -284,6 +284,7 @@ export class Recorder {
  * the entries, but a long wait for it would leave new changes without a backup.
  */
 function gapOf(errors: readonly EtcdError[], waitedMs: number): string | null {
+  if (errors.length === 0) return null;
   if (errors.every(({ code }) => code === "Unimplemented")) return "the endpoints now run etcd";
   const other = errors.find((error) => relationAfter(error) === "other");
   if (other !== undefined) return other.message;

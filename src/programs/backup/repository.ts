@@ -1,10 +1,18 @@
 import type { CommittedEntry, EntryEffect } from "../../client/admin/changes.ts";
-import { KeyError, loadKeys } from "../../platform/node/encryption-key.ts";
+import { KeyError, keyId, loadKeys } from "../../platform/node/encryption-key.ts";
 import { createResponseHeader } from "../../proto/gen/etcdserverpb.ts";
 import * as pb from "../../proto/gen/skeinpb.ts";
-import { type Backup, BACKUP_ID, type Catalog, changesFiles, snapshotFiles } from "./catalog.ts";
+import {
+  type Backup,
+  BACKUP_ID,
+  type Catalog,
+  changesFile,
+  changesFiles,
+  snapshotFile,
+  snapshotFiles,
+} from "./catalog.ts";
 import { DirectoryTarget } from "./directory-target.ts";
-import { type BackupKeys, DamagedBackupError, seal, unseal } from "./envelope.ts";
+import { type BackupKeys, DamagedBackupError, keyIdOf, seal, unseal } from "./envelope.ts";
 import type { Environment } from "./s3-target.ts";
 import { BackupError, type Target } from "./target.ts";
 
@@ -106,6 +114,23 @@ export class Repository {
 
   get isEncrypted(): boolean {
     return this.#keys !== null;
+  }
+
+  /** The ids of the given keys, of which the first encrypts. */
+  get keyIds(): string[] {
+    return this.#keys?.map(keyId) ?? [];
+  }
+
+  /** The ids of the keys that a restore of `backup` needs. Each process has written with one. */
+  async neededKeyIds(backup: Backup): Promise<string[]> {
+    const firstChanges = backup.runs.map(({ id }) => changesFile(backup, id, 1));
+    const ids = new Set<string>();
+    for (const name of [snapshotFile(backup, 1), ...firstChanges]) {
+      const file = await this.target.get(name);
+      const id = file && keyIdOf(file);
+      if (id !== null) ids.add(id);
+    }
+    return [...ids];
   }
 
   /** Resolves with the size of the stored file. */

@@ -14,7 +14,7 @@ const DIGEST_BYTES = 32;
 /** A member hashes 8 GiB in a few minutes, also while it is busy. */
 const HASH_TIMEOUT_MS = 15 * 60_000;
 
-/** The member sent a snapshot that does not match its own SHA-256. */
+/** The member sent a snapshot that does not match its own SHA-256, or is of another cluster. */
 export class BadSnapshotError extends BackupError {
   override readonly name = "BadSnapshotError";
 }

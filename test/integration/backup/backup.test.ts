@@ -423,6 +423,57 @@ test("backups and restored directories are encrypted, and keys rotate", async (t
   }
 });
 
+test("after a change of the key, the newest backup needs only the new key", async (t) => {
+  const { client, endpoints } = await testMember(t);
+  for (const isInterrupted of [false, true]) {
+    const rig = new Rig(t);
+    rig.keyFile = rig.newKeyFile("old");
+    await rig.start(endpoints);
+    const first = await rig.put(client, "a");
+    await rig.stop();
+    rig.keyFile = rig.newKeyFile("both", rig.keyFile);
+    // Without a member, only the catalog gets the new key.
+    await rig.start(isInterrupted ? ["http://127.0.0.1:1"] : endpoints);
+    if (!isInterrupted) await rig.reached(1, ({ id }) => id !== first.id);
+    await rig.stop();
+    writeFileSync(rig.keyFile, readFileSync(rig.keyFile, "utf8").split("\n")[0]!);
+    await rig.start(endpoints);
+    assert.equal(rig.metric("gaps_total"), Number(isInterrupted));
+    await rig.reached(1, ({ id }) => id !== first.id);
+    await rig.stop();
+    assert.equal(await rig.restored([], ({ kv }) => kv.getText("a")), "v");
+  }
+});
+
+test("an endpoint of another cluster fails the health, and is not backed up", async (t) => {
+  const rig = new Rig(t);
+  rig.probeTimeoutMs = 1000;
+  const own = await testMember(t);
+  const foreign = await testMember(t, { flags: { "initial-cluster-token": "foreign" } });
+  const { service } = await rig.start([...own.endpoints, ...foreign.endpoints]);
+  await waitFor("bad health", async () =>
+    String(service.monitor.problem(Date.now())).includes(`answers at ${foreign.endpoints[0]}`),
+  );
+  const { id } = await rig.put(own.client, "a");
+  await rig.stop();
+  // A snapshot is due at the start, and the cluster's own member is down.
+  await rig.start([...foreign.endpoints, "http://127.0.0.1:1"], { snapshotIntervalMs: 1 });
+  await waitFor("the refusal", async () => /the member is of the cluster/.test(rig.log));
+  await rig.stop();
+  assert.equal((await rig.backups()).at(-1)!.id, id);
+});
+
+test("a backup that is put back can be restored before the catalog lists it", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  await rig.start(endpoints);
+  const { id } = await rig.put(client, "a");
+  await rig.stop();
+  const catalog = JSON.stringify({ writer: "", backups: [] });
+  await (await rig.repository()).write("catalog", Buffer.from(catalog));
+  assert.equal(await rig.restored(["--backup", id], ({ kv }) => kv.getText("a")), "v");
+});
+
 test("against etcd it follows a watch, says what that lacks, and writes nothing", async (t) => {
   if (needOracle(t, "etcd", "3.7") === undefined) return;
   const rig = new Rig(t);
