@@ -55,7 +55,7 @@ export function bindHandlers(parts: HandlerParts): ServiceHandlers {
   const { writes } = kv;
   const { unary: lease, keepAlives, lists } = parts.leases;
   const { unary: cluster, leader } = parts.cluster;
-  const { locks, elections, waiters } = parts.locks;
+  const { locks, elections } = parts.locks;
   const hashKv = maintenance.hashKv.bind(maintenance);
   /** For a call that may wait for a read index, and also holds state in `owner`. */
   const afterRead = (request: Request, owner: Cancellable): Handler => ({
@@ -107,7 +107,7 @@ export function bindHandlers(parts: HandlerParts): ServiceHandlers {
     "skeinpb.Settings/FeatureDisable": afterRead(settings.disable.bind(settings), settings),
     "skeinpb.Settings/RoleDenyDelete": afterRead(settings.denyDelete.bind(settings), settings),
     "skeinpb.Settings/RoleAllowDelete": afterRead(settings.allowDelete.bind(settings), settings),
-    "v3electionpb.Election/Campaign": afterRead(elections.campaign.bind(elections), waiters),
+    "v3electionpb.Election/Campaign": waiting(elections.campaign.bind(elections), parts),
     "v3electionpb.Election/Proclaim": { request: elections.proclaim.bind(elections) },
     "v3electionpb.Election/Leader": afterRead(elections.leader.bind(elections), elections),
     "v3electionpb.Election/Observe": {
@@ -115,7 +115,7 @@ export function bindHandlers(parts: HandlerParts): ServiceHandlers {
       writable: elections.writable.bind(elections),
     },
     "v3electionpb.Election/Resign": { request: elections.resign.bind(elections) },
-    "v3lockpb.Lock/Lock": afterRead(locks.lock.bind(locks), waiters),
+    "v3lockpb.Lock/Lock": waiting(locks.lock.bind(locks), parts),
     "v3lockpb.Lock/Unlock": { request: locks.unlock.bind(locks) },
   };
 }
@@ -175,4 +175,17 @@ function changeHandlers({ changes, snapshots }: HandlerParts): Handlers<"skeinpb
 
 function cancellable(request: Request, owner: Cancellable): Handler {
   return { request, cancel: (callId) => owner.cancel(callId) };
+}
+
+/** For a call that waits for a lock or an election. */
+function waiting(request: Request, { reads, locks: { waiters } }: HandlerParts): Handler {
+  return {
+    request,
+    cancel: (callId) => {
+      reads.cancel(callId);
+      waiters.cancel(callId);
+    },
+    suspend: waiters.suspend.bind(waiters),
+    resume: waiters.resume.bind(waiters),
+  };
 }

@@ -95,6 +95,9 @@ interface Waiter extends QueuedWaiter {
   isDenied: boolean;
 }
 
+/** What a waiter takes along to the next service, when its member installs a Raft snapshot. */
+type SuspendedWaiter = Omit<WaiterRequest, "value"> & Pick<Waiter, "from" | "revision">;
+
 /**
  * Callers of Lock and Campaign. Each has a key, and owns the lock or election when its key is the
  * oldest.
@@ -113,12 +116,46 @@ export class Waiters {
     return this.#waiters.size;
   }
 
-  start(callId: CallId, { kind, name, lease, value }: WaiterRequest): void {
+  start(callId: CallId, request: WaiterRequest): void {
+    const waiter = this.#add(callId, request);
+    if (waiter === null) return;
+    const failed = (error: WireError): void => this.#fail(waiter, error);
+    this.#options.client.session(waiter, waiter.lease, (id) => this.#createKey(waiter, id), failed);
+  }
+
+  /** Forgets a call and leaves its key. Returns null if a write of the call may be in flight. */
+  suspend(callId: CallId, reserve: (bytes: number) => boolean): SuspendedWaiter | null {
+    const waiter = this.#waiters.get(callId);
+    if (waiter === undefined || waiter.state === "writing") return null;
+    const { kind, prefix, lease, from, revision } = waiter;
+    if (!reserve(prefix.length)) return null;
+    this.#options.reads.cancel(callId);
+    this.#options.queues.leave(waiter);
+    this.#end(waiter);
+    return { kind, name: copyOf(prefix, 0, prefix.length - 1), lease, from, revision };
+  }
+
+  /**
+   * Continues a call in the next service. It puts the key again, as a client's retry would. That
+   * proves that the same key still exists, and makes this member responsible for it.
+   */
+  resume(callId: CallId, { kind, name, lease, from, revision }: SuspendedWaiter): void {
+    const waiter = this.#add(callId, { kind, name, lease, value: NO_VALUE });
+    if (waiter === null) return;
+    // The revision in the answer to a Lock must not precede the previous holder's writes.
+    waiter.revision = kind === "lock" ? 0 : revision;
+    const failed = (error: WireError): void => this.#fail(waiter, error);
+    const txn = touchTxn(this.#join(waiter, from));
+    this.#putAgain(waiter, txn, () => this.#keyGone(waiter), failed);
+  }
+
+  /** Registers a call. Returns null, and ends the call, when memory is short. */
+  #add(callId: CallId, { kind, name, lease, value }: WaiterRequest): Waiter | null {
     const heldBytes = WAITER_BYTES + 3 * name.length + value.length;
     if (!this.#options.memory.tryTakeFor(callId, heldBytes)) {
       const { code, message } = LOCK_ERRORS.tooMany;
       this.#options.sink.finish(callId, code, message);
-      return;
+      return null;
     }
     const waiter: Waiter = {
       callId,
@@ -138,8 +175,7 @@ export class Waiters {
       first: (behindRevision) => this.#first(waiter, behindRevision),
     };
     this.#waiters.set(callId, waiter);
-    const failed = (error: WireError): void => this.#fail(waiter, error);
-    this.#options.client.session(waiter, lease, (id) => this.#createKey(waiter, id), failed);
+    return waiter;
   }
 
   /** Frees the state of a cancelled call. */
@@ -280,6 +316,7 @@ export class Waiters {
         const key = this.#join(waiter, createRevision);
         // The answers of a sharded cluster may overtake each other.
         key.modRevision = Math.max(key.modRevision, revision);
+        waiter.revision ||= revision;
       }
       if (waiter.state === "over") this.#giveUp(waiter);
       else if (succeeded) this.#enter(waiter);
@@ -346,15 +383,16 @@ export class Waiters {
     const { keys } = this.#options;
     const key = waiter.key!;
     if (waiter.kind === "lock") waiter.revision = revision;
-    if (found === null) {
-      this.#finish(waiter, LOCK_ERRORS[waiter.kind === "lock" ? "sessionExpired" : "notLeader"]);
-      return;
-    }
+    if (found === null) return this.#keyGone(waiter);
     const { createRevision, modRevision } = found;
     // Otherwise the key was created again, behind others (etcd would then have two holders); or
     // another member is responsible for it.
     if (createRevision === waiter.from && keys.isOurs(key, modRevision)) this.#succeed(waiter);
     else this.#take(waiter, found, () => this.#startConfirm(waiter));
+  }
+
+  #keyGone(waiter: Waiter): void {
+    this.#finish(waiter, LOCK_ERRORS[waiter.kind === "lock" ? "sessionExpired" : "notLeader"]);
   }
 
   /** Fails a waiter whose confirming read has timed out. */

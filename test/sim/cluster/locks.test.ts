@@ -8,9 +8,11 @@ import {
   encodeLeaderRequestToBytes,
 } from "../../../src/proto/gen/v3electionpb.ts";
 import {
+  decodeLockResponse,
   encodeLockRequestToBytes,
   encodeUnlockRequestToBytes,
 } from "../../../src/proto/gen/v3lockpb.ts";
+import type { MemberConfig } from "../../../src/replica/config.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
 import type { Outcome } from "../sim-member.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
@@ -45,8 +47,8 @@ function begin(
 }
 
 /** Starts three members and grants the leases 1 to 3. `other` is a follower. */
-function worldOf(seed: number): { world: ClusterWorld; leader: Machine; other: Machine } {
-  const world = new ClusterWorld(seed, 3);
+function worldOf(seed: number, config: Partial<MemberConfig> = {}) {
+  const world = new ClusterWorld(seed, 3, { config });
   world.start();
   const leader = world.newLeader();
   for (const id of [1n, 2n, 3n]) {
@@ -266,4 +268,65 @@ test("Observe on a lagging member reports no former leader", () => {
   world.network.heal();
   world.clock.runFor(5000);
   assert.deepEqual(seen, ["new"]);
+});
+
+/** Lease 1 holds, and lease 2 waits at a follower, which misses `meanwhile` and falls behind. */
+function waitThroughInstall(acquire: typeof lock, meanwhile: (unlock: Unlock) => void = () => {}) {
+  const { world, leader, other } = worldOf(31, { snapshotCatchupEntries: 10 });
+  const unlock: Unlock = (key) => {
+    const request = encodeUnlockRequestToBytes({ key: utf8(key) });
+    assert.ok(world.call(leader, "v3lockpb.Lock/Unlock", request).ok);
+  };
+  acquire(leader, 1n);
+  world.clock.runFor(100);
+  const waiting = acquire(other, 2n);
+  world.clock.runFor(100);
+  const last = acquire(leader, 3n);
+  cutOff(world, other);
+  for (let i = 0; i < 50; i += 1) assert.ok(world.put(leader, `k${i}`, "x".repeat(5000)).ok);
+  meanwhile(unlock);
+  const revision = leader.member!.replica.store.currentRevision;
+  world.network.reset(leader.name, other.name);
+  world.clock.runFor(10_000);
+  world.network.heal();
+  assert.ok(world.clock.runUntil(() => world.replaced > 0, 30_000));
+  world.clock.runFor(5000);
+  return { world, other, waiting, last, unlock, revision };
+}
+type Unlock = (key: string) => void;
+
+for (const acquire of [lock, campaign]) {
+  test(`a waiting ${acquire.name} keeps its place through the install of a Raft snapshot`, () => {
+    const { world, waiting, last, unlock } = waitThroughInstall(acquire);
+    assert.ok(waiting.outcome === null, "it waits for the holder");
+    unlock("l/1");
+    world.clock.runFor(1000);
+    assert.equal((waiting as Call).outcome?.ok, true);
+    assert.equal(last.outcome, null);
+    assert.deepEqual(world.fatal, []);
+  });
+}
+
+test("a lock that became free before an install is granted with a later revision", () => {
+  const { waiting, last, revision } = waitThroughInstall(lock, (unlock) => unlock("l/1"));
+  assert.ok(waiting.outcome?.ok === true);
+  const { message } = waiting.outcome;
+  assert.ok(decodeLockResponse(message, 0, message.length).header!.revision >= revision);
+  assert.equal(last.outcome, null);
+});
+
+test("a waiter whose key was deleted before an install does not get the lock", () => {
+  const { waiting, last } = waitThroughInstall(lock, (unlock) => ["l/2", "l/1"].forEach(unlock));
+  assert.ok(waiting.outcome?.ok === false);
+  assert.match(waiting.outcome.text, /session is expired/u);
+  assert.equal(last.outcome?.ok, true);
+});
+
+test("a waiter that is cancelled after an install leaves no key", () => {
+  const { world, other, waiting, last, unlock } = waitThroughInstall(lock);
+  other.member!.cancel(waiting.callId);
+  world.clock.runFor(1000);
+  unlock("l/1");
+  world.clock.runFor(1000);
+  assert.equal(last.outcome?.ok, true);
 });
