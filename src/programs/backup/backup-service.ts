@@ -265,7 +265,9 @@ export class BackupService {
     const needed = await repository.neededKeyIds(saved);
     this.#needsEarlierKey = needed.some((id) => id !== given[0]);
     const missing = needed.find((id) => !given.includes(id));
-    if (missing !== undefined) this.#noteGap(`it needs the key ${missing}, which was not given`);
+    if (missing === undefined) return;
+    this.monitor.unrestorableId = saved.id;
+    this.#noteGap(`it needs the key ${missing}, which was not given`);
   }
 
   /** Stores and lists a snapshot, from a member that runs Skein if possible. False if it fails. */

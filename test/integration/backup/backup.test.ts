@@ -437,7 +437,8 @@ test("after a change of the key, the newest backup needs only the new key", asyn
     if (!isInterrupted) await rig.reached(1, ({ id }) => id !== first.id);
     await rig.stop();
     writeFileSync(rig.keyFile, readFileSync(rig.keyFile, "utf8").split("\n")[0]!);
-    await rig.start(endpoints);
+    const { service } = await rig.start(endpoints);
+    assert.equal(service.monitor.unrestorableId, isInterrupted ? first.id : null);
     assert.equal(rig.metric("gaps_total"), Number(isInterrupted));
     await rig.reached(1, ({ id }) => id !== first.id);
     await rig.stop();
