@@ -27,4 +27,4 @@ export class TargetError extends BackupError {
 
 /** A restart makes the target anew, which below an empty mount point is on the wrong disk. */
 export const LOST_TARGET_REMEDY =
-  "if it is on a mount, mount that again; only if the files are gone for good, restart skein backup";
+  "if it is on a mount, mount that again; only if the files are lost, restart skein backup";
