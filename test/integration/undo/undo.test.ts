@@ -128,6 +128,7 @@ test("a backup is read by age, and one of another history only if it is named", 
   await source.client.kv.delete("p/c");
   const from = `--from ${rig.location} --temp-dir ${rig.dir} --yes`;
   await source.expect(`undo p/c --to-time 10m ${from}`, 1, /no backup is that old/);
+  await source.expect(`undo \xff --to-revision 5 ${from}`, 0, /Nothing to undo/);
   await source.expect(`undo p/c --to-time 10 ${from}`, 128, /such as 10m/);
   await source.expect(`undo p/c --to-time 0s ${from} --dry-run`, 0, /delete\.\n.*undone too/);
   await source.expect(`undo p/c --to-time 0s ${from}`, 0, /Using revision 5 [^]*Put back 1 key/);
