@@ -33,7 +33,14 @@ export async function asUtl<T>(
     env: decodedEnvironment(io),
   };
   try {
-    return await run({ args: args.map(fromByteString), flags: utlFlags, world });
+    return await run({
+      // Only paths are read here. Other commands have keys as arguments, which need not be text.
+      get args() {
+        return args.map(fromByteString);
+      },
+      flags: utlFlags,
+      world,
+    });
   } catch (error) {
     const { exitCode, message } = toolErrorOf(error);
     throw new ToolError(exitCode, toByteString(message));

@@ -92,13 +92,11 @@ function asForeign(
 /** The backups in the target that `--from` names. */
 export function backupSource(context: UndoContext): UndoSource {
   const { client, io, signal, timeoutMs, warn } = context;
-  // The arguments are keys, which need not be text. `asUtl` would decode them as paths.
-  const withoutKeys = { ...context, args: [] };
   let searched: BackupKeys["backup"] | undefined;
   return {
     name: "the backup",
     findDeletion: (key, current) =>
-      asUtl(withoutKeys, async (utl) => {
+      asUtl(context, async (utl) => {
         for await (const { backup, versions, searchEnd } of versionsInBackups(utl, rawBytes(key))) {
           searched = backup;
           const goal = namespaceGoal(versions.map(kvOf), current);
@@ -112,7 +110,7 @@ export function backupSource(context: UndoContext): UndoSource {
       const { clusterId } = (await client.kv.range(key, { rangeEnd, countOnly: true, timeoutMs }))
         .header;
       const chosen = searched && { backup: searched, revision: found };
-      const opened = await asUtl(withoutKeys, (utl) => openBackupKeys(utl, signal, chosen));
+      const opened = await asUtl(context, (utl) => openBackupKeys(utl, signal, chosen));
       signal.addEventListener("abort", () => opened.close());
       const { backup, revision, endMs } = opened;
       if (endMs !== undefined) {
