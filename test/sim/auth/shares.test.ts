@@ -55,7 +55,12 @@ test("root renews many leases although a reader's renewals have used up their ac
   const memory = member.platform.memory.account("keepAlives");
   memory.take(memory.capBytes - 100_000);
   const hog = reader.start("LeaseKeepAlive", RENEWAL);
-  while (memory.usedBytes < memory.capBytes) member.send(hog.id, RENEWAL);
+  // It stops short of the request that no longer fits, which would end the call.
+  const QUEUED_REQUEST_BYTES = 24;
+  for (let i = 0; i < 10_000 && memory.usedBytes + QUEUED_REQUEST_BYTES <= memory.capBytes; i++) {
+    member.send(hog.id, RENEWAL);
+  }
+  assert.doesNotMatch(hog.status, /memory is short/u);
   const call = root.start("LeaseKeepAlive", RENEWAL);
   for (let i = 1; i < 400; i++) member.send(call.id, RENEWAL);
   world.network.heal();
