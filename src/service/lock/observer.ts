@@ -85,8 +85,7 @@ export class Observer implements OldestKeyQuery, WatchOwner {
       this.#isParked = true;
       return false;
     }
-    const { body, isLive, last } = delivery;
-    const revision = isLive ? last : this.#context.store.currentRevision;
+    const { body, last: revision } = delivery;
     if (body !== null) this.#takeEvents(watcher, new Cursor(body, 0, body.length), revision);
     else if (unlessDamaged(() => this.#takeLarge(watcher, delivery, revision)) === "damaged") {
       this.#context.onLost(this.callId);

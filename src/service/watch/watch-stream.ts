@@ -371,12 +371,14 @@ export class WatchStream implements WatchOwner, BatchOwner {
   }
 
   #sendEvents(watcher: StreamWatcher, delivery: Delivery): void {
-    const { store, batch, onEvents } = this.#context;
+    const { batch, onEvents } = this.#context;
     watcher.isQuiet = false;
     watcher.deliveredRevision = delivery.last;
     this.setLastResponse(watcher, "event", delivery.lastEventMain);
     onEvents(delivery.events);
-    const revision = delivery.isLive ? delivery.last : store.currentRevision;
+    // Clients such as Node's `etcd3` resume after the header's revision. etcd names the store's
+    // revision there, but our responses are shorter, so the header must not pass unsent events.
+    const revision = delivery.last;
     if (delivery.body === null || this.#isTooLargeToCopy(delivery))
       this.#deliverLarge(watcher, delivery, revision);
     else if (watcher.fragment && delivery.view === null) {
@@ -512,7 +514,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (typeof view === "string") return;
     const body = readMissed(store, watcher.spec, missed);
     hub.advanceParked(watcher, missed.last);
-    this.#sendEvents(watcher, { ...missed, first: missed.eventMain, body, view, isLive: false });
+    this.#sendEvents(watcher, { ...missed, first: missed.eventMain, body, view });
     view.close();
   }
 }

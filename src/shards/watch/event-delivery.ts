@@ -97,7 +97,6 @@ export class EventDelivery {
       eventBytes: body.length,
       body,
       view: null,
-      isLive: this.#isLive && first === last,
     });
     watcher.from = isTaken ? last + 1 : first;
     if (!isTaken) this.#onRefused(watcher);

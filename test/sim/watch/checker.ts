@@ -47,6 +47,8 @@ export class WatchChecker {
   /** The revision of the last event, and that of the last progress report. */
   #received = 0;
   #reported = 0;
+  /** The header of the last response with events. Some clients resume after it. */
+  #headerRevision = 0;
   #fragments: WatchResponse[] = [];
 
   constructor(watched: Watched, from: number) {
@@ -159,7 +161,10 @@ export class WatchChecker {
       this.#wrong(`revision ${first} was received after progress of ${this.#reported}`);
     } else if (first < this.next) {
       this.#wrong(`revision ${first} was received where ${this.next} is next`);
+    } else if (first <= this.#headerRevision) {
+      this.#wrong(`revision ${first} was received after a header with ${this.#headerRevision}`);
     }
+    this.#headerRevision = responses[0]!.header?.revision ?? 0;
     for (const { events } of responses) {
       for (const event of events) {
         const { modRevision } = event.kv!;

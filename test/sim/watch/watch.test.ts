@@ -155,8 +155,10 @@ test("progress is told on request when all are caught up, and never before their
   // The watcher had not caught up when progress was requested, and the request is not answered
   // later.
   assert.ok(world.responses(callId).every(({ watchId }) => watchId === 0n));
-  for (const { header } of world.responses(callId)) {
-    assert.equal(header!.revision, 301, "history comes with the revision of its time");
+  const history = world.responses(callId).filter(({ created }) => !created);
+  assert.ok(history.length > 1);
+  for (const { header, events } of history) {
+    assert.equal(header!.revision, events.at(-1)!.kv!.modRevision, "no header passes an event");
   }
   const asked: number[] = [];
   for (let i = 0; i < 5; i += 1) {

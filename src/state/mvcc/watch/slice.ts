@@ -40,7 +40,6 @@ const FORMS = 2;
 export class Slice implements Delivery {
   first = 0;
   last = 0;
-  isLive = false;
   eventMain = 0;
   eventSub = 0;
   lastEventMain = 0;

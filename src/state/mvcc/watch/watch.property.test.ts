@@ -94,10 +94,6 @@ class Reader implements WatchOwner {
       assert.ok(modRevision >= delivery.first && modRevision <= delivery.last, this.world.label);
       this.got.get(watcher)!.push({ event, delivery: this.#deliveries, compactRevision });
     }
-    if (delivery.isLive) {
-      assert.equal(new Set(events.map(({ kv }) => kv!.modRevision)).size, 1, "live: one revision");
-      assert.equal(events[0]!.kv!.modRevision, delivery.last, "live: told by its revision");
-    }
     return true;
   }
 

@@ -325,7 +325,6 @@ export class WatcherGroup implements GroupHandle {
     // The cursor has read too far, unless it is at the end.
     this.#cursorAt = -1;
     slice.last = last;
-    slice.isLive = this.#isSingle && slice.revisions === 1;
     if (slice.isEmpty) {
       this.#state = "idle";
       this.#advance(last);

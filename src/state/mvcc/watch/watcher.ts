@@ -72,8 +72,6 @@ export interface Delivery {
    * it. Null if they are not from the local store; `body` is then never null.
    */
   readonly view: ReadView | null;
-  /** True when they are new changes, from a single revision. */
-  readonly isLive: boolean;
 }
 
 /** Receives the events of watchers: a client's stream. */
