@@ -469,3 +469,12 @@ test("a standby does not choose between its federation and one at the primary's 
   assert.match(byItself(), /may lack writes that east has/u);
   assert.equal(byHand(), "lossy 2");
 });
+
+test("a forced promotion skips the epochs that this member has seen at the witness", () => {
+  for (const fields of [{}, { takeover: "retired" }, { primary: WEST }] as const) {
+    const { west, record } = withWitness();
+    const { byItself, byHand } = leaderOf(west, { ...record, epoch: 3, ...fields });
+    assert.match(byItself(), /lacks epoch 3|does not know the primary/u);
+    assert.equal(byHand(true), "lossy 4");
+  }
+});

@@ -271,6 +271,9 @@ export class Takeover {
     const { number: from, primary } = epochOf(shared);
     const { record, lease } = seen;
     const base = { from, removesWitness: false };
+    const isWon = record?.primary === id && record.generation === 0;
+    // A forced promotion does not read the witness, and must not take a number that is in use.
+    if (record !== null && !isWon) this.#fencing.heard(record.epoch);
     const { highestEpoch } = this.#fencing;
     const swap = record === null ? null : { witness, seen };
     // The old primary has stepped down in its own log, which fences it.
@@ -283,7 +286,6 @@ export class Takeover {
         "stopped, skeinctl federation promote --force goes on without the witness"
       );
     }
-    const isWon = record.primary === id && record.generation === 0;
     const hasWinningData = record.point === undefined || contains(shared, record.point);
     if (isWon && record.epoch > from && record.epoch >= highestEpoch && hasWinningData) {
       // This cluster has won the record before, and was interrupted.
