@@ -12,6 +12,7 @@ import { callPeer, explain, type Links } from "./links.ts";
 import { CallError, Remote, type RemoteCall } from "./remote.ts";
 import { claimOf } from "./fencing.ts";
 import { continuesWith, isSameEpoch } from "./history.ts";
+import { seedRefusal } from "./new-urls.ts";
 import { isNamesake, isRegistered } from "./shared.ts";
 import type { Change } from "./state.ts";
 
@@ -133,6 +134,8 @@ export class Follower {
     const { state, host, now, timeoutMs } = this.#context;
     const link = this.#links.primary;
     if (link === undefined) return;
+    const refusal = seedRefusal(this.#context);
+    if (refusal !== null) return this.problem.set(refusal);
     const remote = this.#remote;
     if (remote.urls.join() !== link.remote.urls.join()) {
       remote.rotate();

@@ -10,6 +10,8 @@ import { toBase64 } from "../proto/json/base64.ts";
 import type { RemoteCredentials } from "../replica/config.ts";
 import type { Handler } from "../rpc/call.ts";
 import { type CallId, Code } from "../rpc/rpc.ts";
+import { memberId } from "../state/membership/identity.ts";
+import type { ClusterMember } from "../state/membership/membership.ts";
 import type { Context } from "./context.ts";
 
 /** The metadata with the `proofOf` the URLs that a call of another cluster names. */
@@ -90,6 +92,33 @@ export function checkingPeerUrls(context: Context, usual: Handler): Handler {
       });
     },
   };
+}
+
+/**
+ * Why a cluster without the federation's data takes no seed, or null. A member with only a
+ * certificate cannot check who adds a member, and a wiped cluster serves anyone until it is fenced.
+ * So only the flags can say which members may get the seed.
+ */
+export function seedRefusal({ platform, config, host, state }: Context): string | null {
+  const { user, certFile } = config.federation.credentials;
+  if (state.shared !== undefined || user !== "" || certFile === "") return null;
+  const listed = config.initialCluster.flatMap(({ peerUrls }) => peerUrls);
+  // With discovery the flags list no members, but the id of a founder follows from its URLs.
+  const isExpected = ({ id, peerUrls }: ClusterMember): boolean =>
+    peerUrls.every((url) => listed.includes(url)) ||
+    id === memberId(platform.crypto, peerUrls, config.initialClusterToken);
+  const stranger = host.membership.list().find((member) => !isExpected(member));
+  if (stranger === undefined) return null;
+  const id = stranger.id.toString(16);
+  // Without a fence, this is an empty standby, which takes no command.
+  const remedy =
+    state.stored?.fence === undefined
+      ? "Start the members on empty data directories"
+      : `Run skeinctl member remove ${id}`;
+  return (
+    `member ${id} at ${stranger.peerUrls.join(",")} would get the primary's data, but any client ` +
+    `may have added it. ${remedy}; or restart the members with an --initial-cluster that lists it`
+  );
 }
 
 function passwordOf({ readPassword }: RemoteCredentials): string | null {

@@ -70,6 +70,7 @@ test("incomplete flags of a federation are refused", async () => {
   for (const [flags, message] of [
     [{ "standby-of": "east:2379" }, /"east:2379" is not a URL/u],
     [{ "witness-user": "u" }, /both --witness-user and --witness-password-file/u],
+    [{ "witness-user": "u", "witness-password-file": import.meta.filename }, /needs --federation/u],
     [{ "federation-trusted-ca-file": "/none" }, /\/none does not exist/u],
   ] as const) {
     await assert.rejects(startMember({ inMemory: true, flags }), message);

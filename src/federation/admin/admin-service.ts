@@ -11,7 +11,7 @@ import { listReports, readReport } from "../divergence.ts";
 import { founding, type PrimaryDuties, SILENT_MS } from "../duties.ts";
 import type { Fencing } from "../fencing.ts";
 import { explain, HELLO_TIMEOUT_MS, type Links } from "../links.ts";
-import { checkUrls, UNPROVEN } from "../new-urls.ts";
+import { checkUrls, seedRefusal, UNPROVEN } from "../new-urls.ts";
 import type { Obstacles } from "./obstacles.ts";
 import { CallError, urlProblem } from "../remote.ts";
 import {
@@ -144,6 +144,8 @@ export class AdminService {
     if (this.#context.state.stored === null)
       return reply("first start all members of this cluster, or run skeinctl member remove");
     if (method === "Rejoin") {
+      const refusal = seedRefusal(this.#context);
+      if (refusal !== null) return reply(refusal);
       const { standbyOf } = this.#context.config.federation;
       const sources = [(request as pb.RejoinRequest).endpoints, fence.urls, [...standbyOf]];
       const endpoints = sources.find((urls) => urls.length > 0);
@@ -157,10 +159,12 @@ export class AdminService {
 
   #beginFederation(isDryRun: boolean, reply: Reply): void {
     const { state, host, config, propose } = this.#context;
-    if (config.federation.credentials.user !== "" && !host.authStore.isEnabled) {
+    const { user, certFile } = config.federation.credentials;
+    if ((user !== "" || certFile !== "") && !host.authStore.isEnabled) {
       return reply(
         "this cluster has no authentication, so it cannot tell an operator from a stranger. To " +
-          "go on with its data, restart its members without --federation-user, and try again",
+          "go on with its data, restart its members without --federation-user and " +
+          "--federation-cert-file, and try again",
       );
     }
     const response = pb.encodePromoteResponseToBytes({

@@ -134,7 +134,7 @@ export const ETCD_METHODS = {
     isLongLived: false,
     onLearner: "refused",
     onShards: "usual",
-    withoutData: "ifFenced",
+    withoutData: "refused",
   },
   "etcdserverpb.Cluster/MemberRemove": {
     decode: pb.decodeMemberRemoveRequest,
@@ -154,7 +154,7 @@ export const ETCD_METHODS = {
     isLongLived: false,
     onLearner: "refused",
     onShards: "usual",
-    withoutData: "ifFenced",
+    withoutData: "refused",
   },
   "etcdserverpb.Cluster/MemberList": {
     decode: pb.decodeMemberListRequest,

@@ -10,7 +10,7 @@ import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
 import { REVISION_BUMP } from "../../../src/federation/state.ts";
 import { field, message } from "../../compat/errors/proto-writer.ts";
 import type { Outcome } from "../sim-member.ts";
-import { Calls, errorOf, watchRequest, witnessRequest } from "./calls.ts";
+import { Calls, decoded, errorOf, watchRequest, witnessRequest } from "./calls.ts";
 import { copyOf, rollBack, setStandbyOf, wipe } from "./directories.ts";
 import { enableAuth, logIn, started } from "./setup.ts";
 import { type Host, serves, stateOf, statusOf } from "./world.ts";
@@ -72,6 +72,17 @@ function fencingHello(otherUrls: string[]): Uint8Array {
 
 const rejoinRequest = (endpoints: string[]) => pb.encodeRejoinRequestToBytes({ endpoints });
 
+/** Tries to add a member at `peerURLs`, and to move one there. Returns the errors. */
+function memberChanges(calls: Calls, host: Host, peerURLs: string[]): string[] {
+  const add = etcd.encodeMemberAddRequestToBytes({ peerURLs, isLearner: true });
+  const { id } = host.member!.replica.group;
+  const update = etcd.encodeMemberUpdateRequestToBytes({ id, peerURLs });
+  return [
+    errorOf(calls.call(host, "Cluster/MemberAdd", add)),
+    errorOf(calls.call(host, "Cluster/MemberUpdate", update)),
+  ];
+}
+
 /** Opens a watch of all keys. */
 function watch({ token }: Calls, { member }: Host, startRevision: number) {
   const seen = { keys: [] as string[], end: "" };
@@ -99,21 +110,14 @@ for (const hasOwnUsers of [false, true]) {
     const site = { ...fed.createSite(), id: 7, name: "rogue", urls };
     const join = peerRequest({ request: { case: "join", value: site } });
     assert.match(refusalOf("Peer", join), UNPROVEN);
+    for (const error of memberChanges(stranger, e, urls)) assert.match(error, UNPROVEN);
 
     stranger.federation(e, "Peer", fencingHello(urls));
     world.until("the fence", () => stateOf(e)!.stored?.fence !== undefined);
     assert.match(refusalOf("Rejoin", NO_BYTES), /has named the primary.*--standby-of/u);
     assert.match(refusalOf("Rejoin", rejoinRequest(urls)), UNPROVEN);
 
-    const own = e.member!.replica.group.id;
-    const add = etcd.encodeMemberAddRequestToBytes({
-      ...etcd.createMemberAddRequest(),
-      peerURLs: urls,
-      isLearner: true,
-    });
-    const update = etcd.encodeMemberUpdateRequestToBytes({ id: own, peerURLs: urls });
-    assert.match(errorOf(stranger.call(e, "Cluster/MemberAdd", add)), UNPROVEN);
-    assert.match(errorOf(stranger.call(e, "Cluster/MemberUpdate", update)), UNPROVEN);
+    for (const error of memberChanges(stranger, e, urls)) assert.match(error, /remembers this/u);
 
     const promotion = stranger.promote(e, { force: true });
     world.clock.runFor(3000);
@@ -142,6 +146,49 @@ test("a wiped primary that a stranger has fenced rejoins the URLs of its flag", 
   e.member!.call("skeinpb.Federation/Rejoin", NO_BYTES, () => {});
   world.until("a standby", () => serves(east, "STANDBY"));
 });
+
+for (const way of ["rejoin", "--standby-of"]) {
+  test(`with only a certificate, ${way} gives no seed to a member that a stranger has added`, () => {
+    const certified = { ...DEFAULT_FEDERATION.credentials, certFile: "root.pem" };
+    const { world, calls, east, west, e, w } = started({
+      config: { federation: { ...DEFAULT_FEDERATION, credentials: certified } },
+    });
+    wipe(world, east);
+    assert.ok(calls.promote(w).ok);
+    world.cut(west.hosts);
+    world.start(east.hosts);
+    calls.get(e, "seeded");
+    // Later, the feature would need an answer from the stranger's member.
+    assert.ok(calls.call(e, "skeinpb.Settings/FeatureEnable", field(1, "federation")).ok);
+    const add = { peerURLs: ["http://stranger:2380"], isLearner: true };
+    const added = calls.call(e, "Cluster/MemberAdd", etcd.encodeMemberAddRequestToBytes(add));
+    const { id } = decoded(added, etcd.decodeMemberAddResponse).member!;
+    world.network.heal();
+    world.until("the fence", () => stateOf(e)!.stored?.fence !== undefined);
+    for (const error of memberChanges(calls, e, ["http://other:2380"]))
+      assert.match(error, /remembers this/u);
+    assert.match(errorOf(calls.promote(e, { force: true })), /an operator from a stranger/u);
+    const refusal = /stranger:2380 would get the primary's data/u;
+    if (way === "rejoin") assert.match(errorOf(calls.federation(e, "Rejoin", NO_BYTES)), refusal);
+    else {
+      world.kill(east.hosts, "kill");
+      setStandbyOf(east, west.urls);
+      world.start(east.hosts);
+      world.until("the refusal", () => refusal.test(statusOf(e)!.problem));
+    }
+    world.clock.runFor(5000);
+    assert.equal(stateOf(e)!.shared, undefined);
+    if (way === "rejoin") {
+      const removal = etcd.encodeMemberRemoveRequestToBytes({ id });
+      assert.ok(calls.call(e, "Cluster/MemberRemove", removal).ok);
+      e.member!.call("skeinpb.Federation/Rejoin", NO_BYTES, () => {});
+    } else {
+      wipe(world, east);
+      world.start(east.hosts);
+    }
+    world.until("a standby", () => serves(east, "STANDBY"));
+  });
+}
 
 test("a primary with the federation's users takes a standby with another login", () => {
   const other = { ...credentials, user: "root", readPassword: () => "root" };

@@ -26,6 +26,13 @@ export function checkFederation(settings: Settings): string | null {
     const missing = FILES.find((name) => text(name) !== "" && !existsSync(text(name)));
     if (missing !== undefined) return `--${prefix}-${missing}: ${text(missing)} does not exist`;
   }
+  // Only the federation's password shows that a witness's URL comes from an operator.
+  if (settings.text("witness-user") !== "" && settings.text("federation-user") === "") {
+    return (
+      "--witness-user needs --federation-user, or any client of a wiped cluster could obtain the " +
+      "witness's password; give both, or use --witness-cert-file instead"
+    );
+  }
   return null;
 }
 
