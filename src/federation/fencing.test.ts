@@ -165,6 +165,28 @@ test("a cluster without the state is fenced if it is the one that the sender exp
   assert.ok(!fenceOf(wiped, {}), "the operator has given up that federation");
 });
 
+test("a standby from before a restore fences nothing once it and its primary are replaced", () => {
+  const { east: oldPrimary, west: oldStandby, north } = federation();
+  const addressee = { name: "east", isAdvertised: true, otherUrls: [] };
+  const hello = { ...claimOf(oldStandby)!, addressee };
+  const founded = (site: TestSite): TestSite => {
+    site.state.save();
+    site.state.erase();
+    assert.ok(told(site, hello).fence, "the restored cluster has no standby yet");
+    site.init({ lineage: 5 });
+    site.control({ case: "join", value: oldStandby.site });
+    return site;
+  };
+  assert.ok(told(founded(new TestSite(EAST)), hello).fence, "a wiped cluster");
+  const east = founded(oldPrimary);
+  assert.equal(told(east, hello).fence, undefined);
+  assert.ok(told(east, { ...hello, lineage: 6 }).fence, "another lineage than the snapshot's");
+  assert.ok(told(east, { ...claimOf(north)!, addressee }).fence, "it was not replaced");
+  assert.ok(told(east, { ...hello, primary: "north" }).fence, "its primary was not replaced");
+  oldStandby.promote();
+  assert.ok(told(east, { ...claimOf(oldStandby)!, addressee }).fence, "it is a primary");
+});
+
 /** Member f of `east` is forced, after `before` has happened to it. */
 function split(before: (forced: TestSite) => void = ignore, isForced = true) {
   const { east: forced, west, north } = federation();

@@ -9,14 +9,15 @@ import {
 import { type Context, hasLeftBehindAny } from "./context.ts";
 import {
   contains,
+  epochOf,
   hasForked,
   isBesideSplit,
   isInEpoch,
   lacksReleased,
   pointOf,
 } from "./history.ts";
-import { hasLeftLineage } from "./records.ts";
-import { nameOf, wantedStandby } from "./shared.ts";
+import { formerLineages, hasLeftLineage } from "./records.ts";
+import { findSite, nameOf, wantedStandby } from "./shared.ts";
 
 /** The participants whose history a member remembers. No federation has that many clusters. */
 const PARTICIPANTS_MAX = 32;
@@ -67,6 +68,7 @@ export function claimOf({ state }: Pick<Context, "state">): Claim | undefined {
     split: isGuarded ? undefined : shared.split,
     ignoredTimeline: 0,
     fencedBy: stored!.fence?.evidence,
+    primary: nameOf(shared, epochOf(shared).primary),
   };
 }
 
@@ -262,17 +264,30 @@ export class Fencing {
    * Judges a claim of another lineage. If the sender expects one of its own clusters at this
    * address, this cluster has lost its state.
    */
-  #lostState({ lineage, name, addressee }: Claim): Fence | null {
+  #lostState(claim: Claim): Fence | null {
+    const { lineage, name, addressee } = claim;
     const { state, config, host, ownSite } = this.#context;
     const servesOwnData = state.stored === null ? !this.#wantsPrimary() : state.isPrimary;
     if (addressee === undefined || !servesOwnData) return null;
     // A mistake in a URL must not stop an unrelated cluster.
     const isKnownByAddress = addressee.isAdvertised && config.federation.name === "";
     if (!isKnownByAddress && addressee.name !== ownSite().name) return null;
-    if (hasLeftLineage(host.storage.backend, lineage)) return null;
+    if (hasLeftLineage(host.storage.backend, lineage) || this.#isReplaced(claim)) return null;
     const advice = state.shared === undefined ? LOST_STATE : OTHER_FEDERATION;
     const remembers = `${name} remembers this cluster as ${addressee.name} of its federation`;
     const reason = `${remembers}, but ${advice}. ${OVERRIDE}`;
     return { ...createFence(), reason, lineage, urls: addressee.otherUrls };
+  }
+
+  /**
+   * True for a standby from before a restore, if the operator has replaced both it and its primary
+   * by clusters of this federation. That standby serves no writes, and keeps its data.
+   */
+  #isReplaced({ lineage, name, primary }: Claim): boolean {
+    const { state, host } = this.#context;
+    const { shared } = state;
+    if (shared === undefined || name === primary) return false;
+    const areReplaced = [name, primary].every((each) => findSite(shared, each) !== undefined);
+    return areReplaced && formerLineages(host.storage.backend).includes(lineage);
   }
 }

@@ -20,6 +20,7 @@ const QUEUE_PREFIX = `${KEY_PREFIX}queue/`;
  */
 const LEFT: Place = { bucket: "cluster", key: "skein/left-federation" };
 const LEFT_LINEAGE_PREFIX = "skein/left-lineage/";
+const FORMER_LINEAGE_PREFIX = "skein/former-lineage/";
 /** Hexadecimal digits of a number in a key. */
 const KEY_DIGITS = 14;
 /** Memory of a queued request besides its data. */
@@ -59,13 +60,23 @@ export function hasLeftLineage(reader: BackendReader, lineage: number): boolean 
   return readEntry(reader, numbered(LEFT_LINEAGE_PREFIX, lineage)) !== null;
 }
 
+/** The lineages from whose snapshots this cluster's data was restored. Seeds carry them along. */
+export function formerLineages(reader: BackendReader): number[] {
+  return Array.from(recordsBelow(reader, FORMER_LINEAGE_PREFIX), ({ key }) =>
+    Number.parseInt(key.slice(FORMER_LINEAGE_PREFIX.length), 16),
+  );
+}
+
 /** Where a chunk of a seed is stored. */
 export function chunkPlace(index: number): Place {
   return numbered(`${KEY_PREFIX}seed/`, index);
 }
 
-/** Deletes all records of a federation. */
+/** Deletes all records of a federation. One that a restore has left becomes a former lineage. */
 export function eraseRecords(backend: Backend): void {
+  const lineage = readStored(backend)?.shared?.lineage;
+  if (lineage !== undefined && !hasLeftLineage(backend, lineage))
+    writeEntry(backend, numbered(FORMER_LINEAGE_PREFIX, lineage), Uint8Array.of(1));
   for (const { key } of recordsBelow(backend, KEY_PREFIX)) {
     deleteEntry(backend, { bucket: "cluster", key });
   }

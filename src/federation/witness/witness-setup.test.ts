@@ -1,15 +1,17 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
+import { utf8, utf8Text } from "../../base/testing/bytes.ts";
+import { decodeTxnRequest } from "../../proto/gen/etcdserverpb.ts";
 import { TestCalls, TIMED_OUT } from "../testing/test-calls.ts";
 import { federation } from "../testing/test-site.ts";
 import { WitnessSetup } from "./witness-setup.ts";
+import { recordOf } from "./witness.ts";
 
 const A = "http://a";
 const B = "http://b";
 const LEASE = { ttl: 15 };
 
-function begin(t: TestContext, endpoints = [A, B]) {
-  const { east } = federation();
+function begin(t: TestContext, endpoints = [A, B], { east } = federation()) {
   const calls = new TestCalls(t);
   const context = east.context();
   const lessor = { has: (): boolean => false };
@@ -61,5 +63,38 @@ test("a witness that takes no lease or no record is refused", (t) => {
     const { calls, results } = begin(t, [A]);
     for (const answer of answers) calls.answer(A, answer);
     assert.match(results.join(), /no answer in time; check its endpoints/u);
+  }
+});
+
+/** The setup at a cluster that was restored from lineage 0x4d, up to the read of that record. */
+function afterRestore(t: TestContext) {
+  const sites = federation();
+  const value = utf8(JSON.stringify(recordOf(sites.east.shared)));
+  sites.east.state.save();
+  sites.east.state.erase();
+  sites.east.init({ lineage: 5 });
+  const setup = begin(t, [A], sites);
+  setup.calls.answer(A, LEASE);
+  const response = { case: "responseRange", value: { kvs: [{ value, modRevision: 9 }] } };
+  return { ...setup, found: { responses: [{ response }] } };
+}
+
+test("after a restore, the old record is retired unless its primary has a lease", (t) => {
+  const { calls, results, found } = afterRestore(t);
+  calls.answer(A, found);
+  const request = calls.answer(A, { succeeded: false }) as Uint8Array;
+  assert.match(new TextDecoder().decode(request), /"takeover":"retired"/u);
+  const keys = decodeTxnRequest(request, 0, request.length).compare.map(({ key }) => utf8Text(key));
+  assert.deepEqual(keys, ["/skein/federation/4d/record", "/skein/federation/4d/lease"]);
+  calls.answer(A, { succeeded: true });
+  assert.deepEqual(results, [null]);
+});
+
+test("after a restore, a witness is refused if the old record may not have been retired", (t) => {
+  for (const failsRead of [true, false]) {
+    const { calls, results, found } = afterRestore(t);
+    if (!failsRead) calls.answer(A, found);
+    calls.answer(A, TIMED_OUT);
+    assert.match(results.join(), /no answer in time/u);
   }
 });

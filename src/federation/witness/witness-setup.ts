@@ -1,5 +1,6 @@
 /** Checks a new witness and gives it its record. A witness that does not work stops the primary. */
 import { type Context, newId } from "../context.ts";
+import { formerLineages } from "../records.ts";
 import { CallError } from "../remote.ts";
 import { recordOf, Witness } from "./witness.ts";
 
@@ -7,6 +8,9 @@ import { recordOf, Witness } from "./witness.ts";
 const CHECK_TTL_S = 15;
 const NOT_INDEPENDENT =
   "the witness is a cluster of this federation; it must be a separate cluster in a third place";
+const STILL_LEASED =
+  "the federation from before the restore still has a lease at the witness, so its standbys may " +
+  "take over; if its primary has stopped, remove the witness and configure it again";
 
 /** Gets the reason why the witness cannot be used, or null. */
 type Done = (failure: string | null) => void;
@@ -20,6 +24,8 @@ export class WitnessSetup {
   readonly #endpoints: readonly string[];
   /** One connection for each endpoint. The check skips the endpoints that do not answer. */
   readonly #members: readonly Witness[];
+  /** The connections for the records of former lineages. */
+  readonly #formers: Witness[] = [];
 
   constructor(context: Context, endpoints: readonly string[]) {
     const { lineage } = context.state.shared!;
@@ -36,7 +42,7 @@ export class WitnessSetup {
 
   /** Ends the check. No callback runs afterwards. */
   close(): void {
-    for (const member of this.#members) member.close();
+    for (const member of [...this.#members, ...this.#formers]) member.close();
   }
 
   #grant(at: number, done: Done): void {
@@ -56,10 +62,29 @@ export class WitnessSetup {
 
   /** Looks for the lease that endpoint `first` has granted at the endpoints from `at` on. */
   #compare(first: number, at: number, id: bigint, done: Done): void {
-    if (at === this.#members.length) return this.#createRecord(this.#members[first]!, done);
+    if (at === this.#members.length)
+      return this.#retire(first, formerLineages(this.#context.host.storage.backend), done);
     this.#members[at]!.renew(id, (result) => {
       if (result instanceof CallError || result.ttl > 0) this.#compare(first, at + 1, id, done);
       else done(`${this.#endpoints[first]} and ${this.#endpoints[at]} are not one cluster`);
+    });
+  }
+
+  /**
+   * Retires the records of the federations from before a restore, or their standbys could take over
+   * with the old data. A record with a lease stays: its primary still runs, as beside a drill.
+   */
+  #retire(at: number, [lineage, ...rest]: readonly number[], done: Done): void {
+    if (lineage === undefined) return this.#createRecord(this.#members[at]!, done);
+    const witness = new Witness(this.#context, lineage, [this.#endpoints[at]!]);
+    this.#formers.push(witness);
+    const next = (result: boolean | CallError): void =>
+      result instanceof CallError ? done(failureOf(result)) : this.#retire(at, rest, done);
+    witness.read((seen) => {
+      if (seen instanceof CallError) return next(seen);
+      if (seen.record === null) return next(false);
+      if (seen.lease !== 0n) this.#context.platform.logger.log("warn", STILL_LEASED);
+      witness.swap({ seen, record: { ...seen.record, takeover: "retired" }, lease: "free" }, next);
     });
   }
 

@@ -833,6 +833,7 @@ export interface Claim {
   split: Split | undefined;
   ignoredTimeline: number;
   fencedBy: Evidence | undefined;
+  primary: string;
 }
 
 export function createClaim(): Claim {
@@ -845,6 +846,7 @@ export function createClaim(): Claim {
     split: undefined,
     ignoredTimeline: 0,
     fencedBy: undefined,
+    primary: "",
   };
 }
 
@@ -903,6 +905,9 @@ export function mergeClaim(m: Claim, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 74:
+        m.primary = readString(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -934,6 +939,9 @@ export function sizeClaim(m: Claim): number {
   }
   if (m.fencedBy !== undefined) {
     n += 1 + delimitedSize(sizeEvidence(m.fencedBy));
+  }
+  if (m.primary.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.primary));
   }
   return n;
 }
@@ -975,6 +983,10 @@ export function encodeClaim(m: Claim, into: Uint8Array, start: number): number {
     into[at++] = 66;
     at = writeVarint(sizeEvidence(m.fencedBy), into, at);
     at = encodeEvidence(m.fencedBy, into, at);
+  }
+  if (m.primary.length !== 0) {
+    into[at++] = 74;
+    at = writeText(m.primary, into, at);
   }
   return finish(into, at);
 }

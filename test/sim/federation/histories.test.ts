@@ -151,8 +151,10 @@ for (const name of ["west", ""]) {
   });
 }
 
-test("a standby from before a restore does not take over from the restored primary", () => {
-  const { world, calls, east, west, witness, e, w } = started();
+/** A restore as the reference describes it. `old` has the standby's directories from before. */
+function restored() {
+  const setup = started();
+  const { world, calls, east, west, witness, e, w } = setup;
   calls.useWitness(east, witness, 3);
   calls.useSynchronous(east, west);
   world.clock.runFor(500);
@@ -164,15 +166,48 @@ test("a standby from before a restore does not take over from the restored prima
   world.start([e, w]);
   world.until("a new federation", () => serves(east, "PRIMARY") && serves(west, "STANDBY"));
   calls.put(e, "later", "1");
+  return { ...setup, old };
+}
+
+test("a standby from before a restore neither replaces nor stops the restored primary", () => {
+  const { world, calls, west, e, w, old } = restored();
   rollBack(world, west, old);
   world.start([w]);
   world.clock.runFor(15_000);
-  assert.match(statusOf(w)!.problem, /may lack writes that east has/u);
-  assert.match(putError(calls, e), /stop the one that you give up.*promote --force/u);
-  assert.ok(calls.promote(e, { force: true }).ok);
+  assert.match(statusOf(w)!.problem, /may lack writes that east has.*directories aside/u);
+  assert.match(putError(calls, w), /has begun another federation/u);
+  assert.equal(calls.get(w, "unwanted", true), "1");
+  calls.put(e, "still", "1");
+
+  assert.ok(calls.promote(w).ok);
+  world.clock.runFor(8000);
+  assert.ok(statusOf(e)!.fenced || statusOf(w)!.fenced, "two primaries never both serve");
+});
+
+test("a standby from before a restore does not take over if it reaches only the witness", () => {
+  const { world, calls, east, west, witness, e, w, old } = restored();
+  world.clock.runFor(4000);
+  calls.useWitness(east, witness, 3);
+  rollBack(world, west, old);
+  world.cut([w], [e]);
+  world.start([w]);
   world.clock.runFor(15_000);
-  assert.equal(calls.get(e, "later"), "1");
+  assert.match(statusOf(w)!.problem, /the witness does not know the primary/u);
   assert.ok(!stateOf(w)!.isPrimary);
+});
+
+test("a restored copy beside a running federation leaves its fail-over intact", () => {
+  const { world, calls, east, west, witness, e } = started();
+  calls.useWitness(east, witness, 3);
+  world.clock.runFor(500);
+  const drill = world.add("drill", 1);
+  restoreFrom(world, drill, new Map([[drill.hosts[0]!, copyOf(world, east).get(e)!]]));
+  const standby = world.add("second", 1, drill);
+  world.start([...drill.hosts, ...standby.hosts]);
+  world.until("the drill", () => serves(drill, "PRIMARY") && serves(standby, "STANDBY"));
+  calls.useWitness(drill, witness, 3);
+  world.kill(east.hosts);
+  world.until("the takeover", () => serves(west, "PRIMARY"));
 });
 
 for (const remedy of ["Rejoin", "Promote"]) {
