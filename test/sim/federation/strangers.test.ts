@@ -148,7 +148,7 @@ test("a wiped primary that a stranger has fenced rejoins the URLs of its flag", 
 });
 
 for (const way of ["rejoin", "--standby-of"]) {
-  test(`with only a certificate, ${way} gives no seed to a member that a stranger has added`, () => {
+  test(`with only a certificate, ${way} gives no seed to the member of a stranger`, () => {
     const certified = { ...DEFAULT_FEDERATION.credentials, certFile: "root.pem" };
     const { world, calls, east, west, e, w } = started({
       config: { federation: { ...DEFAULT_FEDERATION, credentials: certified } },

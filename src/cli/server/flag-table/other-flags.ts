@@ -184,7 +184,12 @@ export const FEDERATION_FLAGS = section("Federation", [
   ["federation-cert-file", "string", "", "Client certificate for calls to other clusters."],
   ["federation-key-file", "string", "", "Key of that certificate."],
   ["federation-trusted-ca-file", "string", "", "CA of the other clusters' certificates."],
-  ["witness-user", "string", "", "A witness's user who may write /skein/federation/. Needs --federation-user."],
+  [
+    "witness-user",
+    "string",
+    "",
+    "A witness's user who may write /skein/federation/. Needs --federation-user.",
+  ],
   ["witness-password-file", "string", "", "File with that user's password."],
   ["witness-cert-file", "string", "", "Client certificate for calls to the witness."],
   ["witness-key-file", "string", "", "Key of that certificate."],
