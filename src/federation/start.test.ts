@@ -35,7 +35,7 @@ test("a primary's directory does not start elsewhere with --standby-of", () => {
   assert.match(refusalOf(east, { standbyOf }), /the primary at http:\/\/host1, but --standby-of/u);
   assert.equal(refusalOf(east, { standbyOf }, "http://host1"), "", "it is at its own address");
   assert.equal(refusalOf(east, { standbyOf, advertiseUrls: ["http://host1"] }), "");
-  assert.equal(refusalOf(west, { standbyOf }), "", "a standby may move");
+  assert.equal(refusalOf(west, { standbyOf: ["http://host2"] }), "", "a standby may move");
   east.control({ case: "join", value: { ...east.site, urls: [] } });
   assert.equal(refusalOf(east, { standbyOf }), "", "no address is recorded");
 });
