@@ -90,4 +90,6 @@ test("a standby without a primary advises a plain fail-over only if nothing comp
   assert.match(refusals.reported!.message, /This cluster and north have different histories/u);
   links.isPrimaryReplaced = true;
   assert.match(refusals.reported!.message, /has begun another federation.*stop that primary/u);
+  Object.assign(fencing, { highestEpoch: 2 });
+  assert.match(refusals.reported!.message, /Another cluster was made the primary/u);
 });

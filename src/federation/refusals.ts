@@ -231,19 +231,19 @@ export class Refusals {
   #remedyWithoutPrimary(): string {
     const { state, ownSite } = this.#context;
     const shared = state.shared!;
-    if (this.#sources.links.isPrimaryReplaced) {
-      return (
-        "The primary has begun another federation, as after a restore. To follow it, move this " +
-        "cluster's data directories aside, and start it with --standby-of. To go on with this " +
-        "cluster's data instead, stop that primary, and run skeinctl federation promote here"
-      );
-    }
     const isHandedOver = shared.successor !== 0 && shared.successor !== ownSite().id;
     const isBehind = this.#sources.fencing.highestEpoch > state.epoch!.number;
     if (isBehind || isSuperseded(shared) || isHandedOver) {
       return (
         "Another cluster was made the primary. Start that cluster, or run skeinctl federation " +
         "rejoin here with its client URLs. Only its loss calls for another fail-over"
+      );
+    }
+    if (this.#sources.links.isPrimaryReplaced) {
+      return (
+        "The primary has begun another federation, as after a restore. To follow it, move this " +
+        "cluster's data directories aside, and start it with --standby-of. To go on with this " +
+        "cluster's data instead, stop that primary, and run skeinctl federation promote here"
       );
     }
     const { rival } = this.#sources.fencing;
