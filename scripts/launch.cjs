@@ -181,6 +181,43 @@ function runInPlace(program, args, env) {
   process.exit(status ?? 1);
 }
 
+/** The descriptors above 2 that are files, or pipes whose other end is in another process. */
+function inheritedDescriptors() {
+  const targets = new Map();
+  for (const name of fs.readdirSync("/proc/self/fd")) {
+    try {
+      targets.set(Number(name), fs.readlinkSync(`/proc/self/fd/${name}`));
+    } catch {
+      // This was the descriptor of the listing.
+    }
+  }
+  const all = [...targets.values()];
+  const isForeignPipe = (target) =>
+    target.startsWith("pipe:") && all.indexOf(target) === all.lastIndexOf(target);
+  return [...targets]
+    .filter(([fd, target]) => fd > 2 && (target.startsWith("/") || isForeignPipe(target)))
+    .map(([fd]) => fd);
+}
+
+/**
+ * Lets inherited descriptors survive the exec, because one may hold the lock of flock(1). Node has
+ * marked them close-on-exec at its start. Only `node:ffi` can undo that.
+ */
+function keepDescriptors() {
+  const F_SETFD = 2;
+  try {
+    const descriptors = inheritedDescriptors();
+    if (descriptors.length === 0) return;
+    // The warning about the experimental module is still queued at the exec.
+    const { functions } = process.getBuiltinModule("node:ffi").dlopen(null, {
+      fcntl: { arguments: ["i32", "i32", "i32"], return: "i32" },
+    });
+    for (const fd of descriptors) functions.fcntl(fd, F_SETFD, 0);
+  } catch {
+    // This system has no /proc, or this Node has no `node:ffi`.
+  }
+}
+
 /**
  * Replaces this process (exec) with a Node that is tuned for the server. V8 takes the sizes of its
  * heap, and glibc those of malloc, only at the start of a process.
@@ -204,6 +241,7 @@ function execServer(argumentsFor) {
   const args = [asEtcd ?? process.execPath, ...argumentsFor(options), ...process.argv.slice(2)];
   endIfSignalled();
   if (process.platform === "win32") runInPlace(process.execPath, args.slice(1), env);
+  keepDescriptors();
   process.execve(process.execPath, args, env);
 }
 

@@ -113,6 +113,7 @@ function suggestions(command: Command, typed: string): string[] {
 
 /**
  * Position of the first argument that is neither a flag nor a flag's value; -1 when there is none.
+ * As in cobra, an unknown flag may belong to a subcommand, and takes the next word as its value.
  */
 function firstWord(args: readonly string[], specs: readonly FlagSpec[]): number {
   for (let at = 0; at < args.length; at++) {
@@ -123,7 +124,8 @@ function firstWord(args: readonly string[], specs: readonly FlagSpec[]): number 
     const spec = arg.startsWith("--")
       ? specs.find((candidate) => `--${candidate.name}` === arg)
       : specs.find((candidate) => arg.length === 2 && candidate.short === arg[1]);
-    if (spec !== undefined && spec.type !== "bool") at++;
+    const isOneFlag = arg.startsWith("--") || arg.length === 2;
+    if (isOneFlag && spec?.type !== "bool" && arg !== "--help" && arg !== "-h") at++;
   }
   return -1;
 }
@@ -131,7 +133,7 @@ function firstWord(args: readonly string[], specs: readonly FlagSpec[]): number 
 function childNamed<I>(command: CommandNode<I>, word: string): CommandNode<I> | undefined {
   const children = command.children ?? [];
   const exact = children.find((child) => child.name === word);
-  if (exact !== undefined) return exact;
+  if (exact !== undefined || word === "") return exact;
   const prefixed = matching(command, (name) => name.startsWith(word));
   return prefixed.length === 1 ? prefixed[0] : undefined;
 }
@@ -190,7 +192,7 @@ export async function execute<I>(
     // The tool checks first, because a flag that npm has taken also causes wrong arguments.
     const invocation = tool.invocation(args, flags);
     checkUsage(command, args, flags);
-    const empty = command.run === undefined || mayBeEmpty(POSITIONALS) ? -1 : args.indexOf("");
+    const empty = command.run !== undefined && mayBeEmpty(POSITIONALS) ? -1 : args.indexOf("");
     if (empty >= 0) throw new UsageError(emptyText(`argument ${empty + 1}`));
     if (command.run !== undefined) return await command.run(invocation);
   } catch (error) {

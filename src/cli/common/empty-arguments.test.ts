@@ -13,7 +13,7 @@ import { FLAGS } from "../server/flag-table/flag-table.ts";
 import { interpret, type Surroundings } from "../server/flags/interpret.ts";
 import { SUBCOMMANDS } from "../server/subcommands.ts";
 import { rootCommand as utlRoot } from "../utl/command/root.ts";
-import { type CommandNode, execute, loadAll } from "./command-tree.ts";
+import { commandNameOf, type CommandNode, execute, loadAll } from "./command-tree.ts";
 import { FlagSet, type FlagSpec } from "./flags.ts";
 
 type Command = CommandNode<never>;
@@ -104,6 +104,20 @@ test("no command takes an empty argument for an address, a file or a member", as
   );
   assert.ok(targets.some(({ words }) => words === "skeinctl make-mirror"));
   for (const { words } of targets) assert.ok(await isRefused(words, ""), words);
+});
+
+test("no group takes an empty word for one of its commands", async () => {
+  const groups = new Set(COMMANDS.map(({ words }) => words.replace(/ \S+$/u, "")));
+  for (const words of groups) assert.ok(await isRefused(words, "", "file"), words);
+});
+
+test("a command's flag with a value may precede the command, as in cobra", async () => {
+  for (const { words, specs } of COMMANDS) {
+    const [program, ...path] = words.split(" ");
+    const root = ROOTS.find(({ name }) => name === program)!;
+    for (const { name } of specs.filter(({ type }) => type !== "bool"))
+      assert.equal(await commandNameOf(root, [`--${name}`, "1", ...path]), words, name);
+  }
 });
 
 test("empty keys and values, and what etcd's programs accept, still pass", async () => {

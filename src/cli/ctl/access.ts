@@ -6,6 +6,9 @@ import { fromByteString, toByteString } from "../../base/text.ts";
 import { nameText, passwordText } from "../common/credentials.ts";
 import type { Io } from "./io.ts";
 
+/** Paths such as those of `<(…)`, which can be read only once. */
+const DESCRIPTOR_PATH = /^\/(dev\/stdin$|dev\/fd\/|proc\/self\/fd\/)/;
+
 /**
  * Checks the files in the flags `cert`, `key` and `cacert`, whose names begin with `prefix`;
  * undefined for a connection without TLS. @throws ToolError when a file cannot be used.
@@ -32,19 +35,21 @@ export function certificates(flags: FlagSet, prefix = ""): TlsOptions | undefine
   if (isPlain && isPlainAllowed) return undefined;
   const certFile = fromByteString(certPath);
   const keyFile = fromByteString(keyPath);
-  const tls = {
-    ...(serverName === "" ? {} : { serverName }),
+  const server = { ...(serverName === "" ? {} : { serverName }), insecureSkipVerify: skip };
+  const files = {
     ...(caPath === "" ? {} : { caFile: fromByteString(caPath) }),
     ...(certFile === "" ? {} : { certFile, keyFile }),
-    insecureSkipVerify: skip,
   };
   try {
-    loadCertificates(tls);
+    const { ca, cert, key } = loadCertificates(files);
+    // The client would read the files again for each connection.
+    if (!Object.values(files).some((path) => DESCRIPTOR_PATH.test(path)))
+      return { ...server, ...files };
+    return { ...server, ...(ca && { ca }), ...(cert && key && { cert, key }) };
   } catch (error) {
     if (!(error instanceof TlsConfigError)) throw error;
     throw new ToolError(Exit.badArgs, toByteString(error.message));
   }
-  return tls;
 }
 
 /**

@@ -17,8 +17,11 @@ export interface Io {
   readonly onCause?: (cause: string) => void;
   /** Reads the rest of standard input. */
   readAll(): Promise<string>;
-  /** Reads the next line, with its newline; null at the end of the input. */
-  readLine(): Promise<string | null>;
+  /**
+   * Reads the next line, with its newline; null at the end of the input. With `isShared`, it reads
+   * nothing beyond that line, which is slow, because the next program of a script may need it.
+   */
+  readLine(isShared?: boolean): Promise<string | null>;
   readonly env: Readonly<Record<string, string | undefined>>;
   /** The directory in which the node's `etc/kubernetes` is, if not `/`. */
   readonly nodeRoot?: string | undefined;

@@ -1,3 +1,5 @@
+import { readSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { endBySignal, exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { isTerminal } from "../../platform/node/process/stdio.ts";
@@ -22,6 +24,9 @@ import { isReadByPerson } from "../common/terminal-errors.ts";
  * it. Shorter runs save the milliseconds that `exitProcess` needs to load `node:ffi`.
  */
 const SHORT_RUN_MS = 250;
+
+/** The pause before an input that does not block is read again, in ms. */
+const READ_RETRY_MS = 10;
 
 /** Ctrl-C. */
 const INTERRUPT_KEY = "\x03";
@@ -48,6 +53,20 @@ class StandardInput {
     return !this.#ended;
   }
 
+  /** Like `#more`, but takes one byte, so that the next program can read the rest. */
+  async #oneMore(): Promise<boolean> {
+    if (this.#ended || this.#chunks !== null) return this.#more();
+    const byte = Buffer.alloc(1);
+    try {
+      if (readSync(0, byte) === 0) this.#ended = true;
+      else this.#rest += bufferText(byte);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === "EAGAIN") await sleep(READ_RETRY_MS);
+      else this.#ended = true;
+    }
+    return !this.#ended;
+  }
+
   async readByte(): Promise<string | null> {
     while (this.#rest === "") if (!(await this.#more())) return null;
     const byte = this.#rest[0];
@@ -55,7 +74,7 @@ class StandardInput {
     return byte;
   }
 
-  async readLine(): Promise<string | null> {
+  async readLine(isShared = false): Promise<string | null> {
     for (;;) {
       const end = this.#rest.indexOf("\n");
       if (end >= 0) {
@@ -63,7 +82,7 @@ class StandardInput {
         this.#rest = this.#rest.slice(end + 1);
         return line;
       }
-      if (!(await this.#more())) return null;
+      if (!(await (isShared ? this.#oneMore() : this.#more()))) return null;
     }
   }
 
@@ -77,10 +96,9 @@ class StandardInput {
 
 /** See `Io.promptSecret`. Node's `readline` cannot serve here, because it decodes what is typed. */
 async function promptSecret(input: StandardInput, prompt: string): Promise<string> {
-  if (!process.stdin.isTTY) {
-    // Consume only one line: a second prompt or the command may need the rest.
+  if (!isTerminal(0)) {
     process.stdout.write(`${prompt}\n`);
-    return ((await input.readLine()) ?? (await input.readAll())).replace(/\r?\n$/, "");
+    return ((await input.readLine(true)) ?? (await input.readAll())).replace(/\r?\n$/, "");
   }
   restoreStdioAtSignals();
   process.stdin.setRawMode(true);
@@ -119,9 +137,9 @@ export async function main(): Promise<never> {
     },
     isReadByPerson: isReadByPerson("skeinctl"),
     readAll: () => input.readAll(),
-    readLine: () => input.readLine(),
+    readLine: (isShared) => input.readLine(isShared),
     env: rawEnvironment(),
-    sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
+    sleep: (delayMs) => sleep(delayMs),
     nowMs: () => performance.now(),
     wallMs: () => Date.now(),
     newFile: (path) => {

@@ -116,9 +116,11 @@ function writeMetaPage({ disk, file }: Defragmentation, meta: Meta, mark: number
 /** Writes `<path>.new` durably; returns the mark for the meta page. */
 function writeChecksums(disk: Disk, path: string, meta: Meta, checksums: PageChecksums): number {
   const { bytes, mark } = encodeChecksumFile(meta, checksums);
-  const file = disk.openSync(`${path}.new`, { write: true, create: true });
+  const temporary = `${path}.new`;
+  // The directory's owner may have put a link there, which root must not follow.
+  if (disk.existsSync(temporary)) disk.unlinkSync(temporary);
+  const file = disk.openSync(temporary, { write: true, create: true, exclusive: true });
   try {
-    disk.truncateSync(file, 0);
     disk.writeSync(file, bytes, 0);
     disk.syncSync(file);
   } finally {

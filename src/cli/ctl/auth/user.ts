@@ -24,7 +24,9 @@ function userAndRole(invocation: Invocation, command: string): readonly [string,
 
 async function readPassword({ flags, io }: Invocation, name: string): Promise<string> {
   if (!flags.flag("interactive")) {
-    const line = (await io.readLine()) ?? (await io.readAll());
+    const line = (await io.readLine(true)) ?? (await io.readAll());
+    // etcdctl would set an empty password, with which anybody can log in.
+    if (line === "") throw new ToolError(Exit.badArgs, "empty password: the input has ended");
     // The first word, as Go's Scanf reads it.
     return /\P{White_Space}+/u.exec(passwordText(line))?.[0] ?? "";
   }

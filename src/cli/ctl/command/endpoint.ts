@@ -3,22 +3,14 @@ import { refusalsOf } from "../print/rows.ts";
 import type { Client } from "../../../client/index.ts";
 import { goDuration } from "../../../base/go/go-text.ts";
 import { toByteString } from "../../../base/text.ts";
-import type { FlagSpec } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/printer.ts";
 import { ALARM_NAMES } from "../print/simple.ts";
+import { CLUSTER_FLAG } from "./global-flags.ts";
 import { saturated } from "./key-args.ts";
 import { errorText, withSession } from "./session.ts";
 import type { Session } from "./session.ts";
-
-/** The flag `--cluster`. */
-export const CLUSTER_FLAG: FlagSpec = {
-  name: "cluster",
-  type: "bool",
-  fallback: "false",
-  usage: "use the endpoints of all cluster members",
-};
 
 /** The key need not exist: the health check only needs a linearizable read. */
 const HEALTH_KEY = "health";

@@ -3,7 +3,7 @@ import { lossyText } from "../../../base/text.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Io } from "../io.ts";
 import { log } from "../log.ts";
-import { GLOBAL_FLAGS } from "./global-flags.ts";
+import { CLUSTER_FLAG, GLOBAL_FLAGS } from "./global-flags.ts";
 
 const PREFIX = "ETCDCTL_";
 
@@ -27,7 +27,9 @@ function logOf(io: Io, level: "warn" | "fatal", message: string, variable: strin
  * @throws ToolError when a flag is set both there and on the command line.
  */
 export function applyEnvironment(flags: FlagSet, io: Io): void {
-  const known = new Map(GLOBAL_FLAGS.map((spec) => [environmentName(spec.name), spec.name]));
+  // In etcdctl, every flag that a command inherits has a variable.
+  const inherited = [...GLOBAL_FLAGS, ...flags.specs.filter((spec) => spec === CLUSTER_FLAG)];
+  const known = new Map(inherited.map((spec) => [environmentName(spec.name), spec.name]));
   const given = [...known.values()].filter((name) => flags.changed(name));
   for (const [variable, name] of known) {
     const value = io.env[variable] ?? "";

@@ -106,3 +106,11 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     usage: "service name to ask for in that domain",
   },
 ];
+
+/** The flag `--cluster`. */
+export const CLUSTER_FLAG: FlagSpec = {
+  name: "cluster",
+  type: "bool",
+  fallback: "false",
+  usage: "use the endpoints of all cluster members",
+};

@@ -76,3 +76,40 @@ test("lease keep-alive ends when the member wants a login that nobody gave", asy
   );
   assert.equal(out, "lease 0000000000000005 expired or revoked.\n");
 });
+
+test("lease keep-alive ends when the last confirmed TTL has passed", async (t) => {
+  let isUp = true;
+  const server = createServer();
+  server.on("stream", (stream) => {
+    const head = { ":status": 200, "content-type": "application/grpc" };
+    stream.on("error", () => {});
+    if (!isUp) return stream.respond({ ...head, "grpc-status": "13" }, { endStream: true });
+    isUp = false;
+    const kept = { ...createLeaseKeepAliveResponse(), id: 5n, ttl: 600 };
+    const message = encodeLeaseKeepAliveResponseToBytes(kept);
+    stream.respond(head);
+    stream.write(Buffer.concat([Buffer.from([0, 0, 0, 0, message.length]), message]));
+  });
+  await new Promise<void>((resolve) => {
+    server.listen(0, "127.0.0.1", resolve);
+  });
+  t.after(() => server.close());
+  let nowMs = 0;
+  let out = "";
+  const io = {
+    out: (text: string) => (out += text),
+    err: (text: string) => (out += text),
+    env: {},
+    sleep: () => {
+      nowMs += 200_000;
+      return nowMs > 600_000 ? Promise.reject(new Error("it goes on")) : Promise.resolve();
+    },
+    nowMs: () => nowMs,
+    wallMs: () => 0,
+  } as unknown as Io;
+  const { port } = server.address() as AddressInfo;
+  const args = [`--endpoints=127.0.0.1:${port}`, "--command-timeout=1m", "lease", "keep-alive"];
+  assert.equal(await runCtl([...args, "5"], io, ""), 0);
+  assert.equal(nowMs, 600_000);
+  assert.match(out, /TTL\(600\)[^]*not renewed in time[^]*expired or revoked/);
+});

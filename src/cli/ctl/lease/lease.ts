@@ -5,6 +5,7 @@ import { goQuote } from "../../../base/go/go-text.ts";
 import { saturated } from "../command/key-args.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
+import { log } from "../log.ts";
 import { type LeasePrinter, newLeasePrinter } from "./lease-print.ts";
 
 const MS_PER_S = 1000;
@@ -108,24 +109,30 @@ async function runKeepAlive(invocation: Invocation): Promise<number> {
   });
 }
 
-/** Renews the lease until it is gone. */
-async function keepAlive(id: bigint, { client, printer }: Work, { io }: Invocation): Promise<void> {
+/**
+ * Renews the lease until it is gone, or may be gone. Scripts take the end of the command for the
+ * end of the lease, so it does not outlast the last confirmed TTL.
+ */
+async function keepAlive(id: bigint, work: Work, { io }: Invocation): Promise<void> {
+  const { client, printer } = work;
   io.protectRenewals?.();
-  for (;;) {
+  let endMs = io.nowMs() + work.timeoutMs;
+  for (let sentMs = io.nowMs(); sentMs < endMs; sentMs = io.nowMs()) {
     let waitMs = RETRY_MS;
     try {
-      const result = await client.lease.keepAliveOnce(id);
+      const timeoutMs = Math.min(endMs - sentMs, PAUSE_MAX_MS);
+      const result = await client.lease.keepAliveOnce(id, { timeoutMs });
       printer.keptAlive(result);
-      waitMs = (result.ttl * MS_PER_S) / RENEWALS_PER_TTL;
+      endMs = sentMs + result.ttl * MS_PER_S;
+      waitMs = sentMs + (result.ttl * MS_PER_S) / RENEWALS_PER_TTL - io.nowMs();
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      if (REFUSALS.includes(error.code)) {
-        printer.gone(id);
-        return;
-      }
+      if (REFUSALS.includes(error.code)) return printer.gone(id);
     }
-    await io.sleep(Math.min(waitMs, PAUSE_MAX_MS));
+    await io.sleep(Math.max(0, Math.min(waitMs, endMs - io.nowMs(), PAUSE_MAX_MS)));
   }
+  log(io, "warn", "the lease was not renewed in time, and may have expired");
+  printer.gone(id);
 }
 
 /** The commands `lease grant`, `keep-alive`, `list`, `revoke` and `timetolive`. */

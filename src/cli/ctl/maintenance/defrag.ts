@@ -3,7 +3,7 @@ import { toByteString } from "../../../base/text.ts";
 import type { Client, EtcdError, Member } from "../../../client/index.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { refuseProxy } from "../../../doctor/node/examiner.ts";
-import { CLUSTER_FLAG } from "../command/endpoint.ts";
+import { CLUSTER_FLAG } from "../command/global-flags.ts";
 import { errorText, type Session, withErrorTexts, withSession } from "../command/session.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";

@@ -197,7 +197,7 @@ function runConfigure(invocation: Invocation): Promise<number> {
 
 async function confirm(io: Io, question: string): Promise<void> {
   io.err(toByteString(`${question} [y/N] `));
-  const answer = (await io.readLine()) ?? (await io.readAll());
+  const answer = (await io.readLine(true)) ?? (await io.readAll());
   if (/^y(es)?$/iu.test(trimAscii(answer))) return;
   throw new ToolError(Exit.error, "nothing was changed; answer yes, or pass --yes");
 }

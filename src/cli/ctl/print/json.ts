@@ -30,6 +30,14 @@ import type {
 /** The JSON text of a value, or null to leave the value out. */
 type Encoded = string | null;
 
+/**
+ * Stands for the elements of a list that `JsonPrinter` prints one by one. No JSON text has this
+ * character.
+ */
+const ELEMENTS = "\0";
+/** Elements are printed in pieces of this many bytes. V8 has no strings above 512 MiB. */
+const PIECE_BYTES = 64 * 1024;
+
 /** An object with the fields whose value is not null. */
 export function object(fields: readonly (readonly [name: string, value: Encoded])[]): string {
   const present = fields.filter(([, value]) => value !== null);
@@ -97,10 +105,19 @@ export function keyValue(kv: KeyValue, hasValue = true): string {
   ]);
 }
 
-function range(result: RangeResult): string {
+function keyValues(kvs: readonly KeyValue[]): Encoded {
+  return list(kvs.map((kv) => keyValue(kv)));
+}
+
+/** A list of `ELEMENTS`; left out when it is empty. */
+function placeholder(values: readonly unknown[]): Encoded {
+  return list(values.length === 0 ? [] : [ELEMENTS]);
+}
+
+function range(result: RangeResult, kvs = keyValues(result.kvs)): string {
   return object([
     ["header", header(result.header)],
-    ["kvs", list(result.kvs.map((kv) => keyValue(kv)))],
+    ["kvs", kvs],
     ["more", bool(result.more)],
     ["count", number(result.count)],
   ]);
@@ -113,11 +130,11 @@ function put(result: PutResult): string {
   ]);
 }
 
-function deletion(result: DeleteResult): string {
+function deletion(result: DeleteResult, prevKvs = keyValues(result.prevKvs)): string {
   return object([
     ["header", header(result.header)],
     ["deleted", number(result.deleted)],
-    ["prev_kvs", list(result.prevKvs.map((kv) => keyValue(kv)))],
+    ["prev_kvs", prevKvs],
   ]);
 }
 
@@ -158,7 +175,7 @@ function event({ type, kv, prevKv }: WatchEvent): string {
 function watch({ header: of, events, compactRevision, canceled }: WatchAnswer): string {
   return object([
     ["Header", of === undefined ? "{}" : header(of)],
-    ["Events", list(events.map(event)) ?? "null"],
+    ["Events", placeholder(events) ?? "null"],
     ["CompactRevision", String(compactRevision)],
     ["Canceled", String(canceled)],
     ["Created", "false"],
@@ -249,7 +266,7 @@ export class JsonPrinter implements Printer {
   }
 
   get(result: RangeResult): void {
-    this.#line(range(result));
+    this.#longLine(range(result, placeholder(result.kvs)), result.kvs, keyValue);
   }
 
   put(result: PutResult): void {
@@ -257,7 +274,7 @@ export class JsonPrinter implements Printer {
   }
 
   del(result: DeleteResult): void {
-    this.#line(deletion(result));
+    this.#longLine(deletion(result, placeholder(result.prevKvs)), result.prevKvs, keyValue);
   }
 
   txn(result: TxnResult): void {
@@ -265,7 +282,7 @@ export class JsonPrinter implements Printer {
   }
 
   watch(answer: WatchAnswer): void {
-    this.#line(watch(answer));
+    this.#longLine(watch(answer), answer.events, event);
   }
 
   alarm(result: AlarmResult): void {
@@ -318,6 +335,19 @@ export class JsonPrinter implements Printer {
       ]);
     });
     this.#line(endpoints(items));
+  }
+
+  /** Prints `json`, with `values` in place of `ELEMENTS`. */
+  #longLine<T>(json: string, values: readonly T[], encode: (value: T) => string): void {
+    const [head = "", tail = ""] = json.split(ELEMENTS);
+    let piece = head;
+    for (const [at, value] of values.entries()) {
+      piece += (at === 0 ? "" : ",") + encode(value);
+      if (piece.length < PIECE_BYTES) continue;
+      this.#io.out(piece);
+      piece = "";
+    }
+    this.#line(piece + tail);
   }
 
   #line(json: string): void {
