@@ -113,9 +113,13 @@ function suggestions(command: Command, typed: string): string[] {
 
 /**
  * Position of the first argument that is neither a flag nor a flag's value; -1 when there is none.
- * As in cobra, an unknown flag may belong to a subcommand, and takes the next word as its value.
+ * As in cobra, an unknown flag may belong to a subcommand, and takes the next word as its value,
+ * unless that word is a flag or the full name of a subcommand.
  */
-function firstWord(args: readonly string[], specs: readonly FlagSpec[]): number {
+function firstWord(args: readonly string[], path: readonly Command[]): number {
+  const specs = specsOf(path);
+  const isValue = (word = ""): boolean =>
+    !word.startsWith("-") && !path.at(-1)!.children?.some(({ name }) => name === word);
   for (let at = 0; at < args.length; at++) {
     const arg = args[at] as string;
     if (arg === "--") return -1;
@@ -124,8 +128,8 @@ function firstWord(args: readonly string[], specs: readonly FlagSpec[]): number 
     const spec = arg.startsWith("--")
       ? specs.find((candidate) => `--${candidate.name}` === arg)
       : specs.find((candidate) => arg.length === 2 && candidate.short === arg[1]);
-    const isOneFlag = arg.startsWith("--") || arg.length === 2;
-    if (isOneFlag && spec?.type !== "bool" && arg !== "--help" && arg !== "-h") at++;
+    const isOneFlag = (arg.startsWith("--") || arg.length === 2) && !["--help", "-h"].includes(arg);
+    if (spec === undefined ? isOneFlag && isValue(args[at + 1]) : spec.type !== "bool") at++;
   }
   return -1;
 }
@@ -149,7 +153,7 @@ async function find<I>(root: CommandNode<I>, argv: readonly string[]): Promise<F
   let args = argv;
   for (;;) {
     const current = path.at(-1)!;
-    const at = firstWord(args, specsOf(path));
+    const at = firstWord(args, path);
     if (at < 0 || current.children === undefined) return { path, args };
     const child = childNamed(current, args[at] as string);
     if (child === undefined) return { path, args };

@@ -12,8 +12,11 @@ type EndingSignal = keyof typeof ENDING_SIGNALS;
 const SIGNAL_NAMES = Object.keys(ENDING_SIGNALS) as EndingSignal[];
 /** A shell reports a process that a signal has ended with this number plus that of the signal. */
 const EXIT_SIGNAL_BASE = 128;
-/** Tells a tool that its parent is the same tool, waiting in `runAsChild`. */
-const CHILD_VARIABLE = "SKEIN_CHILD_OF_PROCESS_1";
+/**
+ * Tells a tool that its parent is the same tool, waiting in `runAsChild`. No other process may
+ * inherit it, because an orphan's parent is process 1, too.
+ */
+export const CHILD_VARIABLE = "SKEIN_CHILD_OF_PROCESS_1";
 
 /**
  * Ends process 1 if it got SIGINT or SIGTERM while Node started. Node has a handler for each from

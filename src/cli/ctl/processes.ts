@@ -6,7 +6,7 @@ import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
 import { HAS_SIGNALS, USER_SHELL } from "../../platform/node/system.ts";
 import { goQuote } from "../../base/go/go-text.ts";
 import { exactText, fromByteString, toByteString } from "../../base/text.ts";
-import { rawEnvironment } from "../common/process-one.ts";
+import { CHILD_VARIABLE, rawEnvironment } from "../common/process-one.ts";
 import { isIgnored } from "../common/start.ts";
 import type { ProgramEnd } from "./io.ts";
 
@@ -134,7 +134,11 @@ export async function runProgram(
     try {
       const child = keepingStdioFlags(() =>
         spawn(program!, args, {
-          env: { ...start.env, ...(Object.fromEntries(settings) as Record<string, string>) },
+          env: {
+            ...start.env,
+            ...(Object.fromEntries(settings) as Record<string, string>),
+            [CHILD_VARIABLE]: undefined,
+          },
           stdio: ["ignore", "inherit", "inherit"],
         }),
       );

@@ -43,6 +43,12 @@ test("ETCDCTL_CLUSTER makes `endpoint health` check all members", OPTIONS, async
   assert.match(output, /conflicting environment variable/);
 });
 
+test("a job does not inherit the mark of the child of process 1", OPTIONS, async () => {
+  const output = await bash(`SKEIN_CHILD_OF_PROCESS_1=1 ctl lock name env`);
+  assert.match(output, /ETCD_LOCK_KEY/);
+  assert.doesNotMatch(output, /SKEIN_CHILD/);
+});
+
 test("a certificate can come from a pipe", OPTIONS, async () => {
   writeFileSync(`${dir}/ca.pem`, rootCertificates[0]!);
   assert.equal(await bash(`ctl --cacert <(cat ca.pem) put k v`), "OK\n");
