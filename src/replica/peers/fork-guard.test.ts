@@ -343,6 +343,22 @@ test("Raft sees no message of another history, and the members then present thei
   }
 });
 
+test("a peer whose messages keep showing a fork is logged, and seldom reconnected", () => {
+  const { rig, guard, actions } = guarded();
+  const fields = { from: 2n, term: 2, index: 21 };
+  const message = Object.assign(new Message(MessageType.appResp, 1n), fields);
+  for (let tick = 0; tick < 80; tick += 1) {
+    assert.equal(guard.accepts(message), false);
+    guard.tick();
+    rig.clock.runFor(100);
+  }
+  assert.deepEqual(actions, ["reconnect", "reconnect"]);
+  assert.equal(rig.logged.filter((line) => /another history.*"remedy"/.test(line)).length, 2);
+  guard.accepts(Object.assign(message, { from: 3n }));
+  guard.tick();
+  assert.equal(actions.length, 3, "another peer does not wait");
+});
+
 test("a member presents its history, and all members that vote or have voted", () => {
   const { rig, guard } = guarded([...LONE, member(26, { isLearner: true, isDemoted: true })]);
   const fields = new Map(guard.historyFields());

@@ -17,6 +17,7 @@ import type { Group } from "../../consensus/group/group.ts";
 import { TermHistory, UNKNOWN } from "../../consensus/group/term-history.ts";
 import { HISTORY_FIELD, VOTERS_FIELD, votersText } from "../../consensus/transport/identity.ts";
 import { beforeCreating, isStalled } from "../../platform/disk.ts";
+import { LogThrottle } from "../../platform/log-throttle.ts";
 import type { Platform } from "../../platform/platform.ts";
 import { type Message, MessageType } from "../../raft/message.ts";
 import { EntryType } from "../../raft/types.ts";
@@ -34,6 +35,11 @@ import { readFormerTerm } from "./lone-member.ts";
 
 /** More unknown peers than this are not remembered: they outnumber any majority already. */
 const STRANGERS_MAX = 16;
+/**
+ * The least time between two reconnections for one peer. etcd presents no history, so it is
+ * admitted again, and its next message shows the same fork.
+ */
+const RECONNECT_MS = 5000;
 
 export interface ForkGuardOptions {
   readonly platform: Pick<Platform, "clock" | "disk" | "logger">;
@@ -93,7 +99,9 @@ export class ForkGuard {
   #savedVersion = -1;
   #isSaving = false;
   #isClosed = false;
-  #isSuspicious = false;
+  /** The peers whose messages have shown a fork since the last tick. */
+  readonly #suspects = new Set<bigint>();
+  readonly #reconnects = new LogThrottle(RECONNECT_MS);
 
   constructor(options: ForkGuardOptions, actions: ForkActions) {
     this.#options = options;
@@ -251,14 +259,14 @@ export class ForkGuard {
     if (isUnknown && !this.#mayNeedUnknownPeer()) return false;
     const isForked = this.#forked.size > 0 && this.#forked.has(message.from);
     if (!isForked && !this.#showsFork(message)) return true;
-    this.#isSuspicious = true;
+    this.#suspects.add(message.from);
     return false;
   }
 
   /** Call once a tick. */
   tick(): void {
-    if (this.#isSuspicious) this.#actions.reconnect();
-    this.#isSuspicious = false;
+    for (const id of this.#suspects) this.#reconnect(id);
+    this.#suspects.clear();
     const { platform, config, start, history, membership } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     if (nowMs - (this.#lossMs ?? nowMs) >= config.electionTimeoutMs) this.#lossMs = null;
@@ -271,6 +279,15 @@ export class ForkGuard {
     start.wal.whenDurable(history.lastElectedIndex, (error) => {
       if (error === null) this.#save(text, version);
     });
+  }
+
+  #reconnect(suspect: bigint): void {
+    const { platform, config } = this.#options;
+    const id = suspect.toString(16);
+    if (!this.#reconnects.isDue(platform.clock.monotonicMs(), "", id)) return;
+    const fields = { "remote-peer-id": id, remedy: forkRemedy(config) };
+    platform.logger.log("error", "ignoring a member whose messages show another history", fields);
+    this.#actions.reconnect();
   }
 
   #save(text: string, version: number): void {
