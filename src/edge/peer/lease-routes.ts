@@ -1,4 +1,5 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
+import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import {
   decodeLeaseKeepAliveRequest,
   encodeLeaseKeepAliveResponseToBytes,
@@ -40,13 +41,16 @@ export function serveLeases(exchange: Exchange, leases: PeerLeases): ReturnType<
 
 function renew(exchange: Exchange, leases: PeerLeases, body: Uint8Array): void {
   const { id } = decodeLeaseKeepAliveRequest(body, 0, body.length);
-  leases.renew(id, (ttl) => {
+  const done = (ttl: number | NoLease): void => {
     if (typeof ttl === "string") refuse(exchange, ttl, 400);
     else {
       const answer = encodeLeaseKeepAliveResponseToBytes({ header: undefined, id, ttl });
       exchange.reply({ status: 200, headers: PROTOBUF, body: answer });
     }
-  });
+  };
+  // Only Skein members present their history.
+  if (exchange.request.headers.get(HISTORY_FIELD) === undefined) leases.renewForEtcd(id, done);
+  else leases.renew(id, done);
 }
 
 function timeToLive(exchange: Exchange, leases: PeerLeases, body: Uint8Array): void {

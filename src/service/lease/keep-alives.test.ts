@@ -21,8 +21,10 @@ import { PendingReads } from "../reads.ts";
 import { anonymousCaller, type Code, type ReplySink, type CallId } from "../../rpc/rpc.ts";
 import { KeepAlives } from "./keep-alives.ts";
 import { LeadershipCheck } from "./leadership-check.ts";
-import type { LeaseKeeper } from "./lease-keeper.ts";
+import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 import { PeerLeases } from "./peer-leases.ts";
+import { FORWARDED_MAX } from "./remote-leases.ts";
+import { BATCHED_MAX } from "./renewal-batches.ts";
 import { Scheduler, type Task } from "../../platform/sched/scheduler.ts";
 import { MemoryBudget } from "../../platform/sched/memory-budget.ts";
 import { OPEN_ACCESS } from "../testing/open-access.ts";
@@ -50,7 +52,7 @@ class Rig {
   /** The client may send no more. */
   isHeld = false;
 
-  constructor(renewsAfterApply = false, access: ReadAccess = OPEN_ACCESS) {
+  constructor(renewsAfterApply = false, access: ReadAccess = OPEN_ACCESS, keeper = NOBODY) {
     const { clock, lessor, said } = this;
     lessor.promote(0, 0);
     const consensus = this.#newConsensus();
@@ -88,7 +90,7 @@ class Rig {
       access,
       leadership,
       renewsAfterApply,
-      keeper: NOBODY,
+      keeper,
       memory: new MemoryBudget(Infinity, { keepAlives: 24 * ALL_WAITING_MAX }).account(
         "keepAlives",
       ),
@@ -385,4 +387,88 @@ test("without FastLeaseKeepAlive, a known lease also waits for committed entries
   assert.deepEqual(rig.said, []);
   rig.reads.readable(1);
   assert.deepEqual(rig.said, ["1:5 at 1"]);
+});
+
+test("etcd's forwarded renewal gets the confirmed part of its TTL, or waits for all of it", () => {
+  for (const [confirmationMs, said] of [
+    [1000, ["10"]],
+    [1001, ["9"]],
+    [6000, ["5"]],
+    [6001, []],
+    [Infinity, []],
+  ] as const) {
+    const rig = new Rig();
+    rig.lessor.grant(1n, 10, 0);
+    rig.isCaughtUp = false;
+    rig.confirmationMs = confirmationMs;
+    rig.peerLeases.renewForEtcd(1n, (ttl) => rig.said.push(String(ttl)));
+    assert.deepEqual(rig.said, said, `a confirmation of ${confirmationMs} ms ago`);
+  }
+});
+
+/** A follower whose stream has fallen behind: `ids` have waited for the renewal of lease 9. */
+function behind(ids: readonly bigint[], access?: ReadAccess, waitMs = 500) {
+  const asked: { id: bigint; done: (result: number | KeeperFailure) => void }[] = [];
+  const rig = new Rig(false, access, { ...NOBODY, renew: (id, done) => asked.push({ id, done }) });
+  rig.lessor.demote();
+  rig.sendRequest(9n, ...ids);
+  rig.clock.runFor(waitMs);
+  asked.pop()!.done(5);
+  rig.said.length = 0;
+  return { rig, asked, askedIds: () => asked.map(({ id }) => id) };
+}
+
+test("a stream that keeps up forwards one renewal at a time", () => {
+  assert.deepEqual(behind([1n, 2n], OPEN_ACCESS, 499).askedIds(), [1n]);
+});
+
+test("a stream that is behind forwards each queued lease once, and is answered in order", () => {
+  const { rig, asked, askedIds } = behind([1n, 2n, 1n, 3n]);
+  assert.deepEqual(askedIds(), [1n, 2n, 3n]);
+  rig.keepAlives.halfClose(CALL);
+  asked[1]!.done("not found");
+  assert.deepEqual(rig.said, []);
+  asked[0]!.done(5);
+  asked[2]!.done(7);
+  assert.deepEqual(rig.said, ["1:5 at 1", "2:0 at 1", "1:5 at 1", "3:7 at 1", "end 0 "]);
+});
+
+test("a batch answers no later request, and an old or failed answer is requested again", () => {
+  for (const why of ["later", "old", "failed"]) {
+    const { rig, asked, askedIds } = behind(why === "later" ? [1n] : [1n, 2n]);
+    rig.clock.runFor(1);
+    if (why === "later") rig.sendRequest(1n);
+    else asked[1]!.done(why === "old" ? 5 : "timeout");
+    if (why === "old") rig.clock.runFor(501);
+    asked[0]!.done(5);
+    assert.deepEqual(rig.said, ["1:5 at 1"], why);
+    assert.deepEqual(askedIds(), why === "later" ? [1n, 1n] : [1n, 2n, 2n], why);
+  }
+});
+
+test("a batch ends before a lease that the caller may not renew", () => {
+  const verdict: ReadAccess["verdict"] = (_, request) =>
+    request.case === "leaseKeepAlive" && request.value.id === 3n ? "permissionDenied" : null;
+  const { askedIds } = behind([1n, 2n, 3n, 4n], { ...OPEN_ACCESS, isEnabled: true, verdict });
+  assert.deepEqual(askedIds(), [1n, 2n]);
+});
+
+test("batches are bounded, also if their streams are cancelled", () => {
+  const ids = Array.from({ length: 200 }, (_, at) => BigInt(at + 10));
+  const { rig, asked } = behind(ids);
+  assert.equal(asked.length, FORWARDED_MAX);
+  const fallBehind = (): void => {
+    rig.keepAlives.cancel(CALL);
+    rig.keepAlives.open(CALL);
+    rig.sendRequest(9n, ...ids);
+    rig.clock.runFor(500);
+    asked.pop()!.done(5);
+  };
+  fallBehind();
+  fallBehind();
+  assert.equal(asked.length, BATCHED_MAX + 1, "a stream's first request is always forwarded");
+  rig.keepAlives.cancel(CALL);
+  for (const { done } of asked.splice(0)) done(5);
+  fallBehind();
+  assert.equal(asked.length, FORWARDED_MAX);
 });

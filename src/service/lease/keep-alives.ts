@@ -17,6 +17,7 @@ import { clearCheckpoint } from "./checkpoints.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
 import type { LeadershipCheck } from "./leadership-check.ts";
+import { type Batch, RenewalBatches } from "./renewal-batches.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
 
 /**
@@ -29,6 +30,8 @@ const REQUEST_NUMBERS = 3;
 const REQUEST_BYTES = REQUEST_NUMBERS * Float64Array.BYTES_PER_ELEMENT;
 /** Answers of one call in one step of a task: some 50 µs. */
 const STEP_ANSWERS = 64;
+/** The queued requests from which a batch is chosen. Clients repeat requests that are overdue. */
+const SCANNED_MAX = 512;
 const TAG_ID = 0x08;
 
 /** Calls that wait until an expired lease is revoked. */
@@ -57,6 +60,8 @@ interface KeepAliveCall {
   /** The queued requests, as `REQUEST_NUMBERS` numbers each, and where the next one is. */
   ids: number[];
   next: number;
+  /** Queued renewals that were forwarded to the leader before their turn. */
+  batch: Batch | null;
   isHeld: boolean;
   isHalfClosed: boolean;
   /** The lease of the request in progress; valid while `isUnanswered`. */
@@ -111,6 +116,7 @@ export class KeepAlives implements Handler {
   readonly #ended = new Set<Ended>();
   /** Calls with more requests than one step answers. */
   readonly #resumed = new Set<KeepAliveCall>();
+  readonly #batches: RenewalBatches<KeepAliveCall>;
   readonly #task: Task = { step: () => this.#step() };
   /** The value of `Lessor.promotions` at the last tick. */
   #promotions = 0;
@@ -120,6 +126,12 @@ export class KeepAlives implements Handler {
 
   constructor(options: KeepAlivesOptions) {
     this.#options = options;
+    this.#batches = new RenewalBatches<KeepAliveCall>({
+      clock: options.clock,
+      keeper: options.keeper,
+      queuedIds: (call) => this.#renewableIds(call),
+      ownerOf: ({ callId }) => ownerOf(options.sink.caller(callId)),
+    });
   }
 
   /** Number of calls that wait until a lease is revoked. */
@@ -174,7 +186,7 @@ export class KeepAlives implements Handler {
 
   #queue(call: KeepAliveCall, high: number, low: number, nowMs: number): void {
     const waiting = queuedIn(call);
-    const { memory } = this.#options;
+    const { memory, lessor } = this.#options;
     if (waiting < WAITING_MAX) memory.takeFor(call.callId, REQUEST_BYTES);
     else if (!memory.tryTakeFor(call.callId, REQUEST_BYTES)) {
       this.#end(call, Code.resourceExhausted, "skein: too many keep-alives wait for their answers");
@@ -182,16 +194,24 @@ export class KeepAlives implements Handler {
     }
     call.ids.push(high, low, nowMs);
     if (waiting >= STEP_ANSWERS) this.#hold(call, true);
-    if (this.#mayExtend(call, high, low)) this.#options.lessor.extend(high, low, nowMs);
+    // The extension promises nothing, so it needs no confirmation of leadership.
+    if (lessor.isPrimary && this.#mayRenewEarly(call, high, low)) lessor.extend(high, low, nowMs);
   }
 
-  /**
-   * True if a queued request may keep its lease from expiring until its turn. That promises
-   * nothing, so it needs no confirmation of leadership, but it needs the caller's permission.
-   */
-  #mayExtend({ callId }: KeepAliveCall, high: number, low: number): boolean {
-    const { lessor, access, renewalCheck } = this.#options;
-    if (!lessor.isPrimary || renewalCheck?.isNeeded(callId) === true) return false;
+  /** The ids of the next queued requests that may be forwarded before their turn. */
+  *#renewableIds(call: KeepAliveCall): Iterable<bigint> {
+    const { ids, next } = call;
+    const end = Math.min(ids.length, next + SCANNED_MAX * REQUEST_NUMBERS);
+    for (let at = next; at < end; at += REQUEST_NUMBERS) {
+      if (!this.#mayRenewEarly(call, ids[at]!, ids[at + 1]!)) return;
+      yield joinLeaseId(ids[at]!, ids[at + 1]!);
+    }
+  }
+
+  /** True if the caller's permission lets a queued request act on its lease before its turn. */
+  #mayRenewEarly({ callId }: KeepAliveCall, high: number, low: number): boolean {
+    const { access, renewalCheck } = this.#options;
+    if (renewalCheck?.isNeeded(callId) === true) return false;
     if (!access.isEnabled) return true;
     const value = { id: joinLeaseId(high, low) };
     return access.verdict(callId, { case: "leaseKeepAlive", value }) === null;
@@ -301,18 +321,19 @@ export class KeepAlives implements Handler {
 
   /** Forwards the renewal to the leader. */
   #forwardToLeader(call: KeepAliveCall, high: number, low: number): void {
-    const { keeper, sink } = this.#options;
+    const { store } = this.#options;
     const done = (result: number | KeeperFailure): void => {
       if (!this.#isLive(call)) return;
       if (result === "again") this.#again(call, high, low);
       else if (result === "timeout" || result === "noLeader") this.#fail(call, result);
       else {
         const ttl = result === "not found" ? 0 : result;
-        const revision = this.#options.store.currentRevision;
-        if (this.#answer(call, { high, low }, ttl, revision)) this.#proceed(call);
+        if (this.#answer(call, { high, low }, ttl, store.currentRevision)) this.#proceed(call);
       }
     };
-    keeper.renew(joinLeaseId(high, low), done, ownerOf(sink.caller(call.callId)));
+    const ttl = this.#batches.renew(call, joinLeaseId(high, low), done);
+    if (ttl !== null)
+      call.isWaiting = !this.#answer(call, { high, low }, ttl, store.currentRevision);
   }
 
   /**
@@ -414,6 +435,7 @@ export class KeepAlives implements Handler {
       this.#work();
       return;
     }
+    call.batch = null;
     this.#hold(call, false);
     if (call.isHalfClosed) this.#end(call, Code.ok, "");
   }
@@ -432,6 +454,8 @@ export class KeepAlives implements Handler {
     writeNumberField(out, LeaseTag.ttl, ttl);
     call.isUnanswered = false;
     call.isBlocked = !this.#options.sink.send(call.callId, out.bytes, 0, out.length);
+    // No account covers a batch, so a client that does not read must not keep one.
+    if (call.isBlocked) call.batch = null;
     return !call.isBlocked;
   }
 
@@ -498,6 +522,6 @@ function queuedIn({ ids, next }: KeepAliveCall): number {
   return (ids.length - next) / REQUEST_NUMBERS;
 }
 
-function newQueue(): Pick<KeepAliveCall, "ids" | "next" | "isHeld"> {
-  return { ids: [], next: 0, isHeld: false };
+function newQueue(): Pick<KeepAliveCall, "ids" | "next" | "batch" | "isHeld"> {
+  return { ids: [], next: 0, batch: null, isHeld: false };
 }

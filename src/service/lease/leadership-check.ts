@@ -3,6 +3,8 @@ import { confirmationValidMs } from "../../state/lease/limits.ts";
 import type { Clock } from "../../platform/clock.ts";
 import type { KeyConsensus } from "../consensus.ts";
 
+const MS_PER_S = 1000;
+
 export interface LeadershipCheckOptions {
   readonly clock: Clock;
   readonly lessor: Lessor;
@@ -45,6 +47,16 @@ export class LeadershipCheck {
   isSure(requestedMs: number): boolean {
     const { consensus } = this.#options;
     return requestedMs - consensus.ledMs() <= this.#sureMs || consensus.readNow();
+  }
+
+  /**
+   * The whole seconds that an answer must take off the TTL if it does not wait until `isSure`;
+   * Infinity without a confirmation. Any newer leader keeps the lease until at least
+   * `ledMs + #sureMs + TTL`, so the rest of the TTL is as certain as a confirmed renewal.
+   */
+  unsureSeconds(requestedMs: number): number {
+    if (this.isSure(requestedMs)) return 0;
+    return Math.ceil((requestedMs - this.#options.consensus.ledMs() - this.#sureMs) / MS_PER_S);
   }
 
   /** Call once per tick. Refreshes the confirmation early, so that renewals need not wait. */

@@ -88,8 +88,26 @@ export class PeerLeases {
   }
 
   /**
+   * Like `renew`, for an etcd member. It forwards a stream's renewals one at a time, so their waits
+   * for a confirmation would add up until its client has lost leases. The answer therefore promises
+   * only the part of the TTL that the last confirmation covers, if that is at least half of it.
+   */
+  renewForEtcd(id: bigint, done: (ttl: number | NoLease) => void): void {
+    const { lessor, clock, leadership, renewsAfterApply } = this.#options;
+    const nowMs = clock.monotonicMs();
+    const unsureS = leadership.unsureSeconds(nowMs);
+    const slot = lessor.find(id);
+    if (!renewsAfterApply && slot !== NO_SLOT && 2 * unsureS <= lessor.ttlOf(slot)) {
+      splitLeaseId(id, this.#id);
+      const ttl = lessor.renew(this.#id.high, this.#id.low, nowMs);
+      if (ttl >= 0) return done(ttl - unsureS);
+    }
+    this.renew(id, done);
+  }
+
+  /**
    * Call once per tick. Answers the renewals that an earlier read round than their own has
-   * confirmed. A follower forwards a stream's renewals one at a time, so their waits add up.
+   * confirmed. A follower's streams wait behind these renewals.
    */
   tick(): void {
     for (const renewal of this.#unconfirmed) {

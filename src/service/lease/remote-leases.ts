@@ -20,9 +20,10 @@ import type { KeeperFailure, LeaseKeeper } from "./lease-keeper.ts";
  * A request is sent again after this time, or after so many election timeouts if that is longer.
  * On a new TLS connection it needs three round trips, which take seconds between distant members.
  * The leader may need another one to confirm its leadership, so a later attempt also gets the time
- * that has already passed. Otherwise no attempt could succeed on such a link.
+ * that has already passed. Otherwise no attempt could succeed on such a link. Once the link is
+ * known to be slow, the first attempt gets a multiple of the time that the last answer took.
  */
-const ANSWER = { msMin: 2000, electionTimeouts: 2 } as const;
+const ANSWER = { msMin: 2000, electionTimeouts: 2, lastAnswers: 3 } as const;
 /**
  * Maximum forwarded requests in flight; further ones are queued. Each needs its own connection, and
  * only 256 file descriptors are reserved for uses other than clients.
@@ -41,6 +42,8 @@ export interface RemoteLeasesOptions {
   readonly poolOf: (id: bigint) => IdleConnections | undefined;
   /** The header fields by which the leader can refuse a member with another history. */
   readonly historyFields: () => readonly HeadField[];
+  /** Member `id` has refused a request, or has not answered it. */
+  readonly onFailure?: (id: bigint) => void;
   readonly timeoutMs: number;
   readonly electionTimeoutMs: number;
 }
@@ -67,6 +70,8 @@ export class RemoteLeases implements LeaseKeeper {
   /** This object's own connections, for peer URLs to which the transport has no open connection. */
   readonly #pool: IdleConnections;
   readonly #answerMs: number;
+  /** How long the last successful attempt took. */
+  #tookMs = 0;
   #tries = 0;
   /** The URL that answered last; empty when it does not any more. */
   #answering = "";
@@ -138,8 +143,11 @@ export class RemoteLeases implements LeaseKeeper {
       const to = leader();
       const url = this.#urlOf(to);
       const nowMs = clock.monotonicMs();
-      const longerMs = Math.min(this.#answerMs + nowMs - startMs, endMs - nowMs);
-      const waitMs = Math.max(this.#answerMs, longerMs);
+      const wantedMs = Math.max(
+        this.#answerMs + nowMs - startMs,
+        ANSWER.lastAnswers * this.#tookMs,
+      );
+      const waitMs = Math.max(this.#answerMs, Math.min(wantedMs, endMs - nowMs));
       if (url === undefined) clock.startTimer(RETRY_MS.request, attempt);
       else this.#post({ to, url, path, body, waitMs }, take);
     };
@@ -182,7 +190,10 @@ export class RemoteLeases implements LeaseKeeper {
     const pool = probed?.reaches(url) === true ? probed : this.#pool;
     const fields = [["Content-Type", "application/protobuf"], ...historyFields()] as const;
     const request = { url, method: "POST", path, fields, body, pool } as const;
+    const sentMs = platform.clock.monotonicMs();
     const cancel = sendRequest(platform, { ...request, timeoutMs: waitMs }, (answer) => {
+      if (answer?.status === 200) this.#tookMs = platform.clock.monotonicMs() - sentMs;
+      else if (answer?.status !== 404) this.#options.onFailure?.(to);
       if (answer === null) this.#failing = url;
       if (answer !== null) this.#answering = url;
       else if (this.#answering === url) this.#answering = "";

@@ -1,9 +1,12 @@
 /** A lease lasts as long as it was promised, and a client can renew it, while members fail. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Prng } from "../../../src/base/prng.ts";
+import { sized } from "../../../src/base/testing/tier.ts";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import { Message, MessageType } from "../../../src/raft/message.ts";
 import { shardedWorld } from "../shards/world.ts";
+import { LeaseChecker } from "./simulation/lease-checker.ts";
 import { ClusterWorld, type Machine } from "./world.ts";
 
 const ID = 7n;
@@ -183,7 +186,9 @@ function distant(count: number, oneWayMs: number) {
 for (const [at, count, oneWayMs] of [
   ["leader", 30, 550],
   ["leader", 30, 900],
-  ["next", 4, 550],
+  ["next", 30, 550],
+  ["next", 100, 550],
+  ["next", 30, 700],
   ["next", 1, 750],
 ] as const) {
   test(`${count} leases on one stream at ${at} survive round trips of ${2 * oneWayMs} ms`, () => {
@@ -203,8 +208,18 @@ for (const [at, count, oneWayMs] of [
   });
 }
 
-for (const isForwarded of [false, true]) {
-  test(`a distant leader's last promises are kept (forwarded: ${isForwarded})`, () => {
+test("etcd's forwarded renewal gets the confirmed part of the TTL at once", () => {
+  const { world, next } = distant(Number(ID), 700);
+  // The leader tells etcd by the missing history.
+  next.member!.replica.forks.historyFields = () => [];
+  const ttls: number[] = [];
+  renew(next, (ttl) => ttls.push(ttl));
+  world.clock.runFor(1401);
+  assert.deepEqual(ttls, [9]);
+});
+
+for (const method of [null, "renew", "renewForEtcd"] as const) {
+  test(`a distant leader's last promises are kept (${method ?? "not forwarded"})`, () => {
     const { world, leader, next, third } = distant(Number(ID), 550);
     const { clock } = world;
     const member = leader.member!;
@@ -218,9 +233,9 @@ for (const isForwarded of [false, true]) {
       for (let left = durationMs; left > 0 && member.replica.group.isLeader; left -= 50) {
         const nowMs = clock.monotonicMs();
         sentMs.push(nowMs);
-        if (!isForwarded) member.send(call, etcd.encodeLeaseKeepAliveRequestToBytes({ id: ID }));
+        if (method === null) member.send(call, etcd.encodeLeaseKeepAliveRequestToBytes({ id: ID }));
         else {
-          member.replica.service.leases.peers.renew(ID, (ttl) => {
+          member.replica.service.leases.peers[method](ID, (ttl) => {
             if (typeof ttl === "number") promisedMs = Math.max(promisedMs, nowMs + ttl * 1000);
           });
         }
@@ -239,3 +254,56 @@ for (const isForwarded of [false, true]) {
     );
   });
 }
+
+/** Opens a stream whose answers must come in order. Returns the function that renews a lease. */
+function checkedStream(world: ClusterWorld, { member }: Machine, checker: LeaseChecker) {
+  const { clock } = world;
+  let sent: { id: bigint; atMs: number }[] = [];
+  let call: number | null = null;
+  const take = (bytes: Uint8Array): void => {
+    const { id, ttl } = etcd.decodeLeaseKeepAliveResponse(bytes, 0, bytes.length);
+    const request = sent.shift()!;
+    assert.equal(id, request.id);
+    if (ttl > 0) checker.promised(id, request.atMs, ttl);
+    else checker.missed(id, clock.monotonicMs());
+  };
+  return (id: bigint): void => {
+    if (call === null) sent = [];
+    call ??= member!.open("Lease/LeaseKeepAlive", take, () => (call = null));
+    sent.push({ id, atMs: clock.monotonicMs() });
+    member!.send(call, etcd.encodeLeaseKeepAliveRequestToBytes({ id }));
+  };
+}
+
+const SEEDS = sized({ quick: 2, full: 12 });
+
+test(`forwarded promises hold on slow links, and under a deposed leader (${SEEDS} seeds)`, () => {
+  for (let seed = 1; seed <= SEEDS; seed += 1) {
+    const prng = new Prng(seed);
+    const { world, leader, next, third, ids } = distant(40, 300 + prng.below(500));
+    const { clock, network } = world;
+    const checker = new LeaseChecker();
+    if (seed % 2 === 0) next.member!.replica.forks.historyFields = () => [];
+    const streams = [next, next, third].map((each) => checkedStream(world, each, checker));
+    network.latencyMs = { min: network.latencyMs.min / 2, max: network.latencyMs.max };
+    const cutStep = 60 + prng.below(100);
+    for (let step = 0; step < 800; step += 1) {
+      if (step === cutStep) {
+        // The old leader hears no Raft message any more, and one follower goes on asking it.
+        leader.member!.replica.group.receive = () => {};
+        const { group } = next.member!.replica;
+        Object.defineProperty(group, "leader", { value: leader.member!.replica.group.id });
+        network.latencyMs = { min: 1, max: 1 };
+        campaign(third);
+      }
+      for (let left = step < cutStep + 40 ? prng.below(4) : 0; left > 0; left -= 1) {
+        streams[prng.below(streams.length)]!(ids[prng.below(ids.length)]!);
+      }
+      clock.runFor(50);
+      const { lessor } = third.member!.replica;
+      for (const id of ids) if (!lessor.has(id)) checker.ended(id, clock.monotonicMs());
+    }
+    assert.equal(third.member!.replica.lessor.size, 0, `seed ${seed}: all leases end`);
+    assert.deepEqual(checker.check().slice(0, 3), [], `seed ${seed}`);
+  }
+});
