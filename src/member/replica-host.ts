@@ -15,12 +15,14 @@ import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/pro
 import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
 import { openingReplica, type Replica, type ReplicaTuning } from "../replica/replica.ts";
 import type { ReplicaEvents } from "../replica/replica-events.ts";
+import { interimRenewals } from "../replica/snapshot/interim-renewals.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import { refusalOfOutsider } from "../replica/repair/outsiders.ts";
 import { forkReadGate } from "../replica/peers/read-gate.ts";
 import { DiskMonitor, type WithoutDisk } from "./disk-monitor.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
+import { runWithPauses } from "./run-with-pauses.ts";
 import { newTokenProvider } from "./token-provider.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
 
@@ -110,11 +112,13 @@ export class ReplicaHost {
     };
     assert(!this.isOpen, "member: the files of a running replica are opened again");
     this.#phase = "opening";
-    this.#options.platform.scheduler.run(
-      this.opening(config),
-      () => finish(null),
-      (error) => finish(error instanceof Error ? error : new Error(String(error))),
-    );
+    const { platform } = this.#options;
+    const failed = (error: unknown): void =>
+      finish(error instanceof Error ? error : new Error(String(error)));
+    const work = this.opening(config);
+    // Only between two replicas are there renewals to forward.
+    if (this.#replica === null) platform.scheduler.run(work, () => finish(null), failed);
+    else runWithPauses(platform, work, () => finish(null), failed);
   }
 
   /** The steps of `open`. @throws StartError, BoltError, WalError, DiskError. */
@@ -219,7 +223,7 @@ export class ReplicaHost {
       onSnapshotInstalling: () => {
         this.#phase = "installing";
         // Watch streams record their positions now, while the old store is still readable.
-        dispatcher.detach();
+        dispatcher.detach(() => interimRenewals(this.#options.platform, config, this.replica));
         // Health checks are not calls, and the stopped group would never answer their reads.
         this.replica.service.clusterReads.expire(Infinity);
       },

@@ -101,6 +101,16 @@ export interface Interceptor {
  */
 export type Wait = (resume: () => void) => (() => void) | void;
 
+/** Serves keep-alive streams between two services, because their leases run out meanwhile. */
+export interface InterimRenewals {
+  /** It must be able to suspend and resume its calls. */
+  readonly handler: Handler;
+  /** See `RpcService.admit`. */
+  readonly admit: NonNullable<RpcService["admit"]>;
+  /** The handler has no calls any more, and gets no further ones. */
+  stop(): void;
+}
+
 /** What the dispatcher needs from the service that is attached to it. */
 export interface RpcService {
   /** The service's part of `Dispatcher.refusals`. */

@@ -6,7 +6,7 @@ import { VirtualClock } from "../sim/world/clock.ts";
 import { isRedirect, REDIRECTS_KEY } from "../wire/grpc/redirect.ts";
 import type { Handler, RpcService } from "./call.ts";
 import { Dispatcher } from "./dispatcher.ts";
-import { WIRE_ERRORS } from "./errors.ts";
+import { WIRE_ERRORS, type WireError } from "./errors.ts";
 import { methodIdOf, METHODS } from "./methods.ts";
 import { anonymousCaller, type ByteSource, type CallId, type FrontEnd } from "./rpc.ts";
 import { auditRig } from "./testing/audit-rig.ts";
@@ -78,6 +78,40 @@ test("without a service, a login is sent elsewhere if its client will repeat it"
   assert.ok(isRedirect(results.get(login)!.slice("14 ".length)));
   assert.equal(results.has(put), false, "other calls wait");
   dispatcher.cancel(put);
+  assert.equal(memory.usedBytes, 0);
+});
+
+test("between two services, the interim handler has the keep-alive streams and no others", () => {
+  const { memory, dispatcher, results, begin } = newRig();
+  const seen: string[] = [];
+  const handlerOf = (name: string): Handler => ({
+    open: () => seen.push(`${name} opens`),
+    suspend: () => ({ name }),
+    resume: (_id, state) => seen.push(`${name} resumes ${Object.values(state).join()}`),
+  });
+  let refusal: WireError | null = null;
+  const handler = handlerOf("interim");
+  const interim = { handler, admit: () => refusal, stop: () => void seen.push("stop") };
+  const open = (path = "Lease/LeaseKeepAlive"): CallId => {
+    const callId = begin(path);
+    dispatcher.open(callId);
+    return callId;
+  };
+  dispatcher.attach(serviceOf(handlerOf("old")));
+  const first = open();
+  open("Watch/Watch");
+  dispatcher.detach(() => interim);
+  dispatcher.cancel(open());
+  dispatcher.cancel(open("Watch/Watch"));
+  refusal = WIRE_ERRORS.userEmpty;
+  assert.match(results.get(open())!, /user name is empty/);
+  assert.deepEqual(seen.splice(0).slice(2), ["interim resumes old", "interim opens"]);
+  dispatcher.attach(serviceOf(handlerOf("new")));
+  assert.deepEqual(seen.splice(0), ["stop", "new resumes old", "new resumes interim"]);
+  dispatcher.detach(() => interim);
+  dispatcher.close();
+  assert.deepEqual(seen, ["interim resumes new", "stop"]);
+  assert.equal(results.get(first), "14 etcdserver: server stopped");
   assert.equal(memory.usedBytes, 0);
 });
 

@@ -9,13 +9,14 @@ import type { MemoryAccount, MemoryBudget } from "../platform/sched/memory-budge
 import { ProtoError } from "../proto/wire.ts";
 import { CallShares } from "./call-shares.ts";
 import { CallTable } from "./call-table.ts";
-import type { Call, Handler, Interceptor, RpcService, Wait } from "./call.ts";
+import type { Call, Handler, Interceptor, InterimRenewals, RpcService, Wait } from "./call.ts";
 import { UNREADABLE_MESSAGE, unreadableRequest, WIRE_ERRORS, type WireError } from "./errors.ts";
 import { FIELDS_MAX, hasTooManyFields } from "./field-limit.ts";
 import { isClientStreaming, METHODS, type RpcMethod } from "./methods.ts";
 import { type Caller, type CallId, Code, type FrontEnd, type ReplySink, NO_CALL } from "./rpc.ts";
 import type { SlowCall } from "./slow-calls.ts";
 import { STARTING, WaitingCalls } from "./waiting-calls.ts";
+import { reopensFreely } from "./redirect-status.ts";
 import type { Refusal } from "./refusal.ts";
 
 const NO_BYTES = new Uint8Array(0);
@@ -54,6 +55,8 @@ export class Dispatcher {
   readonly #logger: Logger | undefined;
   readonly #refusalSources: (() => readonly Refusal[])[] = [];
   #service: RpcService | null = null;
+  /** Null while a service is attached. */
+  #interim: InterimRenewals | null = null;
   #isClosed = false;
 
   constructor({ clock, memory, logger, disk, methods = METHODS }: DispatcherOptions) {
@@ -192,13 +195,14 @@ export class Dispatcher {
   #dispatch(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const call = this.calls.find(callId);
     if (call === null) return;
-    if (this.#service === null) return this.#wait(call, copyOf(bytes, start, end));
+    const server = this.#service ?? this.#interimFor(call);
+    if (server === null) return this.#wait(call, copyOf(bytes, start, end));
     try {
-      const refusal = this.#admit(this.#service, call, bytes, start, end);
+      const refusal = this.#admit(server, call, bytes, start, end);
       if (typeof refusal === "function")
         return this.#delay(call, copyOf(bytes, start, end), refusal);
       if (refusal !== null) return this.calls.abort(callId, refusal);
-      const handler = this.#service.handlers[call.method.id] ?? null;
+      const handler = this.#handlerOf(call);
       call.handler = handler;
       if (handler === null) this.calls.abort(callId, unsupported(call.method));
       else if (isClientStreaming(call.method)) handler.open!(callId);
@@ -206,6 +210,14 @@ export class Dispatcher {
     } catch (error) {
       this.#caught(callId, error);
     }
+  }
+
+  #interimFor({ method }: Call): InterimRenewals | null {
+    return method.effect === "renewal" ? this.#interim : null;
+  }
+
+  #handlerOf(call: Call): Handler | null {
+    return this.#service?.handlers[call.method.id] ?? this.#interimFor(call)?.handler ?? null;
   }
 
   /** Dispatches a unary call again after `wait`. Its handler must keep no state for the call. */
@@ -273,16 +285,29 @@ export class Dispatcher {
   /** Routes calls to `service` from now on. Suspended streams resume, and waiting calls start. */
   attach(service: RpcService): void {
     assert(this.#service === null, "dispatcher: a service is already attached");
+    this.#endInterim();
     this.#service = service;
     for (const callId of this.#waiting.ids()) this.#proceed(callId);
+  }
+
+  /** Makes the calls of the interim handler wait for the next service. */
+  #endInterim(): void {
+    const interim = this.#interim;
+    if (interim === null) return;
+    this.#interim = null;
+    for (const callId of this.calls.select(({ handler }) => handler === interim.handler)) {
+      const call = this.calls.find(callId);
+      if (call !== null && !this.#suspend(call)) this.#interrupt(callId);
+    }
+    interim.stop();
   }
 
   /**
    * Takes all calls away from the attached service, if there is one. Streams that can continue in
    * the next service are suspended; other calls end with Unavailable. The store must still be
-   * readable, and the service must be stopped afterwards.
+   * readable, and the service must be stopped afterwards. `newInterim` is called at most once.
    */
-  detach(): void {
+  detach(newInterim: () => InterimRenewals | null = () => null): void {
     if (this.#service === null) return;
     this.beforeFlush();
     this.#service = null;
@@ -304,16 +329,24 @@ export class Dispatcher {
       // may be the result of a write, which the client cannot request again.
       if (!message.isInMemory) message.fail(INTERRUPTED);
     }
+    this.#interim = this.#isClosed ? null : newInterim();
+    for (const callId of this.#waiting.ids()) {
+      const call = calls.find(callId);
+      if (call === null || this.#interimFor(call) === null) continue;
+      // A stream that stays waiting is sent elsewhere, where no slow sync blocks the event loop.
+      if (!reopensFreely(calls, callId)) this.#proceed(callId);
+    }
   }
 
   /** No further service will be attached: ends the waiting calls, and lets no more calls wait. */
   close(): void {
+    this.#endInterim();
     this.#isClosed = true;
     for (const callId of this.#waiting.ids()) this.calls.abort(callId, WIRE_ERRORS.stopped);
   }
 
   #admit(
-    service: RpcService,
+    service: Pick<RpcService, "admit">,
     call: Call,
     bytes: Uint8Array,
     start: number,
@@ -379,7 +412,7 @@ export class Dispatcher {
     this.#memory.release(stateBytes);
     if (state === null || this.calls.find(id) === null) return false;
     this.#waiting.add(call, stateBytes, () => {
-      call.handler = this.#service!.handlers[call.method.id]!;
+      call.handler = this.#handlerOf(call)!;
       call.handler.resume!(id, state);
     });
     return true;

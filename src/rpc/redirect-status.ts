@@ -30,6 +30,12 @@ export function repeatingClientOf(
   return NEW_GO_VERSION.test(version) ? "go" : "old-go";
 }
 
+/** True if the client of a stream opens it again after a redirect, and needs no login for that. */
+export function reopensFreely(sink: Pick<ReplySink, "metadata">, callId: CallId): boolean {
+  const client = repeatingClientOf(sink, callId);
+  return client === "skein" || (client !== null && sink.metadata(callId, "token") === undefined);
+}
+
 /**
  * The status that makes `client` repeat or resume a call of `method`, or null if none does.
  * `message` is from `redirectText`.

@@ -1,3 +1,4 @@
+import type { Sliced } from "../../base/sliced.ts";
 import type { Disk } from "../../platform/disk.ts";
 import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
@@ -17,7 +18,7 @@ export interface MemberDirectories {
  * if another process holds the lock. Returns true if it has replaced the database.
  * @throws DiskError, WalError.
  */
-export function adoptReceivedSnapshot(directories: MemberDirectories): boolean {
+export function* adoptReceivedSnapshot(directories: MemberDirectories): Sliced<boolean> {
   const { disk, dataDir } = directories;
   const dir = `${dataDir}/member/snap`;
   if (!disk.existsSync(dir)) return false;
@@ -27,28 +28,32 @@ export function adoptReceivedSnapshot(directories: MemberDirectories): boolean {
   const lock = disk.existsSync(own) ? disk.openSync(own, { write: true }) : null;
   try {
     if (lock !== null && !disk.tryLockSync(lock, "flock")) return false;
-    return adoptOne(directories, dir, received);
+    return yield* adoptOne(directories, dir, received);
   } finally {
     if (lock !== null) disk.closeSync(lock);
   }
 }
 
-function adoptOne(
+/** Pauses after its syncs, because each one blocks the event loop. */
+function* adoptOne(
   { disk, dataDir, walDir }: MemberDirectories,
   dir: string,
   received: readonly string[],
-): boolean {
+): Sliced<boolean> {
   // This syncs the WAL, because the snapshot record must be durable before the rename.
   const index = lastDurableSnapshot({ disk, dir: walDir })?.index;
   // The newest file may be another snapshot that arrived during the install.
   const adopted = received.find((name) => parseSnapDatabaseName(name) === index);
   if (adopted === undefined) return false;
+  yield;
   new Marks(disk, dataDir).set("copied");
+  yield;
   // The checksums belong to the old database.
   const checksums = checksumsPathOf(`${dir}/db`);
   if (disk.existsSync(checksums)) disk.unlinkSync(checksums);
   disk.renameSync(`${dir}/${adopted}`, `${dir}/db`);
   disk.syncDirSync(dir);
+  yield;
   return true;
 }
 

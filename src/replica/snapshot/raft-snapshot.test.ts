@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inOneGo } from "../../base/sliced.ts";
 import { lengthFramed } from "../../consensus/transport/frames.ts";
 import { encodeMessage } from "../../consensus/transport/message-codec.ts";
 import type { Disk } from "../../platform/disk.ts";
@@ -253,7 +254,7 @@ test("the snapshot that the log names is adopted, though a newer one came as wel
   writeDurably(rig.disk, "db", "old");
   writeDurably(rig.disk, snapDatabaseName(7), "adopted");
   writeDurably(rig.disk, snapDatabaseName(9), "too late");
-  adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  inOneGo(adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir }));
   removeReceivedSnapshots(rig.disk, "/data");
   assert.deepEqual(rig.names(), ["db"]);
   assert.equal(textOf(rig.disk, "db"), "adopted");
@@ -271,7 +272,7 @@ test("a snapshot is adopted whose record is some segments before the end of the 
   writeDurably(rig.disk, "db", "old");
   writeDurably(rig.disk, snapDatabaseName(7), "adopted");
   writeDurably(rig.disk, snapDatabaseName(9), "not committed");
-  adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  inOneGo(adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir }));
   assert.equal(textOf(rig.disk, "db"), "adopted");
 });
 
@@ -289,7 +290,7 @@ test("a snapshot is adopted only with a log that keeps saying so when the power 
     rig.clock.runFor(1.5);
     rig.crash("kill");
     const directories = { dataDir: "/data", walDir: rig.dir };
-    adoptReceivedSnapshot({ disk: rig.disk, ...directories });
+    inOneGo(adoptReceivedSnapshot({ disk: rig.disk, ...directories }));
     const isAdopted = textOf(rig.disk, "db") === "new";
     rig.crash("power");
     const isNamed = validSnapshots({ disk: rig.disk, dir: rig.dir }).at(-1)?.index === 7;
@@ -305,7 +306,7 @@ test("a second process on the directory takes no snapshot away from the first", 
   writeDurably(rig.disk, snapDatabaseName(7), "on its way");
   const owned = rig.disk.openSync(`${DIR}/db`, { write: true });
   assert.ok(rig.disk.tryLockSync(owned, "flock"));
-  adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir });
+  inOneGo(adoptReceivedSnapshot({ disk: rig.disk, dataDir: "/data", walDir: rig.dir }));
   assert.ok(rig.disk.existsSync(`${DIR}/${snapDatabaseName(7)}`));
 });
 

@@ -218,7 +218,8 @@ function* choosingDatabase(directories: MemberDirectories): Sliced<V2Finding> {
   const found = yield* checkingV2Store(directories);
   // A Raft snapshot is the newer one if there are both.
   adoptSeed(directories.disk, directories.dataDir);
-  return adoptReceivedSnapshot(directories) ? yield* checkingV2Store(directories) : found;
+  const isAdopted = yield* adoptReceivedSnapshot(directories);
+  return isAdopted ? yield* checkingV2Store(directories) : found;
 }
 
 /** Makes the lessor from the stored leases and the keys attached to them, in steps. */

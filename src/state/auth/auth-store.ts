@@ -81,6 +81,7 @@ export class AuthStore {
   readonly #backend: PlainBackend;
   /** Existing users that were looked up since the last change. */
   readonly #accounts = new Map<string, Account>();
+  #isFrozen = false;
   #revision: number;
   #loginsRevision: number;
   #isEnabled: boolean;
@@ -110,7 +111,13 @@ export class AuthStore {
 
   /** Returns null if the user does not exist. */
   account(name: string): Account | null {
-    return this.#accounts.get(name) ?? this.#loadAccount(name);
+    return this.#accounts.get(name) ?? (this.#isFrozen ? null : this.#loadAccount(name));
+  }
+
+  /** Loads all accounts, so that `account` outlasts the backend. No entry may be applied later. */
+  freeze(): void {
+    for (const name of this.users()) this.account(name);
+    this.#isFrozen = true;
   }
 
   /** Names of all users, in bytewise order. */

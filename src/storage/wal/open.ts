@@ -166,7 +166,7 @@ function* openLocked(
     ({ reader, content, ending } = yield* read(options, start, segments));
     if (ending === "torn") throw reader.refuse("torn", "the log is torn again after its repair");
   } else zeroTail(disk, file, reader.endOffset);
-  makeDurable(options, file, content.syncedOffset, reader.endOffset);
+  yield* makeDurable(options, file, content.syncedOffset, reader.endOffset);
   disk.prepareAppendSync?.(file, reader.endOffset);
   const wal = new WalWriter(options, {
     metadata: content.metadata,
@@ -252,17 +252,19 @@ function* read(
  * process was killed before a file or directory sync, or stopped after a failed sync. etcd does not
  * do this.
  */
-function makeDurable(
+function* makeDurable(
   { disk, dir, commitIsDurable }: WalOptions,
   file: FileId,
   syncedOffset: number,
   endOffset: number,
-): void {
+): Sliced<void> {
   // Without `commitIsDurable` a commit index does not prove that anything was synced.
   rewriteRange(disk, file, commitIsDurable === true ? syncedOffset : 0, endOffset);
   disk.syncSync(file);
+  yield;
   disk.syncDirSync(dir);
   syncParentIfAllowed(disk, dir);
+  yield;
 }
 
 /** Deletes segments that were prepared and never used. */

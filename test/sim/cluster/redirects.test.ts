@@ -250,28 +250,3 @@ test("a member whose hung disk the quorum needs holds writes, and keeps its stre
   rig.run(2000);
   assert.equal(put.text, "etcdserver: request timed out");
 });
-
-test("a member that installs a Raft snapshot sends renewals elsewhere", () => {
-  const world = new ClusterWorld(3, 3, { config: { snapshotCatchupEntries: 10 } });
-  world.start();
-  const leader = world.newLeader();
-  const late = world.machines.find((machine) => machine !== leader)!;
-  world.kill(late, "kill");
-  for (let i = 0; i < 50; i += 1) assert.ok(world.put(leader, `k${i}`, "x".repeat(5000)).ok);
-  world.start([late]);
-  const member = late.member!;
-  const ended = new Map<string, string>();
-  const open = (name: string, metadata: ReadonlyMap<string, string>): void => {
-    const done = (outcome: Outcome): void => void ended.set(name, outcome.ok ? "" : outcome.text);
-    member.open("Lease/LeaseKeepAlive", () => {}, done, metadata);
-  };
-  open("earlier", GO_METADATA);
-  open("of another client", new Map());
-  assert.ok(world.clock.runUntil(() => world.replaced > 0, 60_000));
-  Object.assign(late.diskMs, { min: 700, max: 700 });
-  world.clock.runFor(100);
-  open("later", GO_METADATA);
-  world.clock.runFor(1000);
-  assert.deepEqual([...ended.keys()], ["earlier", "later"]);
-  for (const text of ended.values()) assert.ok(isRedirect(text), text);
-});

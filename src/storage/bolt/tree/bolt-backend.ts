@@ -90,6 +90,7 @@ export function* openingBolt(options: BoltOptions): Sliced<BoltBackend> {
     if (disk.sizeSync(file) === 0) fillDatabase(disk, file);
     const pages = new PageFile(disk, file, path, options.frameBytesMax);
     makeDurable(disk, path, file, pages);
+    yield;
     const checksums = new PageChecksums();
     pages.verifyWith(checksums);
     const last = { ...pages.meta, mark: pages.mark };
