@@ -11,7 +11,7 @@ import { methodIdOf, METHODS } from "./methods.ts";
 import { anonymousCaller, type ByteSource, type CallId, type FrontEnd } from "./rpc.ts";
 import { auditRig } from "./testing/audit-rig.ts";
 import { SILENT_SINK } from "./testing/silent-sink.ts";
-import { RENEWAL_WAIT_MS, SERVICE_WAIT_MS } from "./waiting-calls.ts";
+import { RENEWAL_REFUSAL_MS, RENEWAL_WAIT_MS, SERVICE_WAIT_MS } from "./waiting-calls.ts";
 
 const serviceOf = (handler: Handler): RpcService => ({ handlers: METHODS.map(() => handler) });
 
@@ -113,6 +113,20 @@ test("between two services, the interim handler has the keep-alive streams and n
   assert.deepEqual(seen, ["interim resumes new", "stop"]);
   assert.equal(results.get(first), "14 etcdserver: server stopped");
   assert.equal(memory.usedBytes, 0);
+});
+
+test("a keep-alive stream that nothing serves during an install is refused early", () => {
+  const { clock, dispatcher, results, begin, put } = newRig();
+  const renewals = begin("Lease/LeaseKeepAlive");
+  dispatcher.open(renewals);
+  clock.runFor(RENEWAL_REFUSAL_MS + 1);
+  assert.equal(results.size, 0, "it waits for the start");
+  dispatcher.attach(serviceOf({ open: () => {}, suspend: () => ({}) }));
+  dispatcher.detach();
+  put("waits");
+  clock.runFor(RENEWAL_REFUSAL_MS + 1);
+  assert.deepEqual([...results.keys()], [renewals]);
+  assert.match(results.get(renewals)!, /^14 .*try another member/);
 });
 
 test("a login that waits for admission by a service is not sent elsewhere", () => {

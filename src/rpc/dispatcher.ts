@@ -311,6 +311,7 @@ export class Dispatcher {
     if (this.#service === null) return;
     this.beforeFlush();
     this.#service = null;
+    this.#waiting.hasHadService = true;
     const { calls } = this;
     const dispatched = (isInProcess: boolean): CallId[] =>
       calls.select(

@@ -18,6 +18,11 @@ export const SERVICE_WAIT_MS = 30_000;
  * before each new stream. That client's 100 attempts then still outlast `SERVICE_WAIT_MS`.
  */
 export const RENEWAL_WAIT_MS = 500;
+/**
+ * Any other keep-alive stream that cannot be served during an install is refused after this time.
+ * Most installs are shorter, and a lease of 10 s can then still be renewed at another member.
+ */
+export const RENEWAL_REFUSAL_MS = 3000;
 const LOGIN: MethodPath = "etcdserverpb.Auth/Authenticate";
 /** Estimated memory of a waiting call or event, without its message. */
 export const WAITING_CALL_BYTES = 256;
@@ -46,6 +51,8 @@ export interface WaitingCall {
 
 /** Handles calls that wait for a service or for admission, and records their events for replay. */
 export class WaitingCalls implements Handler {
+  /** True once a service was detached. Calls then wait for an install, and not for the start. */
+  hasHadService = false;
   readonly #clock: Clock;
   readonly #calls: CallTable;
   readonly #memory: MemoryAccount;
@@ -65,9 +72,11 @@ export class WaitingCalls implements Handler {
   add(call: Call, bytes: number, proceed: () => void, hasService = false): void {
     const { id } = call;
     const redirect = hasService ? null : this.#redirectOf(call);
+    const isLosingTime = call.method.effect === "renewal" && this.hasHadService && !hasService;
+    const limitMs = isLosingTime ? RENEWAL_REFUSAL_MS : SERVICE_WAIT_MS;
     const timer =
       redirect === null
-        ? this.#clock.startTimer(SERVICE_WAIT_MS, () => this.#calls.abort(id, NOT_READY))
+        ? this.#clock.startTimer(limitMs, () => this.#calls.abort(id, NOT_READY))
         : this.#clock.startTimer(RENEWAL_WAIT_MS, () => this.#calls.sendBack(id, redirect));
     call.handler = this;
     this.#waiting.set(id, { proceed, events: [], timer, reservedBytes: 0 });
