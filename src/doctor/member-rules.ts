@@ -1,6 +1,6 @@
 // The findings about members, their disks, their network and their certificates.
 
-import { isRefusal } from "./compare/revisions.ts";
+import { hasOwnWrites, isRefusal } from "./compare/revisions.ts";
 import { divergence } from "./compare/rules.ts";
 import {
   alarmed,
@@ -152,8 +152,9 @@ function corruption(facts: Facts): Finding[] {
   const isDisputed = divergence(facts).some(
     ({ id, values }) => id === "diverged-ahead" || values["name"] !== named?.name,
   );
+  const mayBeRight = facts.members.flatMap(refusalsOf).some(hasOwnWrites);
   // Of two members that differ, either may have the right data.
-  if (named === undefined || others.length < 2 || isDisputed) {
+  if (named === undefined || others.length < 2 || isDisputed || mayBeRight) {
     return [critical("corrupt-cluster", {}, hashes)];
   }
   const remove = { ...at(others, "member", "remove", named.id), needsDecision: true };
@@ -206,6 +207,10 @@ function composition(facts: Facts): Finding[] {
   const versions = versionsOf(facts);
   if (versions.length > 1) {
     findings.push(warning("mixed-versions", { versions: versions.join(", ") }, statusTable(facts)));
+  }
+  const unsafe = [...new Set(members.flatMap(({ vitals }) => vitals?.unsafePeers ?? []))];
+  if (unsafe.length > 0) {
+    findings.push(critical("unsafe-mix", { versions: unsafe.join(", ") }, statusTable(facts)));
   }
   const voters = members.filter(({ isLearner }) => !isLearner);
   if (facts.listError === "" && voters.length === 2) {

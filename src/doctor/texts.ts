@@ -109,6 +109,10 @@ healthy majority, stop it meanwhile, so that its clients move on.`,
     "The cluster has two voters, and stops if either fails",
     "Add a third member with member add, or promote a learner.",
   ],
+  "unsafe-mix": [
+    "etcd {versions} checks permissions differently from Skein, so this cluster can lose writes",
+    "Replace the remaining etcd members now, with Skein or with etcd's newest patch release.",
+  ],
   "mixed-versions": [
     "The members run different versions: {versions}",
     "Finish the upgrade or the migration, one member at a time.",

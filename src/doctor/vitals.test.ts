@@ -39,6 +39,7 @@ test("recent durations are those between the two scrapes", () => {
     diskWaitMs: 0,
     advisedIoThreads: 0,
     doubtedCopy: "",
+    unsafePeers: [],
     refusedPrefixes: [],
     walSync: latency([100, 1500, 1990], [200, 1000, 1980]),
     commit: latency(),

@@ -42,6 +42,8 @@ export interface Vitals {
   readonly advisedIoThreads: number;
   /** If a Skein member's database has probably lost keys: the path of its copy. Otherwise empty. */
   readonly doubtedCopy: string;
+  /** The releases of etcd beside which a Skein member with authentication can lose writes. */
+  readonly unsafePeers: readonly string[];
   readonly refusedPrefixes: readonly RefusedPrefix[];
   readonly walSync: Latency;
   readonly commit: Latency;
@@ -106,6 +108,7 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
     diskWaitMs: ages.includes(0) ? 0 : 1000 * Math.max(...ages),
     advisedIoThreads: after.get("skein_io_threads_advised") ?? 0,
     doubtedCopy: unescaped(labelsOf(after, /^skein_database_in_doubt\{copy="(.+)"\}/su)[0] ?? ""),
+    unsafePeers: labelsOf(after, /^skein_unsafe_etcd_peer\{version="([\d.]+)"/u),
     refusedPrefixes: refusedPrefixesIn(after),
     walSync: latency("etcd_disk_wal_fsync_duration"),
     commit: latency("etcd_disk_backend_commit_duration"),

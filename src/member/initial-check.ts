@@ -1,6 +1,7 @@
 import type { Platform } from "../platform/platform.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
 import type { MemberConfig } from "../replica/config.ts";
+import { Marks } from "../replica/repair/marks.ts";
 import { collectHashes, provesCommonPast } from "../replica/repair/member-hashes.ts";
 import type { Replica } from "../replica/replica.ts";
 import { DamageError, StartError } from "../replica/start-error.ts";
@@ -13,7 +14,7 @@ import { differs } from "../replica/corruption/verdicts.ts";
  */
 export function checkBeforeServing(
   platform: Platform,
-  { electionTimeoutMs, selfRepair }: MemberConfig,
+  { electionTimeoutMs, selfRepair, dataDir }: MemberConfig,
   { start, membership, service, history }: Replica,
   done: (error: StartError | null) => void,
 ): void {
@@ -51,6 +52,7 @@ export function checkBeforeServing(
       const remedy =
         `Its keys differ from those of ${ids}: find the bad one (skeinctl endpoint hashkv), ` +
         "remove that member, and add it again with a new directory.";
+      const mayBeIntact = new Marks(platform.disk, dataDir).has("own-writes");
       if (selfRepair !== "on") done(new StartError(message, remedy));
       // Self-repair needs a majority against this member. Another member that differs finds out.
       else if (differing.length * 2 <= membership.list().length) done(null);
@@ -59,7 +61,8 @@ export function checkBeforeServing(
         const query = { clusterId, revision: -1, timeoutMs };
         collectHashes(platform, members, query, (answers, isComplete) => {
           if (!isComplete) return;
-          if (!provesCommonPast(history, answers)) done(new StartError(message, remedy));
+          if (mayBeIntact || !provesCommonPast(history, answers))
+            done(new StartError(message, remedy));
           else done(new DamageError("database", message, remedy));
         });
       }

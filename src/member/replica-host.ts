@@ -69,6 +69,7 @@ export class ReplicaHost {
     this.keySpaces = options.newProvider({ platform, transport, onFatal });
     options.dispatcher.addRefusals(() => this.#replica?.forks.refusals() ?? []);
     options.dispatcher.addRefusals(() => this.#replica?.storage.damageReport.refusals() ?? []);
+    options.dispatcher.addRefusals(() => this.#replica?.selfCheck?.refusals() ?? []);
     options.dispatcher.intercept(forkReadGate(() => this.#replica?.forks));
     this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
       isBehind: () => this.#isBehind(),

@@ -403,6 +403,7 @@ export class Replica implements Stores {
       history: this.history,
       lessor: this.lessor,
       revision: () => this.store.currentRevision,
+      hasAuth: () => this.authStore.isEnabled,
       group: () => this.group,
       service: () => this.service,
       keySpace: () => this.#keySpace,

@@ -105,6 +105,8 @@ export class Peer {
   failure = "no answer";
   /** See `Transport.leaderPriorityOf`. */
   leaderPriority: number | null | undefined;
+  /** The release of etcd that the peer has announced, such as `3.5.17`. */
+  serverVersion: string | undefined;
   /** True while the local membership lists the peer as a learner. */
   isLearner = false;
   /** False when the last post failed. */

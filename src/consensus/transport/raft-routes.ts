@@ -285,6 +285,7 @@ export class RaftRoutes {
     ]);
     connection.onClose = () => this.#transport.detach(from, body);
     this.#transport.setLeaderPriority(from, readLeaderPriority(exchange.request.headers));
+    this.#transport.setServerVersion(from, exchange.request.headers.get("x-server-version"));
     return body;
   }
 

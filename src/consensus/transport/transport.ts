@@ -180,6 +180,18 @@ export class Transport {
     if (peer !== undefined) peer.leaderPriority = priority;
   }
 
+  /** Records the release that peer `id` announced with a stream. */
+  setServerVersion(id: bigint, text = ""): void {
+    const peer = this.#peers.get(id);
+    if (peer !== undefined) peer.serverVersion = /^\d{1,3}\.\d{1,3}\.\d{1,3}/u.exec(text)?.[0];
+  }
+
+  /** The distinct releases of the peers that ran etcd when they last dialled a stream. */
+  etcdVersions(): string[] {
+    const etcds = [...this.#peers.values()].filter(({ leaderPriority }) => leaderPriority === null);
+    return [...new Set(etcds.flatMap(({ serverVersion }) => serverVersion ?? []))];
+  }
+
   /** The --leader-priority of peer `id`. Null for etcd; undefined until it has dialled a stream. */
   leaderPriorityOf(id: bigint): number | null | undefined {
     return this.#peers.get(id)?.leaderPriority;

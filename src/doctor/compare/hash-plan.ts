@@ -4,7 +4,7 @@ import { humanBytes } from "../../base/units.ts";
 import { alarmed, type ExaminedMember, type Facts, storedBytesMax } from "../facts.ts";
 import { memberFindings } from "../member-rules.ts";
 import type { Finding } from "../texts.ts";
-import { isRefusal } from "./revisions.ts";
+import { mayReplaceData } from "./revisions.ts";
 
 /** etcd hashes this much in some tenths of a second, which is less than an election timeout. */
 const HASH_BYTES_MAX = 256_000_000;
@@ -23,7 +23,7 @@ export function membersToHash(facts: Facts, isRequested: boolean): ExaminedMembe
   if (members.length < 2) return "fewer than two voters answer";
   // Each member would hash the same replica of each shard.
   if (facts.spareReplicas !== null) return "the members of a sharded cluster hold different keys";
-  const refusing = members.find(({ state }) => state!.errors.some(isRefusal));
+  const refusing = members.find(({ state }) => state!.errors.some(mayReplaceData));
   if (refusing !== undefined) return `${refusing.name} refuses requests, and may replace its data`;
   // Skein ends a hash with its call. etcd goes on, also after an earlier doctor has given up.
   const busy = members.find(({ vitals }) => vitals && !vitals.isSkein && vitals.runningHashes > 0);

@@ -73,6 +73,16 @@ export function isRefusal(error: string): boolean {
   return /^[A-Z_]+: /u.test(error);
 }
 
+/** True for the error of a Skein member that may have the only copy of some writes. */
+export function hasOwnWrites(error: string): boolean {
+  return error.startsWith("OWN_WRITES:");
+}
+
+/** True for a refusal under which the member may replace its data, which spoils a comparison. */
+export function mayReplaceData(error: string): boolean {
+  return isRefusal(error) && !hasOwnWrites(error);
+}
+
 /** Compares the members' revisions. Reports a gap only if it is seen again after a pause. */
 export async function compareRevisions(source: StatusSource): Promise<Revisions> {
   const first = await sample(source);
@@ -108,7 +118,7 @@ async function sample(source: StatusSource): Promise<Revisions> {
 
 function spanOf(id: string, before: Reading | undefined, now: Reading): Span[] {
   // A Skein member refuses requests while it replaces its database, as a new standby does.
-  if (before === undefined || [...before.errors, ...now.errors].some(isRefusal)) return [];
+  if (before === undefined || [...before.errors, ...now.errors].some(mayReplaceData)) return [];
   // The applied index falls if the member has restarted between the answers.
   const first = Math.min(before.appliedIndex, now.appliedIndex);
   const last = Math.max(now.commitIndex, now.appliedIndex);

@@ -37,6 +37,7 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
     diskWaitMs: 0,
     advisedIoThreads: 0,
     doubtedCopy: "",
+    unsafePeers: [],
     refusedPrefixes: [],
   };
   const latencies = {

@@ -22,6 +22,7 @@ import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
 import { CorruptionMonitor, raiseCorrupt } from "../corruption/monitor.ts";
+import { Marks } from "../repair/marks.ts";
 import { DamageError, OLDER_DATA_REMEDY, RemovedError, StartError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
@@ -33,6 +34,7 @@ import { noteOtherHistory } from "./lone-member.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
 import { Rivals } from "./rivals.ts";
 import { SelfPromotion } from "./self-promotion.ts";
+import { UnsafePeers } from "./unsafe-peers.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 
 /** A removed member keeps running this long, so that its peers learn of the commit (as in etcd). */
@@ -54,6 +56,7 @@ export interface PeersOptions {
   readonly history: TermHistory;
   readonly lessor: Lessor;
   readonly revision: () => number;
+  readonly hasAuth: () => boolean;
   readonly group: () => Group;
   readonly service: () => Service;
   readonly keySpace: () => KeySpace;
@@ -77,6 +80,7 @@ export class Peers {
   readonly forks: ForkGuard;
   readonly #rivals: Rivals;
   readonly #versions: VersionMonitor;
+  readonly #unsafe: UnsafePeers;
   readonly #corruption: CorruptionMonitor;
   readonly #promotion: SelfPromotion;
   readonly #policy: LeaderPolicy;
@@ -98,6 +102,7 @@ export class Peers {
       ? ADVANCE_MS / config.heartbeatIntervalMs
       : 0;
     this.transport = options.transport;
+    this.#unsafe = this.#newUnsafePeers();
     const leader = (): bigint => group().leader;
     const isLeader = (): boolean => leader() === memberId;
     const timeoutMs = proposalTimeoutMs(config.electionTimeoutMs);
@@ -224,6 +229,12 @@ export class Peers {
     });
   }
 
+  #newUnsafePeers(): UnsafePeers {
+    const { platform, config, transport, hasAuth } = this.#options;
+    const marks = new Marks(platform.disk, config.dataDir);
+    return new UnsafePeers({ platform, transport, marks, hasAuth });
+  }
+
   /** Takes over the transport and connects to the other members. */
   start(): void {
     if (this.#phase !== "new") return;
@@ -302,6 +313,7 @@ export class Peers {
     this.transport.tick();
     this.forks.tick();
     this.#versions.tick();
+    this.#unsafe.tick();
     this.#corruption.tick();
     this.#promotion.tick();
     this.#policy.tick();

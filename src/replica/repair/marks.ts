@@ -5,6 +5,8 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * The facts that self-repair keeps across restarts:
  * - `needs-repair`: a running member found damage that the next start might not see.
  * - `copied`: the database came from another member, and no comparison has confirmed it since.
+ * - `own-writes`: the database may have writes that other members have refused. So a hash that
+ *   differs proves no damage, until a comparison among Skein members has confirmed the database.
  * - `rejoining`: this member is being replaced in the membership, and must not run until then.
  * - `disputed`: a repair has met a majority with this other history.
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
@@ -19,6 +21,7 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
 export type Mark =
   | "needs-repair"
   | "copied"
+  | "own-writes"
   | "rejoining"
   | "disputed"
   | "separate-wal"

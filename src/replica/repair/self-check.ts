@@ -7,6 +7,7 @@ import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { Message, MessageType } from "../../raft/message.ts";
+import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import type { RepairHelper, Reporter } from "../../service/maintenance/hash-messages.ts";
 import type { KvHash } from "../../service/maintenance/kv-hashes.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
@@ -51,6 +52,19 @@ export const BYTES_PER_INTERVAL = 256 * 1024 * 1024;
 /** The alarm stops all writes, so a difference must show in this many comparisons in a row. */
 export const ATTEMPTS = 3;
 
+const OWN_WRITES_REMEDY =
+  "Save a snapshot of this member and of another one, and compare them. To keep the majority's " +
+  "data, stop this member, move its data directory aside, run skeinctl alarm disarm, and start " +
+  "it with --rejoin";
+const OWN_WRITES_TEXT =
+  "this member has another history, and may have the only copy of some writes";
+const OWN_WRITES: Refusal = {
+  name: "OWN_WRITES",
+  message: `${OWN_WRITES_TEXT}. ${OWN_WRITES_REMEDY}`,
+  refusesReads: false,
+  servesWrites: true,
+};
+
 type AskedHash = Pick<HashQuery, "revision" | "own" | "gaps">;
 
 export interface SelfCheckOptions {
@@ -85,6 +99,8 @@ export class SelfCheck implements RepairHelper {
   #isCopy: boolean;
   /** True until a comparison confirms this member's hash. */
   #isInDoubt = true;
+  /** True if this member differs from others, and may be the one with the right data. */
+  #isDisputed = false;
   /** The last comparison that this member took part in without a difference. */
   #agreed = { revision: 0, atMs: 0 };
   /** Ends the pause between two rounds; null during a round. */
@@ -127,6 +143,11 @@ export class SelfCheck implements RepairHelper {
   /** Call once per tick. Plans a repair if any read has found damage. */
   tick(): void {
     this.#planner.check();
+  }
+
+  /** This member's entry in `Dispatcher.refusals`, while it waits for an operator's choice. */
+  refusals(): readonly Refusal[] {
+    return this.#isDisputed ? [OWN_WRITES] : NO_REFUSALS;
   }
 
   reporter(): Reporter {
@@ -215,7 +236,7 @@ export class SelfCheck implements RepairHelper {
   #isComparisonDue(): boolean {
     const { platform, config, membership, storage } = this.#options;
     if (membership.list().length < 2 && !this.#isCopy) return false;
-    if (this.#isInDoubt) return true;
+    if (this.#isInDoubt || this.#mayForgetOwnWrites()) return true;
     const intervals = Math.max(1, storage.backend.sizeInUseBytes / BYTES_PER_INTERVAL);
     const ageMs = platform.clock.monotonicMs() - this.#agreed.atMs;
     const hasChanged = storage.store.currentRevision > this.#agreed.revision;
@@ -252,10 +273,13 @@ export class SelfCheck implements RepairHelper {
     this.#comparisons.with(isUnconfirmed ? "undecided" : verdict.kind).add(1);
     if (verdict.kind === "agreed") {
       if (verdict.isConfirmed) this.#confirmed(own.hashRevision);
-      else yield* this.#warnIfAhead(own.hashRevision);
+      else if (yield* this.#isAhead()) this.#dispute();
       return [];
     }
-    if (verdict.kind === "outvoted" && mayRepair(config, history, answers, verdict.majority)) {
+    if (verdict.kind === "majority") this.#isDisputed = false;
+    if (verdict.kind !== "outvoted") return suspectsOf(verdict, member.id);
+    if (this.#marks.has("own-writes") || (yield* this.#isAhead())) this.#dispute();
+    else if (mayRepair(config, history, answers, verdict.majority)) {
       const message = `its keys differ from those of the majority at revision ${own.hashRevision}`;
       const remedy = "Remove this member from the cluster, and add it again.";
       yield* this.#leave(new DamageError("database", message, remedy));
@@ -264,20 +288,26 @@ export class SelfCheck implements RepairHelper {
   }
 
   /**
-   * No member can hash a revision that it lacks. Skein answers after a read index, so it has
-   * applied every entry that this member had applied at `revision`.
+   * True if a peer has fewer revisions after the same entries. Skein answers after a read index, so
+   * it has applied every entry that this member had applied before. Other writes can hide the gap.
    */
-  *#warnIfAhead(revision: number): Steps<void> {
+  *#isAhead(): Steps<boolean> {
+    const revision = this.#options.storage.store.currentRevision;
     const answers = yield* this.#askPeers(this.#checks, { revision: -1 }, this.#connectedPeers());
-    const behind = answers.filter((each) => each.reporter !== null && each.revision! < revision);
-    if (behind.length === 0) return;
-    this.#options.platform.logger.log("error", "this member has writes that other members lack", {
-      revision,
-      members: behind.map(({ member }) => member.name),
-      remedy:
-        "Save this member's data with skeinctl snapshot save, and run skeinctl doctor. " +
-        "After further writes, a majority outvotes this member.",
-    });
+    return answers.some((each) => each.reporter !== null && each.revision! < revision);
+  }
+
+  /** Rules out a repair by hashes, also after a restart, and tells the operator. */
+  #dispute(): void {
+    if (this.#isDisputed) return;
+    this.#isDisputed = true;
+    this.#marks.set("own-writes");
+    this.#options.platform.logger.log("error", OWN_WRITES_TEXT, { remedy: OWN_WRITES_REMEDY });
+  }
+
+  /** True if a confirmation would clear the mark. Beside etcd, the next write can differ again. */
+  #mayForgetOwnWrites(): boolean {
+    return !this.#options.transport.hasEtcdPeer() && this.#marks.has("own-writes");
   }
 
   #query(asked: AskedHash): HashQuery {
@@ -341,7 +371,9 @@ export class SelfCheck implements RepairHelper {
 
   #confirmed(revision: number): void {
     this.#isInDoubt = false;
+    this.#isDisputed = false;
     this.agreed(revision);
+    if (this.#mayForgetOwnWrites()) this.#marks.clear("own-writes");
     if (!this.#isCopy) return;
     this.#marks.clear("copied");
     this.#isCopy = false;

@@ -45,6 +45,7 @@ import {
 import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
+import { Marks } from "../repair/marks.ts";
 import { DamageError, MissingDataError, RemovedError, StartError } from "../start-error.ts";
 import { DAMAGED_FILE_REMEDY, RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
 import { isReceivedAhead, joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
@@ -139,6 +140,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     file ??= yield* openingBolt(bolt);
     removeReceivedSnapshots(disk, config.dataDir);
     indexFile.remove();
+    if (!wasOurs && index > 0) noteForeignWrites(disk, config);
     beginAuthRevision(file);
     if (schema !== null && v2.kind === "store") storeTrueMembers(file, schema, logger);
     reportDoubt(platform, config);
@@ -148,6 +150,16 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     file?.close();
     throw error;
   }
+}
+
+/**
+ * etcd can apply an entry differently from other members. Call this before the first commit, after
+ * which nothing shows that etcd has written the database. A received snapshot has no writes that
+ * its sender lacks. @throws DiskError.
+ */
+function noteForeignWrites(disk: Disk, { dataDir }: MemberConfig): void {
+  const marks = new Marks(disk, dataDir);
+  if (!marks.has("copied") && !marks.has("own-writes")) marks.set("own-writes");
 }
 
 /** The index of the keys: from the checkpoint if that fits, and otherwise from the changes. */

@@ -104,6 +104,18 @@ export function diverge({ disk }: RepairHost): void {
   disk.syncDirSync("data/member");
 }
 
+/** Erases what shows that Skein has written the database of a stopped member, as etcd does. */
+export function leaveAsEtcd({ disk }: RepairHost): void {
+  const bytes = contentOf(disk, DATABASE);
+  const file = disk.openSync(DATABASE, { write: true });
+  for (const page of [0, PAGE_BYTES]) {
+    const at = bytes.subarray(0, page + PAGE_BYTES).indexOf("skps", page);
+    if (at >= 0) disk.writeSync(file, new Uint8Array(8), at);
+  }
+  disk.syncSync(file);
+  disk.closeSync(file);
+}
+
 /** The files in which someone without a key can read the canary, or a member's URL. */
 export function readableFiles({ machine: { disk } }: RepairHost): string[] {
   return listMember(disk, DIRECTORIES).files.filter((path) => {

@@ -16,7 +16,7 @@ import { ClusterWorld, peerUrl } from "../cluster/world.ts";
 import { probe } from "../probe.ts";
 import { Tally } from "../seeds/tally.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
-import { CANARY, deleteDatabase, deleteLog, diverge, flipValue } from "./damage.ts";
+import { CANARY, deleteDatabase, deleteLog, diverge, flipValue, leaveAsEtcd } from "./damage.ts";
 import { contentOf, DATABASE } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
@@ -157,19 +157,78 @@ test("a demoted member that loses its disk stays a learner, despite --learner-au
   assert.equal(world.get(lost.machine, CANARY.key, true), CANARY.value);
 });
 
-test("a member that is a revision ahead counts no agreement", () => {
-  const { world, hosts } = started();
-  const [, ahead] = hosts;
-  const { store } = replicaOf(ahead)!;
+/** Applies a put that is in no entry, as if the other members had refused that entry. */
+function writeAlone(host: RepairHost, text: string): void {
+  const { store } = replicaOf(host)!;
   store.begin();
-  const key = { bytes: Buffer.from("k"), start: 0, end: 1 };
+  const key = { bytes: Buffer.from(text), start: 0, end: text.length };
   store.put(key, key, 0n);
   store.end();
+}
+
+function healthOf(world: ClusterWorld, host: RepairHost, query = ""): string {
+  let answer = "";
+  probe(host.machine.member!, `/health${query}`, (text) => void (answer = text));
+  assert.ok(world.clock.runUntil(() => answer !== "", LONG_MS));
+  return answer;
+}
+
+test("a member that is a revision ahead counts no agreement, and is not healthy", () => {
+  const { world, hosts } = started();
+  const [leader, ahead] = hosts;
+  writeAlone(ahead, "own");
   replicaOf(ahead)!.selfCheck!.differed();
   world.clock.runFor(10_000);
   const metrics = ahead.machine.member!.metricsText();
   assert.match(metrics, /skein_hash_comparisons_total\{result="undecided"\}/u);
   assert.doesNotMatch(metrics, /skein_hash_comparisons_total\{result="agreed"\}/u);
+  assert.match(healthOf(world, ahead), /^503.*OWN_WRITES/u);
+  assert.match(healthOf(world, leader), /^200/u);
+  assert.ok(ahead.marks.has("own-writes"), "later writes may hide that it is ahead");
+  assert.ok(world.put(leader.machine, "k", "v").ok, "the majority goes on");
+});
+
+test("an outvoted member that is ahead raises the alarm, even with --self-repair", () => {
+  const { world, wait, count, hosts } = started({ selfRepair: "on" });
+  const [leader, ahead] = hosts;
+  writeAlone(ahead, "own");
+  // The others can hash this member's revision only if a write arrives during the comparison.
+  const { hashes } = replicaOf(ahead)!.service;
+  while (alarmsOf(leader).length === 0 && count("database replaced") === 0) {
+    assert.ok(wait(() => hashes.inFlight > 0 || alarmsOf(leader).length > 0));
+    world.put(leader.machine, "k", "v");
+  }
+  assert.deepEqual(alarmsOf(leader), [ahead.id]);
+  assert.equal(world.get(ahead.machine, "own", true), "own");
+});
+
+for (const InitialCorruptCheck of [false, true]) {
+  const when = InitialCorruptCheck ? "at its start" : "while it runs";
+  test(`a member whose hash differs since etcd ran is not repaired ${when}`, () => {
+    const featureGates = { ...DEFAULT_FEATURE_GATES, InitialCorruptCheck };
+    const { world, count, hosts } = started({ selfRepair: "on", featureGates });
+    const [leader, wrong] = hosts;
+    restart(wrong, () => {
+      diverge(wrong);
+      leaveAsEtcd(wrong);
+    });
+    world.clock.runFor(LONG_MS);
+    assert.equal(count("database replaced"), 0);
+    if (InitialCorruptCheck) return assert.equal(replicaOf(wrong), null);
+    assert.deepEqual(alarmsOf(leader), [wrong.id]);
+    assert.match(healthOf(world, wrong, "?exclude=CORRUPT"), /^503.*OWN_WRITES/u);
+  });
+}
+
+test("a database of etcd is repaired like any other once a comparison has confirmed it", () => {
+  const { world, wait, count, hosts } = started();
+  const [leader, migrated] = hosts;
+  restart(migrated, leaveAsEtcd);
+  assert.ok(wait(() => migrated.marks.has("own-writes")));
+  assert.ok(world.put(leader.machine, "k", "v").ok);
+  assert.ok(wait(() => !migrated.marks.has("own-writes")));
+  restart(migrated, diverge);
+  assert.ok(wait(() => count("database replaced") > 0));
 });
 
 test("at cluster version 3.5, a member keeps its id while another one is a learner", () => {
