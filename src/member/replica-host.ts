@@ -278,6 +278,7 @@ export class ReplicaHost {
       statuses: service.cluster.statuses,
       transfereeCheck: service.cluster.transfereeCheck,
       reads: service.clusterReads,
+      keepsEtcdOut: () => replica.keepsEtcdOut,
       repairHelper: replica.selfCheck,
       versions: () => this.versions(),
       // A forced start serves peers before it has applied its removals.

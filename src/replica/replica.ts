@@ -243,6 +243,11 @@ export class Replica implements Stores {
     return Math.max(this.#platform.disk.operationAgeMs(), readMs);
   }
 
+  /** True if etcd could not take over the data directory after a crash at this moment. */
+  get keepsEtcdOut(): boolean {
+    return this.storage.keepsEtcdOut || lastSettingsIndex(this.group.unapplied(), Infinity) > 0;
+  }
+
   get clock(): Platform["clock"] {
     return this.#platform.clock;
   }
@@ -431,6 +436,7 @@ export class Replica implements Stores {
       control: this.#peers.control,
       clusterConsensus: consensusOf(group),
       hasEtcdPeer: () => this.#peers.transport.hasEtcdPeer(),
+      keepsEtcdOut: () => this.keepsEtcdOut,
       keySpace: () => this.#keySpace,
     };
   }

@@ -479,7 +479,8 @@ export class Service implements RpcService {
       access,
       sink,
       header: this.#header,
-      pollMembers: (done) => pollMembers(platform, memberId, membership, done),
+      pollMembers: (done) =>
+        pollMembers(platform, memberId, membership, done, this.#options.keepsEtcdOut()),
     });
   }
 

@@ -77,6 +77,8 @@ export interface ServiceOptions {
   readonly clusterConsensus: ClusterConsensus;
   readonly keySpace: () => KeySpace;
   readonly hasEtcdPeer: () => boolean;
+  /** See `Replica.keepsEtcdOut`. */
+  readonly keepsEtcdOut: () => boolean;
 }
 
 /** The upper half of the service, which is built later. */

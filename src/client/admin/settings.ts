@@ -38,6 +38,8 @@ export interface MemberFeatures {
   readonly capabilities: readonly string[];
   /** The features that are enabled in the state that the member has applied. */
   readonly enabled: readonly string[];
+  /** True until etcd could open the data directory of the member, even after a crash. */
+  readonly keepsEtcdOut: boolean;
 }
 
 /**
@@ -83,7 +85,10 @@ export class Settings {
     return this.#change("FeatureEnable", pb.encodeFeatureRequestToBytes({ name }), options);
   }
 
-  /** Disables a feature. Its rules must be removed first. */
+  /**
+   * Disables a feature. Its rules must be removed first. Before you start etcd on the directory of
+   * a member, wait until `memberFeatures` shows that the member no longer `keepsEtcdOut`.
+   */
   featureDisable(name: string, options: CallOptions = {}): Promise<SettingsChangeResult> {
     return this.#change("FeatureDisable", pb.encodeFeatureRequestToBytes({ name }), options);
   }

@@ -43,6 +43,8 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly statuses: Pick<MemberStatuses, "own">;
   readonly transfereeCheck: Pick<TransfereeCheck, "answer">;
   readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
+  /** See `Replica.keepsEtcdOut`. */
+  readonly keepsEtcdOut: () => boolean;
   readonly versions: () => Versions;
   /** Null if self-repair is off. */
   readonly repairHelper: RepairHelper | null;
@@ -120,7 +122,7 @@ export class PeerRoutes {
 
   #features(exchange: Exchange): void {
     const { memberId, membership } = this.#options;
-    const report = ownReport(memberId, membership);
+    const report = ownReport(memberId, membership, this.#options.keepsEtcdOut());
     this.#answerGet(exchange, "application/protobuf", encodeMemberReportToBytes(report));
   }
 

@@ -708,6 +708,7 @@ export interface MemberReport {
   reachable: boolean;
   capabilities: string[];
   enabled: string[];
+  keepsEtcdOut: boolean;
 }
 
 export function createMemberReport(): MemberReport {
@@ -717,6 +718,7 @@ export function createMemberReport(): MemberReport {
     reachable: false,
     capabilities: [],
     enabled: [],
+    keepsEtcdOut: false,
   };
 }
 
@@ -750,6 +752,9 @@ export function mergeMemberReport(m: MemberReport, c: Cursor): void {
       case 42:
         m.enabled.push(readString(c));
         break;
+      case 48:
+        m.keepsEtcdOut = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -772,6 +777,9 @@ export function sizeMemberReport(m: MemberReport): number {
   }
   for (const v of m.enabled) {
     n += 1 + delimitedSize(textSize(v));
+  }
+  if (m.keepsEtcdOut) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -797,6 +805,10 @@ export function encodeMemberReport(m: MemberReport, into: Uint8Array, start: num
   for (const v of m.enabled) {
     into[at++] = 42;
     at = writeText(v, into, at);
+  }
+  if (m.keepsEtcdOut) {
+    into[at++] = 48;
+    into[at++] = m.keepsEtcdOut ? 1 : 0;
   }
   return finish(into, at);
 }

@@ -99,6 +99,8 @@ export class ReplicaStorage {
   readonly #oldSegments: Sliced<void>;
   /** The last `Membership.etcdBarrier` for which the database no longer keeps etcd out. */
   #passedBarrier = 0;
+  /** The batch that deletes the settings record, or 0. */
+  #admittingBatch = 0;
   #isReplaced = false;
   #isCleaningOver = false;
   #cleaningStepsLeft = 0;
@@ -259,16 +261,26 @@ export class ReplicaStorage {
     return this.#membership.etcdBarrier > this.#passedBarrier;
   }
 
+  /** True if etcd could not take over the files as they are on the disk now. */
+  get keepsEtcdOut(): boolean {
+    if (this.#membership.features.length > 0 || this.awaitsBarrier) return true;
+    return this.backend.durableBatch < this.#admittingBatch;
+  }
+
   /** Takes the snapshot that is due, and admits etcd once it would replay nothing of Skein's. */
   #tickSnapshots(): void {
     const { backend, committer } = this;
     this.#snapshotter.tick();
+    if (committer.lastBatch < this.#admittingBatch && committer.isFree) committer.tryCommit();
     if (!this.awaitsBarrier) return;
     const { etcdBarrier, changeIndex } = this.#membership;
     if (this.#snapshotter.durableIndex >= etcdBarrier) {
       this.#passedBarrier = etcdBarrier;
       // This deletes the record unless a feature is enabled.
-      if (hasSettingsRecord(backend)) writeSettings(backend, readSettings(backend));
+      if (hasSettingsRecord(backend)) {
+        writeSettings(backend, readSettings(backend));
+        this.#admittingBatch = committer.lastBatch + 1;
+      }
       this.clusterChanged();
     } else if (committer.isFree && committer.durable.index < Math.max(etcdBarrier, changeIndex)) {
       committer.tryCommit();

@@ -13,14 +13,15 @@ import { pollPeers } from "../cluster/peer-poll.ts";
 /** The peer route that returns a member's own report. etcd answers 404. */
 export const FEATURES_PATH = "/skein/features";
 
-/** The report of the local member `id`. */
-export function ownReport(id: bigint, membership: Membership): MemberReport {
+/** The report of the local member `id`. For `keepsEtcdOut`, see `Replica.keepsEtcdOut`. */
+export function ownReport(id: bigint, membership: Membership, keepsEtcdOut = true): MemberReport {
   return {
     id,
     name: membership.get(id)?.name ?? "",
     reachable: true,
     capabilities: [...CAPABILITIES],
     enabled: [...membership.features],
+    keepsEtcdOut,
   };
 }
 
@@ -33,10 +34,11 @@ export function pollMembers(
   ownId: bigint,
   membership: Membership,
   done: (reports: MemberReport[]) => void,
+  keepsEtcdOut = true,
 ): void {
   const members = membership.list();
   const reports = members.map(({ id, name }) =>
-    id === ownId ? ownReport(id, membership) : { ...createMemberReport(), id, name },
+    id === ownId ? ownReport(id, membership, keepsEtcdOut) : { ...createMemberReport(), id, name },
   );
   const onResponse = (at: number, response: PeerResponse | null): void => {
     reports[at] = updatedReport(reports[at]!, response);

@@ -18,7 +18,7 @@ type Scenario = (cluster: ProcessCluster, member: Process) => Promise<void>;
 
 /** Runs each scenario on a member that etcd 3.5 has created. Returns their number. */
 export async function wayBack(): Promise<number> {
-  const scenarios: Scenario[] = [twoLearners, stopAfterDisable, v2Keys];
+  const scenarios: Scenario[] = [twoLearners, stopAfterDisable, killAfterDisable, v2Keys];
   for (const scenario of scenarios) {
     const cluster = await ProcessCluster.start(["etcd-3.5"], { newcomers: 1, flags: QUICK_START });
     const member = cluster.members[0]!;
@@ -70,6 +70,16 @@ async function stopAfterDisable(cluster: ProcessCluster, member: Process): Promi
     const status = await ask(learner, CALL_MS, ({ maintenance }) => maintenance.status());
     return status.header.revision === header.revision;
   });
+}
+
+async function killAfterDisable(cluster: ProcessCluster, member: Process): Promise<void> {
+  await replace(cluster, member, "skein");
+  await ask(member, CALL_MS, ({ settings }) => settings.featureEnable(MEMBER_DEMOTION));
+  const flags = [`--endpoints=${member.endpoint}`, "--command-timeout=60s"];
+  const words = ["feature", "disable", MEMBER_DEMOTION];
+  await promisify(execFile)(process.execPath, [SKEINCTL, ...words, ...flags]);
+  await cluster.end(member, "SIGKILL");
+  await replace(cluster, member, "etcd-3.5");
 }
 
 async function v2Keys(cluster: ProcessCluster, member: Process): Promise<void> {

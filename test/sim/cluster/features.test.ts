@@ -186,6 +186,19 @@ test("a crash after feature disable keeps etcd out until a snapshot covers the e
   assert.equal(outcomes.size, 2, "crashes before and after the snapshot");
 });
 
+for (const crash of ["kill", "power"] as const) {
+  test(`etcd can take over from a ${crash} as soon as a member reports that`, () => {
+    const { world, leader } = started(3);
+    UNREPLAYABLE["feature disable"]!(world, leader);
+    const { replica } = leader.member!;
+    const { lastIndex } = replica.group;
+    assert.ok(replica.keepsEtcdOut);
+    assert.ok(world.clock.runUntil(() => !replica.keepsEtcdOut, 2000));
+    world.kill(leader, crash);
+    assert.ok(admitsEtcd(world, leader, lastIndex));
+  });
+}
+
 test("an unknown feature in the log stops the member", () => {
   const { world, leader } = started(1);
   propose(world, leader, { name: "later", members: [] });

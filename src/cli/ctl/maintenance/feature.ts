@@ -1,9 +1,14 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { CallOptions, Settings } from "../../../client/index.ts";
 import { renderTable, type Rows } from "../../common/table.ts";
 import { fromByteString, toByteString } from "../../../base/text.ts";
 import { requireArgs } from "../auth/auth.ts";
 import { withExtension } from "../command/extension.ts";
 import type { Command, Invocation } from "../io.ts";
+
+/** A member needs a few ticks of 100 ms to prepare its directory for etcd. */
+const POLL_MS = 100;
 
 /** The result of a settings command. Texts are byte strings. */
 interface Output {
@@ -31,12 +36,39 @@ function render(format: string, { text, json = {} }: Output): string {
   return text.rows.map((row) => `${row.join(", ")}\n`).join("");
 }
 
+/**
+ * Disables a feature. If it was the last one, waits until etcd can open each data directory.
+ * @throws ToolError if some member has not confirmed that within the time limit.
+ */
+export async function disable(
+  settings: Pick<Settings, "featureDisable" | "memberFeatures">,
+  name: string,
+  timeout: CallOptions,
+): Promise<void> {
+  await settings.featureDisable(name, timeout);
+  const endMs = performance.now() + (timeout.timeoutMs ?? Infinity);
+  for (;;) {
+    const reports = await settings.memberFeatures(timeout);
+    if (reports.some(({ enabled }) => enabled.length > 0 && !enabled.includes(name))) return;
+    const late = reports.filter(({ reachable, keepsEtcdOut }) => !reachable || keepsEtcdOut);
+    if (late.length === 0) return;
+    if (performance.now() >= endMs) {
+      const names = late.map((member) => member.name || member.id.toString(16)).join(", ");
+      const text =
+        `${name} is disabled, but etcd may still crash on the data directory of ${names}. ` +
+        "Let Skein run there, and repeat this command";
+      throw new ToolError(Exit.error, toByteString(text));
+    }
+    await sleep(POLL_MS);
+  }
+}
+
 function runSwitch(invocation: Invocation, verb: "enable" | "disable"): Promise<number> {
   requireArgs(invocation, 1, `feature ${verb} command requires feature name as its argument`);
   const name = invocation.args[0]!;
   return withSettings(invocation, async (settings, timeout) => {
     if (verb === "enable") await settings.featureEnable(fromByteString(name), timeout);
-    else await settings.featureDisable(fromByteString(name), timeout);
+    else await disable(settings, fromByteString(name), timeout);
     return { text: `Feature ${name} ${verb}d` };
   });
 }
