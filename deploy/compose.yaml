@@ -76,13 +76,13 @@ services:
           echo "Member $$name is running. Stop all first: docker compose stop" >&2
           exit 1
         done
-        now=$$(date +%s)
+        now=$$(date +%s) time=$$(date -u +%FT%TZ)
         trap 'rm -rf a/restoring b/restoring c/restoring' EXIT
         for name in a b c; do
           rm -rf $$name/restoring
           skeinutl backup restore --from=backups --name=$$name --data-dir=$$name/restoring \
             --initial-cluster=$$ETCD_INITIAL_CLUSTER --initial-cluster-token=$$now \
-            --initial-advertise-peer-urls=http://$$name:2380 "$$@"
+            --initial-advertise-peer-urls=http://$$name:2380 --bump-time=$$time "$$@"
         done
         # The old data is set aside only after all three restores have succeeded.
         for name in a b c; do

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backupOf } from "../../programs/backup/testing/backups.ts";
 import { END } from "./rebuild.ts";
-import { choose, hasDoubtfulTimes, requireNotEmptied } from "./restore.ts";
+import { choose, hasDoubtfulTimes, requireNotEmptied, revisionBeyond } from "./restore.ts";
 
 test("a restore uses the newest backup that reaches its goal, unless two histories do", () => {
   const backups = [
@@ -66,4 +66,15 @@ test("a revision that only an earlier history has needs --backup", () => {
     assert.throws(() => choose([earlier, newest], goal), refusal);
   }
   assert.equal(choose([earlier], goal), earlier, "--backup has chosen it");
+});
+
+test("a later restore begins beyond all that an earlier one can have written", () => {
+  for (const revisionMax of [1, 1e9 - 1, 1e9, 3.7e12]) {
+    assert.ok(revisionBeyond(revisionMax, 0) >= revisionMax + 1e9);
+    assert.equal(revisionBeyond(revisionMax, 61_000) - revisionBeyond(revisionMax, 60_000), 1e6);
+    assert.equal(revisionBeyond(revisionMax, -1e12), revisionBeyond(revisionMax, 0));
+  }
+  const yearMs = 365 * 86_400_000;
+  assert.ok(revisionBeyond(1, 10 * yearMs) < 2 ** 49);
+  assert.throws(() => revisionBeyond(1, 56 * yearMs), /Check the clock/u);
 });

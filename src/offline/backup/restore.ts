@@ -10,16 +10,30 @@ import {
 import { BackupError } from "../../programs/backup/target.ts";
 import { beginRestore } from "../../storage/restore/half-restored.ts";
 import { restore, type Restore } from "../../storage/restore/restore.ts";
+import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
 import { Creations } from "../creations.ts";
 import { type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
 import { timeText } from "./times.ts";
 
+/** A million revisions in a second, which is several times what any cluster can write. */
+const REVISIONS_PER_MS = 1000;
+/** 35 years at that rate. Only a wrong clock gets there, and far more must be left below 2^53. */
+const RESTORED_REVISION_MAX = 2 ** 50;
+
 /**
- * Clients may have seen the revisions of an earlier restore, which was bumped too. Returns the
- * multiple of `step` that takes `backup` at least half a step beyond `revisionMax`.
+ * The revision at which a restored cluster begins by default. Clients may have seen the revisions
+ * of an earlier restore that the target knows nothing of. So the result grows with `ageMs`, the
+ * time since the target's newest backup began, and faster than that cluster can have written.
+ * @throws BackupError
  */
-export function bumpBeyond(revisionMax: number, backup: Backup, step: number): number {
-  return step * (1 + Math.round((revisionMax - backup.start.revision) / step));
+export function revisionBeyond(revisionMax: number, ageMs: number): number {
+  const beyond = ADVISED_BUMP * (2 + Math.floor(revisionMax / ADVISED_BUMP));
+  const revision = beyond + REVISIONS_PER_MS * Math.max(0, Math.floor(ageMs));
+  if (revision <= RESTORED_REVISION_MAX) return revision;
+  throw new BackupError(
+    `by its age, this backup would be restored at revision ${revision}, which is too high. ` +
+      "Check the clock, or give --bump-revision",
+  );
 }
 
 /** True if a replay of the backup's changes can stop at `revision`. */
@@ -83,6 +97,8 @@ export function requireNotEmptied(backups: readonly Backup[], backup: Backup): v
 export interface BackupRestore extends Omit<Rebuild, "path"> {
   readonly destination: Omit<Restore, "source" | "skipDigest" | "cluster">;
   readonly cluster: (rebuilt: Rebuilt) => Restore["cluster"];
+  /** Replaces the `bumpRevision` of the destination. */
+  readonly bump?: (rebuilt: Rebuilt) => number | null;
   /** Makes a sharded directory instead of an ordinary one. */
   readonly restoreShards?: typeof restore | undefined;
 }
@@ -104,7 +120,8 @@ export async function restoreBackup(
     const rebuilt = await rebuild({ ...work, path, appliesQueue: true });
     progress.end();
     const cluster = work.cluster(rebuilt);
-    const replayed = { ...destination, source: path, skipDigest: true, cluster };
+    const bumpRevision = work.bump?.(rebuilt) ?? destination.bumpRevision;
+    const replayed = { ...destination, source: path, skipDigest: true, cluster, bumpRevision };
     const clusterId = (work.restoreShards ?? restore)(replayed);
     disk.unlinkSync(path);
     made.keep();

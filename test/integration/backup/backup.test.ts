@@ -48,18 +48,27 @@ test(`restores equal the source, across a restart and a compaction (SEED=${SEED}
 
   const { keys } = await stateOf(client);
   await rig.restored([], async (restored) => {
-    assert.deepEqual(await stateOf(restored), { keys, revision: end.revision + 1e9 });
+    const state = await stateOf(restored);
+    assert.deepEqual(state.keys, keys);
+    assert.ok(state.revision >= end.revision + 1e9);
     await assert.rejects(stateOf(restored, end.revision), { code: "Compacted" });
     const leases = async ({ lease }: Client) => new Set((await lease.list()).leases);
     assert.deepEqual(await leases(restored), await leases(client));
   });
+  const nowMs = Date.now();
+  const bumpTime = (afterMs: number) => `--bump-time=${new Date(nowMs + afterMs).toISOString()}`;
   const idAt = async (revision: number): Promise<string> => {
     const dataDir = `${rig.dir}/${randomBytes(4).toString("hex")}`;
-    const { out } = await rig.utl("restore", `--data-dir=${dataDir}`, `--to-revision=${revision}`);
-    return /id is (\w+)/.exec(out)![1]!;
+    const flags = [`--data-dir=${dataDir}`, `--to-revision=${revision}`, bumpTime(0)];
+    return /id is (\w+)/.exec((await rig.utl("restore", ...flags)).out)![1]!;
   };
-  const byDefault = await rig.utl("restore", `--data-dir=${rig.dir}/default`);
-  assert.match(byDefault.err, /raised by 1000000000. If clients have used an earlier restore/);
+  const revisions: number[] = [];
+  for (const flags of [[bumpTime(0)], [bumpTime(1000), `--to-revision=${end.revision - 1}`]]) {
+    await rig.restored(flags, async (each) => void revisions.push((await stateOf(each)).revision));
+  }
+  assert.equal(revisions[1]! - revisions[0]!, 1e6, "a second restore, of an earlier state");
+  const members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381";
+  assert.match(await rig.failure("restore", members), /the same --bump-time=\d{4}-/);
   assert.equal(await idAt(end.revision), await idAt(end.revision));
   assert.notEqual(await idAt(end.revision), await idAt(end.revision - 1));
 });

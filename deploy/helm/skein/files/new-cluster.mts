@@ -12,7 +12,7 @@ import { occupants, PARTIAL_PREFIX, requireAccess, RESTORED_DIR } from "./volume
 
 /** The operator's consent to create an empty cluster once, in the place of a lost one. */
 export const BOOTSTRAP_FILE = "tmp/bootstrap";
-/** As `backup restore` does by default. Without them, clients with caches can miss changes. */
+/** `backup restore` bumps by default. Without a bump, clients with caches can miss changes. */
 const BUMP_FLAGS = ["--bump-revision=1000000000", "--mark-compacted"];
 
 /** What the target of a backup has before its first snapshot. */

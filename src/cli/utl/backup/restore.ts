@@ -1,16 +1,16 @@
 import {
-  bumpBeyond,
   choose,
   hasDoubtfulTimes,
   requireNotEmptied,
   restoreBackup,
+  revisionBeyond,
   historyWarning,
 } from "../../../offline/backup/restore.ts";
 import { parseTime, timeText } from "../../../offline/backup/times.ts";
 import { newProgress } from "../../../offline/world.ts";
+import { isAhead } from "../../../programs/backup/catalog.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
-import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
 import { Exit } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import {
@@ -36,8 +36,14 @@ const FLAGS: readonly FlagSpec[] = [
   {
     name: "bump-revision",
     type: "int64",
-    fallback: String(ADVISED_BUMP),
-    usage: "amount to add to the revision, which is then marked as compacted",
+    fallback: "0",
+    usage: "amount to add to the revision, instead of one that grows with --bump-time",
+  },
+  {
+    name: "bump-time",
+    type: "string",
+    fallback: "",
+    usage: "the present time, the same for all members; a single member does not need it",
   },
   {
     name: "no-bump",
@@ -59,17 +65,33 @@ function goalOf(flags: FlagSet): Goal {
     return { ...END, revision: positive(flags, "to-revision") };
   }
   if (!flags.changed("to-time")) return END;
-  const timeMs = parseTime(textFlag(flags, "to-time"));
-  if (timeMs === null) {
-    throw new UsageError("--to-time must be a time with a zone, such as 2026-01-02T15:04:05Z");
-  }
-  return { ...END, timeMs };
+  return { ...END, timeMs: timeOf(flags, "to-time") };
 }
 
-function bumpOf(flags: FlagSet): number | null {
-  if (!flags.flag("no-bump")) return positive(flags, "bump-revision");
-  if (!flags.changed("bump-revision")) return null;
+function timeOf(flags: FlagSet, name: string): number {
+  const timeMs = parseTime(textFlag(flags, name));
+  if (timeMs !== null) return timeMs;
+  throw new UsageError(`--${name} must be a time with a zone, such as 2026-01-02T15:04:05Z`);
+}
+
+/** The amount that the flags ask for; null for none, and `by time` if they name no amount. */
+function bumpOf(flags: FlagSet): number | null | "by time" {
+  const isGiven = flags.changed("bump-revision");
+  if (!flags.flag("no-bump")) return isGiven ? positive(flags, "bump-revision") : "by time";
+  if (!isGiven) return null;
   throw new UsageError("give --bump-revision or --no-bump, not both");
+}
+
+/** All members need the same revision, so each must not read its own clock. */
+function bumpTimeOf(invocation: Invocation): number {
+  const { flags, world } = invocation;
+  if (flags.changed("bump-time")) return timeOf(flags, "bump-time");
+  const nowMs = world.clock.wallMs();
+  if (clusterOfFlags(invocation).members.length === 1) return nowMs;
+  throw new UsageError(
+    `restore each of several members with the same --bump-time=${new Date(nowMs).toISOString()}, ` +
+      "so that they reuse no revision. Take a new time whenever you restore the cluster again",
+  );
 }
 
 function positive(flags: FlagSet, name: string): number {
@@ -88,32 +110,28 @@ const CLOCK_WARNING =
   "Warning: a clock is or was wrong, so the times of this backup cannot be trusted. Check the " +
   "restored data, or choose the state with --to-revision.\n";
 
-/** The default must be equal on all hosts, so it can depend only on what the target has seen. */
-function secondRestoreNote(bumpRevision: number): string {
-  return (
-    `Note: the revision is raised by ${bumpRevision}. If clients have used an earlier restore ` +
-    "that was never backed up to this target, their watches can miss changes. In that case, " +
-    `restore all members with a --bump-revision that is ${ADVISED_BUMP} above its revision.\n`
-  );
-}
+const BUMP_WARNING =
+  "Warning: the newest backup is dated after this restore, so an earlier restore may have got " +
+  "the same revisions. If clients have used one, restore with a --bump-revision above them.\n";
 
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
   const goal = goalOf(flags);
   const bump = bumpOf(flags);
+  const bumpTimeMs = bump === "by time" ? bumpTimeOf(invocation) : Infinity;
   const place = destinationOf(invocation);
   const sharded = await shardedRestoreOf(flags);
-  const { repository, backups, revisionMax } = await openSource(invocation);
+  const { repository, backups, revisionMax, newestStartMs } = await openSource(invocation);
   const backup = choose(backups, goal);
   if (goal === END) requireNotEmptied(backups, backup);
-  const isExact = bump === null || flags.changed("bump-revision");
-  const bumpRevision = isExact ? bump : bumpBeyond(revisionMax, backup, bump);
-  const destination = { ...place, bumpRevision };
+  const beyond = bump === "by time" ? revisionBeyond(revisionMax, bumpTimeMs - newestStartMs) : 0;
+  const bumpAt = (revision: number) => (bump === "by time" ? beyond - revision : bump);
+  const destination = { ...place, bumpRevision: null };
   // Members that were restored to different states get different cluster ids, and so cannot join.
   const cluster = ({ index, revision }: Rebuilt) =>
     clusterOfFlags(
       invocation,
-      `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${revision} ${bumpRevision}`,
+      `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${revision} ${bumpAt(revision)}`,
     );
   const progress = newProgress(world);
   const skipsHashes = flags.flag("skip-hash-check");
@@ -126,6 +144,7 @@ async function run(invocation: Invocation): Promise<number> {
     goal,
     destination,
     cluster,
+    bump: ({ revision }: Rebuilt) => bumpAt(revision),
     skipsHashes,
     mayCompact,
   };
@@ -141,7 +160,7 @@ async function run(invocation: Invocation): Promise<number> {
     world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
   const isDoubtful = hasDoubtfulTimes(backups, backup, goal, world.clock.wallMs());
   if (isDoubtful) world.err(CLOCK_WARNING);
-  if (!isExact) world.err(secondRestoreNote(bumpRevision!));
+  if (isAhead(newestStartMs, bumpTimeMs)) world.err(BUMP_WARNING);
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   if (backup.isWatched) world.err(watchNote(backup, rebuilt.guessedLeases));
   if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);
