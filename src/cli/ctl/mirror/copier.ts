@@ -1,4 +1,4 @@
-import { ops } from "../../../client/index.ts";
+import { EtcdError, ops } from "../../../client/index.ts";
 import type { Client, KeyValue, Op } from "../../../client/index.ts";
 
 /**
@@ -16,6 +16,8 @@ export interface MirrorPlan {
   readonly newPrefix: Uint8Array;
   /** Maximum operations per transaction. */
   readonly txnOpsMax: number;
+  /** Reports that the destination cannot be reached, and pauses before the next attempt. */
+  readonly awaitDestination: (error: EtcdError) => Promise<void>;
 }
 
 /** Copies the keys with some prefix to another cluster, and then all their changes. */
@@ -26,6 +28,8 @@ export class Copier {
   /** The operations of the next transaction. */
   #operations: Op[] = [];
   #bytes = 0;
+  /** The revision of the source whose changes are being copied; 0 during the first copy. */
+  revision = 0;
 
   constructor(plan: MirrorPlan) {
     this.#plan = plan;
@@ -43,11 +47,11 @@ export class Copier {
   /** Copies all changes from `startRevision` on, in order. Only ends with an EtcdError. */
   async follow(startRevision: number): Promise<void> {
     const { from, prefix } = this.#plan;
-    let revision = 0;
+    this.revision = startRevision;
     for await (const { events } of from.watch(prefix, { prefix: true, startRevision })) {
       for (const { type, kv } of events) {
-        if (kv.modRevision !== revision) await this.#commit();
-        revision = kv.modRevision;
+        if (kv.modRevision !== this.revision) await this.#commit();
+        this.revision = kv.modRevision;
         await (type === "put" ? this.#put(kv) : this.#delete(kv));
       }
       await this.#commit();
@@ -82,7 +86,28 @@ export class Copier {
     if (success.length === 0) return;
     this.#operations = [];
     this.#bytes = 0;
-    await this.#plan.to.kv.runTxn({ success });
+    await this.#send(success);
     this.total += success.length;
   }
+
+  /**
+   * Waits for a destination that is down, because a new mirror would miss the deletions of that
+   * time. A write in doubt is not repeated: its first attempt could overwrite later changes.
+   */
+  async #send(success: readonly Op[]): Promise<void> {
+    for (;;) {
+      try {
+        await this.#plan.to.kv.runTxn({ success });
+        return;
+      } catch (error) {
+        if (this.revision === 0 || !isUnsent(error)) throw error;
+        await this.#plan.awaitDestination(error);
+      }
+    }
+  }
+}
+
+function isUnsent(error: unknown): error is EtcdError {
+  if (!(error instanceof EtcdError) || error.mayHaveApplied) return false;
+  return error.code === "Unavailable" || error.code === "DeadlineExceeded";
 }

@@ -1,3 +1,4 @@
+import { EtcdError } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { saturated } from "../command/key-args.ts";
@@ -9,6 +10,9 @@ import { Copier } from "./copier.ts";
 
 /** How often the number of copied keys is printed, ms. */
 const REPORT_MS = 30_000;
+
+/** The pause before the next attempt to reach the destination. */
+const RETRY_MS = 1000;
 
 const FLAGS: readonly FlagSpec[] = [
   { name: "prefix", type: "string", fallback: "", usage: "mirror only keys with this prefix" },
@@ -48,14 +52,22 @@ function runMirror(invocation: Invocation): Promise<number> {
   const txnOpsMax = Math.max(1, saturated(flags.number("max-txn-ops")));
   const startRevision = saturated(flags.number("rev"));
   return withSession(invocation, async ({ client, timeoutMs }) => {
-    // With a time limit, a mirror that no longer works ends with an error.
+    // With a time limit, a destination that takes a write and hangs ends the mirror.
     const to = await destinationClient(invocation, [endpoint], { timeoutMs });
+    const awaitDestination = (error: Error): Promise<void> => {
+      io.err(`Warning: waiting for the destination: ${errorText(error)}\n`);
+      return io.sleep(RETRY_MS);
+    };
+    let copier: Copier | null = null;
     try {
-      const copier = new Copier({ ...prefixes, txnOpsMax, from: await client(), to });
+      copier = new Copier({ ...prefixes, txnOpsMax, from: await client(), to, awaitDestination });
       void report(copier, io);
       await copier.follow(startRevision > 0 ? startRevision : (await copier.copyAll()) + 1);
     } catch (error) {
       if (error instanceof ToolError) throw error;
+      if (error instanceof EtcdError && error.mayHaveApplied && copier?.revision) {
+        io.err(`To miss no deletion, start the mirror again with --rev=${copier.revision}.\n`);
+      }
       throw new ToolError(Exit.error, errorText(error), { cause: error });
     } finally {
       logConnectionErrors(to, io);
