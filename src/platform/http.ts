@@ -65,6 +65,11 @@ export interface HttpListener {
   onEnd(): void;
   /** The client has caught up after a `write` that returned false. */
   onWritable(): void;
+  /**
+   * HTTP/1.1 only: the client has ended its input after the whole request. It may have left, or may
+   * still read. Return true to answer it anyway; otherwise `onAbort` follows. It can be repeated.
+   */
+  onHalfClose?(): boolean;
   /** The client has left, or the server has closed the connection. */
   onAbort(): void;
 }

@@ -11,6 +11,7 @@ import type {
   HttpRequest,
   HttpResponse,
 } from "../../platform/http.ts";
+import type { TimerHandle } from "../../platform/clock.ts";
 import { logRequestFault } from "../../platform/logger.ts";
 import { type Reservation, Reservations } from "../../platform/sched/reservations.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
@@ -26,6 +27,11 @@ export const SMALL_BODY_BYTES = 16 * 1024;
 const INPUT_COPIES = 3;
 /** A client that stalls an upload for this long loses its request, and the memory of that. */
 const BODY_TIMEOUT_MS = 30_000;
+/**
+ * How long after its start a request outlives the end of its client's input. That is enough for a
+ * write in a sound cluster. A client that has given up on a slow request still cancels it.
+ */
+const HALF_CLOSE_MS = 2000;
 /** Text that is encoded in one step, in about a millisecond. A longer reply is sent in chunks. */
 const CHUNK_CHARACTERS = 32 * 1024;
 const NO_MEMORY =
@@ -98,6 +104,9 @@ export class Exchange implements HttpListener {
   #hasBegun = false;
   #isBlocked = false;
   #wake: (() => void) | null = null;
+  /** Until this monotonic time, the end of the client's input does not cancel the request. */
+  #halfCloseEndMs = Number.NEGATIVE_INFINITY;
+  #halfCloseTimer: TimerHandle | null = null;
 
   /** Use `Exchanges.serve`. */
   constructor(
@@ -152,7 +161,13 @@ export class Exchange implements HttpListener {
       else this.#send(errorReply(failure.status, failure.message));
     } finally {
       this.#reservations.close(this.#reservation);
+      if (this.#halfCloseTimer !== null) this.#world.clock.cancelTimer(this.#halfCloseTimer);
     }
+  }
+
+  /** Answers a client that ends its input right after the request, as `nc -N` does. */
+  allowHalfClose(): void {
+    this.#halfCloseEndMs = this.#world.clock.monotonicMs() + HALF_CLOSE_MS;
   }
 
   /** Counts the memory of the request for a user that the cluster has authenticated. */
@@ -257,6 +272,17 @@ export class Exchange implements HttpListener {
   onWritable(): void {
     this.#isBlocked = false;
     this.wake();
+  }
+
+  onHalfClose(): boolean {
+    const { clock } = this.#world;
+    const leftMs = this.#halfCloseEndMs - clock.monotonicMs();
+    if (leftMs <= 0) return false;
+    this.#halfCloseTimer ??= clock.startTimer(leftMs, () => {
+      this.#response.abort();
+      this.onAbort();
+    });
+    return true;
   }
 
   onAbort(): void {

@@ -233,6 +233,8 @@ export class Http1Connection implements SocketHandler {
     if (!this.#hasClientEnded || this.#isOver) return;
     // As in Go, the end of input cancels a call. Other requests are still answered (`nc -N`).
     const isIdle = this.#response === null && this.#unparsed === null;
+    const isCutOff = this.#isInBody && this.#unparsed === null;
+    if (!isCutOff && this.#listener?.onHalfClose?.() === true) return;
     if (isIdle || this.#listener !== null) this.#closeAfterOutput();
   }
 

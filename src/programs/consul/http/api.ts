@@ -93,6 +93,8 @@ export class ConsulApi {
 
   /** An `ExchangeHandler`. */
   async handle(exchange: Exchange): Promise<Answer> {
+    // In Consul, the end of input ends at most a blocking query.
+    if (!/[?&]index=/u.test(exchange.request.target)) exchange.allowHalfClose();
     const answer = await this.#route(exchange).catch(replyTo);
     const hasClientLeft = exchange.signal.aborted && answer?.status === 400;
     if (!hasClientLeft) this.#requests.with(String(answer?.status)).add(1);
