@@ -103,6 +103,7 @@ table("a running member must serve, keep up, and match the others", [
   ["mixed-versions", third({ state: { version: "3.6.2" } })],
   ["mixed-versions", third({ vitals: { isSkein: true } })],
   ["!unsafe-mix", third({ vitals: { unsafePeers: ["3.5.17"] } })],
+  ["!key-reload", third({ vitals: { hasKeyReloadFailed: true } })],
   ["?metrics", third(NO_METRICS)],
   ["two-voters", factsOf([{}, {}])],
   ["?members", factsOf([{}, {}], { listError: "x" })],

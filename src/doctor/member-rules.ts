@@ -66,6 +66,7 @@ export function memberFindings(facts: Facts): Finding[] {
     ),
     ...corruption(facts),
     ...members.flatMap(likelyLoss),
+    ...members.flatMap(failedKeyReload),
     ...divergence(facts),
     ...refusals(facts),
     ...composition(facts),
@@ -167,6 +168,11 @@ function likelyLoss({ name, vitals }: ExaminedMember): Finding[] {
   if (copy === "") return [];
   const recover = { program: "skeinutl", words: ["recover", "--data-dir", copy, "recovered.db"] };
   return [critical("likely-loss", { name, copy }, recover)];
+}
+
+function failedKeyReload(member: ExaminedMember): Finding[] {
+  if (member.vitals?.hasKeyReloadFailed !== true) return [];
+  return [critical("key-reload", { name: member.name }, at([member], "endpoint", "health"))];
 }
 
 function refusals({ members, federation }: Facts): Finding[] {

@@ -109,6 +109,10 @@ healthy majority, stop it meanwhile, so that its clients move on.`,
     "The cluster has two voters, and stops if either fails",
     "Add a third member with member add, or promote a learner.",
   ],
+  "key-reload": [
+    "{name} could not reload its encryption keys, so its next start may fail",
+    "Its log names the cause. Put the earlier keys back after the new one, and send it SIGHUP.",
+  ],
   "unsafe-mix": [
     "etcd {versions} checks permissions differently from Skein, so this cluster can lose writes",
     "Replace the remaining etcd members now, with Skein or with etcd's newest patch release.",

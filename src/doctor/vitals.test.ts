@@ -40,6 +40,7 @@ test("recent durations are those between the two scrapes", () => {
     advisedIoThreads: 0,
     doubtedCopy: "",
     unsafePeers: [],
+    hasKeyReloadFailed: false,
     refusedPrefixes: [],
     walSync: latency([100, 1500, 1990], [200, 1000, 1980]),
     commit: latency(),

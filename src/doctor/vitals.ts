@@ -44,6 +44,8 @@ export interface Vitals {
   readonly doubtedCopy: string;
   /** The releases of etcd beside which a Skein member with authentication can lose writes. */
   readonly unsafePeers: readonly string[];
+  /** True if a Skein member's last reload of its encryption keys has failed. */
+  readonly hasKeyReloadFailed: boolean;
   readonly refusedPrefixes: readonly RefusedPrefix[];
   readonly walSync: Latency;
   readonly commit: Latency;
@@ -109,6 +111,7 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
     advisedIoThreads: after.get("skein_io_threads_advised") ?? 0,
     doubtedCopy: unescaped(labelsOf(after, /^skein_database_in_doubt\{copy="(.+)"\}/su)[0] ?? ""),
     unsafePeers: labelsOf(after, /^skein_unsafe_etcd_peer\{version="([\d.]+)"/u),
+    hasKeyReloadFailed: after.get("skein_encryption_reload_failed") === 1,
     refusedPrefixes: refusedPrefixesIn(after),
     walSync: latency("etcd_disk_wal_fsync_duration"),
     commit: latency("etcd_disk_backend_commit_duration"),

@@ -135,6 +135,12 @@ test("a rotation is reported only if the files have got another key", () =>
       assert.equal(await reload(old + next), "key is unchanged", "the new key was appended");
       assert.equal(await reload(next + old), "rotated the encryption key");
       assert.equal(await reload(next + old), "key is unchanged", "a second reload");
+      const metrics = async () => (await fetch(`http://127.0.0.1:${port}/metrics`)).text();
+      fs.writeFileSync(keyFile, old);
+      process.kill(server.pid, "SIGHUP");
+      await waitFor("the failure", async () => (await metrics()).includes("reload_failed 1\n"));
+      await reload(next);
+      assert.match(await metrics(), /^skein_encryption_reload_failed 0$/m);
     } finally {
       await server.end("SIGKILL");
     }

@@ -4,6 +4,7 @@ import { nodeCiphers } from "../../platform/node/ciphers.ts";
 import { isLink } from "../../platform/node/disk/file-status.ts";
 import { loadKeys } from "../../platform/node/encryption-key.ts";
 import type { Logger } from "../../platform/logger.ts";
+import type { Gauge } from "../../platform/metrics.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { checkMember, EncryptionError } from "../../storage/encryption/directory.ts";
@@ -16,15 +17,20 @@ export class Encryption {
   readonly disk: EncryptedDisk;
   readonly #config: MemberConfig;
   readonly #logger: Logger;
+  readonly #hasFailed: Gauge;
   #onStarted: () => void = () => {};
   /** Rotations run one after the other, and only once the member has locked its files. */
   #queue = new Promise<void>((resolve) => (this.#onStarted = resolve));
   #isClosed = false;
 
-  private constructor(config: MemberConfig, { disk, logger }: Platform, keys: MasterKeys) {
+  private constructor(config: MemberConfig, { disk, logger, metrics }: Platform, keys: MasterKeys) {
     this.disk = new EncryptedDisk(disk, keys);
     this.#config = config;
     this.#logger = logger;
+    this.#hasFailed = metrics.gauge({
+      name: "skein_encryption_reload_failed",
+      help: "1 if the last reload or rotation of the encryption keys has failed.",
+    });
   }
 
   /** @throws KeyError, EncryptionError or DiskError, by rejection. */
@@ -51,8 +57,12 @@ export class Encryption {
   }
 
   #rotate(load: () => MasterKeys | Promise<MasterKeys>): Promise<void> {
-    const rotation = this.#queue.then(async () => this.#rotateTo(await load()));
+    const rotation = this.#queue.then(async () => {
+      await this.#rotateTo(await load());
+      this.#hasFailed.set(0);
+    });
     this.#queue = rotation.catch((error: Error) => {
+      this.#hasFailed.set(1);
       const remedy = error instanceof EncryptionError ? error.remedy : "Keep the earlier keys.";
       const fields = { error: error.message, remedy };
       this.#logger.log("error", "failed to rotate the encryption key", fields);

@@ -38,6 +38,7 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
     advisedIoThreads: 0,
     doubtedCopy: "",
     unsafePeers: [],
+    hasKeyReloadFailed: false,
     refusedPrefixes: [],
   };
   const latencies = {
