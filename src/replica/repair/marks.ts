@@ -18,22 +18,26 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `history`: see `history-file.ts`.
  * - `fenced`: see `federation/start.ts`.
  */
-export type Mark =
-  | "needs-repair"
-  | "copied"
-  | "own-writes"
-  | "rejoining"
-  | "disputed"
-  | "separate-wal"
-  | "other-history"
-  | "new-cluster"
-  | "removed"
-  | "rival"
-  | "force-refused"
-  | "former-members"
-  | "joined"
-  | "history"
-  | "fenced";
+export const MARKS = [
+  "needs-repair",
+  "copied",
+  "own-writes",
+  "rejoining",
+  "disputed",
+  "separate-wal",
+  "other-history",
+  "new-cluster",
+  "removed",
+  "rival",
+  "force-refused",
+  "former-members",
+  "joined",
+  "history",
+  "fenced",
+] as const;
+
+/** The name of one of the MARKS. */
+export type Mark = (typeof MARKS)[number];
 
 /**
  * Stores each mark as a small file in `member/`, which etcd ignores. Changes are atomic and
