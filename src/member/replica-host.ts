@@ -10,6 +10,7 @@ import type { PeerPort } from "../edge/peer/peer-port.ts";
 import { refuseFork } from "../edge/peer/fork-gate.ts";
 import { PeerRoutes } from "../edge/peer/peer-routes.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import { POLL_MS, pollUntil } from "../platform/sched/retry.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
 import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
@@ -25,6 +26,12 @@ import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/em
 import { runWithPauses } from "./run-with-pauses.ts";
 import { newTokenProvider } from "./token-provider.ts";
 import type { TokenProvider } from "../service/auth/authenticator.ts";
+
+/**
+ * A stopping member deletes the keys of its waiting Lock and Campaign calls for at most this long.
+ * With the default timeouts, that leaves time for an election.
+ */
+const LOCK_CLEAN_UP_MS = 4000;
 
 /** The parts of the process, all of which outlive a replica. */
 export interface ReplicaHostOptions extends ReplicaTuning {
@@ -59,6 +66,8 @@ export class ReplicaHost {
   #tokens: TokenProvider = null;
   /** No replica may be opened or started any more. */
   #isStopping = false;
+  /** When `close` stops waiting for the deletion of lock keys, in monotonic ms. */
+  #lockCleanUpEndMs: number | null = null;
   /** Calls of `close` that wait for `open`, which cannot be interrupted. */
   readonly #afterOpen: (() => void)[] = [];
 
@@ -168,7 +177,12 @@ export class ReplicaHost {
   stopServing(): void {
     this.#isServing = false;
     this.#options.dispatcher.close();
-    if (this.isOpen) this.replica.service.endStreams();
+    if (!this.isOpen) return;
+    const { service } = this.replica;
+    // A replica that has failed can delete no keys.
+    if (this.#isStopping) service.locks.stop();
+    else this.#lockCleanUpEndMs ??= this.#options.platform.clock.monotonicMs() + LOCK_CLEAN_UP_MS;
+    service.endStreams();
   }
 
   /**
@@ -195,7 +209,28 @@ export class ReplicaHost {
       });
     if (this.#phase === "opening") this.#afterOpen.push(() => this.close(done));
     else if (this.#replica === null) closed(null);
-    else this.keySpaces.handOver(() => this.replica.close(closed));
+    else this.#afterLockCleanUp(() => this.keySpaces.handOver(() => this.replica.close(closed)));
+  }
+
+  /** A waiter's key that stays would own the lock one day, and its caller would not know that. */
+  #afterLockCleanUp(next: () => void): void {
+    const { clock, logger } = this.#options.platform;
+    const { locks } = this.replica.service;
+    const endMs = this.#lockCleanUpEndMs ?? -Infinity;
+    const isOver = (): boolean => locks.isIdle || clock.monotonicMs() >= endMs;
+    pollUntil(clock, POLL_MS.step, isOver, () => {
+      if (locks.keys.size > 0) {
+        logger.log(
+          "warn",
+          "stopping before the keys of ended Lock and Campaign calls are deleted",
+          {
+            keys: locks.keys.size,
+            remedy: "Clients must repeat these calls with the same lease, or revoke that lease.",
+          },
+        );
+      }
+      next();
+    });
   }
 
   /** True if a linearizable read must wait for committed entries that are not applied yet. */

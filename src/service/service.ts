@@ -247,11 +247,12 @@ export class Service implements RpcService {
     this.#isStopping = true;
     this.#abortStreams(WIRE_ERRORS.stopped, () => true);
     this.#parts.health.stop();
-    this.locks.stop();
+    this.locks.endCalls();
   }
 
   /** Stops all work, and answers waiting writes with `server stopped`. The store may close next. */
   stop(): void {
+    this.locks.stop();
     this.endStreams();
     this.#options.keySpace().endCalls();
     this.#parts.kv.stop();

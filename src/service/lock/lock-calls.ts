@@ -73,7 +73,19 @@ export class LockCalls {
     this.keys.tick();
   }
 
-  /** Ends all waiting calls at shutdown. */
+  /** Begins a graceful shutdown: ends all waiting calls, and starts to delete their keys. */
+  endCalls(): void {
+    this.waiters.cancelAll();
+    this.elections.stop();
+  }
+
+  /** True if no call waits, and no key of an ended call is still to be put or deleted. */
+  get isIdle(): boolean {
+    // An ended call keeps its memory while its put is in flight.
+    return this.memory.heldBytes === 0 && this.keys.size === 0;
+  }
+
+  /** Ends all waiting calls, and deletes no more keys. */
   stop(): void {
     this.keys.stop();
     this.waiters.stop();

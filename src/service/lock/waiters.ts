@@ -190,6 +190,15 @@ export class Waiters {
     this.#giveUp(waiter);
   }
 
+  /** Fails all waiting calls with `server stopped`, and cleans up as after a cancellation. */
+  cancelAll(): void {
+    for (const callId of [...this.#waiters.keys()]) {
+      this.#options.reads.cancel(callId);
+      this.cancel(callId);
+      this.#options.sink.finish(callId, WIRE_ERRORS.stopped.code, WIRE_ERRORS.stopped.message);
+    }
+  }
+
   /** Ends all waiting calls. Their keys keep their queue positions until the leases expire. */
   stop(): void {
     for (const waiter of [...this.#waiters.values()]) {

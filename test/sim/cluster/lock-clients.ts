@@ -67,9 +67,11 @@ export class ClusterLockClients {
     const { world } = this;
     const victim = this.#prng.below(2) === 0 ? (world.leader ?? this.#any()) : this.#any();
     const others = world.machines.filter((machine) => machine !== victim);
-    const kind = this.#prng.below(4);
+    const kind = this.#prng.below(5);
     if (kind === 0) world.kill(victim, "kill");
     else if (kind === 1) world.stall(victim);
+    // An orderly stop deletes the keys of waiters, while their clients already ask other members.
+    else if (kind === 2) world.stop(victim);
     else {
       world.network.partition(
         [victim.name],

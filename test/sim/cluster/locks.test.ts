@@ -244,6 +244,57 @@ test("a member that stops as a lock comes free answers once", () => {
   assert.deepEqual(world.fatal, []);
 });
 
+const STOPPED = { ok: false, code: 14, text: "etcdserver: server stopped" };
+
+for (const role of ["leader", "other"] as const) {
+  test(`an orderly stop deletes the keys of waiters, also in flight; ${role}`, () => {
+    for (const waitMs of [0, 0.5, 1, 2, 1000]) {
+      const { world, [role]: stopping } = worldOf(90);
+      const holder = lock(stopping, 1n);
+      assert.ok(world.clock.runUntil(() => holder.outcome !== null, 5000));
+      const waiters = [lock(stopping, 2n), campaign(stopping, 3n)];
+      world.clock.runFor(waitMs);
+      assert.ok(world.stop(stopping) < 1000, "the stop does not wait for its limit");
+      for (const { outcome } of waiters) assert.deepEqual(outcome, STOPPED);
+      const survivor = world.newLeader();
+      assert.equal(world.get(survivor, "l/1"), "");
+      assert.equal(world.get(survivor, "l/2"), undefined, `stopped after ${waitMs} ms`);
+      assert.equal(world.get(survivor, "l/3"), undefined, `stopped after ${waitMs} ms`);
+    }
+  });
+}
+
+test("an orderly stop keeps the key of a holder that has asked again", () => {
+  for (let waitMs = 0; waitMs < 6; waitMs += 0.5) {
+    const { world, leader, other } = worldOf(91);
+    const holder = lock(leader, 1n);
+    assert.ok(world.clock.runUntil(() => holder.outcome !== null, 5000));
+    lock(other, 1n);
+    world.clock.runFor(waitMs);
+    world.stop(other);
+    assert.equal(world.get(leader, "l/1"), "", `stopped after ${waitMs} ms`);
+  }
+});
+
+test("an orderly stop without a quorum is bounded, and takes no lock won elsewhere", () => {
+  const { world, leader, other } = worldOf(92);
+  const holder = lock(leader, 1n);
+  assert.ok(world.clock.runUntil(() => holder.outcome !== null, 5000));
+  const first = lock(other, 2n);
+  world.clock.runFor(1000);
+  cutOff(world, other);
+  const second = lock(leader, 2n);
+  const unlock = encodeUnlockRequestToBytes({ key: utf8("l/1") });
+  assert.ok(world.call(leader, "v3lockpb.Lock/Unlock", unlock).ok);
+  assert.ok(world.clock.runUntil(() => second.outcome?.ok === true, 5000));
+  assert.ok(world.stop(other) < 5000);
+  assert.deepEqual(first.outcome, STOPPED);
+  world.network.heal();
+  world.start([other]);
+  world.clock.runFor(5000);
+  assert.equal(world.get(leader, "l/2"), "");
+});
+
 test("Observe on a lagging member reports no former leader", () => {
   const { world, leader, other } = worldOf(82);
   assert.ok(world.put(leader, "e/1", "old").ok);

@@ -296,6 +296,18 @@ export class ClusterWorld {
     machine.disk = machine.disk.crash(mode);
   }
 
+  /** Stops a member in order, and returns the virtual time that this took, in ms. */
+  stop(machine: Machine): number {
+    const { host } = machine.member!;
+    const startMs = this.clock.monotonicMs();
+    let isClosed = false;
+    host.stopServing();
+    host.close(() => (isClosed = true));
+    assert.ok(this.clock.runUntil(() => isClosed, 60_000));
+    this.kill(machine, "kill");
+    return this.clock.monotonicMs() - startMs;
+  }
+
   /** The first machine whose member considers itself the leader; undefined when there is none. */
   get leader(): Machine | undefined {
     return this.machines.find(({ member }) => member?.replica.group.isLeader === true);
