@@ -27,6 +27,7 @@ function exchangeOf(line: string, body: string, headers: Record<string, string>,
     signal: new AbortController().signal,
     body: async (bytesMax) => (body.length > bytesMax ? null : Buffer.from(body)),
     identify: (user) => void (account.user = user),
+    allowHalfClose: () => {},
     charge(bytes) {
       account.bytes += bytes;
       if (!(account.bytes >= 0))
