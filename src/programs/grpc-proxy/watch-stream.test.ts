@@ -79,9 +79,12 @@ function newRig() {
 
 test("a watcher beyond the limit is refused, and its call at the member ends", () => {
   const { feeds, open } = newRig();
-  const { stream, watch } = open("10.0.0.1:1");
+  const { stream, responses, watch } = open("10.0.0.1:1");
   for (const key of "abca") assert.equal(watch(key).canceled, false);
-  assert.equal(watch("d").cancelReason, STATUS + TOO_MANY_WATCHES);
+  const end = watch("d");
+  assert.equal(end.cancelReason, STATUS + TOO_MANY_WATCHES);
+  assert.equal(end.compactRevision, CREATED_AT + 1, "Kubernetes pauses only after a compaction");
+  assert.partialDeepStrictEqual(responses.at(-2), { created: true, watchId: end.watchId });
   assert.equal(feeds.size, WATCHES_MAX);
   stream.close();
   assert.equal(open("10.0.0.1:1").watch("d").canceled, false, "the closed call counts no more");

@@ -129,9 +129,14 @@ export class ProxyWatchStream implements Stream {
     const watcher = this.#creating!;
     this.#creating = null;
     const isDuplicate = watcher.id !== 0n && this.#watchers.has(watcher.id);
-    const cancelReason = refusal ?? (isDuplicate ? REASON_DUPLICATE_ID : watcher.admit());
-    if (cancelReason === null) {
-      if (watcher.id === 0n) watcher.id = this.#autoId();
+    const cancelReason = refusal ?? (isDuplicate ? REASON_DUPLICATE_ID : null);
+    if (cancelReason === null && watcher.id === 0n) watcher.id = this.#autoId();
+    if (cancelReason === null && !watcher.admit()) {
+      // Kubernetes repeats a refused creation at once. After a compaction it pauses, and lists.
+      this.send({ header, watchId: watcher.id, created: true });
+      watcher.evict();
+      this.#release(watcher.bytes);
+    } else if (cancelReason === null) {
       this.#watchers.set(watcher.id, watcher);
       const { pool } = this.context.hub.upstream.options;
       this.acceptedAmong ??= [...pool.connections()].filter(({ ready }) => ready);
@@ -305,10 +310,9 @@ class Watcher implements Subscriber, LimitedWatcher {
     return this.#state === "running" && this.next > this.#request.startRevision;
   }
 
-  /** Counts the watcher against the limit. Returns the reason if it is refused, else null. */
-  admit(): string | null {
-    const { limit } = this.#stream.context;
-    return limit.admit(this.#feedKey, this) ? null : LIMIT_STATUS + TOO_MANY_WATCHES;
+  /** Counts the watcher against the limit. Returns false if there is no room for it. */
+  admit(): boolean {
+    return this.#stream.context.limit.admit(this.#feedKey, this);
   }
 
   evict(): void {

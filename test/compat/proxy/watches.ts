@@ -120,8 +120,8 @@ export const WATCHES_MAX = 200;
 export async function manyWatches(stage: Stage): Promise<void> {
   const heavy = await watch(stage, "h0/");
   for (let at = 1; at < 2 * WATCHES_MAX; at++) heavy.send(watchRequest(`h${at}/`));
-  await until(() => heavy.messages.length === 2 * WATCHES_MAX, { what: "the answers" });
-  const ended = () => responsesOf(heavy).filter(({ canceled }) => canceled).length;
+  await until(() => heavy.messages.length === 3 * WATCHES_MAX, { what: "the answers" });
+  const ended = () => responsesOf(heavy).filter((each) => each.compactRevision > 0).length;
   assert.equal(ended(), WATCHES_MAX);
   const light = await watch(stage, "light");
   const revisions = await put(stage, "light", 1);
