@@ -15,6 +15,7 @@ import {
 import { DamagedPages } from "../storage/salvage/damaged-pages.ts";
 import { findingLostTree, type LostTree } from "../storage/salvage/lost-tree.ts";
 import { findUnexplainedPuts, UNEXPLAINED_KEYS } from "../storage/salvage/restored-keys.ts";
+import { SnapDirectory } from "../storage/snap/snap-directory.ts";
 import { newProgress, type World } from "./world.ts";
 
 /** How the progress of each stage is shown. */
@@ -46,13 +47,19 @@ export function checkWithProgress(world: World, file: FileId, path: string): Sna
 }
 
 /** Runs all checks on an open file, with a progress bar. @throws DiskError. */
-export function judgeWithProgress(world: World, file: FileId, path: string): CheckReport {
+export function judgeWithProgress(
+  world: World,
+  file: FileId,
+  path: string,
+  snapshotIndex = 0,
+): CheckReport {
   const { disk, newDigest } = world;
   const progress = newProgress(world);
   const onProgress = (stage: CheckStage, done: number, total: number): void =>
     progress.show(STAGE_TEXTS[stage], done, total);
   try {
-    const checked = checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf });
+    const source = { disk, file, path, newDigest };
+    const checked = checkSnapshot({ ...source, onProgress, compactedOf, snapshotIndex });
     const report = { ...checked, doubt: null, warning: null };
     if (report.problems.length > 0) return report;
     progress.end();
@@ -85,6 +92,17 @@ function lostTreeOf(world: World, file: FileId, path: string): LostTree | null {
 /** The data directory that has the database at `path`; null for any other file. */
 export function dataDirOf(path: string): string | null {
   return /^(.+)\/member\/snap\/db$/u.exec(absolutePath(path))?.[1] ?? null;
+}
+
+/**
+ * The index of the newest Raft snapshot in a data directory; 0 if there is none. It does not count
+ * while its received database is still there, because a start puts that into place.
+ */
+export function snapshotIndexIn({ disk }: World, dataDir: string | null): number {
+  if (dataDir === null) return 0;
+  const snapshots = new SnapDirectory(disk, `${dataDir}/member/snap`);
+  const [newest] = snapshots.list();
+  return newest && !disk.existsSync(snapshots.databasePath(newest.index)) ? newest.index : 0;
 }
 
 /** The command that gets the keys out of a data directory or a database file. */

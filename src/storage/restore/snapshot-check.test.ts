@@ -135,12 +135,16 @@ test("changes may be missing up to the last compaction, and no later ones", () =
 test("malformed member JSON is reported", () => {
   const rig = newRig();
   const members = [{ key: Buffer.from("a1"), value: Buffer.from("{") }];
-  writeFile(
-    rig.disk,
-    "/snap",
-    buildDatabase({ pageBytes: 4096, buckets: new Map([["members", members]]) }),
-  );
+  const buckets = new Map(Object.entries({ key: [], members }));
+  writeFile(rig.disk, "/snap", buildDatabase({ pageBytes: 4096, buckets }));
   assert.match(check(rig).problems.join(), /^bucket members, key a1: /);
+});
+
+test("the file that etcd creates in place of a lost database is not sound", () => {
+  const rig = newRig();
+  const buckets = new Map([["meta", []]]);
+  writeFile(rig.disk, "/snap", buildDatabase({ pageBytes: 4096, buckets }));
+  assert.match(check(rig).problems.join(), /^the bucket `key` is missing/);
 });
 
 test("the tombstone of the empty key, which a sharded cluster may store, is no problem", () => {

@@ -23,6 +23,8 @@ import { ReadOnlyBackend } from "./read-only-backend.ts";
 
 /** Maximum number of content problems reported, to keep the output readable. */
 const CONTENT_PROBLEMS_MAX = 100;
+const NO_KEY_BUCKET =
+  "the bucket `key` is missing, as in the file that etcd creates if its database is lost";
 
 /** What a check found. */
 export interface SnapshotReport {
@@ -48,6 +50,8 @@ export interface SnapshotCheck extends Omit<SnapshotScan, "onProgress"> {
   readonly onProgress: (stage: CheckStage, done: number, total: number) => void;
   /** The revision of a database's last compaction, up to which changes may be missing; −1: none. */
   readonly compactedOf: (reader: BackendReader) => number;
+  /** The index of the Raft snapshot beside a member's database, which that must have reached. */
+  readonly snapshotIndex?: number;
 }
 
 /**
@@ -80,7 +84,7 @@ export function checkSnapshot(check: SnapshotCheck): SnapshotReport {
     const found = checkDatabase(new CountedPages(disk, file, path, at("pages")));
     problems.push(...found.problems);
     const contents = new Contents(new ScannedPages(disk, file, path, at("contents")));
-    if (found.problems.length === 0) contents.read(check.compactedOf);
+    if (found.problems.length === 0) contents.read(check);
     problems.push(...contents.problems);
     const { pages, freePages, pairs } = found;
     const { changes, revision } = contents;
@@ -116,13 +120,19 @@ class Contents {
     this.#pages = pages;
   }
 
-  read(compactedOf: SnapshotCheck["compactedOf"]): void {
+  read({ compactedOf, snapshotIndex = 0 }: SnapshotCheck): void {
     try {
       const backend = new ReadOnlyBackend(this.#pages);
       this.#compacted = compactedOf(backend);
       const root = readBuckets(this.#pages, this.#pages.meta.rootPage).get(KEY_BUCKET);
-      if (root !== undefined) this.#readChanges(new TreeCursor(this.#pages, root, newSpan()));
-      readSchema(backend);
+      if (root === undefined) this.problems.push(NO_KEY_BUCKET);
+      else this.#readChanges(new TreeCursor(this.#pages, root, newSpan()));
+      const { consistentIndex } = readSchema(backend);
+      if (consistentIndex < snapshotIndex)
+        this.problems.push(
+          `the database is at entry ${consistentIndex}, ` +
+            `but the Raft snapshot beside it is at entry ${snapshotIndex}`,
+        );
     } catch (error) {
       if (error instanceof SchemaError) {
         const where = error.key === "" ? error.bucket : `${error.bucket}, key ${error.key}`;

@@ -1,4 +1,9 @@
-import { dataDirOf, judgeWithProgress, recoverCommandFor } from "../../../offline/check.ts";
+import {
+  dataDirOf,
+  judgeWithProgress,
+  recoverCommandFor,
+  snapshotIndexIn,
+} from "../../../offline/check.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { resolved } from "../../../offline/creations.ts";
@@ -8,12 +13,17 @@ import { formatOf, reportText } from "../print/print.ts";
 import { doubtedCopyOf, hasStandingDoubt } from "../../../storage/member-dirs.ts";
 import { keyFlagsOf } from "./recover.ts";
 
+const COPIED_SNAPSHOT =
+  "it is a snapshot that was copied here without a restore, so it may not fit the WAL";
+
 async function run({ args, flags, world }: Invocation): Promise<number> {
   const path = args[0]!;
   const format = formatOf(textFlag(flags, "write-out"));
   using source = await openSource(world, { path, lockTimeoutMs: flags.durationMs("timeout") });
-  const judged = judgeWithProgress(world, source.file, path);
   const dataDir = dataDirOf(path) ?? dataDirOf(resolved(world, path));
+  const found = judgeWithProgress(world, source.file, path, snapshotIndexIn(world, dataDir));
+  const isCopied = dataDir !== null && found.digest === "right";
+  const judged = isCopied ? { ...found, warning: COPIED_SNAPSHOT } : found;
   // The writes after such a start have overwritten the evidence, and have not undone the loss.
   const hasCopy = dataDir !== null && hasStandingDoubt(world.disk, dataDir);
   const copy = hasCopy ? doubtedCopyOf(dataDir) : null;

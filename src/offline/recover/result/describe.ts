@@ -8,6 +8,7 @@ import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import { checkSnapshot } from "../../../storage/restore/snapshot-check.ts";
 import type { BucketList } from "../../../storage/salvage/bucket-lists.ts";
 import type { OpenFile } from "../../../storage/salvage/damaged-pages.ts";
+import { dataDirOf, snapshotIndexIn } from "../../check.ts";
 import type { Workplace } from "../attempt.ts";
 import { showsLostWrite } from "../bases.ts";
 import { type Evidence, membersIn } from "../evidence.ts";
@@ -66,6 +67,7 @@ export function hiddenDamage({ world, evidence, progress }: Workplace, file: Ope
   return checkSnapshot({
     ...file,
     newDigest: world.newDigest,
+    snapshotIndex: snapshotIndexIn(world, dataDirOf(file.path)),
     onProgress: (_, done, total) => progress.show("checking the database", done, total),
     compactedOf: (reader) => readCompactionMarks(reader).scheduled,
   }).problems.slice(0, 1);
