@@ -1,10 +1,12 @@
 // Decides whether a base is proven to belong to its log index. Equal puts alone do not prove that,
 // because clients repeat puts, and whole sequences of them.
 
+import { byteBuffer } from "../../base/text.ts";
 import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import type { CheckedReplay } from "./checked-replay.ts";
 import type { Trial } from "./findings.ts";
 import type { LookBack } from "./look-back.ts";
+import { LastWrites } from "./result/last-writes.ts";
 
 /**
  * Records a doubt if the log could continue the base at another index, or not at all. Call it after
@@ -36,6 +38,10 @@ export function checkAlignment(
     else if (base.tree !== null && !lookBack.hasAnchor) findings.doubt("position", unconfirmed);
     return;
   }
+  if (base.list !== null && base.survey === evidence.survey && lacksLoggedWrites(trial)) {
+    const reason = "the database lacks writes of the WAL, as if it came from somewhere else";
+    for (const name of ["tree", "history"] as const) findings.doubt(name, reason);
+  }
   // A commit states its own index, and a salvaged base is partial anyway.
   if (base.list !== null || base.trust === "salvaged") return;
   if (base.trust === "exact") {
@@ -50,6 +56,33 @@ export function checkAlignment(
       "position",
       "the log has only recent puts, which may repeat older ones, so revisions may be too low",
     );
+}
+
+/**
+ * True if the log has writes that a commit does not show, and that no replay adds. The index of a
+ * commit proves nothing about that: the file may be a snapshot, an old copy or another cluster's.
+ */
+function lacksLoggedWrites({ evidence, base }: Trial): boolean {
+  const { log, puts } = evidence;
+  const hasAnchor = puts.anchors().next().done !== true;
+  const isContinued = base.run.length > 0;
+  const run = isContinued
+    ? base.run
+    : log.runs.findLast(({ isAuthentic, lastWrite }) => isAuthentic && lastWrite > 0);
+  // `LookBack` compares a run that continues the commit, but it excuses puts that may have failed.
+  if (run === undefined || (isContinued && hasAnchor)) return false;
+  if (!isContinued && !hasAnchor) return true;
+  const writes = new LastWrites(evidence, isContinued ? base.index : Infinity);
+  let stored = 0;
+  let missing = 0;
+  for (const [name, write] of writes.byKey) {
+    const key = byteBuffer(name);
+    if (write.run !== run || write.isDeletion || writes.mayBeUndone(key, write)) continue;
+    if (puts.isStored(writes.putOf(key, write))) stored += 1;
+    else if (writes.isCertain(write)) return true;
+    else missing += 1;
+  }
+  return missing > stored;
 }
 
 /** If the file had lost the changes of all anchors, they could have matched older changes. */

@@ -23,6 +23,7 @@ import type { Base } from "./base.ts";
 import { commitBase } from "./bases.ts";
 import { type Evidence, membersIn } from "./evidence.ts";
 import type { Segment } from "./log.ts";
+import type { RecoveryReport } from "./report.ts";
 
 /** Another reader holds the lock only for a moment, and a server holds it for good. */
 const LOCK_TIMEOUT_MS = 1000;
@@ -200,8 +201,12 @@ export function remedyForBase(wasRestored: boolean): string {
   return `${wasRestored ? reason : ""}Give another --base, or none.`;
 }
 
-/** Names the snapshots that can help. The WAL cannot continue the one that was restored. */
-export function adviceForBase(wasRestored: boolean): string {
+/**
+ * Names the snapshots that can help. The WAL cannot continue the one that was restored. If the user
+ * has given a `base` already, it says why the result is still partial.
+ */
+export function adviceForBase({ wasRestored, doubts }: RecoveryReport, base = ""): string {
+  if (base !== "") return `Even with --base, ${doubts[0] ?? "the files do not prove it"}.`;
   return wasRestored
     ? "If you have a snapshot from after this member's restore, give it with --base. " +
         "An earlier one can only be restored again, without the later writes."

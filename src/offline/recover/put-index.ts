@@ -66,6 +66,12 @@ export class PutIndex {
     return slot !== null && this.#onlyEntries[slot]! > 0;
   }
 
+  /** True if an entry puts this key and value, and a page has them. */
+  isStored(put: Put): boolean {
+    const slot = this.#find(fingerprintOf(put));
+    return slot !== null && this.#onlyRevisions[slot] !== 0;
+  }
+
   /** The puts that occur once in the log and once in the file, in no particular order. */
   *anchors(): Generator<Anchor> {
     for (let slot = 0; slot < this.#onlyEntries.length; slot++) {

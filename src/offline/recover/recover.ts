@@ -10,7 +10,7 @@ import { scanSnapshot } from "../../storage/restore/snapshot-file.ts";
 import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
 import { DatabaseWriter } from "../../storage/salvage/database-writer.ts";
 import { PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
-import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
+import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { Creations, newOutput } from "../creations.ts";
 import { toolErrorOf } from "../failure.ts";
 import { newProgress, type World } from "../world.ts";
@@ -129,7 +129,7 @@ async function recoverFromEntry(world: World, recovery: Recovery): Promise<Recov
       throw new ToolError(
         Exit.error,
         `no key can be recovered from ${dataDir}: ${cause}. ` +
-          `${adviceForBase(evidence.wasRestored)} If the WAL is elsewhere, give --wal-dir.`,
+          `${adviceForBase(report, recovery.base)} If the WAL is elsewhere, give --wal-dir.`,
       );
     }
     if (isOpen || (report.verdict === "partial" && !allowsPartial)) return report;
@@ -221,10 +221,7 @@ function reportOf(
   const timeMs = result.time.ofLeaseMs ?? result.time.ofAnyMs;
   // The entries of a start that took no writes are no loss.
   const isAtEnd = evidence.endsWithoutWrites(base.run, index);
-  // Only a commit shows how far earlier restores have bumped the revision. The time in ms is far
-  // beyond such bumps, and has grown again if the database is lost a second time.
-  const isRevisionKnown = findings.isConsistent || evidence.commits.some((each) => each !== null);
-  const margin = ADVISED_BUMP + (isRevisionKnown ? 0 : Math.floor(world.clock.wallMs()));
+  const knownRevision = Math.max(newestRevision, contents.revision);
   return {
     verdict: choice?.isOpen === true ? "undecided" : verdictOf(properties),
     properties,
@@ -262,8 +259,10 @@ function reportOf(
     unusedRevisions: Math.max(0, newestRevision - storedRevision),
     unusedEntries: isAtEnd ? 0 : Math.max(0, evidence.newestIndex - index),
     uncommittedEntries: Math.max(0, index - committed),
-    newestRevision: Math.max(newestRevision, contents.revision),
-    advisedBump: margin + Math.max(0, newestRevision - contents.revision),
+    newestRevision: knownRevision,
+    newestIndex: evidence.newestIndex,
+    hasOwnRevisions: findings.isConsistent || (newestRevision > 1 && !result.hasForeignLog),
+    advisedBump: restoredRevision(knownRevision, world.clock.wallMs()) - contents.revision,
     otherHistory: other !== null ? SECOND_HISTORY : result.hasForeignLog ? FOREIGN_LOG : null,
     otherHistoryEntry: other?.entry ?? null,
     lostRevisions: findings.lostRevisions,

@@ -140,6 +140,10 @@ export interface RecoveryReport extends Contents {
   readonly uncommittedEntries: number;
   /** The highest revision of which the directory has a trace. */
   readonly newestRevision: number;
+  /** The highest log index of which the directory has a trace. */
+  readonly newestIndex: number;
+  /** False if the revisions of the last writes are lost, so that `newestRevision` says nothing. */
+  readonly hasOwnRevisions: boolean;
   /** The `--bump-revision` that puts the result beyond all revisions that clients may have seen. */
   readonly advisedBump: number;
   /** Set if the files have the writes of another history, which are not in the result. */

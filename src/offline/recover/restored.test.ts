@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
-import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
+import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
 import { UNEXPLAINED_KEYS } from "../../storage/salvage/restored-keys.ts";
 import { writeEntry } from "../../storage/schema/entry.ts";
@@ -246,15 +246,52 @@ function restoreWithBump(source = storeOf(60)): Recording {
   return restore(source);
 }
 
-test("without a database, the advised bump is beyond that of an earlier restore", async () => {
-  const member = fill(restore(fill(new Recording(), 30)), 5, "new");
-  const whole = await recoveredLast(member, { db: member.commit(), wal: member.wal() });
-  assert.equal(whole.advisedBump, ADVISED_BUMP);
+test("the advised bump leads to one revision, however much of the store is left", async () => {
+  const member = fill(restoreWithBump(), 5, "new");
   const [first, ...rest] = member.entries;
   const record = encodeSnapshot({ index: 1, term: 1, confState: null });
-  const restored = segmentOf([{ ...first!, term: 1 }, [RecordType.snapshot, record], ...rest]);
-  const lost = await recovered(member, { wal: restored }, { allowsPartial: true });
-  assert.ok(lost.advisedBump > 100 * ADVISED_BUMP);
+  const wal = segmentOf([{ ...first!, term: 1 }, [RecordType.snapshot, record], ...rest]);
+  const stale = fill(new Recording(), 5);
+  for (const files of [{ db: member.commit(), wal }, { wal }, { db: stale.commit() }]) {
+    const world = worldWith(files);
+    const { revision, advisedBump } = await recover(world, { dataDir: "/data", output: "/out" });
+    assert.equal(revision + advisedBump, restoredRevision(0, world.clock.wallMs()));
+  }
+});
+
+for (const [writes, sourceKeys, send] of [
+  ["new keys", 99, (at) => put(`new${at}`, "1")],
+  ["deletions", 99, (at) => del(`key${at}`)],
+  ["leases", 99, (at) => grant(BigInt(at + 1))],
+  [
+    "a repeated last put",
+    99,
+    (at) => (at < 29 ? txn([put(`k${at}`, "1")], 9) : put("config", "1")),
+  ],
+  ["updates beyond its index", 10, (at) => txn([put(`key${at % 10}`, `${at}`)], 99)],
+] as const satisfies [string, number, (at: number) => unknown][]) {
+  test(`a snapshot that was copied over the database is not consistent: ${writes}`, async () => {
+    const source = fill(new Recording(), sourceKeys);
+    source.send(put("config", "1"));
+    fill(source, Math.floor(sourceKeys / 2), "more");
+    const member = restore(source);
+    for (let at = 0; at < 30; at++) member.send(send(at));
+    const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+    const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+    const files = { db: source.commit(), wal };
+    const report = await recover(worldWith(files), { dataDir: "/data", output: "/out" });
+    assert.notEqual(report.verdict, "consistent");
+    assert.equal(report.output, null);
+  });
+}
+
+test("an old copy of the database that the WAL does not reach is not consistent", async () => {
+  const member = fill(new Recording(), 20);
+  const db = member.commit();
+  const wal = fill(member, 30, "new").wal(30);
+  const report = await recovered(member, { db, wal });
+  assert.match(report.doubts.join(), /lacks writes of the WAL/);
+  assert.equal(report.hasOwnRevisions, false);
 });
 
 /** The files after the first leaf has become the root, and a server has written to that tree. */

@@ -56,6 +56,8 @@ export interface PlainPlan {
 export interface PlainRecord {
   readonly files: Files;
   readonly keys: number;
+  /** The snapshot from before the later writes. */
+  readonly snapshot: Buffer;
 }
 
 /** The plan of a seed. Ten consecutive seeds have each number of later writes. */
@@ -122,7 +124,7 @@ export async function makePlainRecord(plan: PlainPlan, dir: string): Promise<Pla
     await finish(client, plan.ending);
     return (await client.kv.range("", { prefix: true, countOnly: true })).count;
   });
-  return { files: readFiles(dataDir), keys };
+  return { files: readFiles(dataDir), keys, snapshot };
 }
 
 async function restore(plan: PlainPlan, snapshot: Buffer, dataDir: string): Promise<void> {

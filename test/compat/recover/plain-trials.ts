@@ -1,11 +1,12 @@
 /** Judges a store of plain keys as it is, and after its root has become one of its leaves. */
 import assert from "node:assert/strict";
-import { existsSync, rmSync } from "node:fs";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { realWorld } from "../../../src/cli/utl/program.ts";
 import { recover } from "../../../src/offline/recover/recover.ts";
 import type { RecoveryReport } from "../../../src/offline/recover/report.ts";
 import { doubtedCopyOf } from "../../../src/storage/member-dirs.ts";
+import { buildDatabase } from "../../../src/storage/testing/build-database.ts";
 import { launchServer, skeinProgram } from "../ctl/servers.ts";
 import { databaseOf, QUICK_START } from "../handover/programs.ts";
 import { skeinutl } from "../utl/tools.ts";
@@ -38,6 +39,9 @@ export async function tryPlainStore(seed: number, pattern: RegExp, place: Place)
   const hasStarts = seed % place.startsEvery === 0;
   try {
     tally.add("plain keys, sound, check", await judgeSound(record, dataDir, hasStarts));
+    if (plan.laterWrites > 0)
+      tally.add("plain keys, a snapshot as db, recover", await judgeCopied(record, dataDir));
+    await judgeRecreated(record, dataDir);
     const { pages, shortLeaves } = readBuckets(bytesOf(record.files.get(DATABASE)!)).get("key")!;
     for (const [which, part] of pages.length > 1 ? Object.entries(LEAVES) : []) {
       const leaf = shortLeaves[Math.floor(part * (shortLeaves.length - 1))];
@@ -76,6 +80,24 @@ async function judgeSound(
   assertKeys(report, keys);
   if (hasStarts) assert.equal(await start(dataDir), "serves");
   return verdict;
+}
+
+/** An operator has copied the snapshot over the database. Only the WAL has the later writes. */
+async function judgeCopied(record: PlainRecord, dataDir: string): Promise<string> {
+  writeFiles(record.files, dataDir);
+  writeFileSync(databaseOf(dataDir), record.snapshot);
+  assert.notEqual((await check(dataDir)).verdict, "sound");
+  const { verdict, keys, choice } = await recovery(dataDir, { allowsRollback: true });
+  if (verdict === "consistent" && choice?.recommended !== "later") assert.equal(keys, record.keys);
+  return verdict;
+}
+
+/** etcd creates a database with only the bucket `meta`, before it finds that it cannot start. */
+async function judgeRecreated({ files }: PlainRecord, dataDir: string): Promise<void> {
+  writeFiles(files, dataDir);
+  const buckets = new Map([["meta", []]]);
+  writeFileSync(databaseOf(dataDir), buildDatabase({ pageBytes: 4096, buckets }));
+  assert.equal((await check(dataDir)).verdict, "damaged");
 }
 
 /** A loss that `check` has found must be found by `recover` and by a start too. */

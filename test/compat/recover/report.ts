@@ -2,12 +2,16 @@
 import assert from "node:assert/strict";
 import { recoveryText } from "../../../src/cli/utl/print/recovery.ts";
 import type { Effect, RecoveryReport } from "../../../src/offline/recover/report.ts";
+import { restoredRevision } from "../../../src/storage/restore/restored-revisions.ts";
 import type { History } from "./history.ts";
 import type { Store } from "./judge.ts";
 import { valuesAt, type Window } from "./kubernetes/objects.ts";
 
 /** A terminal has 24 lines, and the error of the command takes one. */
 const LINES_MAX = 23;
+const SUITE_START_MS = Date.now();
+/** The machine's clock may be corrected by this much during a run. */
+const CLOCK_STEP_MS = 600_000;
 
 /** What an effect says about the value in the result and the true one. */
 const CLAIMS: Partial<Record<Effect, (found?: string, truth?: string) => boolean>> = {
@@ -18,9 +22,16 @@ const CLAIMS: Partial<Record<Effect, (found?: string, truth?: string) => boolean
   dropped: (found, truth) => found === undefined && truth === undefined,
 };
 
-/** @throws AssertionError if the text does not fit one screen, or has another verdict. */
+/**
+ * @throws AssertionError if the text does not fit one screen, also with the advice for several
+ * members, or has another verdict; or if the bump depends on the files, and not only on the time.
+ */
 export function checkText(report: RecoveryReport): void {
-  const text = recoveryText(report, ["restore", "move"], false);
+  const target = report.revision + report.advisedBump;
+  const byTime = target >= restoredRevision(0, SUITE_START_MS - CLOCK_STEP_MS);
+  assert.ok(byTime && target <= restoredRevision(0, Date.now() + CLOCK_STEP_MS), `${target}`);
+  const otherMembers = [{ name: "peer", peerUrls: [] }];
+  const text = recoveryText({ ...report, otherMembers }, ["restore", "move"], false);
   assert.ok(text.split("\n").length - 1 <= LINES_MAX, text);
   assert.match(text, new RegExp(`^Verdict: +${report.verdict}:`));
 }

@@ -1,9 +1,10 @@
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { needs } from "../../../base/testing/needs.ts";
 import { Prng } from "../../../base/prng.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
-import { PATHS, worldWith } from "../../../offline/recover/testing/directory.ts";
+import { type Files, PATHS, worldWith } from "../../../offline/recover/testing/directory.ts";
 import { Cluster, object, withHoleInLog } from "../../../offline/recover/testing/cluster.ts";
 import { Layout, zeroed } from "../../../offline/recover/testing/pages.ts";
 import { fill, Recording } from "../../../offline/recover/testing/recording.ts";
@@ -12,7 +13,8 @@ import type { RecoveryReport } from "../../../offline/recover/report.ts";
 import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import type { World } from "../../../offline/world.ts";
 import { FEDERATION } from "../../../proto/features.ts";
-import { bytesOf } from "../../../storage/restore/testing/rig.ts";
+import { bytesOf, writeFile } from "../../../storage/restore/testing/rig.ts";
+import { snapDatabaseName, snapName } from "../../../storage/snap/names.ts";
 import { writeSettings } from "../../../storage/schema/settings.ts";
 import { recoveryText } from "../print/recovery.ts";
 import { runUtl } from "../run.ts";
@@ -48,6 +50,46 @@ test("a member with peers is first told to rejoin them", async () => {
   const { text } = await run(worldWith({ db, wal: member.wal() }), RECOVER);
   assert.match(text, /m8, m9.*healthy majority.*for good.*2 entries.*never.*snapshot restore/s);
   assert.match(text, /--initial-cluster-state=existing.*Then add each other member/s);
+});
+
+test("members are compared by how far their files reach, whatever their verdicts", async () => {
+  const member = fill(new Recording({ memberIds: [7n, 8n, 9n] }), 20);
+  const textOf = async (files: Files) => (await run(worldWith(files), RECOVER)).text;
+  const stale = await textOf(filesOf(member));
+  assert.match(stale, /consistent.*even if partial.*This one reaches revision 21 and entry 20\./s);
+  assert.doesNotMatch(stale, /term/);
+  const db = new Layout(fill(member, 60, "new").commit()).without(40);
+  const damaged = await textOf({ db, wal: member.wal(60) });
+  assert.match(damaged, /^Verdict: +partial.*This one reaches revision 81 and entry 80\./s);
+  assert.match(await textOf({ wal: member.wal(60) }), /its revision is unknown/);
+});
+
+test("a partial result does not ask for the --base that it was given", async () => {
+  const member = fill(new Recording(), 40);
+  const db = new Layout(member.commit()).without(12);
+  const world = worldWith({ db, wal: member.wal(30), base: fill(new Recording(), 5).commit() });
+  const { text } = await run(world, `${RECOVER} --base ${PATHS.base}`);
+  assert.match(text, /no file was written. Even with --base, \w/);
+});
+
+test("check and recover call a database damaged that is behind its Raft snapshot", async () => {
+  const world = worldWith({ db: fill(new Recording(), 20).commit() });
+  const add = (name: string) => writeFile(world.disk, `/data/member/snap/${name}`, Buffer.of(1));
+  add(snapName(2, 20));
+  assert.equal((await run(world, `check ${PATHS.db}`)).code, 0);
+  add(snapName(2, 21));
+  assert.match((await run(world, `check ${PATHS.db}`)).text, /at entry 21.*skeinutl recover/s);
+  assert.match((await run(world, RECOVER)).text, /Files: +the database is damaged/);
+  add(snapDatabaseName(21));
+  assert.equal((await run(world, `check ${PATHS.db}`)).code, 0, "a start takes the received one");
+});
+
+test("check does not call a snapshot sound that was copied over the database", async () => {
+  const saved = fill(new Recording(), 5).commit();
+  const db = Buffer.concat([saved, createHash("sha256").update(saved).digest()]);
+  const world = worldWith({ db, base: db });
+  assert.match((await run(world, `check ${PATHS.db}`)).text, /without a restore.*inconclusive/s);
+  assert.match((await run(world, `check ${PATHS.base}`)).text, /: sound/);
 });
 
 test("the commands come with a warning if the WAL may be elsewhere", async () => {

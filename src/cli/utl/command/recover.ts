@@ -122,7 +122,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   if (report.verdict === "consistent") return Exit.ok;
   const next =
     report.output === null
-      ? `, so no file was written. ${adviceForBase(report.wasRestored)} ` +
+      ? `, so no file was written. ${adviceForBase(report, base)} ` +
         "To take the result as it is, add --allow-partial."
       : `. Check the keys in ${report.output} before you rely on them.`;
   throw new ToolError(Exit.error, `the result is partial${next}`);

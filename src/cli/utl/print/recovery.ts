@@ -22,7 +22,7 @@ const VERBOSE_OBJECT_LINES = 100;
 const SHORT_LIVED = ["events", "leases", "masterleases"];
 const LABEL_COLUMNS = 16;
 const WAL_DIR_WARNING =
-  "If the member has a --wal-dir, these commands do not fit: run recover again with that flag.";
+  "If the member has a --wal-dir, these commands do not fit: run recover again with that flag. ";
 
 /** Where the old member was. */
 export interface RestorePlace {
@@ -270,19 +270,30 @@ function writtenLines({ output, damagedValues, isEncrypted }: RecoveryReport): s
   return [`${result}; ${damagedValues} has the damaged values, which may be secret`];
 }
 
+/** How far the files lead, whichever result is taken. The user compares members by this. */
+function reachText(report: RecoveryReport): string {
+  const { uncommittedEntries: uncommitted, hasOwnRevisions, wasRestored } = report;
+  // A former leader may have many entries that its successor has replaced.
+  const revision = Math.max(1, report.newestRevision - uncommitted);
+  const entry = `entry ${report.newestIndex - uncommitted}`;
+  const reach = hasOwnRevisions
+    ? `revision ${revision} and ${entry}`
+    : `${entry}; its revision is unknown, so compare entries`;
+  const rest = uncommitted > 0 ? `; ${uncommitted} entries more may never have been committed` : "";
+  return `This one ${wasRestored ? "came from a restore, and " : ""}reaches ${reach}${rest}.`;
+}
+
+/** Neither a verdict nor a term shows that a member is recent: one that was down is consistent. */
 function peerAdvice(report: RecoveryReport): string[] {
-  const { otherMembers, uncommittedEntries, member, term, index } = report;
+  const { otherMembers, member } = report;
   if (otherMembers.length === 0 && member !== null) return [];
   const names = otherMembers.map(({ name, peerUrls }) => name || peerUrls.join()).join(", ");
-  const uncommitted =
-    uncommittedEntries > 0
-      ? `; its last ${uncommittedEntries} entries may never have been committed`
-      : "";
   return section("Members", [
     `${names || "There may be others"}. If they are a healthy majority, do not use this result.`,
     "Use etcdctl member remove and add, and start empty with --initial-cluster-state=existing.",
-    "Otherwise stop them for good, recover each, and restore only the consistent result with the",
-    `highest term, and then entry. This one has term ${term} and entry ${index}${uncommitted}.`,
+    "Otherwise stop them for good, and recover each that has missed no restore. Take the highest",
+    "revision, even if partial, unless it lacks most keys: a lower one loses the writes between.",
+    reachText(report),
   ]);
 }
 
@@ -291,12 +302,9 @@ function restoreAdvice(report: RecoveryReport, commands: readonly string[]): str
   const hasCapitals = !report.member?.name || !report.hasDirectory;
   const first = hasCapitals ? "replace the words in capitals with this member's flags, and " : "";
   const where = USER_SHELL === "cmd" ? " in cmd.exe" : "";
-  const lines = [
-    ...(report.hasWal ? [] : [WAL_DIR_WARNING]),
-    `To keep the old files and restore this member as a new cluster, ${first}run${where}:`,
-    ...chained(commands, USER_SHELL),
-    "",
-  ];
+  const warning = report.hasWal ? "" : WAL_DIR_WARNING;
+  const goal = "To keep the old files and restore this member as a new cluster";
+  const lines = [`${warning}${goal}, ${first}run${where}:`, ...chained(commands, USER_SHELL), ""];
   // This comes before the advice to start, because the controllers act at once.
   if (report.isKubernetes && (report.verdict === "partial" || report.dangling.length > 0))
     lines.push(
