@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { backupOf } from "../../programs/backup/testing/backups.ts";
+import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { END } from "./rebuild.ts";
 import { choose, hasDoubtfulTimes, requireNotEmptied, revisionBeyond } from "./restore.ts";
 
@@ -68,13 +69,9 @@ test("a revision that only an earlier history has needs --backup", () => {
   assert.equal(choose([earlier], goal), earlier, "--backup has chosen it");
 });
 
-test("a later restore begins beyond all that an earlier one can have written", () => {
-  for (const revisionMax of [1, 1e9 - 1, 1e9, 3.7e12]) {
-    assert.ok(revisionBeyond(revisionMax, 0) >= revisionMax + 1e9);
-    assert.equal(revisionBeyond(revisionMax, 61_000) - revisionBeyond(revisionMax, 60_000), 1e6);
-    assert.equal(revisionBeyond(revisionMax, -1e12), revisionBeyond(revisionMax, 0));
-  }
-  const yearMs = 365 * 86_400_000;
-  assert.ok(revisionBeyond(1, 10 * yearMs) < 2 ** 49);
-  assert.throws(() => revisionBeyond(1, 56 * yearMs), /Check the clock/u);
+test("a restore begins where a recovery would, unless the clock is far ahead", () => {
+  const nowMs = 1_800_000_000_000;
+  for (const revisionMax of [1, 1e9, 3.7e12])
+    assert.equal(revisionBeyond(revisionMax, nowMs, nowMs - 60_000), restoredRevision(1, nowMs));
+  assert.throws(() => revisionBeyond(1, 10 * nowMs, nowMs), /Check the clock/u);
 });

@@ -10,28 +10,20 @@ import {
 import { BackupError } from "../../programs/backup/target.ts";
 import { beginRestore } from "../../storage/restore/half-restored.ts";
 import { restore, type Restore } from "../../storage/restore/restore.ts";
-import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
+import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { Creations } from "../creations.ts";
 import { type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
 import { timeText } from "./times.ts";
 
-/** A million revisions in a second, which is several times what any cluster can write. */
-const REVISIONS_PER_MS = 1000;
-/** 35 years at that rate. Only a wrong clock gets there, and far more must be left below 2^53. */
+/** Only a wrong clock gets there, and far more must be left below 2^53. */
 const RESTORED_REVISION_MAX = 2 ** 50;
 
-/**
- * The revision at which a restored cluster begins by default. Clients may have seen the revisions
- * of an earlier restore that the target knows nothing of. So the result grows with `ageMs`, the
- * time since the target's newest backup began, and faster than that cluster can have written.
- * @throws BackupError
- */
-export function revisionBeyond(revisionMax: number, ageMs: number): number {
-  const beyond = ADVISED_BUMP * (2 + Math.floor(revisionMax / ADVISED_BUMP));
-  const revision = beyond + REVISIONS_PER_MS * Math.max(0, Math.floor(ageMs));
+/** The `restoredRevision` for a target whose backups end at `endMs`. @throws BackupError */
+export function revisionBeyond(revisionMax: number, nowMs: number, endMs: number): number {
+  const revision = restoredRevision(revisionMax, nowMs, endMs);
   if (revision <= RESTORED_REVISION_MAX) return revision;
   throw new BackupError(
-    `by its age, this backup would be restored at revision ${revision}, which is too high. ` +
+    `at this time, the backup would be restored at revision ${revision}, which is too high. ` +
       "Check the clock, or give --bump-revision",
   );
 }

@@ -18,3 +18,10 @@ test("a clock that is behind still gives the usual bump", () => {
   for (const wallMs of [0, NOW_MS - 1])
     assert.ok(restoredRevision(known, wallMs) >= known + ADVISED_BUMP);
 });
+
+test("a second restore passes the first, also if the backup was ahead of the time", () => {
+  const known = restoredRevision(1, NOW_MS) + 2 ** 36;
+  const after = (days: number) => restoredRevision(known, NOW_MS + days * 86_400_000, NOW_MS);
+  assert.ok(after(0) >= known + ADVISED_BUMP);
+  for (let day = 0; day < 12; day++) assert.ok(after(day + 1) > after(day) + ADVISED_BUMP);
+});

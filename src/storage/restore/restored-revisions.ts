@@ -11,16 +11,21 @@ const REVISIONS_PER_MS = 100;
 /** The beginning of 2020. */
 const ORIGIN_MS = 1_577_836_800_000;
 
+function revisionAt(wallMs: number): number {
+  return REVISIONS_PER_MS * Math.max(0, Math.floor(wallMs - ORIGIN_MS));
+}
+
 /**
  * The revision at which a cluster begins if one of our tools restores it at the time `wallMs`.
- * `known` is the highest revision that the tool has found.
+ * `known` is the highest revision that the tool has found, and `knownMs` the time of that revision.
  *
  * Clients may have seen far higher revisions, from another member or after an earlier restore. So
  * the result depends only on the time, and grows faster than a cluster writes. Adding to it would
- * put a cluster ahead of the next restore. `known` counts only if it is ahead already, as after a
- * wrong clock. It is then rounded, so that members agree although a backup is still growing.
+ * put a cluster ahead of the next restore. `known` counts only if it was ahead already, as after a
+ * wrong clock or a promotion in a federation.
  */
-export function restoredRevision(known: number, wallMs: number): number {
-  const byTime = REVISIONS_PER_MS * Math.floor(wallMs - ORIGIN_MS);
-  return byTime > known ? byTime : ADVISED_BUMP * (2 + Math.floor(known / ADVISED_BUMP));
+export function restoredRevision(known: number, wallMs: number, knownMs = wallMs): number {
+  const then = revisionAt(Math.min(knownMs, wallMs));
+  const lead = then > known ? 0 : known + ADVISED_BUMP - then;
+  return revisionAt(wallMs) + lead;
 }

@@ -66,7 +66,7 @@ test(`restores equal the source, across a restart and a compaction (SEED=${SEED}
   for (const flags of [[bumpTime(0)], [bumpTime(1000), `--to-revision=${end.revision - 1}`]]) {
     await rig.restored(flags, async (each) => void revisions.push((await stateOf(each)).revision));
   }
-  assert.equal(revisions[1]! - revisions[0]!, 1e6, "a second restore, of an earlier state");
+  assert.equal(revisions[1]! - revisions[0]!, 1e5, "a second restore, of an earlier state");
   const members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381";
   assert.match(await rig.failure("restore", members), /the same --bump-time=\d{4}-/);
   assert.equal(await idAt(end.revision), await idAt(end.revision));
@@ -386,7 +386,7 @@ test("of several histories none is restored by mistake, and the bump passes all"
   assert.match(await rig.failure("restore", "--to-revision=2"), /both have a revision 2/);
   await rig.restored(["--to-revision=2", "--backup", original.id], async ({ kv }) => {
     assert.equal(await kv.getText("original"), "v");
-    assert.ok((await kv.put("next", "")).header.revision > bumped.end.revision + 1e8);
+    assert.ok((await kv.put("next", "")).header.revision > bumped.end.revision + 1);
   });
 });
 

@@ -121,10 +121,10 @@ async function run(invocation: Invocation): Promise<number> {
   const bumpTimeMs = bump === "by time" ? bumpTimeOf(invocation) : Infinity;
   const place = destinationOf(invocation);
   const sharded = await shardedRestoreOf(flags);
-  const { repository, backups, revisionMax, newestStartMs } = await openSource(invocation);
+  const { repository, backups, revisionMax, newestEndMs } = await openSource(invocation);
   const backup = choose(backups, goal);
   if (goal === END) requireNotEmptied(backups, backup);
-  const beyond = bump === "by time" ? revisionBeyond(revisionMax, bumpTimeMs - newestStartMs) : 0;
+  const beyond = bump === "by time" ? revisionBeyond(revisionMax, bumpTimeMs, newestEndMs) : 0;
   const bumpAt = (revision: number) => (bump === "by time" ? beyond - revision : bump);
   const destination = { ...place, bumpRevision: null };
   // Members that were restored to different states get different cluster ids, and so cannot join.
@@ -160,7 +160,7 @@ async function run(invocation: Invocation): Promise<number> {
     world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
   const isDoubtful = hasDoubtfulTimes(backups, backup, goal, world.clock.wallMs());
   if (isDoubtful) world.err(CLOCK_WARNING);
-  if (isAhead(newestStartMs, bumpTimeMs)) world.err(BUMP_WARNING);
+  if (isAhead(newestEndMs, bumpTimeMs)) world.err(BUMP_WARNING);
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   if (backup.isWatched) world.err(watchNote(backup, rebuilt.guessedLeases));
   if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);

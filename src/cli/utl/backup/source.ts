@@ -27,8 +27,8 @@ export interface Source {
   readonly revisionMax: number;
   /** The history of the target's newest backup, also if that is not selected. */
   readonly newestHistory: string;
-  /** When that backup began. */
-  readonly newestStartMs: number;
+  /** When that backup ends. */
+  readonly newestEndMs: number;
 }
 
 /** `id` selects one backup, or all if it is empty. @throws BackupError */
@@ -49,8 +49,8 @@ export async function openSource(
   const backups = all.filter((backup) => id === "" || backup.id === id);
   const revisionMax = all.reduce((max, { end }) => Math.max(max, end.revision), 0);
   if (backups.length > 0) {
-    const { history: newestHistory, start } = all.at(-1)!;
-    return { repository, backups, revisionMax, newestHistory, newestStartMs: start.timeMs };
+    const { history: newestHistory, end } = all.at(-1)!;
+    return { repository, backups, revisionMax, newestHistory, newestEndMs: end.timeMs };
   }
   const { location } = repository.target;
   if (all.length > 0) throw new BackupError(`${location} has no backup ${id}; see backup list`);
