@@ -94,10 +94,16 @@ export const WIRE_ERRORS = {
     "skein: the transaction reads or rewrites so much that it would hold up all writes; " +
       "split it, or raise --max-txn-repeated-keys",
   ),
-  // Specific to Skein: etcd builds such a reply regardless of the memory it needs.
+  // Specific to Skein: etcd builds such a reply regardless of the memory it needs. Node's `etcd3`
+  // repeats a write after ResourceExhausted, and no client does so after DataLoss.
   replyTooLarge: failure(
+    Code.dataLoss,
+    "skein: the reply of this request is too large for the memory that is left, and any writes " +
+      "are done; ask for fewer values at a time, or raise --memory-limit",
+  ),
+  readReplyTooLarge: failure(
     Code.resourceExhausted,
-    "skein: the reply of this request is too large, ask for fewer keys; any writes are done",
+    "skein: the reply of this request is too large, ask for fewer keys",
   ),
   // Unavailable makes clients resume their watches, and assume that a write may have been applied.
   evicted: failure(

@@ -23,6 +23,7 @@ import { OPEN_ACCESS } from "../testing/open-access.ts";
 
 interface Rig {
   readonly results: KvResults;
+  readonly replies: LargeReplies;
   readonly unread: UnreadReplies;
   readonly memory: MemoryAccount;
   readonly clock: Clock & { step(): boolean };
@@ -42,13 +43,14 @@ function newRig(bytesMax?: number): Rig {
     replyFrom: (_callId, bytes, source) => void pulled.push({ bytes, source }),
     send: () => true,
     sendFrom: () => assert.fail(),
-    finish: (_callId, _code, message) => void refused.push(message),
+    finish: (_callId, code, message) => void refused.push(`${code} ${message}`),
     isUnderMemoryPressure: () => false,
     metadata: () => undefined,
   };
   const memory = new MemoryBudget(Infinity, { replies: bytesMax ?? Infinity }).account("replies");
   const unread = new UnreadReplies(memory);
   const scheduler = new Scheduler(clock);
+  const replies = new LargeReplies({ scheduler, memory, unread, sink });
   const results = new KvResults({
     onAuth: () => {},
     access: OPEN_ACCESS,
@@ -57,10 +59,10 @@ function newRig(bytesMax?: number): Rig {
     proposer: { take: (id: number) => id, wants: () => true } as unknown as Proposer,
     sink,
     compactions: new CompactionWaits(() => false),
-    replies: new LargeReplies({ scheduler, memory, unread, sink }),
+    replies,
     afterNoSpace: (answer) => answer(),
   });
-  return { results, unread, memory, clock, copied, refused, pulled };
+  return { results, replies, unread, memory, clock, copied, refused, pulled };
 }
 
 function read({ bytes, source }: Rig["pulled"][number]): Uint8Array {
@@ -103,8 +105,8 @@ test("a large reply of a write is sent from where it is, and counts until it is 
   assert.equal(copied.length, 1);
 });
 
-test("unread replies share one memory limit", () => {
-  const { results, memory, pulled, refused } = newRig(500_000);
+test("unread replies of writes share twice the cap, and then fail with DataLoss", () => {
+  const { results, memory, pulled, refused } = newRig(250_000);
   const large = (): TxnResult => newTxnResult(true, [put(7), range(90_000)]);
   const prevKvs = (): Chunks => ({ parts: [new Uint8Array(90_000)], bytes: 90_000 });
   for (let id = 0; id < 20; id += 1) {
@@ -114,10 +116,19 @@ test("unread replies share one memory limit", () => {
   assert.ok(memory.usedBytes <= 500_000, `${memory.usedBytes} bytes`);
   assert.equal(pulled.length, 5);
   assert.equal(refused.length, 15);
-  for (const message of refused) assert.match(message, /too large.*any writes are done/);
+  for (const message of refused) assert.match(message, /^15 .*too large.*any writes are done/);
   read(pulled[0]!);
   results.txn(20, 7, large());
   assert.equal(pulled.length, 6, "there is capacity again");
+});
+
+test("the reply of a read stays within the cap, and fails with its own error", () => {
+  const { replies, pulled, refused } = newRig(250_000);
+  const body = { parts: [new Uint8Array(90_000)], bytes: 90_000 };
+  for (const id of [1, 2, 3])
+    replies.chunks(id, new Uint8Array(0), body, { code: 8, message: "m" });
+  assert.equal(pulled.length, 2);
+  assert.deepEqual(refused, ["8 m"]);
 });
 
 test("under memory pressure, replies that are unread for 30 s are aborted", () => {

@@ -13,6 +13,12 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, StepOutcome } from "../../platform/sched/scheduler.ts";
 import type { UnreadReplies } from "../unread-replies.ts";
 
+/**
+ * The replies of applied writes may fill this multiple of the account's cap, because their clients
+ * cannot ask again. That is half of the budget, and less than `MemoryBudget.replyBytesMax`.
+ */
+const WRITE_REPLY_CAPS = 2;
+
 export interface LargeRepliesOptions {
   readonly scheduler: Scheduler;
   readonly sink: ReplySink;
@@ -32,15 +38,18 @@ export class LargeReplies {
     this.#options = options;
   }
 
-  /** Replies with a transaction result of any size. `header` is borrowed and appended to. */
-  txn(callId: CallId, header: ByteWriter, result: TxnResult): void {
+  /**
+   * Replies with a transaction result of any size. `header` is borrowed and appended to. See
+   * `chunks` for `readRefusal`.
+   */
+  txn(callId: CallId, header: ByteWriter, result: TxnResult, readRefusal?: WireError): void {
     if (result.bytes <= SMALL_REPLY_BYTES) {
       writeTxnResult(result, header);
       return this.#options.sink.reply(callId, header.bytes, 0, header.length);
     }
     const head = header.bytes.slice(0, header.length);
     const bytes = head.length + result.bytes;
-    if (this.#isRefused(callId, bytes)) return;
+    if (this.#isRefused(callId, bytes, readRefusal)) return;
     const out = new PartsWriter();
     out.raw(head, 0, head.length);
     const steps = writeTxnResultInSteps(result, out);
@@ -50,11 +59,12 @@ export class LargeReplies {
 
   /**
    * Replies with `head` followed by `tail`. The caller must not modify `head` afterwards. If memory
-   * is short, the call fails with `refusal`. The default says that the call's writes are done.
+   * is short, a read fails with `readRefusal`. Without that, the call counts as an applied write.
    */
-  chunks(callId: CallId, head: Uint8Array, tail: Chunks, refusal?: WireError): void {
+  chunks(callId: CallId, head: Uint8Array, tail: Chunks, readRefusal?: WireError): void {
     const bytes = head.length + tail.bytes;
-    if (!this.#isRefused(callId, bytes, refusal)) this.#send(callId, [head, ...tail.parts], bytes);
+    if (this.#isRefused(callId, bytes, readRefusal)) return;
+    this.#send(callId, [head, ...tail.parts], bytes);
   }
 
   #proceed(callId: CallId, steps: Sliced<void>, out: PartsWriter, bytes: number): StepOutcome {
@@ -65,11 +75,20 @@ export class LargeReplies {
   }
 
   /** Reserves memory for the reply. If that fails, ends the call and returns true. */
-  #isRefused(callId: CallId, bytes: number, refusal = WIRE_ERRORS.replyTooLarge): boolean {
-    const { memory, sink } = this.#options;
-    const error = sendError(bytes) ?? (memory.tryTakeFor(callId, bytes) ? null : refusal);
-    if (error !== null) sink.finish(callId, error.code, error.message);
+  #isRefused(callId: CallId, bytes: number, readRefusal: WireError | undefined): boolean {
+    const error = sendError(bytes) ?? this.#reserve(callId, bytes, readRefusal);
+    if (error !== null) this.#options.sink.finish(callId, error.code, error.message);
     return error !== null;
+  }
+
+  #reserve(callId: CallId, bytes: number, readRefusal: WireError | undefined): WireError | null {
+    const { memory } = this.#options;
+    const isWrite = readRefusal === undefined;
+    if (isWrite && memory.usedBytes + bytes <= WRITE_REPLY_CAPS * memory.capBytes) {
+      memory.takeFor(callId, bytes);
+      return null;
+    }
+    return memory.tryTakeFor(callId, bytes) ? null : (readRefusal ?? WIRE_ERRORS.replyTooLarge);
   }
 
   #send(callId: CallId, parts: readonly Uint8Array[], bytes: number): void {

@@ -232,14 +232,15 @@ export class ReadTxns {
   #answer(callId: CallId, result: TxnResult | RequestError, revision: number): void {
     const sink = this.#options.sink;
     if (typeof result === "string") {
-      const { code, message } = WIRE_ERRORS[result];
+      const { code, message } =
+        WIRE_ERRORS[result === "replyTooLarge" ? "readReplyTooLarge" : result];
       sink.finish(callId, code, message);
       return;
     }
     const head = this.#out;
     head.reset();
     this.#options.header.write(head, revision);
-    this.#options.replies.txn(callId, head, result);
+    this.#options.replies.txn(callId, head, result, WIRE_ERRORS.readReplyTooLarge);
   }
 }
 

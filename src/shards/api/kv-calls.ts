@@ -181,16 +181,15 @@ export class KvCalls implements WriteTarget {
     });
   }
 
-  #answer(callId: CallId, outcome: Message | Failure): void {
+  /** See `LargeReplies.chunks` for `readRefusal`. */
+  #answer(callId: CallId, outcome: Message | Failure, readRefusal?: WireError): void {
     const { host } = this.#options;
     const { replies } = host.service;
-    const isRange = host.dispatcher.calls.find(callId)?.method.name === "Range";
-    const refusal = isRange ? WIRE_ERRORS.tooManyRequests : WIRE_ERRORS.replyTooLarge;
     if (outcome instanceof Failure) return this.refuse(callId, outcome);
-    if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome, refusal);
+    if ("parts" in outcome) return replies.chunks(callId, EMPTY_BYTES, outcome, readRefusal);
     const bytes = outcome.length;
     if (bytes <= SMALL_REPLY_BYTES) host.service.sink.reply(callId, outcome, 0, bytes);
-    else replies.chunks(callId, outcome, NO_CHUNKS, refusal);
+    else replies.chunks(callId, outcome, NO_CHUNKS, readRefusal);
   }
 
   /** Ends a call with a failure, which counts in the metrics if it is a denial. */
@@ -223,7 +222,7 @@ export class KvCalls implements WriteTarget {
           return this.#memoryWaits.add(callId, { requestBytes, bytes, sinceMs, retry: attempt });
         }
         host.observeRequest(type, !(outcome instanceof Failure), flows.nowMs - sinceMs);
-        this.#answer(callId, outcome);
+        this.#answer(callId, outcome, WIRE_ERRORS.tooManyRequests);
       });
     attempt();
   }
