@@ -213,8 +213,9 @@ export async function execute<I>(
     return 1;
   }
   const [word] = args;
-  // As in cobra, an unknown word after a group shows the group's help, and is no failure.
-  const isFailure = command === root && word !== undefined;
+  // As in cobra, an unknown word after one of etcd's groups shows its help, and is no failure.
+  const isStrict = command === root || found.path.some((step) => step.isExtension === true);
+  const isFailure = isStrict && word !== undefined;
   if (!isFailure) tool.out(await helpText(found.path));
   if (word !== undefined && (isFailure || tool.isReadByPerson === true)) {
     const words = wordsOf(found.path);

@@ -10,6 +10,11 @@ import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
 const ENDING_SIGNALS = { SIGHUP: 1, SIGINT: 2, SIGQUIT: 3, SIGTERM: 15 } as const;
 type EndingSignal = keyof typeof ENDING_SIGNALS;
 const SIGNAL_NAMES = Object.keys(ENDING_SIGNALS) as EndingSignal[];
+/**
+ * A second signal within this time counts as the same one, ms: a terminal and another program may
+ * both send it.
+ */
+export const DUPLICATE_SIGNAL_MS = 500;
 /** A shell reports a process that a signal has ended with this number plus that of the signal. */
 const EXIT_SIGNAL_BASE = 128;
 /**

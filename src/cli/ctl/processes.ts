@@ -6,7 +6,7 @@ import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
 import { HAS_SIGNALS, USER_SHELL } from "../../platform/node/system.ts";
 import { goQuote } from "../../base/go/go-text.ts";
 import { exactText, fromByteString, toByteString } from "../../base/text.ts";
-import { CHILD_VARIABLE, rawEnvironment } from "../common/process-one.ts";
+import { CHILD_VARIABLE, DUPLICATE_SIGNAL_MS, rawEnvironment } from "../common/process-one.ts";
 import { isIgnored } from "../common/start.ts";
 import type { ProgramEnd } from "./io.ts";
 
@@ -33,11 +33,6 @@ const SIGNAL_TEXTS: Readonly<Record<string, string>> = {
   SIGUSR1: "user defined signal 1",
   SIGUSR2: "user defined signal 2",
 };
-/**
- * A second signal within this time counts as the same one, ms: a terminal and another program may
- * both send it.
- */
-const DUPLICATE_SIGNAL_MS = 500;
 /** The signals that end a Go program, and that a process can catch. */
 const ENDING_SIGNALS = "HUP INT QUIT ILL TRAP ABRT BUS FPE SEGV TERM STKFLT SYS BREAK"
   .split(" ")

@@ -1,5 +1,5 @@
 import { endBySignal, exitProcess } from "../../platform/node/host.ts";
-import { restoreDefaultAction } from "../common/process-one.ts";
+import { DUPLICATE_SIGNAL_MS, restoreDefaultAction } from "../common/process-one.ts";
 
 const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 
@@ -7,13 +7,15 @@ const STOP_SIGNALS = ["SIGINT", "SIGTERM"] as const;
 export type StopSignal = (typeof STOP_SIGNALS)[number];
 
 /**
- * Resolves with the first signal that asks the program to stop. Another one then ends the program
- * at once, for operators who do not want to wait.
+ * Resolves with the first signal that asks the program to stop. A later one ends the program at
+ * once, for operators who do not want to wait.
  */
 export function nextStopSignal(): Promise<StopSignal> {
   return new Promise((resolve) => {
     const stop = (signal: NodeJS.Signals): void => {
-      for (const each of STOP_SIGNALS) process.removeListener(each, stop);
+      setTimeout(() => {
+        for (const each of STOP_SIGNALS) process.removeListener(each, stop);
+      }, DUPLICATE_SIGNAL_MS).unref();
       resolve(signal as StopSignal);
     };
     for (const each of STOP_SIGNALS) process.on(each, stop);

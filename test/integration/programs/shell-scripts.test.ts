@@ -49,6 +49,11 @@ test("a job does not inherit the mark of the child of process 1", OPTIONS, async
   assert.doesNotMatch(output, /SKEIN_CHILD/);
 });
 
+test("a misspelt command of Skein's own groups fails", OPTIONS, async () => {
+  const output = await bash(`utl backup verfy || echo failed; ctl federation x || echo failed`);
+  assert.match(output, /unknown command "verfy"[^]*failed[^]*unknown command "x"[^]*failed/);
+});
+
 test("a certificate can come from a pipe", OPTIONS, async () => {
   writeFileSync(`${dir}/ca.pem`, rootCertificates[0]!);
   assert.equal(await bash(`ctl --cacert <(cat ca.pem) put k v`), "OK\n");

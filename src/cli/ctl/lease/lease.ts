@@ -20,6 +20,8 @@ const REFUSALS: readonly string[] = [
 ];
 /** How long to wait after a failed renewal, ms. */
 const RETRY_MS = 500;
+/** The least time for the first renewal, whose TTL is still unknown, ms. As in etcd's client. */
+const FIRST_RENEWAL_MS = 5000;
 /** Longest delay of a Node timer (24 days), ms; a longer one would run after 1 ms. */
 const PAUSE_MAX_MS = 2 ** 31 - 1;
 
@@ -116,7 +118,7 @@ async function runKeepAlive(invocation: Invocation): Promise<number> {
 async function keepAlive(id: bigint, work: Work, { io }: Invocation): Promise<void> {
   const { client, printer } = work;
   io.protectRenewals?.();
-  let endMs = io.nowMs() + work.timeoutMs;
+  let endMs = io.nowMs() + Math.max(work.timeoutMs, FIRST_RENEWAL_MS);
   for (let sentMs = io.nowMs(); sentMs < endMs; sentMs = io.nowMs()) {
     let waitMs = RETRY_MS;
     try {

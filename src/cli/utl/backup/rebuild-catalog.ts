@@ -4,6 +4,7 @@ import { openRepository } from "../../../programs/backup/repository.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit } from "../../../base/terminal/exit.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { refuseRootForOtherOwner } from "../other-owner.ts";
 import { SOURCE_FLAGS } from "./source.ts";
 
 async function run({ flags, world }: Invocation): Promise<number> {
@@ -16,6 +17,7 @@ async function run({ flags, world }: Invocation): Promise<number> {
   } catch (error) {
     if (!(error instanceof DamagedBackupError)) throw error;
   }
+  refuseRootForOtherOwner(() => [location]);
   const { backups } = await CatalogWriter.open(repository);
   world.out(
     `Rebuilt the catalog. Backups in it: ${backups.length}. Check them with backup verify.\n`,

@@ -1,14 +1,14 @@
-import { isLink, ownerOf } from "../../../platform/node/disk/file-status.ts";
+import { isLink } from "../../../platform/node/disk/file-status.ts";
 import { isInside } from "../../../platform/node/system.ts";
 import { resolved } from "../../../offline/creations.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
 import { listOwnFiles } from "../../../storage/encryption/own-files.ts";
-import type { MemberDirs } from "../../../storage/member-dirs.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { masterKeysOf } from "../keys.ts";
+import { refuseRootForOtherOwner } from "../other-owner.ts";
 import { logInfo } from "../log.ts";
 import { lockFile } from "../../../offline/open-database.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
@@ -23,25 +23,6 @@ function refuseKeyIn(world: World, dirs: readonly string[], keyFile: string): vo
   throw new ToolError(Exit.error, message);
 }
 
-/**
- * The converted files belong to the user that converts them, so the member could not read root's.
- * Another owner could also swap a folder for a link during the run, and so lead root to any file.
- */
-function refuseRootForOtherOwner(world: World, member: MemberDirs): void {
-  if (process.geteuid?.() !== 0) return;
-  const { dirs, files } = listOwnFiles(world.disk, { ...member, isLink });
-  for (const path of [member.dataDir, ...dirs, ...files]) {
-    const owner = ownerOf(path);
-    if (owner === null || owner === 0) continue;
-    throw new ToolError(
-      Exit.error,
-      `${path} belongs to the user ${owner}, so root must not convert it. ` +
-        `Run this command as that user, for example with sudo -u '#${owner}'. ` +
-        "If the member runs as root, make root the owner instead.",
-    );
-  }
-}
-
 async function run(direction: Conversion["direction"], { flags, world }: Invocation) {
   const keys = await masterKeysOf(flags);
   if (keys === null) {
@@ -52,7 +33,10 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   const walDir = textFlag(flags, "wal-dir").replace(/\/+$/, "") || `${dataDir}/member/wal`;
   const dirs = [`${dataDir}/member`, `${dataDir}/shards`, walDir];
   refuseKeyIn(world, dirs, textFlag(flags, "encryption-key-file"));
-  refuseRootForOtherOwner(world, { dataDir, walDir });
+  refuseRootForOtherOwner(() => {
+    const own = listOwnFiles(world.disk, { dataDir, walDir, isLink });
+    return [dataDir, ...own.dirs, ...own.files];
+  });
   const path = databasePathOf(world.disk, { dataDir, walDir });
   const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
   const progress = newProgress(world);
