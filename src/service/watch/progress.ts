@@ -31,11 +31,13 @@ export class WatchProgress {
 
   /** Handles a progress request. As in etcd, it is ignored unless all watchers are caught up. */
   requested(stream: WatchStream): void {
-    // The reader does not keep up: answers that it does not read could pile up without limit.
-    if (!stream.hasCapacity) return;
+    // Unread answers could pile up without limit, so all requests of a full stream share one.
+    const postpone = (): void => void (stream.onCapacity = () => this.requested(stream));
+    if (!stream.hasCapacity) return postpone();
     this.#options.hub.whenDelivered(stream, (revision) => {
-      if (revision === null || stream.isClosed || !stream.hasCapacity) return;
-      if (stream.isCaughtUp(revision)) stream.sendProgress(revision, null);
+      if (revision === null || stream.isClosed) return;
+      if (!stream.hasCapacity) postpone();
+      else if (stream.isCaughtUp(revision)) stream.sendProgress(revision, null);
     });
   }
 

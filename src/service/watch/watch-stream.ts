@@ -80,6 +80,8 @@ export class WatchStream implements WatchOwner, BatchOwner {
   liveWatchers = 0;
   /** The user at the first creation of a watcher while authentication was enabled, or null. */
   login: Login | null = null;
+  /** Called once, when the reader has caught up. */
+  onCapacity: (() => void) | null = null;
   readonly callId: CallId;
   readonly #context: WatchStreamContext;
   readonly #watchers = new IdMap<StreamWatcher>();
@@ -483,6 +485,10 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (this.#hasCapacity) return;
     this.#hasCapacity = true;
     const { sink, hub } = this.#context;
+    const { onCapacity } = this;
+    this.onCapacity = null;
+    onCapacity?.();
+    if (!this.#hasCapacity) return;
     sink.holdInput(this.callId, false);
     if (this.#parked.size === 0 || this.#isResuming) return;
     this.#isResuming = true;

@@ -50,3 +50,15 @@ test("progress never goes back behind events, whenever it is asked for", () => {
     }
   }
 });
+
+test("progress requests behind a large unread event get one answer after it", () => {
+  const world = new WatchWorld({ seed: SEED });
+  const callId = world.open();
+  world.watch(callId, "k");
+  world.drain(callId);
+  world.put("k", new Uint8Array(1_000_000));
+  for (let i = 0; i < 3; i += 1) world.say(callId, { case: "progressRequest", value: {} });
+  world.drain(callId);
+  assert.equal(reportsOf(world.responses(callId)), 1);
+  assert.equal(world.responses(callId).at(-1)!.header!.revision, world.revision);
+});
