@@ -30,6 +30,11 @@ export async function startMemberWithV2(config: MemberConfig, platform: Platform
   const withV2: MemberConfig = { ...config, trustedProxies, servesV2: true };
   const member = await startMember(withV2, platform, { mounts });
   const { clock, logger, metrics } = platform;
+  if (config.autoCompaction.mode === "off") {
+    logger.log("warn", "v2 writes keep their old values, and will fill the database's quota", {
+      remedy: "Set --auto-compaction-retention, such as 1h, unless a v3 client compacts.",
+    });
+  }
   const callers = localClient(member, { maxSendBytes: config.maxRequestBytes + OVERHEAD_BYTES });
   // Like lease expiry, the expiry of v2 nodes runs as root. No caller's request uses this client.
   const { memory } = member;
