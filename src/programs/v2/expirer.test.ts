@@ -106,14 +106,49 @@ test("a deadline ends with its node or its TTL, and clearing leaves no timer", a
   expirer.clear();
   assert.deepEqual(cluster.calls, []);
   assert.equal(clock.waiting, 0);
-  expirer.update("/a", nodes()[0]!);
+  expirer.update("/a", { ...nodes()[0]!, ttl: null });
   assert.deepEqual([await after(0), await after(9000)], Array(2).fill("/b=~1000 /c=~9000"));
 });
 
-test("a step of the wall clock is noticed within half a second", async () => {
-  const { clock, after } = await rig("PUT /a?ttl=100");
-  clock.jumpWall(100_000);
-  assert.equal(await after(500), "");
+test("a wrong wall clock changes no TTL of up to an hour", async () => {
+  for (const source of ["watched", "scanned"] as const) {
+    for (const aheadMs of [60_000, -60_000]) {
+      const { clock, expirer, nodes, after } = await rig("PUT /a?ttl=30");
+      clock.jumpWall(aheadMs);
+      expirer.update("/a", nodes()[0]!, source);
+      clock.jumpWall(aheadMs);
+      assert.equal(await after(29_999), "/a=~30000", `${source}, ${aheadMs} ms ahead`);
+      assert.equal(await after(1), "", `${source}, ${aheadMs} ms ahead`);
+    }
+  }
+});
+
+test("a scan delays the end of a long TTL by at most an hour", async () => {
+  for (const [scannedAtHour, endHour] of [
+    [2, 10],
+    [9.5, 10.5],
+  ] as const) {
+    const { expirer, nodes, after } = await rig("PUT /a?ttl=36000");
+    expirer.clear();
+    await after(scannedAtHour * 3_600_000);
+    expirer.update("/a", nodes()[0]!, "scanned");
+    assert.notEqual(await after((endHour - scannedAtHour) * 3_600_000 - 1), "");
+    assert.equal(await after(1), "");
+  }
+});
+
+test("a refresh begins the TTL of a directory again, and an in-order key does not", async () => {
+  for (const [change, leftMs] of [
+    ["POST /q", 400],
+    ["PUT /q?dir=true&prevExist=true&refresh=true&ttl=1", 1000],
+  ] as const) {
+    const { write, learn, after } = await rig("PUT /q?dir=true&ttl=1");
+    await after(600);
+    await write(change);
+    learn();
+    assert.notEqual(await after(leftMs - 1), "", change);
+    assert.equal(await after(1), "", change);
+  }
 });
 
 test("a failed deletion is repeated ever more slowly, and holds up no other", async () => {

@@ -32,7 +32,10 @@ async function follow(
     }),
     expirer: stub<Expirer>({
       clear: () => updates.splice(0),
-      update: (path, node) => updates.push(node === null ? `no ${path}` : nodeText(node)),
+      update: (path, node, source) => {
+        const text = node === null ? `no ${path}` : nodeText(node);
+        updates.push(source === "scanned" ? `scanned ${text}` : text);
+      },
     }),
     maxBatchBytes: Infinity,
     signal: stopping.signal,
@@ -92,7 +95,13 @@ test("the expirer gets the whole tree and later changes, but no replayed ones", 
   await tree.write("PUT /_d/a?refresh=true&ttl=3");
   await tree.write("DELETE /_d?recursive=true");
   await settle();
-  assert.deepEqual(updates, ["/_d/", "/_d/a=~2000", "/_d/a=~3000", "no /_d", "no /_d/a"]);
+  assert.deepEqual(updates, [
+    "scanned /_d/",
+    "scanned /_d/a=~2000",
+    "/_d/a=~3000",
+    "no /_d",
+    "no /_d/a",
+  ]);
   stopping.abort();
   await settle();
   assert.deepEqual(updates, []);
@@ -164,6 +173,6 @@ for (const [rule, error, problem, next] of [
     await settle();
     assert.deepEqual(events.slice(2), [next]);
     assert.equal(await follower.problem(), null);
-    assert.deepEqual(updates, ["/a=~1000"]);
+    assert.deepEqual(updates, ["scanned /a=~1000"]);
   });
 }

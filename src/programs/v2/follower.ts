@@ -104,7 +104,7 @@ export class TreeFollower {
     const snapshot = new Snapshot({ client, options }, Infinity);
     expirer.clear();
     for await (const node of snapshot.descendants(ROOT, () => true))
-      expirer.update(node.path, node);
+      expirer.update(node.path, node, "scanned");
     return snapshot.header.revision;
   }
 

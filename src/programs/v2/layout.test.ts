@@ -13,7 +13,7 @@ const decode = (key: string, value: string) =>
 
 test("a node has a fixed format, which keeps every byte of its path and value", () => {
   const key = `${KEYS}/a/\xff/`;
-  const value = "file compareAndSwap 17 1767225600000\n\xfe\n\0";
+  const value = "file compareAndSwap 17 1767225600000/30\n\xfe\n\0";
   const node = decode(key, value)!;
   assert.deepEqual(node, {
     path: "/a/\xff",
@@ -22,6 +22,7 @@ test("a node has a fixed format, which keeps every byte of its path and value", 
     createdIndex: 17,
     revision: 50,
     expiresMs: 1767225600000,
+    ttl: 30,
     action: "compareAndSwap",
   });
   assert.deepEqual(byteText(keyOf(node.path)), key);
@@ -57,7 +58,8 @@ test("delete denials see exactly the deletion that a node's TTL schedules", () =
   const subtreeEnd = byteText(descendantsOf("/a").rangeEnd);
   for (const isDirectory of [true, false]) {
     for (const expiresMs of [null, 10, 19]) {
-      const value = encodeNode({ path: "/a", isDirectory, expiresMs, value: "1\n", action: null });
+      const node = { path: "/a", isDirectory, expiresMs, value: "1\n", action: null };
+      const value = encodeNode({ ...node, ttl: expiresMs === 10 ? 5 : null });
       const range = v2ExpiryOf({ ...createPutRequest(), key: keyOf("/a"), value });
       assert.equal(range && byteText(range.rangeEnd), expiresMs && (isDirectory ? subtreeEnd : ""));
     }

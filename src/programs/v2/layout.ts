@@ -1,7 +1,7 @@
 // How the v2 tree is stored in v3 keys; see ADR 0030. Paths and values are byte strings (Latin-1).
 //
 //   /skein/v2/keys/app/        dir - - -\n
-//   /skein/v2/keys/app/host/   file update 7 1767225600000\n10.0.0.1
+//   /skein/v2/keys/app/host/   file update 7 1767225600000/30\n10.0.0.1
 //   /skein/v2/removal          expire
 //
 // Delete denials depend on this layout too; see state/auth/v2-expiry.ts.
@@ -24,7 +24,7 @@ export const DEPTH_MAX = 100;
 
 /** Longer than every header. */
 const HEADER_BYTES_MAX = 80;
-const HEADER = /^(dir|file) (set|create|update|compareAndSwap|-) (\d+|-) (\d+|-)\n/;
+const HEADER = /^(dir|file) (set|create|update|compareAndSwap|-) (\d+|-) (?:(\d+)(?:\/(\d+))?|-)\n/;
 /** Sorts between the two kinds of header, so a transaction can test the kind of a node. */
 const BETWEEN_KINDS = "e";
 
@@ -38,6 +38,8 @@ export interface TreeNode {
   readonly revision: number;
   /** Unix ms; null for a permanent node. */
   readonly expiresMs: number | null;
+  /** The TTL in seconds that ends at `expiresMs`. A v3 client may have left it out. */
+  readonly ttl: number | null;
   /** The event that the last write causes; null if watchers do not hear of it. */
   readonly action: string | null;
 }
@@ -91,7 +93,8 @@ export function modifiedIndexOf(node: TreeNode): number {
 /** The v3 value of a node. */
 export function encodeNode(node: NewNode): Uint8Array {
   const kind = node.isDirectory ? "dir" : "file";
-  const fields = [kind, node.action ?? "-", node.createdIndex ?? "-", node.expiresMs ?? "-"];
+  const expires = node.ttl === null ? (node.expiresMs ?? "-") : `${node.expiresMs}/${node.ttl}`;
+  const fields = [kind, node.action ?? "-", node.createdIndex ?? "-", expires];
   return byteBuffer(`${fields.join(" ")}\n${node.value}`);
 }
 
@@ -103,7 +106,7 @@ export function decodeNode(kv: KeyValue): TreeNode | null {
   if (header === null || !isBelow(key, KEYS) || !key.endsWith("/") || key.includes("//")) {
     return null;
   }
-  const [line, kind, action, created, expires] = header;
+  const [line, kind, action, created, expires, ttl] = header;
   const path = key.slice(KEYS.length, -1);
   if (isTooDeep(path)) return null;
   return {
@@ -112,7 +115,8 @@ export function decodeNode(kv: KeyValue): TreeNode | null {
     value: byteText(kv.value.subarray(line.length)),
     createdIndex: created === "-" ? kv.modRevision : Number(created),
     revision: kv.modRevision,
-    expiresMs: expires === "-" || path === ROOT ? null : Number(expires),
+    expiresMs: expires === undefined || path === ROOT ? null : Number(expires),
+    ttl: ttl === undefined || path === ROOT ? null : Number(ttl),
     action: action === "-" ? null : action!,
   };
 }

@@ -44,7 +44,13 @@ export async function planWrite(
     return { path, guards, writes: [ops.delete(keyOf(path))], node: null };
   }
   const kept = action === "set" ? { isDirectory: dir } : old;
-  const node = { ...kept, path, expiresMs, action: request.refresh ? null : action };
+  const node = {
+    ...kept,
+    path,
+    expiresMs,
+    ttl: request.ttl,
+    action: request.refresh ? null : action,
+  };
   return planPut(guards, [], {
     ...node,
     value: node.isDirectory ? "" : request.refresh ? old.value : value,
@@ -52,8 +58,8 @@ export async function planWrite(
 }
 
 function newNode(request: KeyRequest, expiresMs: number | null): NewNode {
-  const { path, dir, action } = request;
-  return { path, isDirectory: dir, value: dir ? "" : request.value, expiresMs, action };
+  const { path, dir, ttl, action } = request;
+  return { path, isDirectory: dir, value: dir ? "" : request.value, expiresMs, ttl, action };
 }
 
 function planPut(guards: Condition[], directories: readonly NewNode[], node: NewNode): Plan {
@@ -62,7 +68,7 @@ function planPut(guards: Condition[], directories: readonly NewNode[], node: New
 }
 
 function implicitDirectory(path: string): NewNode {
-  return { path, isDirectory: true, value: "", expiresMs: null, action: null };
+  return { path, isDirectory: true, value: "", expiresMs: null, ttl: null, action: null };
 }
 
 /** Creates a node with its missing parents. A `set` may also replace a file. */

@@ -36,6 +36,7 @@ export const ROOT_NODE: TreeNode = {
   createdIndex: 0,
   revision: 0,
   expiresMs: null,
+  ttl: null,
   action: null,
 };
 

@@ -238,7 +238,15 @@ test("a delete denial forbids a TTL that a v3 client writes into a node", LIMIT,
     ["/top/kept/file", false, null, true],
     ["/top/kep", true, 1, true],
   ] as const) {
-    const node = { path, isDirectory, expiresMs, value: "1\n", action: "set", createdIndex: 7 };
+    const node = {
+      path,
+      isDirectory,
+      expiresMs,
+      ttl: null,
+      value: "1\n",
+      action: "set",
+      createdIndex: 7,
+    };
     const key = keyOf(path);
     const value = encodeNode(node);
     const inTxn = () => app.kv.runTxn({ success: [ops.put(key, value)] });
