@@ -57,7 +57,14 @@ export interface AccessControlOptions extends AuthenticatorOptions {
 /** What handlers that read keys need. */
 export type ReadAccess = Pick<
   AccessControl,
-  "isEnabled" | "check" | "checkGet" | "waive" | "verdict" | "loginOf" | "mayWatchAgain"
+  | "isEnabled"
+  | "check"
+  | "checkGet"
+  | "waive"
+  | "verdict"
+  | "loginOf"
+  | "mayWatchAgain"
+  | "checkUser"
 >;
 
 /** A user, with the password that it had at some time. */
@@ -208,6 +215,13 @@ export class AccessControl {
     }
     const info = { username: login.name, authRevision: authStore.revision };
     return authorizer.check(info, { case: "read", value: range }) === null;
+  }
+
+  /** Checks the present permissions of a user that has logged in earlier, whatever its token. */
+  checkUser(username: string, request: AuthorizedRequest): WireError | null {
+    if (!this.isEnabled) return null;
+    const { authStore, authorizer } = this.#options;
+    return this.refuse(authorizer.check({ username, authRevision: authStore.revision }, request));
   }
 
   /** The identity for the header of the call's log entry, or the error if it has no user. */

@@ -78,6 +78,8 @@ export interface WaitersOptions {
 interface Waiter extends QueuedWaiter {
   readonly callId: CallId;
   readonly caller: Caller;
+  /** Null if authentication was off when the call began. */
+  readonly user: string | null;
   readonly kind: WaiterRequest["kind"];
   prefix: Uint8Array;
   state: "writing" | "waiting" | "confirming" | "over";
@@ -172,6 +174,7 @@ export class Waiters {
       key: null,
       isDenied: false,
       caller: this.#options.sink.caller(callId),
+      user: this.#options.access.loginOf(callId)?.name ?? null,
       first: (behindRevision) => this.#first(waiter, behindRevision),
     };
     this.#waiters.set(callId, waiter);
@@ -412,8 +415,11 @@ export class Waiters {
   }
 
   #succeed(waiter: Waiter): void {
-    const { header, sink } = this.#options;
-    const { prefix, lease, from, callId, revision } = waiter;
+    const { header, sink, access } = this.#options;
+    const { prefix, lease, from, callId, revision, user } = waiter;
+    // The token may expire during the wait, but the user must still have its permission.
+    const refusal = user === null ? null : access.checkUser(user, readBelow(prefix));
+    if (refusal !== null) return this.#fail(waiter, refusal);
     waiter.key!.isHeld = true;
     const { key } = waiter.key!;
     const name = prefix.subarray(0, -1);

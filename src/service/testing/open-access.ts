@@ -11,6 +11,7 @@ export const OPEN_ACCESS = {
   verdict: () => null,
   loginOf: () => null,
   mayWatchAgain: () => true,
+  checkUser: () => null,
   proposerOf: () => ANONYMOUS,
   isReadOnly: () => false,
   root: () => ANONYMOUS,

@@ -300,6 +300,31 @@ test("a lock needs read permission on all its keys, not only on the caller's own
   ann.must("Lock", request);
 });
 
+test("a waiter wins only if its user still has permission, whatever its token", () => {
+  const changes = [
+    ["UserDelete", pb.encodeAuthUserDeleteRequestToBytes({ name: "ann" }), DENIED],
+    ["UserRevokeRole", REVOKE_ANN, DENIED],
+    ["UserChangePassword", LOCK_OUT_ANN, "ok"],
+  ] as const;
+  for (const method of ["Lock", "Campaign"]) {
+    for (const [change, request, expected] of changes) {
+      const world = new AuthWorld(15, 1);
+      const ann = world.newUser("ann");
+      world.grant("ann", 2, "x/", "x0");
+      const withLease = (lease: bigint): Uint8Array =>
+        encodeLockRequestToBytes({ name: Buffer.from("x"), lease });
+      world.root.must("LeaseGrant", grant(1n));
+      world.root.must("LeaseGrant", grant(2n));
+      world.root.must(method, withLease(1n));
+      const waiting = ann.start(method, withLease(2n));
+      world.clock.runFor(1000);
+      world.root.must(change, request);
+      world.root.must("LeaseRevoke", LEASE_1);
+      assert.equal(world.settle(waiting), expected, `${method} after ${change}`);
+    }
+  }
+});
+
 test("a forwarded promotion carries the token, and the leader requires root", () => {
   const world = new AuthWorld(13, 3);
   const { token } = world.newUser("ann");
