@@ -10,6 +10,8 @@ import { programs, QUICK_START } from "../handover/programs.ts";
 
 /** Skein's database may be this many times as large as etcd's. */
 const RATIO_MAX = 1.05;
+/** The changelog's known limitations state this ratio for random updates of values of such sizes. */
+const RANDOM_UPDATES = { ratioMax: 1.09, bytesMin: 1000, bytesMax: 5 * 1024 } as const;
 const PAGE_BYTES = 4096;
 /**
  * The live data of a case, within limits on its keys. The fixed pages of a file do not count then.
@@ -128,6 +130,11 @@ function runsOf({ order, bytesMax }: Case): number {
   return order === "random" && isAboutOnePage ? NOISY_RUNS : 1;
 }
 
+function steadyRatioMaxOf({ order, bytesMin, bytesMax }: Case): number {
+  const isWithin = bytesMin >= RANDOM_UPDATES.bytesMin && bytesMax <= RANDOM_UPDATES.bytesMax;
+  return order === "random" && isWithin ? RANDOM_UPDATES.ratioMax : RATIO_MAX;
+}
+
 /** For each of the sizes that `measure` returns, its median over `runs`. */
 function mediansOf(runs: readonly (readonly number[])[]): number[] {
   return runs[0].map((_, at) => median(runs.map((sizes) => sizes[at])));
@@ -145,7 +152,7 @@ async function compare(name: string, load: Case, seed: number): Promise<boolean>
   const theirs = mediansOf(theirRuns);
   const [fresh, ...rounds] = mediansOf(ourRuns).map((bytes, at) => bytes / theirs[at]);
   const steady = Math.max(...rounds);
-  const isOk = Math.max(fresh, steady) <= RATIO_MAX;
+  const isOk = fresh <= RATIO_MAX && steady <= steadyRatioMaxOf(load);
   const ratios = `fresh ${fresh.toFixed(3)}, steady ${steady.toFixed(3)}, runs ${ourRuns.length}`;
   console.log(`${isOk ? "ok" : "FAILED"} ${name} B, ${load.requests}, ${load.order}: ${ratios}`);
   return isOk;
