@@ -29,7 +29,7 @@ export const SIZES_USAGE = `npm run bench -- sizes [options]: small and large va
   --cycles N         further compactions and updates before the last size of the database (3);
                      0 also leaves out the defragmentation
   --members 3        a cluster with TLS, and its writes during a compaction (20KB, no cycles)
-  --io-threads N     of Skein (2)
+  --io-threads N     of Skein (0, as by default)
   --against X        also measures the Skein of a commit, or of a checkout in the folder X
   --profile DIR      writes a perf profile of each of Skein's rows in the last round
   --counts           counts Skein's buffers, copies and collections instead (one round, no cycles)
@@ -55,7 +55,7 @@ function parse(argv: readonly string[]) {
       objects: { type: "string", default: "10000" },
       cycles: { type: "string" },
       members: { type: "string", default: "1" },
-      "io-threads": { type: "string", default: "2" },
+      "io-threads": { type: "string", default: "0" },
       against: { type: "string" },
       profile: { type: "string" },
       counts: { type: "boolean", default: false },
