@@ -33,11 +33,14 @@ jobs:
         suite: ${{ fromJSON(needs.list.outputs.suites) }}
     steps:
       - uses: actions/checkout@v5
+        # The suite `migration` builds the previous release.
+        with:
+          fetch-depth: 0
       - uses: ./.github/actions/setup
       # The suites install Kubernetes and other third-party programs with it.
       - uses: mamba-org/setup-micromamba@v2
       - if: matrix.suite == 'kubernetes-storage'
-        run: npm run oracles -- kubernetes
+        run: npm run oracles -- kubernetes kubernetes-1.38
       - if: matrix.suite == 'old-etcd'
         run: npm run oracles -- etcd-3.5-early
       - run: npm run long -- ${{ matrix.suite }}

@@ -21,10 +21,10 @@ const LOG_DIR = ".cache/qualify";
 /** Suites at a time in the lane `shared`. They wait for about a third of their time. */
 const SHARED_JOBS = 3;
 /** Enough for several samples of each simulation on two cores. */
-const SWEEP_MINUTES = 30;
+const SWEEP_MINUTES = 60;
 /** A simulation must fit its limit. The other limits only guard against hangs. */
 const TIMEOUT_MINUTES: Readonly<Record<Lane, number>> = {
-  soak: 80,
+  soak: 140,
   simulation: 10,
   deterministic: 60,
   shared: 45,

@@ -170,13 +170,13 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     release: { size: "ci --only .", lane: "shared", minutes: 2 },
   },
   "kubernetes-storage": {
-    proves: "Kubernetes' own storage tests",
+    proves: "the storage tests of Kubernetes 1.37 and 1.38",
     group: "Other projects' tests and clients",
     module: "test/compat/kubernetes/suite.ts",
-    options: "--only REGEX, --shards N, --members N, --proxy skein|etcd",
+    options: "--release 1.38, --only REGEX, --shards N, --members N, --proxy skein|etcd",
     needs: ["oracles"],
     ci: "never",
-    release: { size: "full", lane: "alone", minutes: 6 },
+    release: { size: "full", lane: "alone", minutes: 12 },
   },
   doctor: {
     proves: "each finding of skeinctl doctor is caused, and cured by its commands",
@@ -558,8 +558,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     release: { size: "full", lane: "shared", minutes: 12 },
   },
   migration: {
-    proves:
-      "etcd members are replaced by Skein and back under traffic, with TLS and authentication",
+    proves: "members of etcd, or of the last release, are replaced and put back under traffic",
     group: "Files and peers of etcd",
     module: "test/compat/migration/suite.ts",
     needs: ["oracles"],
@@ -816,7 +815,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "file-size": {
-    proves: "the database is at most 5 % larger than etcd's at any size of value",
+    proves: "the database is at most 5 % larger than etcd's, or 9 % with some random updates",
     group: "Resources",
     module: "test/compat/bolt/file-size.ts",
     options: "--sizes N,MIN-MAX",
@@ -1092,12 +1091,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     release: { size: "full", lane: "alone", minutes: 2 },
   },
   soak: {
-    proves: "an hour of load and kills on the packaged programs: no loss, no growth",
+    proves: "hours of load and kills on the packaged programs: no loss, no growth",
     group: "Resources",
     module: "test/soak/suite.ts",
     options: "--minutes N",
     ci: "never",
-    release: { size: "full --minutes 60", lane: "soak", minutes: 62 },
+    release: { size: "full --minutes 120", lane: "soak", minutes: 122 },
   },
   bench: {
     proves: "short benchmark; at full size, fails when CPU per operation got worse than recorded",

@@ -8,13 +8,15 @@ import { runJob } from "../../../scripts/test/job.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { SHAPE_OPTIONS } from "../cluster/cluster-shape.ts";
 import { type ServerProgram, skeinProgram } from "../ctl/servers.ts";
-import { oraclePath } from "../oracles/oracles.ts";
+import { missingOracle, oraclePath } from "../oracles/oracles.ts";
 import { hostClusters } from "./cluster-host.ts";
 
 /** Each package takes a few minutes on an idle machine. */
 const TIMEOUT_MS = 30 * 60_000;
 /** Enough to show a panic or the messages of a failed test. */
 const SHOWN_CHARS = 5000;
+const RELEASES = ["1.37", "1.38"];
+const PACKAGES = ["etcd3.test", "cacher.test"] as const;
 const LOG_DIR = path.join(import.meta.dirname, "../../../.cache/kubernetes-storage");
 
 function proxyProgram(name: string): ServerProgram {
@@ -26,6 +28,7 @@ function proxyProgram(name: string): ServerProgram {
 }
 
 /**
+ * `--release 1.38` runs the tests of only that release of Kubernetes.
  * `--only REGEX` selects tests as Go's `-run` does. Tests and their subtests are counted.
  * With `--members N` or `--shards N`, each test gets a cluster in memory instead of one process.
  * With `--proxy skein` or `--proxy etcd`, it reaches that cluster through this gRPC proxy.
@@ -33,6 +36,7 @@ function proxyProgram(name: string): ServerProgram {
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const options = {
     ...SHAPE_OPTIONS,
+    release: { type: "string", multiple: true },
     only: { type: "string" },
     proxy: { type: "string" },
   } as const;
@@ -45,9 +49,13 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
   const env = { SERVER_COMMAND: JSON.stringify(host?.command ?? [skein.command, ...skein.prefix]) };
   const result = { passed: 0, failed: 0 };
   mkdirSync(LOG_DIR, { recursive: true });
-  for (const name of ["etcd3.test", "cacher.test"] as const) {
-    const program = oraclePath(name);
-    if (program === undefined) throw new Error(`${name} is missing: npm run oracles -- kubernetes`);
+  const runs = (values.release ?? RELEASES).flatMap((release) =>
+    PACKAGES.map((test) => ({ release, test })),
+  );
+  for (const { release, test } of runs) {
+    const name = `${release}-${test}`;
+    const program = oraclePath(test, release);
+    if (program === undefined) throw new Error(missingOracle(test, release));
     const command = [program, "-test.v", `-test.run=${values.only ?? ""}`];
     const { output } = await runJob({ command, cwd: tmpdir(), env, timeoutMs: TIMEOUT_MS });
     const logFile = path.join(LOG_DIR, `${name}.log`);

@@ -1,6 +1,7 @@
 /**
  * Follows docs/guides/migration.md under traffic, with mutual TLS and authentication: three etcd
- * members are replaced by Skein one by one, and then by etcd again.
+ * members are replaced by Skein one by one, and then by etcd again. The route `upgrade` does the
+ * same with the package of Skein's previous release in place of etcd.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -25,13 +26,14 @@ const ROUTES = [
   { name: "3.6", from: "etcd-3.6", to: "etcd-3.6", skeins: 3 },
   { name: "downgrade", from: "etcd", to: "etcd-3.6", skeins: 3 },
   { name: "mixed-downgrade", from: "etcd", to: "etcd-3.6", skeins: 2 },
+  { name: "upgrade", from: "previous-skein", to: "previous-skein", skeins: 3 },
 ] as const;
 
 /** Runs the routes named in `args`, or all of them. At CI size, the seed chooses one. */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const sample = size === "ci" ? [ROUTES[seed % ROUTES.length]] : ROUTES;
   const routes = args.length === 0 ? sample : ROUTES.filter(({ name }) => args.includes(name));
-  assert.ok(routes.length > 0, "the routes are 3.7, 3.6, downgrade and mixed-downgrade");
+  assert.ok(routes.length > 0, `the routes are ${ROUTES.map(({ name }) => name).join(", ")}`);
   for (const { name, from, to, skeins } of routes) {
     const dir = mkdtempSync(path.join(tmpdir(), "skein-certificates-"));
     const puts = await migrate(dir, from, to, skeins, seed).finally(() =>
@@ -78,7 +80,7 @@ async function migrate(
     traffic = new Traffic(client, seed);
     for (const member of members.slice(0, skeins)) {
       await replace(cluster, member, "skein", traffic);
-      if (member !== members[0]) continue;
+      if (member !== members[0] || from === "previous-skein") continue;
       const plan = await skeinctl("migrate", "plan");
       for (const line of [/m0: Skein/u, /m1: etcd 3/u, /Blockers: none/u]) assert.match(plan, line);
     }

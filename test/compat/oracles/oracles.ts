@@ -45,6 +45,8 @@ export interface OracleModule {
   readonly testsOf?: string;
   /** The folder of those packages, if it is not the root of their module. */
   readonly testsIn?: string;
+  /** The value of `GOTOOLCHAIN`, if the module needs a newer Go than the others. */
+  readonly toolchain?: string;
   /** Set when `npm run oracles` builds the programs only if it is given the name of the module. */
   readonly isOptional?: true;
 }
@@ -107,10 +109,20 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
   {
     module: "kubernetes",
     cacheName: "kubernetes-storage-0.37.2",
-    version: "0.37",
+    version: "1.37",
     programs: { "etcd3.test": "etcd3.test", "cacher.test": "cacher.test" },
     testsOf: "k8s.io/apiserver",
     testsIn: "pkg/storage",
+    isOptional: true,
+  },
+  {
+    module: "kubernetes-1.38",
+    cacheName: "kubernetes-storage-0.38.0",
+    version: "1.38",
+    programs: { "etcd3.test": "etcd3.test", "cacher.test": "cacher.test" },
+    testsOf: "k8s.io/apiserver",
+    testsIn: "pkg/storage",
+    toolchain: "go1.27.3",
     isOptional: true,
   },
 ];

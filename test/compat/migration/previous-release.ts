@@ -1,0 +1,38 @@
+import { execFileSync } from "node:child_process";
+import { existsSync, globSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import type { ServerProgram } from "../ctl/servers.ts";
+import { oracleCacheDir } from "../oracles/oracles.ts";
+
+const ROOT = path.join(import.meta.dirname, "../../..");
+/** The commit or tag from which users upgrade. After each release, name its tag here. */
+export const PREVIOUS_RELEASE = "0c1e2fdf";
+
+function run(cwd: string, command: string, ...args: string[]): void {
+  execFileSync(command, args, { cwd, stdio: ["ignore", "ignore", "inherit"] });
+}
+
+/** Builds the release's npm package with its own scripts, and installs it in `dir`. */
+function install(dir: string): void {
+  const source = path.join(dir, "source");
+  rmSync(dir, { recursive: true, force: true });
+  mkdirSync(dir, { recursive: true });
+  run(dir, "git", "clone", "--quiet", "--no-checkout", ROOT, source);
+  run(source, "git", "checkout", "--quiet", "--detach", PREVIOUS_RELEASE);
+  run(source, "npm", "run", "--silent", "package");
+  writeFileSync(path.join(dir, "package.json"), "{}");
+  const tarballs = globSync(path.join(source, "skeindb-[0-9]*.tgz"));
+  run(dir, "npm", "install", "--no-audit", "--no-fund", ...tarballs);
+  rmSync(source, { recursive: true });
+}
+
+/**
+ * The packaged server of `PREVIOUS_RELEASE`. The first call builds it into the cache of the
+ * oracles. @throws Error if the clone lacks that commit, as a shallow one does.
+ */
+export function previousSkein(): ServerProgram {
+  const dir = path.join(oracleCacheDir(), `skein-${PREVIOUS_RELEASE}`);
+  const main = path.join(dir, "node_modules/.bin/skein");
+  if (!existsSync(main)) install(dir);
+  return { label: `skein ${PREVIOUS_RELEASE}`, command: process.execPath, prefix: [main] };
+}
