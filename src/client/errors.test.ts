@@ -17,3 +17,9 @@ test("the prefix quota has a code of its own, and proves that a write had no eff
   assert.equal(isRefusal(error), true);
   assert.equal(isRefusal(new EtcdError(8, "etcdserver: mvcc: database space exceeded")), false);
 });
+
+test("a rate limit proves that a write had no effect", () => {
+  const cause = "address 10.0.0.1 exceeds 5 requests per second";
+  const text = `skein: ${cause}; retry with backoff, or raise --rate-limit-per-address`;
+  assert.equal(isRefusal(new EtcdError(8, text)), true);
+});

@@ -152,7 +152,8 @@ export function withContext(error: EtcdError, context: ErrorContext): EtcdError 
  * True if the server has answered a write with an error that proves that nothing was changed.
  * `NoSpace` is no such proof: etcd applies the write that exceeds the quota.
  */
-export function isRefusal({ grpcCode, code, isEtcd }: EtcdError): boolean {
+export function isRefusal(error: EtcdError): boolean {
+  const { grpcCode, code, isEtcd } = error;
   switch (grpcCode) {
     case GrpcCode.invalidArgument:
     case GrpcCode.permissionDenied:
@@ -164,7 +165,7 @@ export function isRefusal({ grpcCode, code, isEtcd }: EtcdError): boolean {
     case GrpcCode.outOfRange:
       return isEtcd;
     case GrpcCode.resourceExhausted:
-      return code === "PrefixQuotaExceeded" || code === "RequestTooManyRequests";
+      return isErrorNamed(error, "PrefixQuotaExceeded", "RateLimited", "RequestTooManyRequests");
     default:
       return code === "RequestTooManyRequests" || code === "NotSupportedForLearner";
   }

@@ -94,7 +94,8 @@ export async function holding<T>(lock: Lock, work: (lock: Lock) => T | Promise<T
   try {
     return await work(lock);
   } finally {
-    // If the unlock fails, the lease expires. That must not hide the outcome of `work`.
+    // If the unlock fails, the lease expires, or the session deletes the key later. That failure
+    // must not hide the outcome of `work`.
     await lock.unlock().catch(() => {});
   }
 }

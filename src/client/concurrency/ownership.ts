@@ -48,18 +48,18 @@ export class Ownership {
   readonly revision: number;
   readonly #queue: string | undefined;
   readonly #over = sharedAbortController();
-  readonly #onRelease: () => void;
+  readonly #onRelease: (isRefused: boolean) => void;
   #released: Promise<void> | null = null;
   #ownsSession = false;
   /** Ends the watch that has last become idle. */
   #stopIdleWatch: (() => void) | undefined;
 
-  /** `onRelease` is called once, after the ownership is released. */
+  /** `onRelease` is called once, after the key was deleted, or the cluster has refused that. */
   constructor(
     client: ClientView,
     session: Session,
     { key, revision, queue }: HeldKey,
-    onRelease = nothing,
+    onRelease: (isRefused: boolean) => void = nothing,
   ) {
     this.client = client;
     this.session = session;
@@ -74,6 +74,15 @@ export class Ownership {
     const { signal } = this.session;
     if (signal.aborted) this.#over.abort(signal.reason);
     return this.#over.signal;
+  }
+
+  /**
+   * A process that was suspended can read a grant from before its lease has ended.
+   * @throws EtcdError if the session is over.
+   */
+  ifAlive(): this {
+    this.session.signal.throwIfAborted();
+    return this;
   }
 
   /** Begins to look for the loss of the key. Call it once, when a holder gets the ownership. */
@@ -199,12 +208,14 @@ export class Ownership {
     const { signal } = this.session;
     const { kv, platform } = this.client;
     const removal = { compare: [this.isHeld()], success: [ops.delete(this.key)] };
+    let isRefused = false;
     try {
       await retry(platform, signal, (attempt) => kv.runTxn(removal, { signal: attempt }));
     } catch (error) {
-      if (!signal.aborted) throw error;
+      isRefused = !signal.aborted;
+      if (isRefused) throw error;
     } finally {
-      this.#onRelease();
+      this.#onRelease(isRefused);
     }
   }
 }

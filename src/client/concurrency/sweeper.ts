@@ -13,8 +13,9 @@ type Sweep = () => Promise<boolean>;
 
 /**
  * Deletes the keys of a session's locks that come back after their release. Such a key would hold
- * its lock for as long as the session lives. It has two causes:
+ * its lock for as long as the session lives. It has three causes:
  * - A write whose outcome is unknown can be applied however late, so its key is always checked.
+ * - A deletion can be refused, as by a rate limit, so its key is checked until it is gone.
  * - A restore brings back what the backup had, so recent keys are checked after a reconnection.
  *
  * Behind a proxy, only a broken stream of renewals shows a reconnection, and a young session may
@@ -27,6 +28,7 @@ export class Sweeper {
   readonly #lease: KeptLease;
   readonly #signal: AbortSignal;
   readonly #inDoubt = new Map<string, Sweep>();
+  readonly #refused = new Map<string, Sweep>();
   /** Ordered from the oldest use to the newest. */
   readonly #recent = new Map<string, Sweep>();
 
@@ -47,6 +49,11 @@ export class Sweeper {
     if (recent.size > RECENT_KEYS_MAX) recent.delete(recent.keys().next().value!);
   }
 
+  /** Records that the deletion of a key, which `add` knows, was refused. */
+  repeat(key: string, sweep: Sweep): void {
+    this.#refused.set(key, sweep);
+  }
+
   async #run(): Promise<void> {
     const client = this.#client;
     let { reconnections } = client;
@@ -61,9 +68,12 @@ export class Sweeper {
       reconnections = client.reconnections;
       // If the renewal replaces `due` during this round, an earlier read must not count for it.
       const checked = due;
-      for (const [key, sweep] of new Map([...checked, ...this.#inDoubt])) {
+      for (const [key, sweep] of new Map([...checked, ...this.#inDoubt, ...this.#refused])) {
         try {
-          if (await sweep()) checked.delete(key);
+          if (!(await sweep())) continue;
+          checked.delete(key);
+          // A deletion that was refused during this read has left another function.
+          if (this.#refused.get(key) === sweep) this.#refused.delete(key);
         } catch (error) {
           // The next round tries again.
           if (!(error instanceof EtcdError)) throw error;

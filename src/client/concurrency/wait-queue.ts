@@ -98,9 +98,17 @@ export class WaitQueue {
   }
 
   #acquired(revision: number, header: ResponseHeader): Acquired {
-    const onRelease = (): void => this.#session.localMutexes.release(this.#mutexKey);
+    const onRelease = (isRefused: boolean): void => this.#leave(isRefused);
     const key = { key: this.#key, revision, queue: this.#prefix };
-    return { header, ownership: new Ownership(this.#client, this.#session, key, onRelease) };
+    const ownership = new Ownership(this.#client, this.#session, key, onRelease).ifAlive();
+    return { header, ownership };
+  }
+
+  /** Admits the session's next caller. If the deletion of the key was refused, it is tried later. */
+  #leave(isRefused: boolean): void {
+    const { sweeper, localMutexes } = this.#session;
+    if (isRefused) sweeper.repeat(this.#mutexKey, () => this.#sweep());
+    localMutexes.release(this.#mutexKey);
   }
 
   /**
@@ -181,7 +189,7 @@ export class WaitQueue {
    * Never rejects.
    */
   async #withdraw(): Promise<void> {
-    const { signal, localMutexes } = this.#session;
+    const { signal } = this.#session;
     const { kv, platform } = this.#client;
     const remove = async (attempt: AbortSignal): Promise<void> => {
       const current = await kv.get(this.#key, { keysOnly: true, signal: attempt });
@@ -191,8 +199,10 @@ export class WaitQueue {
       const removal = { compare: [isSame], success: [ops.delete(this.#key)] };
       await kv.runTxn(removal, { signal: attempt });
     };
-    await retry(platform, signal, remove).catch(() => {});
-    localMutexes.release(this.#mutexKey);
+    await retry(platform, signal, remove).then(
+      () => this.#leave(false),
+      () => this.#leave(true),
+    );
   }
 }
 

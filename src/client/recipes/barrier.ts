@@ -4,6 +4,7 @@ import { retry } from "../concurrency/retry.ts";
 import { type Session, type TtlOptions, withOwnSession } from "../concurrency/session.ts";
 import { compare, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
+import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { follow, keysUnder } from "./follow.ts";
 import { checkLimitOptions, checkOptions, TTL_OPTIONS } from "../transport/options.ts";
@@ -58,7 +59,7 @@ export class Barrier {
       const own = state.get(ownName);
       if (own === undefined) throw new NotOwnerError(`${prefix}${ownName} was deleted`);
       const marker = state.get(RELEASED);
-      const released = marker?.number() ?? 0;
+      const released = releasedBy(marker);
       if (own.createRevision <= released) return;
       const waiting = [...state.values()]
         .filter((each) => each !== marker && each.createRevision > released)
@@ -78,4 +79,9 @@ export class Barrier {
       await retry(platform, signal, (attempt) => kv.runTxn(parts, { signal: attempt }));
     }
   }
+}
+
+/** A marker that names a revision beyond its own was copied from another cluster, and counts as 0. */
+function releasedBy(marker: KeyValue | undefined): number {
+  return marker !== undefined && marker.number() < marker.modRevision ? marker.number() : 0;
 }

@@ -1,7 +1,8 @@
 import { describe, jsonText, string, wrongType } from "../arguments.ts";
-import { type Op, ops } from "../ops.ts";
+import { compare, type Op, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
-import type { PutOptions } from "../types.ts";
+import { waitingFor, within } from "../transport/within.ts";
+import type { KeyValue, PutOptions } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { type Keys, keysUnder } from "./follow.ts";
 import { type BackgroundOptions, Live, type LiveStart, reporter } from "./live.ts";
@@ -76,7 +77,7 @@ export class Config<T extends object> extends Live<Readonly<T>> {
   /**
    * Changes fields in one transaction; `undefined` restores a field's default. With `lease`, the
    * defaults return when the lease ends. `value` follows shortly after this resolves. Rejects
-   * without writing if `value` with these changes would be invalid.
+   * without writing if the stored configuration with these changes would be invalid.
    */
   async set(
     changes: { readonly [K in keyof T]?: T[K] | undefined },
@@ -84,7 +85,7 @@ export class Config<T extends object> extends Live<Readonly<T>> {
   ): Promise<void> {
     const call = callOptionsOf(options, { lease: "other" });
     const defaults = this.#options.defaults as Record<string, unknown>;
-    const next: Record<string, unknown> = { ...this.value };
+    const next: Record<string, unknown> = {};
     const success = Object.entries(changes).map(([field, value]: [string, unknown]): Op => {
       const key = this.#prefix + field;
       if (!Object.hasOwn(defaults, field)) {
@@ -95,8 +96,36 @@ export class Config<T extends object> extends Live<Readonly<T>> {
       const text = typeof defaults[field] === "string" ? (value as string) : jsonText(value, key);
       return ops.put(key, text, { lease: options.lease ?? 0n });
     });
-    validate(next as T, this.#options);
-    await this.#client.kv.runTxn({ success }, call);
+    const client = this.#client;
+    if (this.#options.validate === undefined)
+      return void (await client.kv.runTxn({ success }, call));
+    const key = this.#prefix;
+    const explain = waitingFor(`the configuration "${key}"`, client);
+    const limits = { ...call, platform: client.platform, explain, call: "Config.set", key };
+    const kept = Object.keys(defaults).filter((field) => !Object.hasOwn(next, field));
+    await within(limits, async (signal) => {
+      // `value` lags behind the store, even behind this object's own last change.
+      for (;;) {
+        const { state } = await keysUnder(client, key).read({ signal });
+        const stored = kept.map((field) => [field, this.#storedValue(field, state)]);
+        validate({ ...Object.fromEntries(stored), ...next } as T, this.#options);
+        const unchanged = kept.map((field) =>
+          compare.modRevision(key + field, "=", state.get(field)?.modRevision ?? 0),
+        );
+        if ((await client.kv.runTxn({ compare: unchanged, success }, { signal })).succeeded) return;
+      }
+    });
+  }
+
+  /** A field of the wrong type counts with its last good value, so that each can be repaired alone. */
+  #storedValue(field: string, keys: Keys): unknown {
+    const name = field as keyof T;
+    try {
+      return valueOf(this.#prefix + field, keys.get(field), this.#options.defaults[name]);
+    } catch (error) {
+      if (error instanceof TypeError || error instanceof SyntaxError) return this.value[name];
+      throw error;
+    }
   }
 }
 
@@ -107,15 +136,18 @@ function unknownKeysError(names: string[], prefix: string, fields: string[]): Ra
 }
 
 function parse<T extends object>(keys: Keys, prefix: string, options: ConfigOptions<T>): T {
-  const fields = Object.entries(options.defaults).map(([field, fallback]: [string, unknown]) => {
-    const kv = keys.get(field);
-    if (kv === undefined) return [field, fallback];
-    if (typeof fallback === "string") return [field, kv.text()];
-    return [field, checked(prefix + field, kv.json(), fallback)];
-  });
+  const fields = Object.entries(options.defaults).map(([field, fallback]: [string, unknown]) => [
+    field,
+    valueOf(prefix + field, keys.get(field), fallback),
+  ]);
   const config = Object.freeze(Object.fromEntries(fields)) as T;
   validate(config, options);
   return config;
+}
+
+function valueOf(key: string, kv: KeyValue | undefined, fallback: unknown): unknown {
+  if (kv === undefined) return fallback;
+  return typeof fallback === "string" ? kv.text() : checked(key, kv.json(), fallback);
 }
 
 function validate<T>(config: T, options: ConfigOptions<T>): void {

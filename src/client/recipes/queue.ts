@@ -9,6 +9,7 @@ import {
   withOwnSession,
 } from "../concurrency/session.ts";
 import { readPoint } from "../concurrency/watch-after.ts";
+import { prefixEnd } from "../keys.ts";
 import { compare, type Condition, type Op, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
@@ -27,6 +28,8 @@ const REVISION_DIGITS = 16;
 /** Free items to read at once, so that a consumer that loses a race can try the next. */
 const CANDIDATES = 16;
 const RADIX = 36;
+/** The value of a claim whose item has been acknowledged. */
+const DONE = "done";
 
 /** The keys of one item. */
 interface ItemKeys {
@@ -70,8 +73,18 @@ export class Queue<T = unknown> {
     const { kv, platform } = this.#client;
     // The revision orders the items without a counter that producers would contend for.
     const { header } = await kv.range(this.#items, { ...options, countOnly: true });
+    // Items that were copied from another cluster can be ahead of this cluster's revision.
+    const ahead = await kv.range(this.#items + digitsOf(header.revision), {
+      ...options,
+      rangeEnd: `${this.#items}:`,
+      keysOnly: true,
+      sortOrder: "descend",
+      limit: 1,
+    });
+    const last = ahead.kvs[0]?.keyText().slice(this.#items.length) ?? "";
+    const position = /^\d{16}-/u.test(last) ? Number.parseInt(last, 10) + 1 : header.revision;
     const unique = Math.floor(platform.random() * Number.MAX_SAFE_INTEGER).toString(RADIX);
-    const id = `${String(header.revision).padStart(REVISION_DIGITS, "0")}-${unique}`;
+    const id = `${digitsOf(position)}-${unique}`;
     await kv.put(this.#items + id, text, options);
     return id;
   }
@@ -106,7 +119,7 @@ export class Queue<T = unknown> {
       async (session, signal) => {
         for (;;) {
           const { ids, revision } = await retry(client.platform, signal, (attempt) =>
-            this.#free(attempt),
+            this.#free(session, attempt),
           );
           for (const id of ids) {
             const job = await this.#claim(id, session, signal);
@@ -121,12 +134,17 @@ export class Queue<T = unknown> {
     );
   }
 
-  /** The oldest items without a claim. If there is none, any later change may free one. */
-  async #free(signal: AbortSignal): Promise<{ ids: string[]; revision: number }> {
+  /**
+   * The oldest items without a claim. If there is none, any later change may free one. A claim of
+   * `session` that has arrived after its attempt was given up comes first.
+   */
+  async #free(session: Session, signal: AbortSignal): Promise<{ ids: string[]; revision: number }> {
     const { kv } = this.#client;
-    const reading = { prefix: true, keysOnly: true, signal };
-    const { header, kvs } = await kv.range(this.#claims, reading);
-    const claimed = new Set(kvs.map((each) => each.keyText().slice(this.#claims.length)));
+    const { header, kvs } = await kv.range(this.#claims, { prefix: true, signal });
+    const idOf = (claim: KeyValue): string => claim.keyText().slice(this.#claims.length);
+    const own = kvs.find(({ lease }) => lease === session.id);
+    if (own !== undefined) return { ids: [idOf(own)], revision: header.revision };
+    const claimed = new Set(kvs.map(idOf));
     const items = await kv.keys(this.#items, { limit: claimed.size + CANDIDATES, signal });
     const ids = items.map((key) => key.slice(this.#items.length));
     return { ids: ids.filter((id) => !claimed.has(id)), revision: header.revision };
@@ -135,9 +153,23 @@ export class Queue<T = unknown> {
   async #claim(id: string, session: Session, signal: AbortSignal): Promise<Job<T> | null> {
     const { kv, platform } = this.#client;
     const keys = { id, item: this.#items + id, claim: this.#claims + id };
-    const claiming = ops.txn({
-      compare: [compare.version(keys.item, ">", 0), compare.version(keys.claim, "=", 0)],
+    // Invariant: a session has at most one claim, however late an earlier attempt arrives.
+    const hasNoClaim = compare.withRange(
+      compare.lease(this.#claims, "!=", session),
+      prefixEnd(this.#claims),
+    );
+    const ifFree = ops.txn({
+      compare: [compare.version(keys.claim, "=", 0), hasNoClaim],
       success: [ops.put(keys.claim, "", { lease: session })],
+    });
+    const dropOwn = ops.txn({
+      compare: [compare.lease(keys.claim, "=", session)],
+      success: [ops.delete(keys.claim)],
+    });
+    const claiming = ops.txn({
+      compare: [compare.version(keys.item, ">", 0)],
+      success: [ifFree],
+      failure: [dropOwn],
     });
     // The claim is read back, because an attempt whose response was lost may have written it.
     const parts = { success: [claiming, ops.get(keys.claim), ops.get(keys.item)] };
@@ -147,8 +179,12 @@ export class Queue<T = unknown> {
     const [claim, item] = responses.slice(1).map((each) => keysOf(each)[0]);
     if (claim?.lease !== session.id || item === undefined) return null;
     const held = { key: keys.claim, revision: claim.createRevision };
-    return new Job(new Ownership(this.#client, session, held).adoptSession(), keys, item);
+    return new Job(new Ownership(this.#client, session, held).ifAlive().adoptSession(), keys, item);
   }
+}
+
+function digitsOf(position: number): string {
+  return String(position).padStart(REVISION_DIGITS, "0");
 }
 
 /** An item that this consumer has taken. Acknowledge it when it is done, or release it. */
@@ -209,17 +245,18 @@ export class Job<T> implements AsyncDisposable {
     const { client, signal } = this.#session;
     const lost = new NotOwnerError(`${this.#keys.item} is no longer held by this consumer`);
     if (signal.aborted) throw lost;
-    // The claim stays until the lease is revoked. With it, a repeated attempt knows that the
-    // missing item is its own work.
+    // The claim stays until the lease is revoked. By its value, a repeated attempt knows whether
+    // the missing item is its own work, or was deleted by someone else.
+    const { item, claim } = this.#keys;
     const once = ops.txn({
-      compare: [compare.version(this.#keys.item, ">", 0)],
-      success: [ops.delete(this.#keys.item), ...operations],
+      compare: [compare.version(item, ">", 0)],
+      success: [ops.delete(item), ops.put(claim, DONE, { lease: this.#session }), ...operations],
     });
-    const parts = { compare: [this.isOwner()], success: [once] };
-    const { succeeded } = await retry(client.platform, signal, (attempt) =>
+    const parts = { compare: [this.isOwner()], success: [once, ops.get(claim)] };
+    const { responses } = await retry(client.platform, signal, (attempt) =>
       client.kv.runTxn(parts, { signal: attempt }),
     );
-    if (!succeeded) throw lost;
+    if (keysOf(responses[1])[0]?.text() !== DONE) throw lost;
   }
 
   /** Returns the item to the queue, unless it was acknowledged. Idempotent. */

@@ -2,6 +2,7 @@ import { positive, wrongType } from "../arguments.ts";
 import { ATTEMPT_MS } from "../concurrency/retry.ts";
 import { closeOwnSession, Session } from "../concurrency/session.ts";
 import { EtcdError } from "../errors.ts";
+import { compare, type Condition, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import { pause } from "../transport/pause.ts";
 import { orAborted, within } from "../transport/within.ts";
@@ -31,8 +32,16 @@ export interface HealthOptions extends BackgroundOptions {
   readonly failuresMax?: number;
 }
 
-/** `reconnecting`: the lease was lost, and the instance is listed again as soon as possible. */
-export type RegistrationStatus = "registered" | "unhealthy" | "reconnecting" | "closed";
+/**
+ * - `reconnecting`: the lease was lost, and the instance is listed again as soon as possible.
+ * - `replaced`: a later registration has this id. The instance is listed again if that one ends.
+ */
+export type RegistrationStatus =
+  | "registered"
+  | "unhealthy"
+  | "reconnecting"
+  | "replaced"
+  | "closed";
 
 interface Entry {
   readonly key: string;
@@ -64,6 +73,9 @@ export class Registration implements AsyncDisposable {
   #sessionKey = "";
   /** The value that was written with `#session`, if any. */
   #written: string | null = null;
+  /** Only the first listing may overwrite the key of another registration. */
+  #wasListed = false;
+  #isReplaced = false;
   #reason = "";
   #failures: number;
 
@@ -113,6 +125,7 @@ export class Registration implements AsyncDisposable {
   get status(): RegistrationStatus {
     if (this.#closing.signal.aborted || this.#client.closed.aborted) return "closed";
     if (!this.#isHealthy) return "unhealthy";
+    if (this.#isReplaced) return "replaced";
     return this.#written === this.#entry.value && this.#session?.signal.aborted === false
       ? "registered"
       : "reconnecting";
@@ -189,7 +202,6 @@ export class Registration implements AsyncDisposable {
     const { key, value } = this.#isHealthy
       ? this.#entry
       : { key: failureKey, value: JSON.stringify({ address, error: this.#reason }) };
-    const { kv } = this.#client;
     if (key !== this.#sessionKey) await this.#withdraw();
     if (this.#session?.signal.aborted !== false) {
       this.#written = null;
@@ -198,16 +210,27 @@ export class Registration implements AsyncDisposable {
       this.#session = null;
       this.#session = await Session.open(this.#client, { ...options, ttl: this.#ttl });
     }
-    if (this.#written === value && (await kv.exists(key, options))) return;
-    this.#written = null;
-    try {
-      await kv.put(key, value, { ...options, lease: this.#session });
-      this.#written = value;
-    } catch (error) {
-      if (error instanceof EtcdError && error.code === "LeaseNotFound") this.#session.release();
-      throw error;
+    const session = this.#session;
+    const conditions: Condition[] = [];
+    if (this.#wasListed) {
+      const stored = await this.#client.kv.get(key, options);
+      const isOwn = [session, ...this.#lostSessions].some(({ id }) => id === stored?.lease);
+      this.#isReplaced = stored !== null && !isOwn && key === this.key;
+      if (this.#written === value && stored?.lease === session.id) return;
+      conditions.push(compare.modRevision(key, "=", stored?.modRevision ?? 0));
     }
-    // The key now has the new lease, so these revocations do not interrupt the listing.
+    this.#written = null;
+    if (!this.#isReplaced) {
+      const parts = { compare: conditions, success: [ops.put(key, value, { lease: session })] };
+      const { succeeded } = await this.#client.kv.runTxn(parts, options).catch((error: unknown) => {
+        if (error instanceof EtcdError && error.code === "LeaseNotFound") session.release();
+        throw error;
+      });
+      if (!succeeded) return;
+      this.#written = value;
+      this.#wasListed ||= key === this.key;
+    }
+    // The key has none of these leases now, so their revocation does not interrupt the listing.
     await Promise.all(this.#lostSessions.splice(0).map(closeOwnSession));
   }
 

@@ -49,8 +49,8 @@ function acquire(client: ClientView, request: LockRequest): Promise<Lock | null>
       const revision = state.get(ownName)?.createRevision;
       if (revision === undefined) throw new NotOwnerError(`${key} was deleted from the wait queue`);
       if (request.isGranted([...state.values()].filter((kv) => kv.createRevision < revision))) {
-        const ownership = new Ownership(client, session, { key, revision }).adoptSession();
-        return new Lock({ header, ownership });
+        const ownership = new Ownership(client, session, { key, revision }).ifAlive();
+        return new Lock({ header, ownership: ownership.adoptSession() });
       }
       if (!request.waits) break;
     }

@@ -71,6 +71,7 @@ const NAME_BY_MESSAGE = {
 const NAME_BY_PATTERN = [
   // It comes first, because its text contains a prefix that a client has chosen.
   [/^skein: prefix quota exceeded: /, "PrefixQuotaExceeded"],
+  [/^skein: .*; retry with backoff, or raise --rate-limit-per-\w+$/s, "RateLimited"],
   [/larger than max|^skein: the reply is above/, "MessageTooLarge"],
   [/the position is not in this cluster's history/, "OtherHistory"],
   [/^auth: authentication failed/, "AuthFailed"],

@@ -13,7 +13,8 @@ import {
 } from "../../../src/client/index.ts";
 import { withContext } from "../../../src/client/errors.ts";
 import { type Hold, type Holding, HOLDS, THEFTS, TTL } from "./holdings.ts";
-import { scenario } from "./scenario.ts";
+import { outcome } from "../../../src/client/testing/rig.ts";
+import { delayWrites, scenario } from "./scenario.ts";
 import type { ClientWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_270_104);
@@ -204,18 +205,6 @@ for (const refused of ["reads", "watches"]) {
   });
 }
 
-/** Makes some of the client's transactions fail with an unknown outcome, and arrive later. */
-function delayWrites(world: ClientWorld, client: Client, delayMs: () => number | null): void {
-  const run = client.kv.runTxn.bind(client.kv);
-  client.kv.runTxn = (parts, options) => {
-    const ms = delayMs();
-    if (ms === null) return run(parts, options);
-    void world.sleep(ms).then(() => run(parts).catch(() => {}));
-    const error = new EtcdError(GrpcCode.unavailable, "the member is frozen");
-    return Promise.reject(withContext(error, { mayHaveApplied: true }));
-  };
-}
-
 for (const lateMs of [35_000, 400_000]) {
   scenario(`a key that comes back after ${lateMs} ms is deleted`, async ({ world, connect }) => {
     const client = connect();
@@ -228,6 +217,32 @@ for (const lateMs of [35_000, 400_000]) {
     await world.sleep(SWEEP_MS);
     assert.equal(await client.kv.exists(lock.key), false);
   });
+}
+
+for (const name of ["mutex of a session", "campaign of a session"]) {
+  for (const who of ["holder", "waiter"]) {
+    scenario(`${name}: a ${who}'s refused deletion is repeated`, async ({ world, connect }) => {
+      const client = connect();
+      const session = await Session.open(client, TTL);
+      // The checks that follow the session's first renewal must not count.
+      await (await HOLDS[name]!(client, "x", session))[Symbol.asyncDispose]();
+      await world.sleep(3 * SWEEP_MS);
+      const other = who === "waiter" ? await new Mutex(connect(), "x").lock() : null;
+      const waiting = new Mutex(session, "x");
+      const held = other === null ? await HOLDS[name]!(client, "x", session) : null;
+      const ending = other && outcome(waiting.lock({ timeoutMs: 1000 }));
+      await world.sleep(500);
+      const { runTxn } = client.kv;
+      client.kv.runTxn = () => Promise.reject(new EtcdError(GrpcCode.resourceExhausted, "limit"));
+      if (held !== null) await assert.rejects(async () => held[Symbol.asyncDispose](), /limit/);
+      await world.sleep(2 * SWEEP_MS);
+      assert.notEqual(ending?.state, "done");
+      client.kv.runTxn = runTxn;
+      await other?.unlock();
+      await world.sleep(SWEEP_MS);
+      assert.deepEqual(await client.kv.keys("x/"), []);
+    });
+  }
 }
 
 /** Holders of all recipes under random faults, and an operator who compares them with the keys. */

@@ -124,6 +124,54 @@ scenario(
   },
 );
 
+scenario("registry: an instance that returns leaves its successor listed", async (scene) => {
+  const { world, connect } = scene;
+  const register = (address: string) =>
+    new Registry(connect()).register("web", { id: "x", address, onError: () => {} });
+  const old = await register("old:1");
+  world.isolate(1);
+  await world.sleep(30_000);
+  const successor = await register("new:1");
+  const web = await new Registry(connect()).discover("web");
+  world.net.heal();
+  await world.sleep(40_000);
+  assert.equal(web.pick().address, "new:1");
+  assert.equal(old.status, "replaced");
+  assert.equal(successor.status, "registered");
+  await successor.close();
+  await world.sleep(10_000);
+  assert.equal(web.pick().address, "old:1");
+  assert.equal(old.status, "registered");
+});
+
+scenario("config: set validates what is stored, also beside other writers", async (scene) => {
+  const { world, connect } = scene;
+  const options = {
+    defaults: { min: 0, max: 100 },
+    validate: ({ min, max }: { min: number; max: number }) => min <= max,
+  };
+  const configs = await Promise.all([1, 2, 3].map(() => Config.open(connect(), "c/", options)));
+  const errors: string[] = [];
+  await Config.open(connect(), "c/", {
+    ...options,
+    onError: ({ message }) => errors.push(message),
+  });
+  let accepted = 0;
+  const change = async (config: (typeof configs)[number]): Promise<void> => {
+    for (let round = 0; round < 30; round++) {
+      const value = world.prng.below(10) === 0 ? undefined : world.prng.below(100);
+      await config.set(world.prng.below(2) === 0 ? { min: value } : { max: value }).then(
+        () => (accepted += 1),
+        (error: Error) => assert.match(error.message, /validate refused/),
+      );
+    }
+  };
+  await Promise.all(configs.map(change));
+  await world.sleep(100);
+  assert.deepEqual(errors, []);
+  assert.ok(accepted > 30);
+});
+
 scenario("config: validate may refuse with false, but not with a promise", async ({ connect }) => {
   const client = connect();
   const defaults = { size: 1 };

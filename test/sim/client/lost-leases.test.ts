@@ -66,6 +66,27 @@ for (const [recipe, wait] of Object.entries(WAITS)) {
   }
 }
 
+for (const [recipe, wait] of Object.entries(WAITS)) {
+  scenario(`${recipe}: a grant that was read after a long pause is not used`, async (scene) => {
+    const { world, connect } = scene;
+    const client = connect();
+    const other = connect();
+    await new Queue(other, "queue").push(1);
+    const holder = await wait(other);
+    const waiter = wait(client);
+    await world.sleep(100);
+    // The pause ends with the reply of the last read, or with the event. No timer has run yet.
+    const { platform, kv } = client;
+    const { monotonicMs } = platform;
+    const pause = (): void => void (platform.monotonicMs = () => monotonicMs() + 60_000);
+    const runTxn = kv.runTxn.bind(kv);
+    kv.runTxn = (parts, options) => runTxn(parts, options).finally(pause);
+    if (["semaphore", "write lock"].includes(recipe)) pause();
+    await holder[Symbol.asyncDispose]();
+    assert.equal((await waiter).signal.aborted, false);
+  });
+}
+
 for (const [name, lose] of Object.entries({ ...LOSSES, "the deletion of its key": deleteKey })) {
   scenario(
     `run: leads again after ${name}, once its work has ended`,

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { EtcdError, GrpcCode, withContext } from "../../../src/client/errors.ts";
 import type { Client, ClientOptions } from "../../../src/client/index.ts";
 import { ClientWorld } from "./world.ts";
 
@@ -76,4 +77,20 @@ export function collect<T>(loop: AsyncIterable<T>): { seen: T[]; ended: Promise<
     for await (const each of loop) seen.push(each);
   })();
   return { seen, ended };
+}
+
+/** Makes some of the client's transactions fail with an unknown outcome, and arrive later. */
+export function delayWrites(
+  world: ClientWorld,
+  client: Client,
+  delayMs: () => number | null,
+): void {
+  const run = client.kv.runTxn.bind(client.kv);
+  client.kv.runTxn = (parts, options) => {
+    const ms = delayMs();
+    if (ms === null) return run(parts, options);
+    void world.sleep(ms).then(() => run(parts).catch(() => {}));
+    const error = new EtcdError(GrpcCode.unavailable, "the member is frozen");
+    return Promise.reject(withContext(error, { mayHaveApplied: true }));
+  };
 }

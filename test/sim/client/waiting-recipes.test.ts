@@ -9,7 +9,7 @@ import {
   Semaphore,
 } from "../../../src/client/index.ts";
 import { outcome } from "../../../src/client/testing/rig.ts";
-import { again, scenario, withResets } from "./scenario.ts";
+import { again, delayWrites, scenario, withResets } from "./scenario.ts";
 
 const TTL = { ttl: 5 };
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, at) => at);
@@ -188,3 +188,53 @@ scenario(
     assert.equal(await queue.size(), 20);
   },
 );
+
+for (const next of ["nothing", "another item", "a deletion"]) {
+  scenario(`queue: a late claim hides no item, after ${next}`, async ({ world, connect }) => {
+    const client = connect();
+    const other = connect();
+    const queue = new Queue<number>(other, "q");
+    await queue.push(1);
+    const delays = [1000];
+    delayWrites(world, client, () => delays.pop() ?? null);
+    const taking = new Queue<number>(client, "q").take();
+    await world.sleep(50);
+    const first = await queue.take();
+    if (next === "another item") await queue.push(2);
+    await world.sleep(500);
+    // The consumer must not notice the release before its claim arrives.
+    const { range } = client.kv;
+    client.kv.range = (...args) => world.sleep(2000).then(() => range.apply(client.kv, args));
+    await first.release();
+    await world.sleep(1000);
+    if (next === "a deletion") {
+      await other.kv.delete("q/items/", { prefix: true });
+      await queue.push(2);
+    }
+    assert.equal((await taking).value, next === "nothing" ? 1 : 2);
+    assert.equal(await other.kv.count("q/claims/"), 1);
+    client.kv.range = range;
+    await world.sleep(2000);
+  });
+}
+
+scenario("queue: the acknowledgement of a deleted item fails", async ({ connect }) => {
+  const client = connect();
+  const queue = new Queue<number>(client, "q");
+  await queue.push(1);
+  const job = await queue.take();
+  await client.kv.delete("q/items/", { prefix: true });
+  await assert.rejects(job.ack(ops.put("result", "")), NotOwnerError);
+  assert.equal(await client.kv.exists("result"), false);
+});
+
+scenario("keys from a cluster with higher revisions keep their meaning", async (scene) => {
+  const client = scene.connect();
+  await client.kv.put("b/released", 5000);
+  await assert.rejects(new Barrier(client, "b", 2).wait({ timeoutMs: 1000 }), /timed out/);
+  await Promise.all(upTo(2).map(() => new Barrier(client, "b", 2).wait()));
+  await client.kv.put("q/items/0000000000005000-a", 0);
+  const queue = new Queue<number>(client, "q");
+  for (const value of [1, 2, 3, 4]) await queue.push(value);
+  for (const value of upTo(5)) assert.equal((await queue.take()).value, value);
+});
