@@ -8,13 +8,11 @@ import { CountedPages } from "../storage/restore/counted-pages.ts";
 import { beginRestore } from "../storage/restore/half-restored.ts";
 import { ReadOnlyBackend } from "../storage/restore/read-only-backend.ts";
 import { restore, type Restore, verifySnapshot } from "../storage/restore/restore.ts";
+import { RESTORE_BITS } from "../storage/restore/restored-ids.ts";
 import { ProtoError } from "../proto/wire.ts";
 import { SchemaError } from "../storage/schema/error.ts";
 import { Replay } from "./backup/replay.ts";
 import type { World } from "./world.ts";
-
-/** Changes the cluster id. etcdutl drops the queue, so a member that it restores must not join. */
-const WITH_QUEUE = 0x99_000000n;
 
 /** Returns 0 for a damaged file. The caller's own checks describe the damage better. */
 function queuedIn({ disk }: World, file: FileId, path: string): number {
@@ -59,7 +57,7 @@ export function restoreWithQueue(
     disk.closeSync(copy);
   }
   applyQueue(world, path);
-  const cluster = { ...work.cluster, clusterId: work.cluster.clusterId ^ WITH_QUEUE };
+  const cluster = { ...work.cluster, clusterId: work.cluster.clusterId ^ RESTORE_BITS.withQueue };
   const clusterId = finish({
     ...work,
     source: path,

@@ -1,5 +1,6 @@
 import { HISTORY_FIELD, readVoters } from "../../consensus/transport/identity.ts";
 import { callerOf, FORKED } from "../../consensus/transport/raft-routes.ts";
+import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 
@@ -7,7 +8,7 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 export interface HistoryJudge {
   hear(id: bigint, history: string, voters: readonly bigint[] | null): boolean;
   dialledBy(id: bigint): void;
-  isNamesake(id: bigint, history: string): boolean;
+  isNamesake(id: bigint, history: string, hasOtherClusterId: boolean): boolean;
   noteCaller(id: bigint, peerUrls: string, isNamesake: boolean): void;
   hasLeftBehind(id: bigint): boolean;
 }
@@ -22,11 +23,12 @@ export function refuseFork(
   guard: HistoryJudge,
 ): ReturnType<Serve> | null {
   const { target, headers } = exchange.request;
-  if (headers.get("x-etcd-cluster-id") !== clusterId.toString(16)) return null;
+  const cluster = headers.get("x-etcd-cluster-id");
+  if (!isRelatedCluster(cluster, clusterId)) return null;
   const id = callerOf(exchange.request) ?? 0n;
   const history = headers.get(HISTORY_FIELD);
   const isDial = target === `/raft/stream/message/${id.toString(16)}`;
-  const isNamesake = guard.isNamesake(id, history ?? "");
+  const isNamesake = guard.isNamesake(id, history ?? "", cluster !== clusterId.toString(16));
   // etcd presents no history, but it dials the streams only of its cluster's members.
   if (history === undefined && isDial) guard.dialledBy(id);
   const fits =

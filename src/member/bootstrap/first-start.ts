@@ -14,6 +14,7 @@ import {
   OLDER_DATA_REMEDY,
   StartError,
 } from "../../replica/start-error.ts";
+import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import type { Joining } from "../../replica/bootstrap/joining.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import { readMemberList } from "../../replica/bootstrap/member-list.ts";
@@ -138,7 +139,7 @@ export function checkRestoredAlone(
   restored: Omit<Joining, "members">,
   callers: readonly CallingMember[],
 ): StartError | null {
-  const former = callers.filter((each) => each.clusterId === restored.clusterId.toString(16));
+  const former = callers.filter((each) => isRelatedCluster(each.clusterId, restored.clusterId));
   const hasMajority = ({ voters }: CallingMember): boolean =>
     voters !== null && former.filter(({ id }) => voters.includes(id)).length > voters.length / 2;
   return former.some(hasMajority) ? oldClusterRuns(restored) : null;
@@ -160,7 +161,8 @@ function hasRun({ id, clientUrls }: ClusterMember): boolean {
 function remembersFirstMember(cluster: ReportedCluster, ids: Omit<Joining, "members">): boolean {
   const listed = cluster.members.find(({ id }) => id === ids.memberId);
   if (listed !== undefined) return hasRun(listed);
-  return cluster.clusterId === ids.clusterId && cluster.members.some(hasRun);
+  const isRelated = isRelatedCluster(cluster.clusterId.toString(16), ids.clusterId);
+  return isRelated && cluster.members.some(hasRun);
 }
 
 /** Asks every peer, because the first to answer may have lost its data too. */

@@ -3,6 +3,7 @@
 
 import { addressOf, isHostName, isLoopback, isUnspecified } from "../../base/address.ts";
 import type { MemberUrl } from "../../base/address.ts";
+import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { sendRequest } from "../../consensus/transport/http-client.ts";
 import type { PeerPort } from "../../edge/peer/peer-port.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -112,7 +113,7 @@ function* callersUnlessCopy(
   }
   try {
     const heard = yield* listenForMembers(routine, peerPort, OWN_REQUEST_MS);
-    const callers = heard.filter((each) => each.clusterId === clusterId.toString(16));
+    const callers = heard.filter((each) => isRelatedCluster(each.clusterId, clusterId));
     if (callers.length > 0) return callers;
   } finally {
     scope.end();

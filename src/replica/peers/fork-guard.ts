@@ -6,7 +6,7 @@
 //   unknown, but it knows this member  this member is the only voter        this member stops
 //   unknown                            there are other voters               we go on without it
 //   removed, or left behind by a force                                      it is told, and stops
-//   a namesake of a removed member     its cluster was restored             we go on without it
+//   a namesake of a removed member     its cluster was restored             it may be a rival
 //   of a rival (rivals.ts)             this member is the only voter        this member stops
 //   of a rival                         there are other voters               our side raises CORRUPT
 //
@@ -185,10 +185,12 @@ export class ForkGuard {
   /**
    * True if peer `id` has the id of a removed member, but belongs to a cluster that began later.
    * A restore uses the ids again, and no removal on a disk from before it applies to that cluster.
+   * A cluster whose id a restore has changed cannot be told of a removal, so it counts as later.
    */
-  isNamesake(id: bigint, text: string): boolean {
+  isNamesake(id: bigint, text: string, hasOtherClusterId = false): boolean {
     const { membership, history } = this.#options;
     if (!membership.isRemoved(id) && !this.hasLeftBehind(id)) return false;
+    if (hasOtherClusterId) return true;
     return history.origin !== UNKNOWN && TermHistory.parse(text).origin > history.origin;
   }
 

@@ -1,4 +1,5 @@
 import type { Platform } from "../../platform/platform.ts";
+import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 
 /** Time for an election at the default timeout, in case the leader has only just stopped. */
@@ -27,7 +28,7 @@ export function confirmQuorum(
     platform,
     { urls, method: "GET", path, timeoutMs, responseBytesMax: "false".length },
     ({ status, fields }) =>
-      status === 200 && fields.get("x-etcd-cluster-id") === clusterId.toString(16) ? true : null,
+      status === 200 && isRelatedCluster(fields.get("x-etcd-cluster-id"), clusterId) ? true : null,
     (isConfirmed) => done(isConfirmed === true),
   );
 }

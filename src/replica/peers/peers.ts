@@ -215,6 +215,7 @@ export class Peers {
       dataDir: config.dataDir,
       electionTimeoutMs: config.electionTimeoutMs,
       identity: () => transport.identity,
+      historyFields: () => this.forks.historyFields(),
       hasLeftBehind: (id) => this.forks.hasLeftBehind(id),
       isMember: (id) => membership.get(id) !== undefined,
       knows: (id) => this.forks.knows(id),

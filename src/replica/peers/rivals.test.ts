@@ -32,6 +32,7 @@ function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
     electionTimeoutMs: 1000,
     // The flag with the peer URLs may be missing or stale.
     identity: () => ({ ...ids, serverVersion: "3.7.1", peerUrls: [] }),
+    historyFields: () => [],
     hasLeftBehind: () => false,
     isMember: (id) => id < REMOVED,
     knows: (id) => id < CALLER,

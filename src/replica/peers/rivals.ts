@@ -6,14 +6,21 @@
 //                                       or because it was restored from a snapshot
 //
 // The forced member looks for both kinds, and gives way to one that has a quorum (ADR 0108).
+// A restored one may lack writes that only the forced member has, so it is told to stop as well.
 
-import { type Identity, identityFields } from "../../consensus/transport/identity.ts";
+import {
+  type Identity,
+  identityFields,
+  VOTERS_FIELD,
+  votersText,
+} from "../../consensus/transport/identity.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import { PeerAnswer } from "../../consensus/transport/removal.ts";
 import type { PeerMember } from "../../consensus/transport/transport.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
+import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { FormerCluster } from "../bootstrap/forced-cluster.ts";
@@ -62,6 +69,8 @@ export interface RivalsOptions {
   readonly dataDir: string;
   readonly electionTimeoutMs: number;
   readonly identity: () => Identity;
+  /** See `ForkGuard.historyFields`. */
+  readonly historyFields: () => readonly HeadField[];
   /** Whether a forced start has removed member `id`. */
   readonly hasLeftBehind: (id: bigint) => boolean;
   readonly isMember: (id: bigint) => boolean;
@@ -177,8 +186,18 @@ export class Rivals {
         // A caller that was forced too asks about this member, which has never known it.
         ((yield* this.#servesWithoutUs(routine, peer)) &&
           (yield* this.#dialsAgain(routine, peer))));
+    if (isRival && knows(peer.id)) yield* this.#presentHistory(routine, peer);
     if (isRival) onRival(peer.id);
     yield* routine.sleep(ASK_MS);
+  }
+
+  /**
+   * Shows a restored cluster this member's history, with the voters from before the force. That
+   * cluster then raises the same alarm as for any member that returns with another history.
+   */
+  *#presentHistory(routine: Routine, { peerUrls }: PeerMember): Steps<void> {
+    const own = this.#options.historyFields().filter(([name]) => name !== VOTERS_FIELD);
+    yield* get(routine, peerUrls, "/members", [...own, [VOTERS_FIELD, votersText(this.#former!)]]);
   }
 
   /** A rival goes on asking. A new member of a copy dials only while it replays the old log. */
@@ -207,8 +226,9 @@ export class Rivals {
   /** The member list of the peer at `urls`; null if it is silent, or has another cluster id. */
   *#membersAt(routine: Routine, urls: readonly string[]): Steps<readonly ClusterMember[] | null> {
     const answer = yield* get(routine, urls, "/members", []);
-    const clusterId = this.#options.identity().clusterId.toString(16);
-    if (answer?.fields.get("x-etcd-cluster-id") !== clusterId) return null;
+    const { clusterId } = this.#options.identity();
+    if (!answer || !isRelatedCluster(answer.fields.get("x-etcd-cluster-id"), clusterId))
+      return null;
     return readMemberList(new TextDecoder().decode(answer.body));
   }
 

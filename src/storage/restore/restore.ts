@@ -23,6 +23,7 @@ import { BlockingDisk } from "./blocking-disk.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { beginRestore, endRestore } from "./half-restored.ts";
 import { digestProblem, SnapshotFileError, snapshotShape, scanSnapshot } from "./snapshot-file.ts";
+import { RESTORE_BITS } from "./restored-ids.ts";
 import { lastMain } from "./last-revision.ts";
 import type { ClusterSettings } from "../../proto/gen/skeinpb.ts";
 import { readSettings, writeSettings } from "../schema/settings.ts";
@@ -35,14 +36,6 @@ const CONF_CHANGE: EntryType = 1;
 const ADD_NODE = 0;
 /** The entry that makes the next start carry out a compaction. */
 const SCHEDULED = { bucket: "meta", key: "scheduledCompactRev" } as const;
-
-/**
- * Changes the cluster id. etcdutl drops delete denials, and a member without them would diverge
- * from the others, so it must not be able to join them.
- */
-const WITH_DENIALS = 0xdd00n;
-/** Likewise. etcdutl keeps alarms, and a member with one refuses entries that the others apply. */
-const WITHOUT_ALARMS = 0xaa_0000n;
 
 /** The restored member and its cluster. */
 export interface RestoredCluster {
@@ -108,11 +101,11 @@ export function restore(restoring: Restore): bigint {
     const kept = { features: deleteDenials.length > 0 ? [DELETE_DENIAL] : [], deleteDenials };
     const disabled = features.filter((name) => !kept.features.includes(name));
     if (features.length > 0) restoring.onSettings?.(kept, disabled);
-    if (deleteDenials.length > 0) cluster.clusterId ^= WITH_DENIALS;
+    if (deleteDenials.length > 0) cluster.clusterId ^= RESTORE_BITS.withDenials;
     const alarms = readAlarms(backend);
     for (const alarm of alarms) removeAlarm(backend, alarm);
     if (alarms.length > 0) {
-      cluster.clusterId ^= WITHOUT_ALARMS;
+      cluster.clusterId ^= RESTORE_BITS.withoutAlarms;
       restoring.onAlarms?.(alarms);
     }
     clearMembers(backend);

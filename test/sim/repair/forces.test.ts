@@ -2,6 +2,9 @@ import assert from "node:assert/strict";
 import { hash } from "node:crypto";
 import { test } from "node:test";
 import {
+  AlarmRequestAlarmAction,
+  AlarmType,
+  encodeAlarmRequestToBytes,
   encodeMemberAddRequestToBytes,
   encodeMemberRemoveRequestToBytes,
   encodeMemberUpdateRequestToBytes,
@@ -245,8 +248,54 @@ for (const past of ["was forced", "saw the others replaced"]) {
     cluster.run(SETTLE_MS);
     assert.ok(others.every(({ isServing }) => isServing));
     if (past === "was forced") assert.match(String(old.exit), RIVAL);
+    assert.equal(replicaOf(others[0])!.forks.mayLackWrites, past === "was forced");
   });
 }
+
+/** A snapshot with an alarm. The restore clears it, and so changes the cluster id. */
+function snapshotWithAlarm({ cluster, accidents, hosts }: ReturnType<typeof founded>): Uint8Array {
+  const change = (action: AlarmRequestAlarmAction): void => {
+    const request = encodeAlarmRequestToBytes({ action, memberID: 1n, alarm: AlarmType.NOSPACE });
+    assert.ok(cluster.world.call(hosts[0].machine, "Maintenance/Alarm", request).ok);
+    cluster.run(2000);
+  };
+  change(AlarmRequestAlarmAction.ACTIVATE);
+  const snapshot = accidents.operator.snapshot(hosts[0]);
+  change(AlarmRequestAlarmAction.DEACTIVATE);
+  accidents.requireWrites(hosts);
+  return snapshot;
+}
+
+for (const isForced of [false, true]) {
+  test(`a restore that clears an alarm keeps its guard; forced: ${isForced}`, () => {
+    const rig = founded();
+    const { cluster, accidents, forces, hosts } = rig;
+    const [old, ...others] = hosts;
+    const snapshot = snapshotWithAlarm(rig);
+    if (isForced) forces.play({ absence: "dead", unseen: "nothing", meanwhile: [] });
+    for (const host of hosts) host.crash("kill");
+    cluster.hub.heal();
+    for (const host of others) accidents.operator.restore(host, snapshot);
+    for (const host of others) start(host, {});
+    accidents.requireWrites(others);
+    start(old, {});
+    cluster.run(SETTLE_MS);
+    for (const host of others) assert.equal(replicaOf(host)!.forks.mayLackWrites, true);
+    if (isForced) assert.match(String(old.exit), RIVAL);
+  });
+}
+
+test("a restore that clears an alarm forms no cluster of one beside the old majority", () => {
+  const rig = founded(true);
+  const { cluster, accidents, hosts } = rig;
+  const snapshot = snapshotWithAlarm(rig);
+  hosts[0].crash("kill");
+  accidents.operator.restore(hosts[0], snapshot);
+  start(hosts[0], {});
+  cluster.run(SETTLE_MS);
+  assert.match(String(hosts[0].exit), /was restored from a snapshot/u);
+  accidents.requireWrites(hosts.slice(1));
+});
 
 test("the former members stop although the forced member was restored first", () => {
   const { cluster, accidents, hosts } = founded();
