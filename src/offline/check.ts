@@ -16,6 +16,12 @@ import { DamagedPages } from "../storage/salvage/damaged-pages.ts";
 import { findingLostTree, type LostTree } from "../storage/salvage/lost-tree.ts";
 import { findUnexplainedPuts, UNEXPLAINED_KEYS } from "../storage/salvage/restored-keys.ts";
 import { SnapDirectory } from "../storage/snap/snap-directory.ts";
+import { comparingWithLog } from "../state/apply/lost-writes.ts";
+import { rebuildIndex } from "../state/mvcc/store/restore.ts";
+import { CountedPages } from "../storage/restore/counted-pages.ts";
+import { ReadOnlyBackend } from "../storage/restore/read-only-backend.ts";
+import { readSchema } from "../storage/schema/open-schema.ts";
+import { readWal, validSnapshots, WalError } from "../storage/wal/wal.ts";
 import { newProgress, type World } from "./world.ts";
 
 /** How the progress of each stage is shown. */
@@ -94,15 +100,49 @@ export function dataDirOf(path: string): string | null {
   return /^(.+)\/member\/snap\/db$/u.exec(absolutePath(path))?.[1] ?? null;
 }
 
+/** Reads from a WAL. Returns null if that is damaged, which says nothing about the database. */
+function unlessWalError<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof WalError) return null;
+    throw error;
+  }
+}
+
 /**
- * The index of the newest Raft snapshot in a data directory; 0 if there is none. It does not count
- * while its received database is still there, because a start puts that into place.
+ * The index of the newest Raft snapshot in a data directory; 0 if there is none. As at a start, a
+ * file that the WAL does not record is left over. A snapshot does not count while its received
+ * database is still there, because a start puts that into place.
  */
 export function snapshotIndexIn({ disk }: World, dataDir: string | null): number {
   if (dataDir === null) return 0;
   const snapshots = new SnapDirectory(disk, `${dataDir}/member/snap`);
-  const [newest] = snapshots.list();
+  const recorded = unlessWalError(() => validSnapshots({ disk, dir: `${dataDir}/member/wal` }));
+  const newest = snapshots
+    .list()
+    .find(({ index }) => !recorded?.length || recorded.some((each) => each.index === index));
   return newest && !disk.existsSync(snapshots.databasePath(newest.index)) ? newest.index : 0;
+}
+
+/**
+ * Compares a database in which no check has found a problem with the WAL of its data directory, as
+ * a start does. Returns the problem, or null. @throws DiskError.
+ */
+export function problemBesideLog(world: World, file: FileId, dataDir: string): string | null {
+  const { disk, hashSeed } = world;
+  const pages = new CountedPages(disk, file, `${dataDir}/member/snap/db`);
+  // Checksums prove more than the log can.
+  if (pages.hasChecksums) return null;
+  const place = { disk, dir: `${dataDir}/member/wal` };
+  const start = unlessWalError(() => validSnapshots(place).at(-1));
+  const log = start && unlessWalError(() => readWal(place, start));
+  if (!start || !log) return null;
+  const reader = new ReadOnlyBackend(pages);
+  const keys = { ...rebuildIndex(reader, hashSeed, readCompactionMarks(reader).scheduled), reader };
+  const hardState = log.hardState ?? { commit: 0 };
+  const logged = { entries: log.entries, hardState, snapshotTerm: start.term };
+  return inOneGo(comparingWithLog(keys, readSchema(reader), logged));
 }
 
 /** The command that gets the keys out of a data directory or a database file. */

@@ -6,6 +6,7 @@ import { FIRST_REVISION } from "../../state/mvcc/types.ts";
 import type { CheckedReplay } from "./checked-replay.ts";
 import type { Trial } from "./findings.ts";
 import type { LookBack } from "./look-back.ts";
+import { changesAuth } from "./requests.ts";
 import { LastWrites } from "./result/last-writes.ts";
 
 /**
@@ -42,6 +43,11 @@ export function checkAlignment(
     const reason = "the database lacks writes of the WAL, as if it came from somewhere else";
     for (const name of ["tree", "history"] as const) findings.doubt(name, reason);
   }
+  if (base.list !== null && lookBack.confirmedKeys === 0 && skipsChangesAfterRestore(trial))
+    findings.doubt(
+      "position",
+      "nothing shows that the database is from after this member's restore",
+    );
   // A commit states its own index, and a salvaged base is partial anyway.
   if (base.list !== null || base.trust === "salvaged") return;
   if (base.trust === "exact") {
@@ -83,6 +89,17 @@ function lacksLoggedWrites({ evidence, base }: Trial): boolean {
     else missing += 1;
   }
   return missing > stored;
+}
+
+/**
+ * True if the replay skips changes of leases or users that followed a restore. A database from
+ * before that restore can have the same index and term, and lack those changes.
+ */
+function skipsChangesAfterRestore({ evidence, base }: Trial): boolean {
+  if (!evidence.log.beginsWithRestore || base.trust === "exact") return false;
+  const { leaseEvents, events } = base.run;
+  const changes = [...leaseEvents, ...events.filter(({ request }) => changesAuth(request))];
+  return changes.some(({ index }) => index <= base.index);
 }
 
 /** If the file had lost the changes of all anchors, they could have matched older changes. */

@@ -106,6 +106,7 @@ export class CheckedReplay {
       if (this.#unconfirmedKeys.size > 0) this.#unconfirmedKeys.delete(byteText(key));
     };
     this.#compareLists();
+    findings.committedRevision = state.store.currentRevision;
     while (this.index < base.end && (!findings.isRefuted || base.trust === "salvaged")) {
       const entry = base.run.entry(this.index + 1);
       // After a start on a damaged file, the last commit has fewer revisions than the term before.
@@ -120,6 +121,8 @@ export class CheckedReplay {
         findings.hasTwoHistories = true;
       if (!this.#step(entry)) break;
       this.index = entry.index;
+      if (entry.index <= evidence.committedIndex)
+        findings.committedRevision = state.store.currentRevision;
       this.history.compare(entry, confirm);
       this.#compareLists();
       this.#options.onApplied(entry.index);
@@ -262,9 +265,7 @@ export class CheckedReplay {
     const { state, findings } = this.#trial;
     if (entry.type !== EntryType.normal) return true;
     try {
-      if (readV2Entry(entry.data)?.kind === "data")
-        findings.damage.add("keys of the v2 API were left out");
-      else while (this.#applier.apply([entry], 0) === 0);
+      if (readV2Entry(entry.data)?.kind !== "data") while (this.#applier.apply([entry], 0) === 0);
     } catch (error) {
       // The applier throws a plain error for an entry that it does not support.
       const isUnsupported = error instanceof Error && error.constructor === Error;

@@ -6,7 +6,9 @@ import type { ProgressBar } from "../../base/terminal/progress.ts";
 import { FEDERATION } from "../../proto/features.ts";
 import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import { isKeySpaceRequest } from "../../proto/log-request.ts";
+import { ProtoError } from "../../proto/wire.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
+import { readV2Entry } from "../../state/apply/v2-entry.ts";
 import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import { KEY_BUCKET } from "../../storage/bolt/pages/revision-key.ts";
 import {
@@ -86,6 +88,8 @@ export class Evidence {
   readonly compactRevision: number;
   /** The highest revision that is known to come from the first run of the log; else 0. */
   readonly lastRevisionOfFirstRun: number = 0;
+  /** The last entry that has written a key of the v2 API; else 0. */
+  lastV2Write = 0;
   /** The lowest revision that is known to come from an entry of the log; else Infinity. */
   readonly #firstAnchored: number = Infinity;
   /** See `hasPutLike`. It is seldom needed. */
@@ -149,6 +153,11 @@ export class Evidence {
     // An entry makes at most one revision.
     const lowest = revision - (index - run.first);
     return this.#firstAnchored === Infinity ? lowest : Math.max(lowest, this.#firstAnchored);
+  }
+
+  /** The highest index that the log or a commit shows as committed. */
+  get committedIndex(): number {
+    return Math.max(this.log.commitIndex, this.lists.at(-1)?.index ?? 0);
   }
 
   /** The lists that a meta page names. Unlike others, they cannot be a part of a client's value. */
@@ -263,6 +272,7 @@ export class Evidence {
         const entry = run.entry(index);
         if (entry.type === EntryType.confChange && run.isAuthentic)
           this.confChanges.push(copyOf(entry));
+        if (run.isAuthentic && writesV2Key(entry)) this.lastV2Write = index;
         const logged = requestOf(entry);
         if (logged === null) continue;
         noteRequest(run, entry, logged);
@@ -289,6 +299,15 @@ function shapesOfPuts(run: Run): Set<number> {
       shapes.add(crc32(put.key, put.value.length));
   }
   return shapes;
+}
+
+function writesV2Key({ type, data }: Entry): boolean {
+  try {
+    return type === EntryType.normal && readV2Entry(data)?.kind === "data";
+  } catch (error) {
+    if (error instanceof ProtoError) return false;
+    throw error;
+  }
 }
 
 /** A copy that does not keep the buffer of the read alive. */

@@ -39,6 +39,8 @@ export class Findings {
   hasChangedValues = false;
   /** True if no page has the users, so that the result has none. */
   hasLostUsers = false;
+  /** The revision of the replay after the last entry that is known to be committed. */
+  committedRevision = 0;
   readonly #proofs = new Map<PropertyName, string>();
   readonly #doubts = new Map<PropertyName, Set<string>>();
   readonly #refuted = new Set<PropertyName>();

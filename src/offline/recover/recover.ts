@@ -11,6 +11,8 @@ import type { OpenFile } from "../../storage/salvage/damaged-pages.ts";
 import { DatabaseWriter } from "../../storage/salvage/database-writer.ts";
 import { PlainBuckets } from "../../storage/salvage/plain-buckets.ts";
 import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
+import { snapshotObstacle } from "../../state/apply/v2-store.ts";
+import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
 import { Creations, newOutput } from "../creations.ts";
 import { toolErrorOf } from "../failure.ts";
 import { newProgress, type World } from "../world.ts";
@@ -120,11 +122,15 @@ async function recoverFromEntry(world: World, recovery: Recovery): Promise<Recov
     const isOpen = choice?.isOpen === true && !takesLater && !allowsRollback;
     const result = takesLater ? later : older;
     const hidden = database === null ? [] : hiddenDamage(place, database);
+    const lacksV2Keys = hasV2Keys(place, dataDir);
+    if (lacksV2Keys)
+      result.findings.doubt("tree", "a snapshot has no place for keys of the v2 API");
     const report = {
       ...reportOf(place, search, result, { choice: choice && { ...choice, isOpen }, hidden }),
+      lacksV2Keys,
       hasDirectory: !isBare,
     };
-    if (report.verdict === "partial" && report.keys === 0) {
+    if (report.verdict === "partial" && report.keys === 0 && !lacksV2Keys) {
       const cause = [...report.damage, "the WAL does not have the whole history"].join("; ");
       throw new ToolError(
         Exit.error,
@@ -143,6 +149,15 @@ async function recoverFromEntry(world: World, recovery: Recovery): Promise<Recov
   } catch (error) {
     throw toolErrorOf(error);
   }
+}
+
+/** etcd keeps those keys in its newest `.snap` file and in the entries after it. */
+function hasV2Keys({ world, evidence }: Workplace, dataDir: string): boolean {
+  if (evidence.lastV2Write > evidence.log.snapshotIndex) return true;
+  const dir = `${dataDir}/member/snap`;
+  if (isBareDatabase(world, dataDir) || !world.disk.existsSync(dir)) return false;
+  const newest = new SnapDirectory(world.disk, dir).peekNewest(() => true);
+  return newest !== null && snapshotObstacle(newest.data) !== null;
 }
 
 /** Stands in for a missing database. */
@@ -207,16 +222,12 @@ function reportOf(
   search: BaseSearch,
   result: Finished,
   { choice, hidden }: { readonly choice: Choice | null; readonly hidden: readonly string[] },
-): Omit<RecoveryReport, "hasDirectory"> {
+): Omit<RecoveryReport, "hasDirectory" | "lacksV2Keys"> {
   const { base, contents, findings, storedRevision, newestRevision } = result;
   const { index } = contents;
   const { properties } = findings;
   const { member, otherMembers } = describeMembers(evidence, base.list);
-  const committed = Math.max(
-    evidence.log.commitIndex,
-    evidence.lists.at(-1)?.index ?? 0,
-    base.index,
-  );
+  const committed = Math.max(evidence.committedIndex, base.index);
   const other = otherHistoryOf(evidence, search, result);
   const timeMs = result.time.ofLeaseMs ?? result.time.ofAnyMs;
   // The entries of a start that took no writes are no loss.
@@ -260,7 +271,13 @@ function reportOf(
     unusedEntries: isAtEnd ? 0 : Math.max(0, evidence.newestIndex - index),
     uncommittedEntries: Math.max(0, index - committed),
     newestRevision: knownRevision,
-    newestIndex: evidence.newestIndex,
+    // An entry makes at most one revision. The revisions of a fill are not the old store's.
+    committedRevision: Math.max(
+      findings.committedRevision,
+      evidence.newestRevision,
+      newestRevision - Math.max(0, evidence.newestIndex - committed),
+    ),
+    committedIndex: committed,
     hasOwnRevisions: findings.isConsistent || (newestRevision > 1 && !result.hasForeignLog),
     advisedBump: restoredRevision(knownRevision, world.clock.wallMs()) - contents.revision,
     otherHistory: other !== null ? SECOND_HISTORY : result.hasForeignLog ? FOREIGN_LOG : null,

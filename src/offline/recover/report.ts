@@ -140,8 +140,11 @@ export interface RecoveryReport extends Contents {
   readonly uncommittedEntries: number;
   /** The highest revision of which the directory has a trace. */
   readonly newestRevision: number;
-  /** The highest log index of which the directory has a trace. */
-  readonly newestIndex: number;
+  /** The highest revision and the highest log index that the files show to be committed. */
+  readonly committedRevision: number;
+  readonly committedIndex: number;
+  /** True if the member had keys of etcd's v2 API. The result has none of them. */
+  readonly lacksV2Keys: boolean;
   /** False if the revisions of the last writes are lost, so that `newestRevision` says nothing. */
   readonly hasOwnRevisions: boolean;
   /** The `--bump-revision` that puts the result beyond all revisions that clients may have seen. */

@@ -16,7 +16,7 @@ import { recover, type Recovery } from "./recover.ts";
 import { type Files, PATHS, recovered, worldWith } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
 import { fill, Recording, segmentOf, stateText } from "./testing/recording.ts";
-import { addUser, compact, del, grant, put, txn } from "./testing/requests.ts";
+import { addUser, compact, del, deleteUser, grant, put, revoke, txn } from "./testing/requests.ts";
 
 /** A member that starts on the database of `source`, without its old lists. */
 function restore(source: Recording): Recording {
@@ -282,6 +282,25 @@ for (const [writes, sourceKeys, send] of [
     const report = await recover(worldWith(files), { dataDir: "/data", output: "/out" });
     assert.notEqual(report.verdict, "consistent");
     assert.equal(report.output, null);
+  });
+}
+
+for (const [name, first] of [
+  ["a deleted user", deleteUser("bob")],
+  ["a revoked lease", revoke(7n)],
+] as const) {
+  test(`a database from before a restore does not bring back ${name}`, async () => {
+    const source = fill(new Recording(), 8);
+    source.send(addUser("bob"), grant(7n), put("lock", "held", 7n));
+    const member = restore(source);
+    member.send(first);
+    for (let id = 10n; id < 25n; id++) member.send(grant(id));
+    fill(member, 10, "later");
+    const record = encodeSnapshot({ index: 1, term: 1, confState: null });
+    const wal = segmentOf([[RecordType.snapshot, record], ...member.entries]);
+    const world = worldWith({ db: source.commit(), wal });
+    const report = await recover(world, { dataDir: "/data", output: "/out" });
+    assert.notEqual(report.verdict, "consistent");
   });
 }
 

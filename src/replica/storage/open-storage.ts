@@ -51,7 +51,7 @@ import { DAMAGED_FILE_REMEDY, RECOVER_REMEDY } from "../../storage/damage-remedy
 import { isReceivedAhead, joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { copyingAside, reportDoubt } from "./doubt.ts";
 import { IndexFile } from "./index-file.ts";
-import { endsWithForeignChange, findingLostWrite, type StoredKeys } from "./lost-writes.ts";
+import { comparingWithLog, type StoredKeys } from "../../state/apply/lost-writes.ts";
 import { type FoundLog, openingLog, type StartState, termAt } from "./open-log.ts";
 import { adoptSeed } from "./seed.ts";
 import {
@@ -179,19 +179,9 @@ function* restoringIndex(
 
 /** Checks a database whose pages have no checksums. @throws DamagedStoreError, SchemaError. */
 function* checkingContents(keys: StoredKeys, schema: SchemaState, log: FoundLog): Sliced<void> {
-  const { consistentIndex, term } = schema;
   yield* readLeases(keys.reader, () => {});
-  const applied = log.entries.filter(({ index }) => index <= consistentIndex);
-  const last = applied.at(-1);
-  if (last?.index !== consistentIndex) return;
-  // The log must have the very entries that were applied. etcd before 3.5 did not store the term.
-  if (term === 0 ? consistentIndex > log.hardState.commit : term !== last.term) return;
-  const evidence = yield* findingLostWrite(keys, applied);
-  if (evidence === null) return;
-  // Intact data that differs from the peers' is a case for their hashes and the CORRUPT alarm.
-  const hasPeers = schema.members.length > 1;
-  if (hasPeers && (yield* endsWithForeignChange(keys, applied, log.snapshotTerm))) return;
-  throw new DamagedStoreError(`the database has lost keys: ${evidence}`);
+  const problem = yield* comparingWithLog(keys, schema, log);
+  if (problem !== null) throw new DamagedStoreError(problem);
 }
 
 /**

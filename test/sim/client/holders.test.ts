@@ -11,7 +11,6 @@ import {
   NotOwnerError,
   Session,
 } from "../../../src/client/index.ts";
-import { withContext } from "../../../src/client/errors.ts";
 import { type Hold, type Holding, HOLDS, THEFTS, TTL } from "./holdings.ts";
 import { outcome } from "../../../src/client/testing/rig.ts";
 import { delayWrites, scenario } from "./scenario.ts";

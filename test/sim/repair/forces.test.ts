@@ -254,7 +254,7 @@ for (const past of ["was forced", "saw the others replaced"]) {
 
 /** A snapshot with an alarm. The restore clears it, and so changes the cluster id. */
 function snapshotWithAlarm({ cluster, accidents, hosts }: ReturnType<typeof founded>): Uint8Array {
-  const change = (action: AlarmRequestAlarmAction): void => {
+  const change = (action: number): void => {
     const request = encodeAlarmRequestToBytes({ action, memberID: 1n, alarm: AlarmType.NOSPACE });
     assert.ok(cluster.world.call(hosts[0].machine, "Maintenance/Alarm", request).ok);
     cluster.run(2000);

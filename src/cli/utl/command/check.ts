@@ -1,6 +1,7 @@
 import {
   dataDirOf,
   judgeWithProgress,
+  problemBesideLog,
   recoverCommandFor,
   snapshotIndexIn,
 } from "../../../offline/check.ts";
@@ -23,7 +24,13 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const dataDir = dataDirOf(path) ?? dataDirOf(resolved(world, path));
   const found = judgeWithProgress(world, source.file, path, snapshotIndexIn(world, dataDir));
   const isCopied = dataDir !== null && found.digest === "right";
-  const judged = isCopied ? { ...found, warning: COPIED_SNAPSHOT } : found;
+  const isWhole = dataDir !== null && found.problems.length === 0;
+  const lost = isWhole ? problemBesideLog(world, source.file, dataDir) : null;
+  const judged = {
+    ...found,
+    problems: lost === null ? found.problems : [lost],
+    warning: isCopied ? COPIED_SNAPSHOT : found.warning,
+  };
   // The writes after such a start have overwritten the evidence, and have not undone the loss.
   const hasCopy = dataDir !== null && hasStandingDoubt(world.disk, dataDir);
   const copy = hasCopy ? doubtedCopyOf(dataDir) : null;

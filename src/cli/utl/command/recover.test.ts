@@ -1,14 +1,15 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import { utf8 } from "../../../base/testing/bytes.ts";
 import { needs } from "../../../base/testing/needs.ts";
 import { Prng } from "../../../base/prng.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
 import { type Files, PATHS, worldWith } from "../../../offline/recover/testing/directory.ts";
 import { Cluster, object, withHoleInLog } from "../../../offline/recover/testing/cluster.ts";
 import { Layout, zeroed } from "../../../offline/recover/testing/pages.ts";
-import { fill, Recording } from "../../../offline/recover/testing/recording.ts";
-import { put } from "../../../offline/recover/testing/requests.ts";
+import { fill, Recording, segmentOf } from "../../../offline/recover/testing/recording.ts";
+import { grant, put } from "../../../offline/recover/testing/requests.ts";
 import type { RecoveryReport } from "../../../offline/recover/report.ts";
 import { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import type { World } from "../../../offline/world.ts";
@@ -16,6 +17,10 @@ import { FEDERATION } from "../../../proto/features.ts";
 import { bytesOf, writeFile } from "../../../storage/restore/testing/rig.ts";
 import { snapDatabaseName, snapName } from "../../../storage/snap/names.ts";
 import { writeSettings } from "../../../storage/schema/settings.ts";
+import { createV2Request, encodeV2RequestToBytes } from "../../../proto/gen/etcdserverpb.ts";
+import { EntryType } from "../../../raft/types.ts";
+import { encodeSnapshot } from "../../../storage/wal/codec.ts";
+import { RecordType } from "../../../storage/wal/format.ts";
 import { recoveryText } from "../print/recovery.ts";
 import { runUtl } from "../run.ts";
 
@@ -62,6 +67,48 @@ test("members are compared by how far their files reach, whatever their verdicts
   const damaged = await textOf({ db, wal: member.wal(60) });
   assert.match(damaged, /^Verdict: +partial.*This one reaches revision 81 and entry 80\./s);
   assert.match(await textOf({ wal: member.wal(60) }), /its revision is unknown/);
+});
+
+test("a member's reach counts neither entries without a revision nor a fill", async () => {
+  const member = fill(new Recording({ memberIds: [7n, 8n, 9n] }), 60);
+  const db = member.commit();
+  const wal = member.wal(30);
+  for (let id = 1n; id <= 40n; id++) member.send(grant(id));
+  const leader = await run(worldWith({ db, wal: member.wal() }), RECOVER);
+  assert.match(leader.text, /reaches revision 61 and entry 60; 40 entries more/);
+  const filled = await run(worldWith({ db: db.subarray(0, db.length / 2), wal }), RECOVER);
+  const [, revision] = /reaches revision (\d+)/.exec(filled.text) ?? [];
+  assert.ok(Number(revision ?? 0) <= 61, filled.text);
+});
+
+test("a result without the keys of the v2 API is partial, and says why", async () => {
+  const member = fill(new Recording(), 20);
+  const data = encodeV2RequestToBytes({
+    ...createV2Request(),
+    method: utf8("PUT"),
+    path: utf8("/1/app"),
+  });
+  const entry = { index: 21, term: 2, type: EntryType.normal, data };
+  const wal = segmentOf([...member.entries.slice(1), entry]);
+  const { code, text } = await run(worldWith({ db: member.commit(), wal }), RECOVER);
+  assert.notEqual(code, 0);
+  assert.match(text, /^Verdict: +partial.*no keys of the v2 API/s);
+});
+
+test("check compares a database with its WAL, as a start does", async () => {
+  const member = fill(new Recording(), 20);
+  const other = fill(new Recording(), 20, "other");
+  const start = [
+    RecordType.snapshot,
+    encodeSnapshot({ index: 0, term: 0, confState: null }),
+  ] as const;
+  const wal = segmentOf([start, ...member.entries]);
+  const sound = worldWith({ db: member.commit(), wal });
+  writeFile(sound.disk, `/data/member/snap/${snapName(2, 300)}`, new Uint8Array(1));
+  assert.equal((await run(sound, `check ${PATHS.db}`)).code, 0, "a .snap file is left over");
+  const { code, text } = await run(worldWith({ db: other.commit(), wal }), `check ${PATHS.db}`);
+  assert.equal(code, 1);
+  assert.match(text, /without the write of log entry 20/);
 });
 
 test("a partial result does not ask for the --base that it was given", async () => {

@@ -132,6 +132,8 @@ function verdictLines(report: RecoveryReport): string[] {
   const { verdict, otherHistory } = report;
   const lines = [`${verdict}: ${VERDICTS[verdict]}`, lackText(report)];
   if (otherHistory !== null) lines.push(otherHistory);
+  if (report.lacksV2Keys)
+    lines.push("it has no keys of the v2 API: those are only in the old files, so keep them");
   if (report.hasLostUsers)
     lines.push("authentication is off: if the store had users, they are lost");
   return lines;
@@ -274,10 +276,9 @@ function writtenLines({ output, damagedValues, isEncrypted }: RecoveryReport): s
 function reachText(report: RecoveryReport): string {
   const { uncommittedEntries: uncommitted, hasOwnRevisions, wasRestored } = report;
   // A former leader may have many entries that its successor has replaced.
-  const revision = Math.max(1, report.newestRevision - uncommitted);
-  const entry = `entry ${report.newestIndex - uncommitted}`;
+  const entry = `entry ${report.committedIndex}`;
   const reach = hasOwnRevisions
-    ? `revision ${revision} and ${entry}`
+    ? `revision ${report.committedRevision} and ${entry}`
     : `${entry}; its revision is unknown, so compare entries`;
   const rest = uncommitted > 0 ? `; ${uncommitted} entries more may never have been committed` : "";
   return `This one ${wasRestored ? "came from a restore, and " : ""}reaches ${reach}${rest}.`;

@@ -2,7 +2,12 @@ import { assert } from "../../../base/assert.ts";
 import type { ByteSpan } from "../../../base/span.ts";
 import { newSpan } from "../../../base/span.ts";
 import { inOneGo, type Sliced } from "../../../base/sliced.ts";
-import type { Backend, ChangeId, ChangeSink } from "../../../storage/backend/backend.ts";
+import type {
+  Backend,
+  BackendReader,
+  ChangeId,
+  ChangeSink,
+} from "../../../storage/backend/backend.ts";
 import { type BulkLoad, type IndexChange, KeyIndex } from "../index/key-index.ts";
 import { FLAG_LEASE, FLAG_TOMBSTONE } from "../index/records.ts";
 import { newStoredFields, readKeyValue, readStored } from "../key-value.ts";
@@ -120,7 +125,7 @@ export class IndexBuilder implements ChangeSink {
   }
 
   /** Adds everything that `backend` holds. */
-  *addAll(backend: Backend): Sliced<void> {
+  *addAll(backend: BackendReader): Sliced<void> {
     const changes = backend.changes();
     for (let count = 1; changes.next(); count++) {
       const { bytes, start, end } = changes.value;
@@ -172,7 +177,11 @@ export class IndexBuilder implements ChangeSink {
 }
 
 /** Builds the index without yielding. See `IndexBuilder.finish` for `compacted` and errors. */
-export function rebuildIndex(backend: Backend, hashSeed: number, compacted: number): RestoredIndex {
+export function rebuildIndex(
+  backend: BackendReader,
+  hashSeed: number,
+  compacted: number,
+): RestoredIndex {
   const builder = new IndexBuilder(hashSeed);
   inOneGo(builder.addAll(backend));
   return inOneGo(builder.finish(compacted));

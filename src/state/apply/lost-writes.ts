@@ -9,21 +9,24 @@
 import type { Sliced } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { compareBytes } from "../../base/text.ts";
-import { BOOTSTRAP_TERM } from "../../consensus/group/term-history.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import type { LogRequest } from "../../proto/log-request.ts";
 import { peekV2Method } from "../../proto/v2-request.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
-import type { KeyIndex } from "../../state/mvcc/index/key-index.ts";
-import { readCompactionMarks } from "../../state/mvcc/store/compaction.ts";
-import type { RestoredIndex } from "../../state/mvcc/store/restore.ts";
-import { newKeyState } from "../../state/mvcc/types.ts";
+import type { KeyIndex } from "../mvcc/index/key-index.ts";
+import { readCompactionMarks } from "../mvcc/store/compaction.ts";
+import type { RestoredIndex } from "../mvcc/store/restore.ts";
+import { newKeyState } from "../mvcc/types.ts";
 import type { BackendReader } from "../../storage/backend/backend.ts";
 import { readAlarms } from "../../storage/schema/alarms.ts";
 import { isAuthEnabled, readAuthRevision } from "../../storage/schema/auth.ts";
+import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import { readSettings } from "../../storage/schema/settings.ts";
+
+/** The term of the entries and of the Raft snapshot that a restore writes. */
+const RESTORE_TERM = 1;
 
 /** Requests that do not change whether a put without a lease is allowed. */
 const NEUTRAL_REQUESTS: ReadonlySet<LogRequest["case"]> = new Set([
@@ -46,6 +49,33 @@ interface NewestChange {
 /** What a database has. */
 export interface StoredKeys extends RestoredIndex {
   readonly reader: BackendReader;
+}
+
+/** What a member's WAL has. `entries` have no gaps. */
+export interface LoggedEntries {
+  readonly entries: readonly Entry[];
+  readonly hardState: { readonly commit: number };
+  /** The term of the newest Raft snapshot. */
+  readonly snapshotTerm: number;
+}
+
+/** The judge of both a start and `skeinutl check`. Returns the problem, or null. */
+export function* comparingWithLog(
+  keys: StoredKeys,
+  { consistentIndex, term, members }: SchemaState,
+  log: LoggedEntries,
+): Sliced<string | null> {
+  const applied = log.entries.filter(({ index }) => index <= consistentIndex);
+  const last = applied.at(-1);
+  if (last?.index !== consistentIndex) return null;
+  // The log must have the very entries that were applied. etcd before 3.5 did not store the term.
+  if (term === 0 ? consistentIndex > log.hardState.commit : term !== last.term) return null;
+  const evidence = yield* findingLostWrite(keys, applied);
+  if (evidence === null) return null;
+  // Intact data that differs from the peers' is a case for their hashes and the CORRUPT alarm.
+  const hasPeers = members.length > 1;
+  if (hasPeers && (yield* endsWithForeignChange(keys, applied, log.snapshotTerm))) return null;
+  return `the database has lost keys: ${evidence}`;
 }
 
 /**
@@ -76,7 +106,7 @@ export function* endsWithForeignChange(
   snapshotTerm: number,
 ): Sliced<boolean> {
   // A restore has made that snapshot, and all entries came after the changes that it restored.
-  if (snapshotTerm === BOOTSTRAP_TERM) return false;
+  if (snapshotTerm === RESTORE_TERM) return false;
   const newest = newestChange(reader, lastMain);
   if (newest === null || applied[0]?.index !== 1) return false;
   for (const entry of applied) {
