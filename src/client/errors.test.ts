@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EtcdError, isRefusal, isTokenError } from "./errors.ts";
+import { EtcdError, isRefusal, isTokenError, isUnavailable } from "./errors.ts";
 
 test("a refused token is recognized, also in the form of etcd 3.5's maintenance calls", () => {
   for (const prefix of ["etcdserver", "auth"]) {
@@ -22,4 +22,11 @@ test("a rate limit proves that a write had no effect", () => {
   const cause = "address 10.0.0.1 exceeds 5 requests per second";
   const text = `skein: ${cause}; retry with backoff, or raise --rate-limit-per-address`;
   assert.equal(isRefusal(new EtcdError(8, text)), true);
+});
+
+test("an outage counts as one, although etcd's proxy passes it on with another status", () => {
+  assert.equal(isUnavailable(new EtcdError(2, "etcdserver: leader changed")), true);
+  assert.equal(isUnavailable(new EtcdError(2, "etcdserver: request timed out")), true);
+  assert.equal(isUnavailable(new EtcdError(2, "etcdserver: permission denied")), false);
+  assert.equal(isUnavailable(new EtcdError(14, "anything")), true);
 });

@@ -153,7 +153,7 @@ export function withContext(error: EtcdError, context: ErrorContext): EtcdError 
  * `NoSpace` is no such proof: etcd applies the write that exceeds the quota.
  */
 export function isRefusal(error: EtcdError): boolean {
-  const { grpcCode, code, isEtcd } = error;
+  const { grpcCode, isEtcd } = error;
   switch (grpcCode) {
     case GrpcCode.invalidArgument:
     case GrpcCode.permissionDenied:
@@ -167,8 +167,19 @@ export function isRefusal(error: EtcdError): boolean {
     case GrpcCode.resourceExhausted:
       return isErrorNamed(error, "PrefixQuotaExceeded", "RateLimited", "RequestTooManyRequests");
     default:
-      return code === "RequestTooManyRequests" || code === "NotSupportedForLearner";
+      return isErrorNamed(
+        error,
+        "RequestTooManyRequests",
+        "NotSupportedForLearner",
+        "ProposalDropped",
+      );
   }
+}
+
+/** True for the status Unavailable. etcd's proxy passes a member's texts on as Unknown instead. */
+export function isUnavailable(error: EtcdError): boolean {
+  if (error.grpcCode !== GrpcCode.unknown) return error.grpcCode === GrpcCode.unavailable;
+  return error.isEtcd && /^(NoLeader|LeaderChanged|Stopped|Timeout.*)$/u.test(error.code);
 }
 
 /** True if the server rejected the auth token. The call had no effect and can be retried. */

@@ -2,7 +2,7 @@ import type { WatchResponse } from "../proto/gen/etcdserverpb.ts";
 import type { Event } from "../proto/gen/mvccpb.ts";
 import { CODE_NAMES } from "../wire/grpc/status.ts";
 import { checkLimits, integer, oneOf, positive } from "./arguments.ts";
-import { EtcdError, GrpcCode, withContext } from "./errors.ts";
+import { EtcdError, GrpcCode, isUnavailable, withContext } from "./errors.ts";
 import type { KeySpace } from "./key-space.ts";
 import { KeyValue, optionalKeyValue } from "./key-value.ts";
 import { selectKeys } from "./keys.ts";
@@ -337,7 +337,7 @@ function startNow<T>(
 /** Errors after which the watch resumes, as in etcd's client. */
 function isTransient(error: unknown): boolean {
   if (!(error instanceof EtcdError) || error instanceof WatchCompactedError) return false;
-  return error.grpcCode === GrpcCode.unavailable || error.grpcCode === GrpcCode.internal;
+  return isUnavailable(error) || error.grpcCode === GrpcCode.internal;
 }
 
 /** Removes the prefix of a namespace from the keys of a batch. */

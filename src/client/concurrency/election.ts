@@ -81,8 +81,8 @@ export class Election {
    * must end when `leadership.signal` aborts; the next campaign waits for that.
    *
    * Resigns and resolves when `options.signal` aborts, or when `work` returns while it still leads.
-   * Also resolves when the client closes. Rejects if `work` throws while it leads, or if the
-   * cluster refuses the campaign.
+   * Also resolves when the client closes. Rejects if the cluster refuses the campaign, or if `work`
+   * throws while it leads. After the error of an outage or a NotOwnerError, `work` runs again.
    * @example
    * ```ts
    * await new Election(client, "scheduler").run("node-1", async ({ signal }) => {

@@ -1,4 +1,5 @@
-import { EtcdError, GrpcCode, withContext } from "../errors.ts";
+import { isErrorNamed } from "../../wire/grpc/error-names.ts";
+import { EtcdError, GrpcCode, isUnavailable, withContext } from "../errors.ts";
 import type { ClientPlatform } from "../platform.ts";
 import { pause } from "../transport/pause.ts";
 import { within } from "../transport/within.ts";
@@ -43,9 +44,9 @@ export async function retry<T>(
 
 /**
  * True when the call may succeed later: no member or leader could be reached, no response came in
- * time, or the member is overloaded.
+ * time, the member is overloaded, or etcd's leader is handing over.
  */
 export function isTransient(error: EtcdError): boolean {
-  if (error.code === "RequestTooManyRequests") return true;
-  return error.grpcCode === GrpcCode.unavailable || error.grpcCode === GrpcCode.deadlineExceeded;
+  if (isErrorNamed(error, "RequestTooManyRequests", "ProposalDropped")) return true;
+  return isUnavailable(error) || error.grpcCode === GrpcCode.deadlineExceeded;
 }

@@ -1,5 +1,6 @@
 import { EtcdError, GrpcCode, ignoreLeaseNotFound, NotOwnerError } from "../errors.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
+import { Lease } from "../lease/lease.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { LeaseRef } from "../types.ts";
@@ -157,15 +158,21 @@ export class Session implements AsyncDisposable {
  * so the keys of an abandoned lease would block all waiters for that long.
  */
 export async function closeOwnSession(session: Session): Promise<void> {
+  const { client } = session;
+  const abandoned = Lease.abandonedOf(client.lease);
+  const forget = (): void => void abandoned.delete(session.id);
+  abandoned.add(session.id);
   try {
     await session[Symbol.asyncDispose]();
   } catch (error) {
-    if (error instanceof EtcdError && isTransient(error)) void revokeWhenReachable(session);
+    const isOutage = error instanceof EtcdError && isTransient(error);
+    if (isOutage) void revokeWhenReachable(session).then(forget);
+    else forget();
     throw error;
   }
-  const { client, lost } = session;
-  if (lost === null || lost.code === "LeaseNotFound") return;
-  await waitForCleanup(client, revokeWhenReachable(session));
+  const { lost } = session;
+  if (lost === null || lost.code === "LeaseNotFound") return forget();
+  await waitForCleanup(client, revokeWhenReachable(session).then(forget));
 }
 
 /** Tries to revoke the session's lease until the cluster answers or the client closes. */

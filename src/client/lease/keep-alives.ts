@@ -1,4 +1,3 @@
-import { Queue } from "../../base/queue.ts";
 import {
   decodeLeaseKeepAliveResponse,
   encodeLeaseKeepAliveRequestToBytes,
@@ -46,6 +45,8 @@ export class KeepAlives {
    * connection open, only this shows that the store was away.
    */
   recoveries = 0;
+  /** The leases that recipes have given up, and whose revocation is still under way. */
+  readonly abandoned = new Set<bigint>();
   #isInterrupted = false;
   readonly #rpc: Rpc;
   readonly #platform: ClientPlatform;
@@ -125,12 +126,13 @@ export class KeepAlives {
   }
 }
 
-/** One LeaseKeepAlive call. Responses arrive in request order. */
+/** One LeaseKeepAlive call. A member answers in order, but etcd's proxy only within each lease. */
 class RenewalStream implements DuplexHandler {
   readonly #platform: ClientPlatform;
   readonly #call: DuplexCall;
   readonly #resend: (renewal: Renewal) => void;
-  readonly #inFlight = new Queue<Renewal>();
+  /** From the oldest request to the newest. */
+  readonly #inFlight = new Set<Renewal>();
   /** Number of renewals in `#inFlight` that have not settled. */
   #waiting = 0;
   #isDraining = false;
@@ -149,7 +151,7 @@ class RenewalStream implements DuplexHandler {
   }
 
   send(renewal: Renewal): void {
-    this.#inFlight.push(renewal);
+    this.#inFlight.add(renewal);
     this.#waiting += 1;
     this.#call.send(encodeLeaseKeepAliveRequestToBytes({ id: renewal.id }));
   }
@@ -168,14 +170,12 @@ class RenewalStream implements DuplexHandler {
 
   onMessage(message: Uint8Array): void {
     const { id, ttl } = decodeLeaseKeepAliveResponse(message, 0, message.length);
-    const renewal = this.#inFlight.shift();
-    if (renewal?.id !== id) {
-      this.#call.abandon();
-      this.onEnd(new EtcdError(GrpcCode.internal, "a keep-alive was answered out of order"));
-      return;
+    for (const renewal of this.#inFlight) {
+      if (renewal.id !== id) continue;
+      this.#inFlight.delete(renewal);
+      this.#settle(renewal)?.resolve(ttl);
+      return this.#endIfDone();
     }
-    this.#settle(renewal)?.resolve(ttl);
-    this.#endIfDone();
   }
 
   onEnd(error: EtcdError | null): void {
@@ -184,7 +184,8 @@ class RenewalStream implements DuplexHandler {
     const isStreamError = STREAM_ERRORS.includes(reason.grpcCode);
     // The server handles requests in order, so the oldest one caused the error.
     let isOldest = true;
-    for (let next = this.#inFlight.shift(); next !== undefined; next = this.#inFlight.shift()) {
+    for (const next of this.#inFlight) {
+      this.#inFlight.delete(next);
       if (isStreamError || isOldest) this.#settle(next)?.reject(reason);
       else if (next.settle !== null) this.#resend(next);
       isOldest = false;

@@ -70,6 +70,11 @@ export class Lease {
     this.#space = space;
   }
 
+  /** For recipes: the leases that they have given up, and whose revocation is under way. */
+  static abandonedOf(lease: Lease): Set<bigint> {
+    return lease.#keepAlives.abandoned;
+  }
+
   /**
    * Grants a lease. The server chooses the id unless `options.id` is set.
    * @example

@@ -1,7 +1,8 @@
 import { nonEmpty, positive } from "../arguments.ts";
-import { NotOwnerError } from "../errors.ts";
+import { ignoreLeaseNotFound, NotOwnerError } from "../errors.ts";
 import { retry } from "../concurrency/retry.ts";
 import { type Session, type TtlOptions, withOwnSession } from "../concurrency/session.ts";
+import { Lease } from "../lease/lease.ts";
 import { compare, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
@@ -49,7 +50,13 @@ export class Barrier {
   }
 
   async #wait(session: Session, signal: AbortSignal): Promise<void> {
-    const { kv, platform } = this.#client;
+    const { kv, lease, platform } = this.#client;
+    // The key of an earlier wait that has timed out would count this party twice.
+    for (const id of [...Lease.abandonedOf(lease)]) {
+      await retry(platform, signal, (attempt) =>
+        lease.revoke(id, { signal: attempt }).catch(ignoreLeaseNotFound),
+      );
+    }
     const prefix = `${this.#name}/`;
     const ownName = WAITERS + session.id.toString(HEX);
     await retry(platform, signal, (attempt) =>

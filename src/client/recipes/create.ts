@@ -48,17 +48,22 @@ export async function createSequential(
   const explain = waitingFor(`a number from "${counterKey}"`, client);
   const limits = { ...call, platform, explain, call: "createSequential", key: prefix };
   return within(limits, async (signal) => {
-    for (let counter = await kv.get(counterKey, { signal }); ;) {
-      const next = (counter?.number() ?? 0) + 1;
+    let counter = await kv.get(counterKey, { signal });
+    for (let next = (counter?.number() ?? 0) + 1; ;) {
       const key = prefix + String(next).padStart(SEQUENCE_DIGITS, "0");
       const parts = {
-        compare: [compare.modRevision(counterKey, "=", counter?.modRevision ?? 0)],
+        compare: [
+          compare.modRevision(counterKey, "=", counter?.modRevision ?? 0),
+          // The counter can lag: a copy of the directory lacks it, and a namespace has its own.
+          compare.createRevision(key, "=", 0),
+        ],
         success: [ops.put(counterKey, next), ops.put(key, value, { lease })],
         failure: [ops.get(counterKey)],
       };
       const { succeeded, responses } = await kv.runTxn(parts, { signal });
       if (succeeded) return key;
       counter = keysOf(responses[0])[0] ?? null;
+      next = Math.max(next, counter?.number() ?? 0) + 1;
     }
   });
 }

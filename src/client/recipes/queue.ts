@@ -1,5 +1,5 @@
 import { jsonText, nonEmpty } from "../arguments.ts";
-import { NotOwnerError } from "../errors.ts";
+import { EtcdError, NotOwnerError } from "../errors.ts";
 import { Ownership } from "../concurrency/ownership.ts";
 import { retry } from "../concurrency/retry.ts";
 import {
@@ -253,10 +253,16 @@ export class Job<T> implements AsyncDisposable {
       success: [ops.delete(item), ops.put(claim, DONE, { lease: this.#session }), ...operations],
     });
     const parts = { compare: [this.isOwner()], success: [once, ops.get(claim)] };
-    const { responses } = await retry(client.platform, signal, (attempt) =>
-      client.kv.runTxn(parts, { signal: attempt }),
+    let doubt: EtcdError | undefined;
+    const { succeeded, responses } = await retry(client.platform, signal, (attempt) =>
+      client.kv.runTxn(parts, { signal: attempt }).catch((error: unknown) => {
+        if (error instanceof EtcdError && error.mayHaveApplied) doubt = error;
+        throw error;
+      }),
     );
-    if (keysOf(responses[1])[0]?.text() !== DONE) throw lost;
+    if (keysOf(responses[1])[0]?.text() === DONE) return;
+    // Without the claim, nothing shows whether an earlier attempt was applied.
+    throw succeeded ? lost : (doubt ?? lost);
   }
 
   /** Returns the item to the queue, unless it was acknowledged. Idempotent. */

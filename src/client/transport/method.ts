@@ -102,8 +102,8 @@ export const METHODS = {
   leaseRevoke: keyWrite("/etcdserverpb.Lease/LeaseRevoke"),
   leaseTimeToLive: method("/etcdserverpb.Lease/LeaseTimeToLive", "read", { keys: "boolean" }),
   leaseLeases: method("/etcdserverpb.Lease/LeaseLeases", "read"),
-  /** For a single renewal: one request, one response. */
-  leaseKeepAlive: method("/etcdserverpb.Lease/LeaseKeepAlive", "read"),
+  /** For a single renewal. etcd's proxy does not answer on a stream that its caller has ended. */
+  leaseKeepAlive: { path: "/etcdserverpb.Lease/LeaseKeepAlive", policy: "read", isOpen: true },
   /** For a stream of renewals. Only a member with a leader can renew. */
   leaseKeepAlives: {
     path: "/etcdserverpb.Lease/LeaseKeepAlive",

@@ -7,6 +7,10 @@ import { type Method, nameOf } from "./method.ts";
 import { preferringVoters, shouldAskVoter } from "./read-replicas.ts";
 import type { TimerHandle } from "../platform.ts";
 
+/** How long a loop over buffered messages may keep timers and sockets waiting. */
+const SLICE_MS = 10;
+const NO_REQUEST = new Uint8Array(0);
+
 interface Reader {
   resolve(next: IteratorResult<Uint8Array>): void;
   reject(error: EtcdError): void;
@@ -35,6 +39,9 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   #queue: Uint8Array[] = [];
   /** Pending `next` calls, oldest first. */
   readonly #readers: Reader[] = [];
+  /** Set from a read of a buffered message until the event loop's next turn. */
+  #turn: { readonly sinceMs: number; readonly done: Promise<void> } | null = null;
+  readonly #signal: AbortSignal | undefined;
   #ended = false;
   #error: EtcdError | null = null;
   #received = false;
@@ -53,6 +60,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     this.#request = request;
     this.#key = key;
     this.#origin = origin;
+    this.#signal = options.signal;
     const refusal = channel.refusal(request, options.signal);
     if (refusal !== null) {
       this.#end(refusal);
@@ -68,6 +76,36 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   }
 
   next(): Promise<IteratorResult<Uint8Array>> {
+    const turn = this.#queue.length > 0 || this.#turn !== null ? this.#overdueTurn() : null;
+    return turn === null ? this.#take() : turn.then(() => this.#take());
+  }
+
+  /**
+   * The event loop's next turn, if the caller must wait for it. A loop over buffered messages runs
+   * in microtasks, which would keep leases from being renewed.
+   */
+  #overdueTurn(): Promise<void> | null {
+    const { platform } = this.#channel.options;
+    const nowMs = platform.monotonicMs();
+    this.#turn ??= {
+      sinceMs: nowMs,
+      done: new Promise((resolve) =>
+        platform.defer(() => {
+          this.#turn = null;
+          resolve();
+        }),
+      ),
+    };
+    return nowMs - this.#turn.sinceMs >= SLICE_MS ? this.#turn.done : null;
+  }
+
+  #take(): Promise<IteratorResult<Uint8Array>> {
+    // The signal may be that of a lost lock, so no buffered message comes before a cancellation.
+    const ending = this.#queue.length > 0 ? this.#channel.refusal(NO_REQUEST, this.#signal) : null;
+    if (ending !== null) {
+      this.#queue.length = 0;
+      this.#error = withContext(ending, { call: nameOf(this.#method), key: this.#key });
+    }
     const message = this.#queue.shift();
     if (message !== undefined) {
       if (this.#queue.length === 0) this.#live?.release();

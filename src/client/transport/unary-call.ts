@@ -1,6 +1,6 @@
 import { backoffMs, canceled, closedError, statusError } from "./channel.ts";
 import type { CallOptions, CallSpec, Channel, Credentials } from "./channel.ts";
-import { EtcdError, GrpcCode, isRefusal, withContext } from "../errors.ts";
+import { EtcdError, GrpcCode, isRefusal, isUnavailable, withContext } from "../errors.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import { type Method, nameOf } from "./method.ts";
 import { preferringVoters, shouldAskVoter } from "./read-replicas.ts";
@@ -181,7 +181,7 @@ export class UnaryCall implements CallHandler {
     // Another member may be able to serve it.
     const wrongMember =
       leavesReplica || (error.code === "NotSupportedForLearner" && pool.sizeFor(this.#method) > 1);
-    const repeatable = this.#method.policy !== "write" && error.grpcCode === GrpcCode.unavailable;
+    const repeatable = this.#method.policy !== "write" && isUnavailable(error);
     if (!canRetry || !(unprocessed || wrongMember || repeatable)) return this.#fail(error);
     onRetry?.({ method: this.#method.path, attempt: this.#attempt, error });
     this.#pause();

@@ -79,6 +79,7 @@ const NAME_BY_PATTERN = [
   [/^auth: user name is empty$/, "UserEmpty"],
   [/^auth: invalid auth token$/, "InvalidAuthToken"],
   [/^auth: permission denied$/, "PermissionDenied"],
+  [/^raft proposal dropped$/, "ProposalDropped"],
   [/^skein: this console is read-only/, "ReadOnlyConsole"],
 ] as const;
 

@@ -172,6 +172,13 @@ scenario("config: set validates what is stored, also beside other writers", asyn
   assert.ok(accepted > 30);
 });
 
+scenario("a sequential key replaces no key, even if its counter lags", async ({ connect }) => {
+  const client = connect();
+  const first = await createSequential(client, "jobs/j-", "first");
+  assert.equal(await createSequential(client.namespace("jobs/"), "j-"), "j-0000000002");
+  assert.equal(await client.kv.getText(first), "first");
+});
+
 scenario("config: validate may refuse with false, but not with a promise", async ({ connect }) => {
   const client = connect();
   const defaults = { size: 1 };

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import {
   type Client,
   Election,
+  EtcdError,
   type Leadership,
   Mutex,
   Queue,
@@ -147,3 +148,24 @@ scenario("run: ends with its work only if that work still leads", async ({ conne
   );
   assert.deepEqual(await leasesOf(client), []);
 });
+
+for (const [recipe, wait] of Object.entries(WAITS)) {
+  scenario(`${recipe}: it outlasts the writes that etcd drops in a hand-over`, async (scene) => {
+    const client = scene.connect();
+    await new Queue(client, "queue").push(1);
+    const dropOnce = <T extends object>(owner: T, method: keyof T): void => {
+      const original = owner[method];
+      const drop = (): Promise<never> => {
+        owner[method] = original;
+        return Promise.reject(new EtcdError(2, "raft proposal dropped"));
+      };
+      owner[method] = drop as T[keyof T];
+    };
+    dropOnce(client.kv, "runTxn");
+    dropOnce(client.kv, "put");
+    dropOnce(client.lease, "grant");
+    dropOnce(client.lease, "revoke");
+    await (await wait(client))[Symbol.asyncDispose]();
+    assert.deepEqual(await leasesOf(client), []);
+  });
+}

@@ -8,6 +8,7 @@ import {
   ReadWriteLock,
   Semaphore,
 } from "../../../src/client/index.ts";
+import { Lease } from "../../../src/client/lease/lease.ts";
 import { outcome } from "../../../src/client/testing/rig.ts";
 import { again, delayWrites, scenario, withResets } from "./scenario.ts";
 
@@ -237,4 +238,20 @@ scenario("keys from a cluster with higher revisions keep their meaning", async (
   const queue = new Queue<number>(client, "q");
   for (const value of [1, 2, 3, 4]) await queue.push(value);
   for (const value of upTo(5)) assert.equal((await queue.take()).value, value);
+});
+
+scenario("barrier: a party that waits again after a time-out counts once", async (scene) => {
+  const { world, connect } = scene;
+  const client = connect();
+  const other = outcome(new Barrier(connect(), "b", 3).wait());
+  // The first revocation goes to a member that is frozen for five seconds.
+  const { revoke } = client.lease;
+  client.lease.revoke = (...args) => {
+    client.lease.revoke = revoke;
+    return world.sleep(5000).then(() => revoke.apply(client.lease, args));
+  };
+  for (const timeoutMs of [100, 8000])
+    await assert.rejects(new Barrier(client, "b", 3).wait({ timeoutMs }), /timed out/);
+  assert.equal(other.state, undefined);
+  assert.equal(Lease.abandonedOf(client.lease).size, 0);
 });

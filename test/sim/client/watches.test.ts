@@ -92,3 +92,49 @@ test("what a watch missed while it was cut off, and what was compacted then", as
   );
   for (const client of [writer, reader]) client.close();
 });
+
+test("a loop over a backlog lets timers and sockets run", async () => {
+  const world = await ClientWorld.start(SEED);
+  const client = world.connect();
+  const { platform } = client;
+  const { monotonicMs } = platform;
+  let busyMs = 0;
+  platform.monotonicMs = () => monotonicMs() + busyMs;
+  const loop = async (): Promise<number> => {
+    const batches = client.watch("k", { createdNotify: true });
+    await batches.next();
+    for (let at = 0; at < 100; at += 1) await client.kv.put("k", at);
+    await world.sleep(100);
+    let turns = 0;
+    let isPending = false;
+    const countTurn = (): void => {
+      isPending = false;
+      turns += 1;
+    };
+    for await (const { events } of batches) {
+      busyMs += 2;
+      if (!isPending) platform.defer(countTurn);
+      isPending = true;
+      if (events.at(-1)!.kv.number() === 99) break;
+    }
+    return turns;
+  };
+  assert.ok((await world.until(loop())) >= 10);
+  client.close();
+});
+
+test("a loop gets none of its backlog after its signal has fired", async () => {
+  const world = await ClientWorld.start(SEED);
+  const client = world.connect();
+  const stop = new AbortController();
+  const loop = async (): Promise<void> => {
+    const batches = client.watch("k", { createdNotify: true, signal: stop.signal });
+    await batches.next();
+    for (let at = 0; at < 5; at += 1) await client.kv.put("k", at);
+    await batches.next();
+    stop.abort();
+    await assert.rejects(batches.next(), { code: "Canceled" });
+  };
+  await world.until(loop());
+  client.close();
+});
