@@ -9,9 +9,19 @@ const failing = (fields: object) => (): never => {
   throw Object.assign(new Error("failed"), fields);
 };
 
+test("the reserved blocks of ext4 are free for root, and for nobody else", () => {
+  const free = (type: number, isRoot: boolean): number => {
+    const statfs = () => ({ type, blocks: 100_000, bavail: 0, bfree: 5096, bsize: 1 });
+    return spaceOf("/", statfs, () => isRoot).freeBytes;
+  };
+  assert.equal(free(0xef53, true), 1000);
+  assert.equal(free(0xef53, false), 0);
+  assert.equal(free(0x9123683e, true), 0, "btrfs has no such reserve");
+});
+
 test("a file system that reports no size is not full", () => {
   const space = (blocks: number, bavail: number, bsize: number) =>
-    Object.values(spaceOf("/", () => ({ blocks, bavail, bsize })));
+    Object.values(spaceOf("/", () => ({ type: 0, blocks, bavail, bfree: bavail, bsize })));
   assert.deepEqual(space(4, 1, 512), [2048, 512]);
   assert.deepEqual(space(4, 0, 512), [2048, 0]);
   for (const found of [

@@ -185,20 +185,34 @@ export function renameExclusive(from: string, to: string): void {
   fs.rmSync(from, { force: true });
 }
 
+/** ext4's number in `statfs`, and the most free blocks that it keeps even from root. */
+const EXT4 = { type: 0xef53, ownBlocksMax: 4096 } as const;
+
 /**
  * The size and the free space of the file system of `path`, in bytes. Both are Infinity if they are
- * unknown. A tmpfs without a limit, ramfs and many FUSE file systems report a size of 0.
+ * unknown. A tmpfs without a limit, ramfs and many FUSE file systems report a size of 0. The blocks
+ * that ext4 reserves count only for root, which they protect from other users' files.
  */
 export function spaceOf(
   path: string,
-  statfs: (path: string) => Pick<fs.StatsFs, "blocks" | "bavail" | "bsize"> = fs.statfsSync,
+  statfs: (path: string) => Omit<fs.StatsFs, "files" | "ffree" | "frsize"> = fs.statfsSync,
+  mayUseReserve = isRootOfHost,
 ): { readonly capacityBytes: number; readonly freeBytes: number } {
   const unknown = { capacityBytes: Infinity, freeBytes: Infinity };
   try {
-    const { blocks, bavail, bsize } = statfs(path);
+    const { type, blocks, bavail, bfree, bsize } = statfs(path);
+    const forRoot = type === EXT4.type && mayUseReserve() ? bfree - EXT4.ownBlocksMax : 0;
+    const freeBytes = Math.max(bavail, forRoot) * bsize;
     const capacityBytes = blocks * bsize;
-    return capacityBytes > 0 ? { capacityBytes, freeBytes: bavail * bsize } : unknown;
+    return capacityBytes > 0 ? { capacityBytes, freeBytes } : unknown;
   } catch {
     return unknown;
   }
+}
+
+/** The root of a user namespace is another user to the file system. */
+function isRootOfHost(): boolean {
+  if (process.geteuid?.() !== 0) return false;
+  const map = "/proc/self/uid_map";
+  return !fs.existsSync(map) || /^ *0 +0 /u.test(fs.readFileSync(map, "utf8"));
 }
