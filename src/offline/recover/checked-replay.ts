@@ -22,6 +22,8 @@ import type { UncheckedValues } from "./copy-base.ts";
 import { authRevisionOf, federationRefusal } from "./evidence.ts";
 import type { Trial } from "./findings.ts";
 import { type Leases, leasesOf } from "./leases.ts";
+import { intactCommit } from "./bases.ts";
+import { BOOTSTRAP_TERM } from "./log.ts";
 import { keyAt } from "./look-back.ts";
 import {
   changesAuth,
@@ -132,6 +134,10 @@ export class CheckedReplay {
       findings.doubt("tree", "the replay has created keys that may have existed", key);
     }
     if (findings.isRefuted || this.index < base.end) return;
+    if (this.#mayHaveMetLoss()) {
+      findings.hasTwoHistories = true;
+      findings.doubt("history", "a server may have refused requests on the damaged database");
+    }
     this.#checkAssumptions();
     const entries = this.index - base.index;
     findings.prove("replay", `${entries} entries gave ${this.history.agreements} stored changes`);
@@ -141,6 +147,19 @@ export class CheckedReplay {
   get fitsCommit(): boolean {
     const { base, evidence } = this.#trial;
     return base.trust === "intact" && this.#revisionAtCommit === evidence.commits[0]?.revision;
+  }
+
+  /**
+   * True if a restart was followed by entries that make revisions here, but made none in a commit
+   * that was not torn. A server refuses requests for keys, leases or users that it has lost.
+   */
+  #mayHaveMetLoss(): boolean {
+    const { evidence } = this.#trial;
+    const { run } = this.#trial.base;
+    if (this.#revisionAtCommit <= evidence.newestRevision) return false;
+    if (evidence.likelyLoss === null && intactCommit(evidence) === null) return false;
+    const index = Math.min(this.index, evidence.commits[0]?.list.index ?? 0);
+    return run.termAt(index) > Math.max(run.termAt(run.first), BOOTSTRAP_TERM + 1);
   }
 
   #checkAssumptions(): void {

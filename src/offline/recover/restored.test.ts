@@ -3,11 +3,13 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import type { LogRequest } from "../../proto/log-request.ts";
 import { encodeRevision } from "../../state/mvcc/store/revision-key.ts";
 import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
 import { UNEXPLAINED_KEYS } from "../../storage/salvage/restored-keys.ts";
 import { writeEntry } from "../../storage/schema/entry.ts";
+import { removeLease } from "../../storage/schema/leases.ts";
 import { encodeSnapshot } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
 import { judgeWithProgress } from "../check.ts";
@@ -314,16 +316,53 @@ test("an old copy of the database that the WAL does not reach is not consistent"
 });
 
 /** The files after the first leaf has become the root, and a server has written to that tree. */
-function afterLostRoot(member: Recording): { db: Buffer; wal: Buffer } {
+function afterLostRoot(
+  member: Recording,
+  requests: LogRequest[] = [put("after0", "0"), put("after1", "1"), put("after2", "2")],
+  firstEntry = 2,
+): { db: Buffer; wal: Buffer } {
   const now = new Layout(member.commit());
   const db = now.replaced(now.rootOf(), now, now.leaves[0]!.id);
   const second = new Recording({ after: { db, entries: member.entries } });
-  second.send(put("after0", "0"), put("after1", "1"), put("after2", "2"));
+  second.send(...requests);
   const last = second.commit();
   // The server may have used the free pages again, so the real leaves are added at the end.
   const copies = now.leaves.map(({ id }, at) => now.page(id, last.length / PAGE_BYTES + at));
-  return { db: Buffer.concat([last, ...copies]), wal: second.wal() };
+  return { db: Buffer.concat([last, ...copies]), wal: second.wal(firstEntry) };
 }
+
+for (const [name, requests] of Object.entries({
+  update: [txn([put("key50", "refused")], 52)],
+  deletion: [txn([del("key50")], 52)],
+  "update after a put": [put("other", "1"), txn([put("key50", "refused")], 52)],
+})) {
+  test(`no ${name} that a compacted store refused for its lost root is invented`, async () => {
+    const member = fill(new Recording(), 100);
+    member.send(compact(member.revision));
+    const files = afterLostRoot(member, requests, 1);
+    const options = { dataDir: "/data", output: "/out", allowsRollback: true };
+    const { verdict, revision } = await recover(worldWith(files), options);
+    assert.ok(verdict === "partial" || revision === member.revision, `revision ${revision}`);
+  });
+}
+
+test("no put that was refused for a lost lease is invented", async () => {
+  const member = fill(new Recording(), 40);
+  member.send(grant(7n));
+  const second = new Recording({ after: { db: member.commit(), entries: member.entries } });
+  const { lessor, backend } = second.state;
+  const slot = lessor.find(7n);
+  lessor.beginRevoke(slot);
+  lessor.endRevoke(slot);
+  removeLease(backend, 7n);
+  second.commit();
+  second.send(put("lock", "refused", 7n));
+  assert.equal(second.revision, member.revision);
+  const world = worldWith({ db: second.commit(), wal: second.wal(1) });
+  const options = { dataDir: "/data", output: "/out", allowsRollback: true };
+  const { verdict, revision } = await recover(world, options);
+  assert.ok(verdict === "partial" || revision === member.revision, `revision ${revision}`);
+});
 
 for (const [when, newKeys, hasOldLeaves] of [
   ["before the first write", 0, true],

@@ -1,10 +1,17 @@
 import { setFlagsFromString } from "node:v8";
-import { DOUBTED_COPY, walPlaceFileOf } from "../../../storage/member-dirs.ts";
+import {
+  DOUBTED_COPY,
+  doubtedCopyOf,
+  hasStandingDoubt,
+  walPlaceFileOf,
+} from "../../../storage/member-dirs.ts";
+import { recoverCommandFor } from "../../../offline/check.ts";
+import type { World } from "../../../offline/world.ts";
 import { absolutePath, USER_SHELL } from "../../../platform/node/system.ts";
 import type { Disk } from "../../../platform/disk.ts";
 import { readTextFile } from "../../../platform/text-file.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
-import { adviceForBase, isBareDatabase } from "../../../offline/recover/inputs.ts";
+import { adviceForBase, isBareDatabase, openDatabase } from "../../../offline/recover/inputs.ts";
 import { recover } from "../../../offline/recover/recover.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
@@ -75,6 +82,8 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const allowsRollback = flags.flag("allow-rollback");
   const fromEntry = Number(flags.number("from-entry"));
   const output = args[0]!;
+  using files = new DisposableStack();
+  await guardOriginal(world, dataDir, files);
   // V8 can abort in a fast call that hashes or compares a short key (ADR 0096). The option comes
   // this late because V8 rejects precompiled code after it.
   setFlagsFromString("--no-turbo-fast-api-calls");
@@ -126,6 +135,25 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
         "To take the result as it is, add --allow-partial."
       : `. Check the keys in ${report.output} before you rely on them.`;
   throw new ToolError(Exit.error, `the result is partial${next}`);
+}
+
+/**
+ * Tells the user how a member's files and their copy in doubt relate.
+ * @throws ToolError for such a copy while its member runs, whose files the commands would move.
+ */
+async function guardOriginal(world: World, dataDir: string, files: DisposableStack): Promise<void> {
+  if (isBareDatabase(world, dataDir)) return;
+  const original = originalOf(dataDir);
+  if (original !== dataDir) {
+    await openDatabase(world, original, files);
+    world.err(
+      `Warning: this copy lacks all writes that ${original} has taken since the copy was made. ` +
+        "The result replaces them, so save the keys that you need first.\n",
+    );
+  } else if (hasStandingDoubt(world.disk, dataDir)) {
+    const command = recoverCommandFor(doubtedCopyOf(dataDir));
+    world.err(`Warning: a start has kept a copy, which may have more keys. Run: ${command}\n`);
+  }
 }
 
 /** The result of the copy that a start has made replaces the member's files, and not that copy. */
