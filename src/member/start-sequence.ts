@@ -9,7 +9,13 @@ import type { Joining } from "../replica/bootstrap/joining.ts";
 import { PendingForceError } from "../replica/bootstrap/forced-cluster.ts";
 import { refuseFinalStop } from "../replica/peers/final-stop.ts";
 import { noteFormerMembers } from "../replica/peers/rivals.ts";
-import { noteNewCluster, refuseOtherHistory } from "../replica/peers/lone-member.ts";
+import { hasMoreRevisionsThanEntries } from "../storage/salvage/log-point.ts";
+import {
+  forgetNewCluster,
+  noteNewCluster,
+  readFormerTerm,
+  refuseOtherHistory,
+} from "../replica/peers/lone-member.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
 import { checkRestoredAlone, checkRestoredStart } from "./bootstrap/first-start.ts";
@@ -152,8 +158,11 @@ export class StartSequence {
     marks.clear("force-refused");
     noteWalPlace(platform.disk, config);
     // A member with bad data must not vote. A forced start has no peers to compare with.
-    if (config.forceNewCluster) noteNewCluster(platform.disk, config, host.replica.group.term);
-    else yield* this.#checkReplica();
+    // The flag forces nothing on an empty directory, which may be a volume that is not mounted.
+    const { start, group } = host.replica;
+    if (start.isNew && start.joining === null) forgetNewCluster(platform.disk, config);
+    if (!config.forceNewCluster) yield* this.#checkReplica();
+    else if (!start.isNew) noteNewCluster(platform.disk, config, group.term);
     if (!config.forceNewCluster) yield* this.#checkPeers();
     host.run();
     // Calls wait until the member has applied an entry of its own, and so has caught up.
@@ -297,7 +306,7 @@ export class StartSequence {
     // A restore ends the log with a snapshot. The first leader raises the term.
     if (start.snapshotTerm === BOOTSTRAP_TERM && start.hardState.term === BOOTSTRAP_TERM) {
       yield* this.#checkRestored({ memberId: start.memberId, clusterId: start.clusterId, members });
-    }
+    } else if (members.length === 1) this.#noteEarlierRestore();
     if (!config.featureGates.InitialCorruptCheck) return;
     const error = yield* this.#routine.request<StartError | null>((scoped, done) => {
       checkBeforeServing(scoped, config, host.replica, done);
@@ -307,14 +316,29 @@ export class StartSequence {
     throw error;
   }
 
+  /** etcd may have been the first to run after a restore, and it leaves no mark. */
+  #noteEarlierRestore(): void {
+    const { platform, config, host } = this.#options;
+    const { start, store, membership } = host.replica;
+    const point = { index: start.lastIndex, revision: store.currentRevision };
+    // The revisions of a standby come from its primary.
+    const hasRestoredRevisions =
+      membership.features.length === 0 && hasMoreRevisionsThanEntries(point);
+    if (start.snapshotTerm !== BOOTSTRAP_TERM && !hasRestoredRevisions) return;
+    if (readFormerTerm(platform.disk, config) === null)
+      noteNewCluster(platform.disk, config, BOOTSTRAP_TERM);
+  }
+
   *#checkRestored(restored: Joining): Steps<void> {
     const { platform, config, peerPort } = this.#options;
-    const refusal =
-      restored.members.length === 1
-        ? checkRestoredAlone(restored, yield* listenForMembers(this.#routine, peerPort, 0))
-        : yield* this.#routine.request<StartError | null>((scoped, done) => {
-            checkRestoredStart(scoped, restored, done);
-          });
+    const isAlone = restored.members.length === 1;
+    const callers = isAlone
+      ? yield* listenForMembers(this.#routine, peerPort, 0, restored.memberId)
+      : [];
+    const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
+      if (isAlone) checkRestoredAlone(scoped, restored, callers, done);
+      else checkRestoredStart(scoped, restored, done);
+    });
     if (refusal !== null) throw refusal;
     noteNewCluster(platform.disk, config, BOOTSTRAP_TERM);
   }

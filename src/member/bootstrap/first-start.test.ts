@@ -6,6 +6,8 @@ import { member, type PeerState, RepairRig } from "../../replica/repair/testing/
 import type { StartError } from "../../replica/start-error.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
+import { wholeBody } from "../../wire/http1/whole-body.ts";
+import type { CallingMember } from "./callers.ts";
 import {
   checkFirstJoin,
   checkFirstStart,
@@ -66,17 +68,33 @@ test("a first start is refused if any peer remembers that the member has run", (
 test("a restored cluster of one is refused only while a majority of its old cluster calls", () => {
   for (const [ids, voters, cluster, isRefused] of [
     [[2n, 3n], [1n, 2n, 3n], "c1", true],
-    [[2n, 3n], [1n, 2n, 3n], "c2", false],
+    [[2n, 3n], [1n, 2n, 3n], "c2", true],
     [[2n, 4n], [1n, 2n, 3n], "c1", false],
     [[2n], [1n, 2n], "c1", false],
     [[2n, 3n], null, "c1", false],
     [[], null, "c1", false],
   ] as const) {
     const callers = ids.map((id) => ({ id, voters, clusterId: cluster, peerUrls: [] }));
-    assert.equal(
-      checkRestoredAlone({ memberId: 1n, clusterId: 0xc1n }, callers) !== null,
-      isRefused,
+    assert.equal(isRefusedAlone(new RepairRig(), callers), isRefused);
+  }
+});
+
+function isRefusedAlone(rig: RepairRig, callers: readonly CallingMember[]): boolean {
+  const restored = { memberId: 1n, clusterId: 0xc1n };
+  const check = (done: (error: StartError | null) => void): void =>
+    checkRestoredAlone(rig.platform, restored, callers, done);
+  return rig.wait(check) !== null;
+}
+
+test("a caller that runs etcd refuses a restored cluster of one if it has a quorum", () => {
+  for (const status of [200, 503]) {
+    const rig = new RepairRig();
+    const headers = [["X-Etcd-Cluster-ID", "c1"]] as const;
+    rig.peerPort.attach(({ reply }) =>
+      wholeBody(1, () => reply({ status, headers, body: "false" })),
     );
+    const caller = { id: 2n, voters: null, clusterId: "c1", peerUrls: member(1).peerUrls };
+    assert.equal(isRefusedAlone(rig, [caller]), status === 200);
   }
 });
 

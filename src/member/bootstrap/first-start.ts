@@ -7,6 +7,7 @@ import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { InitialMember, MemberConfig } from "../../replica/config.ts";
+import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.ts";
 import { replacesVoter } from "../../replica/repair/replacement-id.ts";
 import {
   MissingDataError,
@@ -133,16 +134,26 @@ export function checkRestoredStart(platform: PeerPlatform, restored: Joining, do
 
 /**
  * The same for a member that was restored as a cluster of one, and so has nobody to ask. The old
- * cluster still runs if `callers` are a majority of it. Fewer are what a disaster has left.
+ * cluster still runs if `callers`, which dial this member's id, are a majority of it. Fewer are what a disaster has left.
+ * etcd does not name its voters, so one such caller is asked whether it has a quorum.
  */
 export function checkRestoredAlone(
+  platform: PeerPlatform,
   restored: Omit<Joining, "members">,
   callers: readonly CallingMember[],
-): StartError | null {
-  const former = callers.filter((each) => isRelatedCluster(each.clusterId, restored.clusterId));
+  done: Done,
+): void {
+  // A cluster id depends on all first members, so the old cluster may have another one.
+  const former = callers.filter(({ clusterId: id }) => /^[0-9a-f]{1,16}$/u.test(id));
   const hasMajority = ({ voters }: CallingMember): boolean =>
     voters !== null && former.filter(({ id }) => voters.includes(id)).length > voters.length / 2;
-  return former.some(hasMajority) ? oldClusterRuns(restored) : null;
+  if (former.some(hasMajority)) return done(oldClusterRuns(restored));
+  const etcd = former.find(({ voters }) => voters === null);
+  if (etcd === undefined) return done(null);
+  const query = { clusterId: BigInt(`0x${etcd.clusterId}`), timeoutMs: quorumAnswerMs(0) };
+  confirmQuorum(platform, etcd.peerUrls, query, (isConfirmed) =>
+    done(isConfirmed ? oldClusterRuns(restored) : null),
+  );
 }
 
 function oldClusterRuns(restored: Pick<Joining, "memberId">): StartError {

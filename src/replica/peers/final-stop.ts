@@ -9,7 +9,7 @@ import { RemovedError, StartError } from "../start-error.ts";
 
 /**
  * - `removed`: a peer has answered that this member was removed.
- * - `rival`: this member was forced, and another cluster with its id serves too (`rivals.ts`).
+ * - `rival`: this member was forced or restored, and another cluster with its id serves too (`rivals.ts`).
  */
 export type FinalStop = "removed" | "rival";
 
@@ -49,8 +49,8 @@ function errorOf(marks: Marks, stop: FinalStop, peer: string): StartError {
   }
   // Not etcd's text for a removal, after which some start scripts delete the data.
   return new StartError(
-    `this member has run with --force-new-cluster, but member ${peer} belongs to another ` +
-      "cluster with the same id, which has a quorum too",
+    `this member was restored or has run with --force-new-cluster, but member ${peer} belongs ` +
+      "to another cluster with the same id, which has a quorum too",
     remedy,
   );
 }

@@ -149,6 +149,29 @@ test("a member that only replays the time when it was alone is not the only vote
   }
 });
 
+test("a leader ignores a peer that is ahead without an origin, until it knows why", () => {
+  const MIGRATED = "2-150-158-0";
+  const { guard, group, hear } = guarded();
+  const tick = (count: number): void => {
+    for (let at = 0; at < count; at += 1) guard.tick();
+  };
+  const response = Object.assign(new Message(MessageType.appResp, 1n), { from: 2n, term: 9 });
+  assert.equal(hear(2n, MIGRATED), "refuse");
+  assert.equal(guard.accepts(response), false);
+  tick(20);
+  assert.equal(hear(2n, MIGRATED), "refuse", "a deposed leader raises no alarm");
+  assert.deepEqual(guard.refusals(), []);
+  group.isLeader = false;
+  tick(1);
+  assert.equal(hear(2n, MIGRATED), "admit");
+  assert.equal(guard.accepts(response), true);
+  group.isLeader = true;
+  tick(39);
+  assert.equal(hear(2n, MIGRATED), "refuse");
+  tick(1);
+  assert.equal(hear(2n, MIGRATED), "refuse, alarm c1, alarm 2");
+});
+
 test("former peers never stop a forced or restored member", () => {
   const { rig, guard, group, hear } = guarded(LONE);
   noteNewCluster(rig.disk, rig.config, 1);

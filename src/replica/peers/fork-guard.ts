@@ -40,6 +40,8 @@ const STRANGERS_MAX = 16;
  * admitted again, and its next message shows the same fork.
  */
 const RECONNECT_MS = 5000;
+/** A deposed leader steps down within two election timeouts. Twice that proves its quorum. */
+const PROOF_ELECTION_TIMEOUTS = 4;
 
 export interface ForkGuardOptions {
   readonly platform: Pick<Platform, "clock" | "disk" | "logger">;
@@ -92,6 +94,8 @@ export class ForkGuard {
   readonly #strangers = new Set<bigint>();
   /** The history at each member's last request, and the own version that it was found to fit. */
   readonly #presented = new Map<bigint, { readonly theirs: TermHistory; version: number }>();
+  /** The members whose history cannot be compared, and for how many ticks each was ignored. */
+  readonly #heldTicks = new Map<bigint, number>();
   #alarmMs = Number.NEGATIVE_INFINITY;
   /** When a peer last showed a possible loss; null after an election timeout without that. */
   #lossMs: number | null = null;
@@ -168,7 +172,7 @@ export class ForkGuard {
     const { membership } = this.#options;
     const theirs = TermHistory.parse(text);
     if (membership.get(id) !== undefined) {
-      if (this.#mayHaveLost(id, theirs, voters)) this.#raiseAlarm(id);
+      if (this.#forked.has(id) && this.#mayHaveLost(id, theirs, voters)) this.#raiseAlarm(id);
     } else if (theirs.lastElectedIndex > 0) this.dialledBy(id, theirs);
     return false;
   }
@@ -222,13 +226,17 @@ export class ForkGuard {
     const theirs = TermHistory.parse(text);
     const isMember = membership.get(id) !== undefined;
     if (isMember) this.#presented.set(id, { theirs, version: -1 });
+    const isAhead = theirs.lastElectedIndex > group().lastIndex;
+    if (isMember && isAhead && theirs.origin === UNKNOWN && history.origin !== UNKNOWN)
+      this.#heldTicks.set(id, this.#heldTicks.get(id) ?? 0);
+    else this.#heldTicks.delete(id);
     // The only voter has every committed entry, unless it has lost data. This shows a fork before
-    // its first commit, and also where a history has gaps.
-    const hasLost = theirs.lastElectedIndex > group().lastIndex && this.#decidesAlone();
+    // its first commit, and also where a history has gaps. So does a leader that keeps its quorum.
+    const hasLost = isAhead && (this.#decidesAlone() || this.#isHeldForGood(id));
     if (!hasLost && !history.hasForkedFrom(theirs)) {
       this.#forked.delete(id);
       this.#strangers.delete(id);
-      return true;
+      return !this.#isHeld(id);
     }
     const refused = isMember ? this.#forked : this.#strangers;
     if (refused.has(id) || membership.isRemoved(id)) return false;
@@ -237,6 +245,25 @@ export class ForkGuard {
     const fields = { "remote-peer-id": id.toString(16), remedy: forkRemedy(config) };
     platform.logger.log("error", "refusing a member whose data has another history", fields);
     return false;
+  }
+
+  /**
+   * The record of a cluster that etcd has begun does not reach back to the short log of a wiped or
+   * restored majority. A leader that is behind such a peer is either deposed, or has another
+   * history. It ignores that peer until it knows which. The alarm then binds the whole cluster.
+   */
+  #isHeld(id: bigint): boolean {
+    if (!this.#heldTicks.has(id)) return false;
+    const { isLeader, lastIndex } = this.#options.group();
+    if (this.#presented.get(id)!.theirs.lastElectedIndex <= lastIndex) return false;
+    return isLeader || (this.#hasAlarm() && this.#hasAlarm(id));
+  }
+
+  #isHeldForGood(id: bigint): boolean {
+    if (!this.#isHeld(id)) return false;
+    const { electionTimeoutMs, heartbeatIntervalMs } = this.#options.config;
+    const heldMs = this.#heldTicks.get(id)! * heartbeatIntervalMs;
+    return this.#hasAlarm(id) || heldMs >= PROOF_ELECTION_TIMEOUTS * electionTimeoutMs;
   }
 
   /**
@@ -255,6 +282,7 @@ export class ForkGuard {
   /** Whether Raft may see `message`. A log can also fork while its streams are open. */
   accepts(message: Message): boolean {
     if (this.#strangers.size > 0 && this.#strangers.has(message.from)) return false;
+    if (this.#heldTicks.size > 0 && this.#isHeld(message.from)) return false;
     // etcd presents no history. But the only voter knows every member, so it follows no other. A
     // learner that rejoins proposes under its new id.
     const isUnknown = message.type !== MessageType.prop && !this.knows(message.from);
@@ -269,6 +297,9 @@ export class ForkGuard {
   tick(): void {
     for (const id of this.#suspects) this.#reconnect(id);
     this.#suspects.clear();
+    // Ticks, unlike the clock, stand still while this process is frozen.
+    for (const [id, ticks] of this.#heldTicks)
+      this.#heldTicks.set(id, this.#isHeld(id) ? ticks + 1 : 0);
     const { platform, config, start, history, membership } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     if (nowMs - (this.#lossMs ?? nowMs) >= config.electionTimeoutMs) this.#lossMs = null;
@@ -363,10 +394,10 @@ export class ForkGuard {
     return membership.get(id) !== undefined || membership.isRemoved(id);
   }
 
-  #hasAlarm(): boolean {
-    const { alarms, start } = this.#options;
+  #hasAlarm(id = this.#options.start.clusterId): boolean {
+    const { alarms } = this.#options;
     if (!alarms.active(AlarmType.corrupt)) return false;
-    return alarms.list(AlarmType.corrupt).some(({ memberId }) => memberId === start.clusterId);
+    return alarms.list(AlarmType.corrupt).some(({ memberId }) => memberId === id);
   }
 
   #raiseAlarm(id: bigint): void {

@@ -10,13 +10,24 @@ type Place = Pick<MemberConfig, "dataDir">;
 
 /**
  * Records that an operator has begun a new cluster on this directory, by a forced start or a
- * restore. The members of the former cluster then never stop it. `term` is the last term that the
+ * restore. The members of the former cluster then stop it only with a quorum. `term` is the last term that the
  * directory has from the former cluster. @throws DiskError.
  */
 export function noteNewCluster(disk: Disk, { dataDir }: Place, term: number): void {
   const marks = new Marks(disk, dataDir);
   marks.set("new-cluster", String(term));
   marks.clear("other-history");
+}
+
+/**
+ * Call when a member has begun an empty cluster. The operator's decision was about
+ * files that are gone, and must not spare what takes their place. @throws DiskError.
+ */
+export function forgetNewCluster(disk: Disk, { dataDir }: Place): void {
+  const marks = new Marks(disk, dataDir);
+  for (const mark of ["new-cluster", "former-members"] as const) {
+    if (marks.has(mark)) marks.clear(mark);
+  }
 }
 
 /** The `term` of `noteNewCluster`; null if it was never called. @throws DiskError. */

@@ -32,6 +32,7 @@ import { LeaderPolicy } from "./leader-policy.ts";
 import { pollPeers } from "../../service/cluster/peer-poll.ts";
 import { noteOtherHistory } from "./lone-member.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
+import { readFormerTerm } from "./lone-member.ts";
 import { Rivals } from "./rivals.ts";
 import { SelfPromotion } from "./self-promotion.ts";
 import { UnsafePeers } from "./unsafe-peers.ts";
@@ -216,6 +217,7 @@ export class Peers {
       electionTimeoutMs: config.electionTimeoutMs,
       identity: () => transport.identity,
       historyFields: () => this.forks.historyFields(),
+      hasBegunAnew: () => readFormerTerm(platform.disk, config) !== null,
       hasLeftBehind: (id) => this.forks.hasLeftBehind(id),
       isMember: (id) => membership.get(id) !== undefined,
       knows: (id) => this.forks.knows(id),

@@ -33,6 +33,7 @@ function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
     // The flag with the peer URLs may be missing or stale.
     identity: () => ({ ...ids, serverVersion: "3.7.1", peerUrls: [] }),
     historyFields: () => [],
+    hasBegunAnew: () => true,
     hasLeftBehind: () => false,
     isMember: (id) => id < REMOVED,
     knows: (id) => id < CALLER,

@@ -5,6 +5,7 @@
 //   it is not told that it was removed  because its majority joined after the forced log ends,
 //                                       or because it was restored from a snapshot
 //
+// A restored member tells nobody of a removal, so every former quorum that dials it is a rival.
 // The forced member looks for both kinds, and gives way to one that has a quorum (ADR 0108).
 // A restored one may lack writes that only the forced member has, so it is told to stop as well.
 
@@ -71,6 +72,8 @@ export interface RivalsOptions {
   readonly identity: () => Identity;
   /** See `ForkGuard.historyFields`. */
   readonly historyFields: () => readonly HeadField[];
+  /** Whether this member's cluster has begun with a forced start or a restore. */
+  readonly hasBegunAnew: () => boolean;
   /** Whether a forced start has removed member `id`. */
   readonly hasLeftBehind: (id: bigint) => boolean;
   readonly isMember: (id: bigint) => boolean;
@@ -84,13 +87,13 @@ export interface RivalsOptions {
   readonly onRival: (id: bigint) => void;
 }
 
-/** Looks for rivals of a member that has run with `--force-new-cluster`. Others do nothing. */
+/** Looks for rivals of a member that was forced or restored. Others do nothing. */
 export class Rivals {
   readonly #options: RivalsOptions;
   readonly #routines = new Set<Routine>();
   /** The callers that are being examined, and how often each has dialled meanwhile. */
   readonly #callers = new Map<bigint, number>();
-  /** Null unless this member was forced, and runs. */
+  /** Null unless this member was forced or restored, and runs. A restore leaves no list. */
   #former: readonly ClusterMember[] | null = null;
 
   constructor(options: RivalsOptions) {
@@ -99,8 +102,8 @@ export class Rivals {
 
   /** Begins to ask the members that were left behind. @throws DiskError. */
   start(): void {
-    const { platform, dataDir, hasLeftBehind } = this.#options;
-    this.#former = readFormerMembers(platform.disk, dataDir);
+    const { platform, dataDir, hasLeftBehind, hasBegunAnew } = this.#options;
+    this.#former = readFormerMembers(platform.disk, dataDir) ?? (hasBegunAnew() ? [] : null);
     for (const peer of this.#former ?? []) {
       if (hasLeftBehind(peer.id)) this.#run((routine) => this.#watch(routine, peer));
     }
@@ -186,7 +189,7 @@ export class Rivals {
         // A caller that was forced too asks about this member, which has never known it.
         ((yield* this.#servesWithoutUs(routine, peer)) &&
           (yield* this.#dialsAgain(routine, peer))));
-    if (isRival && knows(peer.id)) yield* this.#presentHistory(routine, peer);
+    if (isRival && this.#options.hasLeftBehind(peer.id)) yield* this.#presentHistory(routine, peer);
     if (isRival) onRival(peer.id);
     yield* routine.sleep(ASK_MS);
   }

@@ -102,14 +102,15 @@ export class SnapshotTransfer {
   }
 
   /**
-   * The members that a snapshot of member `from` must know. After a force, an unknown sender may
-   * lead the former cluster. If it is etcd, it presents no history that would show this.
+   * The members that a snapshot of member `from` must know. After a force or a restore, an unknown
+   * sender may lead the former cluster. If it is etcd, it presents no history that would show this.
    */
   #witnesses(from: bigint): bigint[] {
     const { platform, dataDir, membership } = this.#options;
     if (membership.get(from) !== undefined) return [];
-    const wasForced = new Marks(platform.disk, dataDir).has("former-members");
-    return wasForced ? membership.list().map(({ id }) => id) : [];
+    const marks = new Marks(platform.disk, dataDir);
+    const hasBegunAnew = marks.has("former-members") || marks.has("new-cluster");
+    return hasBegunAnew ? membership.list().map(({ id }) => id) : [];
   }
 
   #read(database: DatabaseSnapshot, into: Uint8Array): number | DiskWait | "unreadable" {

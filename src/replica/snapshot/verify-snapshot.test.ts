@@ -22,4 +22,7 @@ test("after a force, the snapshot of an unknown sender must know this cluster's 
   rig.marks.set("former-members", "[]");
   assert.equal(problemFrom(2n), null);
   assert.match(String(problemFrom(9n)), /has never known member 1/u);
+  rig.marks.clear("former-members");
+  rig.marks.set("new-cluster", "1");
+  assert.match(String(problemFrom(9n)), /has never known member 1/u, "after a restore");
 });

@@ -4,7 +4,8 @@ import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { ClusterWorld } from "../cluster/world.ts";
 import { shardedWorld } from "../shards/world.ts";
 import { Accidents } from "./accidents.ts";
-import { RepairCluster } from "./cluster.ts";
+import { RepairCluster, replicaOf } from "./cluster.ts";
+import { DIRECTORIES } from "./files.ts";
 import { Forces } from "./forces.ts";
 import type { RepairHost } from "./host.ts";
 
@@ -25,7 +26,7 @@ for (const [shape, kind, frozenStarts, exit] of [
   ["grown", "wipe", 1, /another history/u],
   ["grown", "roll back", 3, /another history/u],
   ["grown", "restore", 0, /was restored from a snapshot/u],
-  ["grown", "restore", 2, /^runs$/u],
+  ["grown", "restore", 2, /another cluster with the same id/u],
   ["static", "restore", 1, /^runs$/u],
 ] as const) {
   test(`a ${shape} cluster outlives "${kind}" with ${frozenStarts} unheard starts`, () => {
@@ -84,8 +85,11 @@ for (const kind of ["restore", "force"] as const) {
   test(`members that have joined after a ${kind} stop the first one when it is rolled back`, () => {
     const { cluster, accidents: former, hosts } = founded("grown");
     const [first] = hosts;
-    if (kind === "restore") former.strike(first, kind, 1);
-    else new Forces(former, first).play({ absence: "dead", unseen: "nothing", meanwhile: [] });
+    if (kind === "restore") {
+      const snapshot = former.operator.snapshot(first);
+      for (const host of hosts) host.crash("kill");
+      former.operator.restore(first, snapshot, 1000);
+    } else new Forces(former, first).play({ absence: "dead", unseen: "nothing", meanwhile: [] });
     cluster.hub.heal();
     first.crash("kill");
     first.flags = {};
@@ -94,6 +98,34 @@ for (const kind of ["restore", "force"] as const) {
     accidents.found(true);
     accidents.strike(first, "roll back", 1);
     assert.match(first.exit!.message, /another history/u);
+  });
+}
+
+for (const kind of ["wiped", "restored"]) {
+  test(`a ${kind} majority notices a member whose record begins at a migration`, () => {
+    const { cluster, accidents, hosts } = founded("static");
+    const [intact, ...rest] = hosts;
+    const snapshot = accidents.operator.snapshot(intact);
+    for (let round = 0; round < 30; round += 1) accidents.requireWrites(hosts);
+    cluster.run(3000);
+    for (const host of hosts) host.crash("kill");
+    intact.disk.unlinkSync(`${DIRECTORIES.dataDir}/member/history`);
+    for (const host of rest) {
+      if (kind === "wiped") accidents.operator.mount(host);
+      else accidents.operator.restore(host, snapshot);
+      host.start();
+    }
+    accidents.requireWrites(rest);
+    intact.start();
+    cluster.run(10_000);
+    for (const host of rest) assert.equal(replicaOf(host)!.forks.mayLackWrites, true);
+    // The alarm also binds the next leader.
+    const leader = cluster.leader()!;
+    leader.crash("kill");
+    cluster.run(5000);
+    leader.start();
+    cluster.run(10_000);
+    for (const host of rest) assert.equal(replicaOf(host)!.forks.mayLackWrites, true);
   });
 }
 

@@ -75,7 +75,7 @@ export class Accidents {
     host.start();
     cluster.run(SETTLE_MS);
     this.requireWrites(others);
-    // This is the operator's command to begin a new cluster.
+    // This is the operator's command to begin a new cluster, whose writes the old one lacks.
     if (kind === "restore" && frozenStarts > 0) return;
     // A write that the member acknowledges from now on must reach the cluster.
     this.#acknowledged.push(...this.#write([host]));

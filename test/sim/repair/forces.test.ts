@@ -10,6 +10,7 @@ import {
   encodeMemberUpdateRequestToBytes,
 } from "../../../src/proto/gen/etcdserverpb.ts";
 import { httpUrl } from "../../../src/replica/config.ts";
+import { noteNewCluster } from "../../../src/replica/peers/lone-member.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { ClusterWorld, peerUrl } from "../cluster/world.ts";
 import { Accidents } from "./accidents.ts";
@@ -186,6 +187,43 @@ test("the flag is refused on a copy from the time when the member was alone", ()
   start(hosts[0], { forceNewCluster: true });
   cluster.run(SETTLE_MS);
   assert.match(String(hosts[0].exit), /--force-new-cluster is refused/u);
+});
+
+test("the flag lets no empty member serve beside its cluster", () => {
+  const { cluster, accidents, hosts } = founded(true);
+  hosts[0].crash("kill");
+  accidents.operator.mount(hosts[0]);
+  start(hosts[0], { forceNewCluster: true });
+  cluster.run(SETTLE_MS);
+  assert.match(String(hosts[0].exit), /--force-new-cluster is refused/u);
+  accidents.requireWrites(hosts.slice(1));
+});
+
+test("the mark of an earlier restore spares no member that has lost its files", () => {
+  const { cluster, accidents, hosts } = founded(true);
+  hosts[0].crash("kill");
+  accidents.operator.mount(hosts[0]);
+  hosts[0].disk.mkdirSync(`${DIRECTORIES.dataDir}/member`);
+  noteNewCluster(hosts[0].disk, DIRECTORIES, 1);
+  hosts[2].crash("kill");
+  start(hosts[0], {});
+  cluster.run(SETTLE_MS);
+  assert.match(String(hosts[0].exit), /another history/u);
+});
+
+test("a restore that etcd has started first still outlasts one former member", () => {
+  const { cluster, accidents, hosts } = founded(true);
+  const [restored, former] = hosts;
+  const snapshot = accidents.operator.snapshot(restored);
+  for (const host of hosts) host.crash("kill");
+  accidents.operator.restore(restored, snapshot, 1000);
+  start(restored, {});
+  accidents.requireWrites([restored]);
+  restored.crash("kill");
+  restored.disk.unlinkSync(`${DIRECTORIES.dataDir}/member/new-cluster`);
+  for (const host of [restored, former]) start(host, {});
+  cluster.run(SETTLE_MS);
+  accidents.requireWrites([restored]);
 });
 
 test("the flag is refused beside a member that was forced before", () => {
