@@ -9,7 +9,6 @@ import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
 import { UNEXPLAINED_KEYS } from "../../storage/salvage/restored-keys.ts";
 import { writeEntry } from "../../storage/schema/entry.ts";
-import { removeLease } from "../../storage/schema/leases.ts";
 import { encodeSnapshot } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
 import { judgeWithProgress } from "../check.ts";
@@ -350,11 +349,11 @@ test("no put that was refused for a lost lease is invented", async () => {
   const member = fill(new Recording(), 40);
   member.send(grant(7n));
   const second = new Recording({ after: { db: member.commit(), entries: member.entries } });
-  const { lessor, backend } = second.state;
+  // Only the server loses the lease, because no date shows that a page of leases is an old copy.
+  const { lessor } = second.state;
   const slot = lessor.find(7n);
   lessor.beginRevoke(slot);
   lessor.endRevoke(slot);
-  removeLease(backend, 7n);
   second.commit();
   second.send(put("lock", "refused", 7n));
   assert.equal(second.revision, member.revision);
