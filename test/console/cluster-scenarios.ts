@@ -114,6 +114,13 @@ async function maintenance(world: World): Promise<void> {
   const snapshot = readFileSync(await downloaded(page));
   const digest = createHash("sha256").update(snapshot.subarray(0, -SHA256_BYTES)).digest();
   assert.deepEqual(snapshot.subarray(-SHA256_BYTES), digest);
+  // A proxy that speaks HTTP/1.0 ends a broken stream like a whole one.
+  const body = `${JSON.stringify({ result: { blob: base64("the first piece") } })}\n`;
+  await page.route("**/maintenance/snapshot", (route) => route.fulfill({ body }), { times: 1 });
+  await press(page, "Download snapshot");
+  await submit(page);
+  await see(page, "The member does not respond");
+  await page.keyboard.press("Escape");
   await go(page, "keys?key=old&tab=history");
   await see(page, "Older versions were removed by compaction");
 

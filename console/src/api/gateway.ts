@@ -1,7 +1,11 @@
 /** Calls to the JSON gateway of the member or the skeinctl that served the page, and the login. */
 import { computed, signal } from "@preact/signals";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
-import { FROM_CONSOLE } from "../../../src/wire/grpc/metadata.ts";
+import {
+  FROM_CONSOLE,
+  REPEATED_REQUEST,
+  REQUEST_ID_HEADER,
+} from "../../../src/wire/grpc/metadata.ts";
 import { isSkeinctl, server } from "./server.ts";
 
 /** The gRPC codes that the console tells apart. `network` means that no response arrived. */
@@ -80,7 +84,8 @@ function post(path: string, request: object, signal: AbortSignal | null, headers
     .flat()
     .map((each) => JSON.stringify(each))
     .join("\n");
-  const marked = { ...headers, [`Grpc-Metadata-${FROM_CONSOLE}`]: "1" };
+  const id = crypto.getRandomValues(new BigUint64Array(1))[0]!.toString();
+  const marked = { ...headers, [`Grpc-Metadata-${FROM_CONSOLE}`]: "1", [REQUEST_ID_HEADER]: id };
   return fetchOk(`../v3/${path}`, { method: "POST", body, headers: marked, signal });
 }
 
@@ -108,7 +113,10 @@ async function fetchOk(url: string, init: RequestInit): Promise<Response> {
   const text = await response.text().catch(networkError);
   if (!text.startsWith("{")) throw new ApiError(Code.unavailable, `${response.status} ${text}`);
   const json = JSON.parse(text) as ApiError & { error?: ApiError };
-  throw new ApiError((json.error ?? json).code, (json.error ?? json).message);
+  const { code, message } = json.error ?? json;
+  // The answer to the first copy is lost.
+  if (message === REPEATED_REQUEST) networkError();
+  throw new ApiError(code, message);
 }
 
 /** Gets a new token for the page's own login, or else for that of skeinctl. */
@@ -181,7 +189,7 @@ export function stream<T>(
     try {
       for (;;) {
         const { done, value } = await reader.read().catch(networkError);
-        if (done) return;
+        if (done) return rest === "" ? undefined : networkError();
         const lines = value.split("\n");
         lines[0] = rest + lines[0];
         rest = lines.pop()!;

@@ -5,7 +5,7 @@ import {
   memberStatuses,
   status,
 } from "../api/cluster.ts";
-import { call, revision, stream } from "../api/gateway.ts";
+import { ApiError, call, Code, revision, stream } from "../api/gateway.ts";
 import { isReadOnly, isSkeinctl } from "../api/server.ts";
 import { toArray } from "../lib/bytes.ts";
 import { size, t } from "../lib/i18n.ts";
@@ -171,6 +171,9 @@ function defragment(): void {
   });
 }
 
+/** The last message of a snapshot has only its SHA-256. */
+const DIGEST_BYTES = 32;
+
 async function saveSnapshot(form: Form): Promise<string> {
   const parts: Blob[] = [];
   let bytes = 0;
@@ -180,6 +183,8 @@ async function saveSnapshot(form: Form): Promise<string> {
     bytes += parts.at(-1)!.size;
     form.progress(size(bytes));
   });
+  // Behind a proxy that speaks HTTP/1.0, a broken stream ends like a whole one.
+  if (parts.at(-1)?.size !== DIGEST_BYTES) throw new ApiError(Code.network, "no response");
   download(`skein-snapshot-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.db`, parts);
   return t("Done");
 }

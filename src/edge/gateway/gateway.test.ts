@@ -448,3 +448,19 @@ test("a certificate is never the identity of a call, with or without Accept", ()
   assert.equal(service.callIds.length, 2 * headers.length);
   for (const callId of service.callIds) assert.equal(service.sink.caller(callId).tlsIdentity, null);
 });
+
+test("a write that a browser has repeated is refused, and a read is not", () => {
+  const { service, connect } = setUp();
+  const send = (path: string, id: string) =>
+    connect(post(path, "{}", `Skein-Request-Id: ${id}\r\n`));
+  for (const [path, id] of [
+    ["kv/txn", "a"],
+    ["kv/txn", "b"],
+    ["kv/range", "c"],
+    ["kv/range", "c"],
+  ])
+    send(path!, id!);
+  assert.equal(service.callIds.length, 4);
+  assert.match(send("kv/txn", "a").text, /^HTTP\/1.1 503 .*may have been applied/s);
+  assert.equal(service.callIds.length, 4);
+});

@@ -14,6 +14,7 @@ import type { StepOutcome } from "../../platform/sched/scheduler.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import type { RpcMethod } from "../../rpc/methods.ts";
 import { Code } from "../../rpc/rpc.ts";
+import { REPEATED_REQUEST, REQUEST_ID_HEADER } from "../../wire/grpc/metadata.ts";
 import type { GrpcCounters } from "../grpc/counters.ts";
 import type { GrpcLimits } from "../grpc/limits.ts";
 import { type CallContext, GatewayCall } from "./call.ts";
@@ -24,6 +25,8 @@ import { openApiDocument } from "./openapi.ts";
 const JSON_SIZE_FACTOR = 2;
 /** Bytes of a large response that one step converts: under a millisecond even for tiny keys. */
 const PIECE_BYTES = 24 * 1024;
+/** The ids of writes that are remembered, and their length. A browser repeats a write at once. */
+const REQUEST_IDS = { countMax: 1024, charactersMax: 32 } as const;
 const OPENAPI_PATH = "/v3/openapi.json";
 
 export interface GatewayOptions extends Resources {
@@ -47,6 +50,8 @@ export class Gateway {
   readonly #active = new Set<GatewayCall>();
   /** Oldest first. */
   readonly #waiting = new Set<GatewayCall>();
+  /** See REQUEST_ID_HEADER. Oldest first. */
+  readonly #requestIds = new Set<string>();
   #openApi: string | undefined;
 
   constructor(options: GatewayOptions) {
@@ -102,12 +107,25 @@ export class Gateway {
     if (request.method !== "POST") return refuse(Code.unimplemented, "Method Not Allowed");
     const fault = headerFault(request.headers);
     if (fault !== null) return refuse(Code.invalidArgument, fault);
+    if (method.effect !== "read" && this.#isRepeated(request))
+      return refuse(Code.unavailable, REPEATED_REQUEST);
     const call = new GatewayCall(context, method, request, response, cors);
     // The service sees the token only after the body. Until then, a connection without a user would
     // wait behind an anonymous flood, and its unparsed body would make it the first to be closed.
     const { user, address } = call.party;
     if (user !== null) this.#clients.identify(address, user);
     return call;
+  }
+
+  #isRepeated({ headers }: HttpRequest): boolean {
+    const id = headers.get(REQUEST_ID_HEADER);
+    if (id === undefined || id.length > REQUEST_IDS.charactersMax) return false;
+    const ids = this.#requestIds;
+    if (ids.has(id)) return true;
+    // A copy, so that the id does not keep the text of the whole request alive.
+    ids.add(structuredClone(id));
+    if (ids.size > REQUEST_IDS.countMax) ids.delete(ids.values().next().value!);
+    return false;
   }
 
   #admit(call: GatewayCall): void {

@@ -79,3 +79,11 @@ export const FORWARDED_FOR = "skein-forwarded-for";
 
 /** The web console marks its calls with this key, so that Insight does not report its reads. */
 export const FROM_CONSOLE = "skein-console";
+
+/**
+ * An HTTP header with a random id for each request of the web console. A browser silently repeats
+ * a request whose connection has ended without an answer, so the gateway refuses a repeated write.
+ */
+export const REQUEST_ID_HEADER = "skein-request-id";
+/** The text of that refusal. */
+export const REPEATED_REQUEST = "skein: this request was sent before, and may have been applied";
