@@ -223,6 +223,12 @@ export class Service implements RpcService {
     keyReads.expire(nowMs - proposalTimeoutMs(config.electionTimeoutMs));
     this.shared.prefixQuota?.tick(nowMs - proposalTimeoutMs(config.electionTimeoutMs));
     stores.store.expireViews(nowMs);
+    // A client that reads slowly must not make the writes of all others fail.
+    if (this.#options.database.quota.isSpaceShort && stores.store.cancelBlockingViews() > 0) {
+      platform.logger.log("warn", "ended large replies that kept a compaction from freeing space", {
+        remedy: "Let slow clients read in pages, or raise --memory-limit or --quota-backend-bytes.",
+      });
+    }
     this.#parts.snapshots.expire(nowMs);
     this.#parts.changes.tick(nowMs);
     this.#parts.health.tick(nowMs);

@@ -490,3 +490,22 @@ test("a hash that is left alone is cancelled and holds no memory any more", () =
   while (backend.maintain(1 << 20));
   assert.ok(backend.sizeInUseBytes < 5000, `in use ${backend.sizeInUseBytes}`);
 });
+
+test("only a reply that keeps a compaction waiting is cancelled for its space", () => {
+  const store = open(openMemoryBackend());
+  for (let i = 0; i < 10; i++) put(store, "k", "x");
+  const viewAt = (revision: number, isBuffered: boolean) => {
+    const view = store.openView(revision, 0);
+    assert.ok(typeof view !== "string");
+    view.onCompactionWaiting = () => isBuffered;
+    return view;
+  };
+  const slow = viewAt(5, false);
+  const others = [viewAt(5, true), viewAt(11, false)];
+  assert.equal(store.cancelBlockingViews(), 0);
+  store.compact(10);
+  assert.equal(store.compactStep(100), "waiting");
+  assert.equal(store.cancelBlockingViews(), 1);
+  assert.equal(slow.isCancelled, true);
+  for (const view of others) assert.equal(view.isCancelled, false);
+});

@@ -204,6 +204,10 @@ class IndexedStore implements KvStore, StoreData {
     return this.checkRevision(revision) ?? this.#views.add(revision, nowMs, () => undefined);
   }
 
+  cancelBlockingViews(): number {
+    return this.#views.cancelBlockers();
+  }
+
   expireViews(nowMs: number): number {
     // A reader that waits for the disk is not idle.
     if (this.reads.ageMs >= DISK_STALLED_MS) this.#views.touchAll(nowMs);

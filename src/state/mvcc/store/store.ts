@@ -127,6 +127,8 @@ export interface KvStore {
   openView(revision: number, nowMs: number): ReadView | RevisionError;
   /** Cancels views idle for longer than VIEW_IDLE_MAX_MS; returns how many. */
   expireViews(nowMs: number): number;
+  /** Cancels the views of replies that keep a compaction waiting; returns how many. */
+  cancelBlockingViews(): number;
 
   /**
    * Raises the current revision without a change, for a store that holds part of a key space: the

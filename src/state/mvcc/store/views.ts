@@ -31,6 +31,15 @@ export class Views {
     for (const view of this.#open) view.touch(nowMs);
   }
 
+  /** Cancels the replies that keep a compaction waiting; returns how many. */
+  cancelBlockers(): number {
+    const blockers = [...this.#open].filter(
+      (view) => view.blocksCompaction && view.onCompactionWaiting !== null,
+    );
+    for (const view of blockers) view.cancel();
+    return blockers.length;
+  }
+
   /** Cancels views that were not used for too long; returns how many. */
   expire(nowMs: number): number {
     let count = 0;
