@@ -104,7 +104,9 @@ export class WaitQueue {
     return { header, ownership };
   }
 
-  /** Admits the session's next caller. If the deletion of the key was refused, it is tried later. */
+  /**
+   * Admits the session's next caller. If the deletion of the key was refused, it is tried later.
+   */
   #leave(isRefused: boolean): void {
     const { sweeper, localMutexes } = this.#session;
     if (isRefused) sweeper.repeat(this.#mutexKey, () => this.#sweep());

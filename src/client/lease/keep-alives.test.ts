@@ -17,7 +17,7 @@ function newKeepAlives() {
   return { keepAlives, streams };
 }
 
-test("an answer belongs to the oldest renewal of its lease, in whatever order it comes", async () => {
+test("an answer belongs to the oldest renewal of its lease, in any order", async () => {
   const { keepAlives, streams } = newKeepAlives();
   const late = { waitMs: 0, onAnswer: () => {} };
   const renewals = [1n, 2n, 1n].map((id) => keepAlives.renew(id, 1000, late));

@@ -88,7 +88,9 @@ export class Barrier {
   }
 }
 
-/** A marker that names a revision beyond its own was copied from another cluster, and counts as 0. */
+/**
+ * A marker that names a revision beyond its own was copied from another cluster, and counts as 0.
+ */
 function releasedBy(marker: KeyValue | undefined): number {
   return marker !== undefined && marker.number() < marker.modRevision ? marker.number() : 0;
 }

@@ -97,8 +97,10 @@ export class Config<T extends object> extends Live<Readonly<T>> {
       return ops.put(key, text, { lease: options.lease ?? 0n });
     });
     const client = this.#client;
-    if (this.#options.validate === undefined)
-      return void (await client.kv.runTxn({ success }, call));
+    if (this.#options.validate === undefined) {
+      await client.kv.runTxn({ success }, call);
+      return;
+    }
     const key = this.#prefix;
     const explain = waitingFor(`the configuration "${key}"`, client);
     const limits = { ...call, platform: client.platform, explain, call: "Config.set", key };
@@ -117,7 +119,9 @@ export class Config<T extends object> extends Live<Readonly<T>> {
     });
   }
 
-  /** A field of the wrong type counts with its last good value, so that each can be repaired alone. */
+  /**
+   * A field of the wrong type counts with its last good value, so that each can be repaired alone.
+   */
   #storedValue(field: string, keys: Keys): unknown {
     const name = field as keyof T;
     try {

@@ -9,7 +9,8 @@ import { RemovedError, StartError } from "../start-error.ts";
 
 /**
  * - `removed`: a peer has answered that this member was removed.
- * - `rival`: this member was forced or restored, and another cluster with its id serves too (`rivals.ts`).
+ * - `rival`: this member was forced or restored, and another cluster with its id serves too
+ *   (`rivals.ts`).
  */
 export type FinalStop = "removed" | "rival";
 

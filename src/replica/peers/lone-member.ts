@@ -10,8 +10,8 @@ type Place = Pick<MemberConfig, "dataDir">;
 
 /**
  * Records that an operator has begun a new cluster on this directory, by a forced start or a
- * restore. The members of the former cluster then stop it only with a quorum. `term` is the last term that the
- * directory has from the former cluster. @throws DiskError.
+ * restore. The members of the former cluster then stop it only with a quorum. `term` is the last
+ * term that the directory has from the former cluster. @throws DiskError.
  */
 export function noteNewCluster(disk: Disk, { dataDir }: Place, term: number): void {
   const marks = new Marks(disk, dataDir);
