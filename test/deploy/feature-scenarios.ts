@@ -9,7 +9,7 @@ import { text } from "node:stream/consumers";
 import { connect } from "node:tls";
 import { sendHttp } from "../../src/programs/common/http-client.ts";
 import { WireClient } from "../compat/zookeeper/client.ts";
-import { Pods, type Release } from "./pods.ts";
+import { Pods, type Release, type Release } from "./pods.ts";
 import { joinWithOldCertificates, switchOnReadReplicas } from "./read-replica-scenarios.ts";
 import { helmRelease, SECRETS } from "./releases.ts";
 
@@ -109,7 +109,7 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
         auth: {
           enabled: true,
           rootPasswordSecret: "root-password",
-          users: users.map((user) => ({ ...user, passwordSecret: "app-password" })),
+          users: users.map((user) => ({ passwordSecret: "app-password", ...user })),
         },
       });
     const pods = new Pods(
@@ -126,13 +126,25 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     await as("app", "get other");
     await pods.exec(0, "skeinctl user add manual:secret");
 
+    const hookOf = (release: Release) => pods.hook({ ...release, hook: release.authHook! });
+    const early = hookOf(render(APP));
+    await pods.until("the hook to wait", () => early.log().includes("is not deleted yet"));
     pods.apply(render(APP));
     await pods.delete(0);
     pods.create(0);
     await pods.logged(0, /the users are up to date/);
+    await early.done;
     await as("app", "put app/key 1");
     await assert.rejects(as("app", "get other"), /permission denied/);
     assert.equal(await pods.exec(0, "skeinctl user list"), "app\nmanual\nroot");
+
+    const bad = render({ name: "web", passwordSecret: "bad-password" }, { name: "app" });
+    pods.apply(bad);
+    await pods.delete(0);
+    pods.create(0);
+    await pods.logged(0, /the password of web .* has a line break/);
+    await assert.rejects(as("app", "put app/key 2"), /permission denied/);
+    await assert.rejects(hookOf(bad).done, /the password of web/);
   },
 
   "a read replica waits for the voters' limit, and has their TLS and users": switchOnReadReplicas,
@@ -155,7 +167,7 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     await pods.logged(0, open);
 
     await upgrade("root-password");
-    await upgrade("bad-password");
+    await assert.rejects(upgrade("bad-password"), /has a line break/);
     await pods.logged(0, /has a line break/);
     assert.doesNotMatch(pods.log(0), open, "the store has kept its authentication");
   },

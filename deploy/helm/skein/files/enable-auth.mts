@@ -4,7 +4,7 @@
  */
 import { postWarning } from "./api.mts";
 import { clientUrl, log, POD, pods, readyAmong, retry } from "./pod.mts";
-import { Accounts, passwordProblem, USERS } from "./users.mts";
+import { Accounts, passwordProblem, requireUsablePasswords, USERS } from "./users.mts";
 
 const OPEN = "the store is open: every client that connects can read and write all keys";
 /** Kubernetes deletes an event after an hour, so a lasting warning is repeated. */
@@ -37,11 +37,22 @@ async function isOpen(): Promise<boolean> {
   return via !== undefined && !(await new Accounts(clientUrl(via)).isEnabled());
 }
 
-/** Waits until no ready pod serves without a login. @throws Error if waiting cannot help. */
+/**
+ * Waits until no ready pod serves without a login, and the users have the permissions of the
+ * values. @throws Error if waiting cannot help.
+ */
 export async function awaitAuth(): Promise<void> {
   const problem = passwordProblem("root", process.env["ROOT_PASSWORD"]);
   if (problem !== undefined && (await retry(isOpen))) throw new Error(`${OPEN}; ${problem}`);
+  if (problem !== undefined) throw new Error(problem);
+  requireUsablePasswords(USERS ?? []);
+  const remedy = `${pods()[0]} applies the values at its start; see its log`;
   await retry(async () => {
     if (await isOpen()) throw new Error(`${OPEN}; see the log of ${pods()[0]}`);
+    const [via] = await readyAmong(pods());
+    if (via === undefined) return;
+    await new Accounts(clientUrl(via)).requireApplied(USERS ?? []).catch((cause: Error) => {
+      throw new Error(`${cause.message}; ${remedy}`, { cause });
+    });
   });
 }

@@ -5,7 +5,7 @@
  *   entry.mts start FLAGS            the command of a pod
  *   entry.mts finish                 runs beside the server: promotion, record and users
  *   entry.mts shrink REPLICAS        a Helm hook; removes surplus read replicas and voters
- *   entry.mts await-auth             a Helm hook; ends when no ready pod serves without a login
+ *   entry.mts await-auth             a Helm hook; ends when the logins match the values
  *   entry.mts rejoin                 lets a pod with an empty volume replace its member
  *   entry.mts restore SOURCE FLAGS   in the first pod; prepares a cluster from a backup
  *   entry.mts set-aside              frees the volume, by moving its files into a directory

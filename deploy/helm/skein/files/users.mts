@@ -1,4 +1,5 @@
 /** Makes the cluster's users match the chart's `auth` values. */
+import { isDeepStrictEqual } from "node:util";
 import { log, run } from "./pod.mts";
 
 interface User {
@@ -8,6 +9,8 @@ interface User {
 
 /** Each user of the chart has one role with this prefix. Other users and roles are left alone. */
 const ROLE_PREFIX = "chart:";
+/** By the number that etcd's API has for each. */
+const ACCESS_NAMES = ["read", "write", "readwrite"];
 
 /** `auth.users`; null without `auth.enabled`. User `i` has its password in `PASSWORD_i`. */
 export const USERS = JSON.parse(process.env["AUTH_USERS"] ?? "null") as readonly User[] | null;
@@ -17,6 +20,14 @@ export function passwordProblem(name: string, password: string | undefined): str
   if (password === undefined || /^.+$/.test(password)) return undefined;
   const remedy = "correct its Secret, and restart the pods";
   return `the password of ${name} is empty or has a line break; ${remedy}`;
+}
+
+/** @throws Error for the first user whose Secret has no usable password. */
+export function requireUsablePasswords(users: readonly User[]): void {
+  for (const [at, { name }] of users.entries()) {
+    const problem = passwordProblem(name, process.env[`PASSWORD_${at}`]);
+    if (problem !== undefined) throw new Error(problem);
+  }
 }
 
 /** The users and roles at one endpoint. Each method is safe to repeat after a failure. */
@@ -48,7 +59,10 @@ export class Accounts {
     await this.#skeinctl(["auth", "enable"]);
   }
 
-  /** Creates and updates `users`, and deletes the users that the values no longer list. */
+  /**
+   * Creates and updates `users`, and deletes the users that the values no longer list. Passwords
+   * come last, so that a bad Secret keeps no permission from being taken away.
+   */
   async apply(users: readonly User[]): Promise<void> {
     const names = await this.#list("user");
     const roles = await this.#list("role");
@@ -58,14 +72,34 @@ export class Accounts {
       if (names.includes(name)) await this.#skeinctl(["user", "delete", name]);
       await this.#skeinctl(["role", "delete", role]);
     }
-    for (const [at, { name, permissions = [] }] of users.entries()) {
+    for (const { name, permissions = [] } of users) {
       const role = ROLE_PREFIX + name;
       if (!roles.includes(role)) await this.#skeinctl(["role", "add", role]);
       await this.#setPermissions(role, permissions);
-      await this.#setPassword(name, names.includes(name), process.env[`PASSWORD_${at}`]);
-      await this.#skeinctl(["user", "grant-role", name, role]);
     }
+    for (const [at, { name }] of users.entries()) {
+      const password = process.env[`PASSWORD_${at}`];
+      if (passwordProblem(name, password) !== undefined) continue;
+      await this.#setPassword(name, names.includes(name), password);
+      await this.#skeinctl(["user", "grant-role", name, ROLE_PREFIX + name]);
+    }
+    requireUsablePasswords(users);
     log("authentication is enabled, and the users are up to date");
+  }
+
+  /** @throws Error unless the cluster has just these users of the chart, with their permissions. */
+  async requireApplied(users: readonly User[]): Promise<void> {
+    const roles = (await this.#list("role")).filter((role) => role.startsWith(ROLE_PREFIX));
+    const former = roles.find((role) => !users.some(({ name }) => ROLE_PREFIX + name === role));
+    if (former !== undefined) throw new Error(`the role ${former} is not deleted yet`);
+    for (const { name, permissions = [] } of users) {
+      const role = ROLE_PREFIX + name;
+      const wanted = new Map(permissions.map(({ prefix, access }) => [prefix, access]));
+      const isApplied =
+        isDeepStrictEqual(await this.#permissionsOf(role), wanted) &&
+        (await this.#skeinctl(["user", "get", name])).includes(role);
+      if (!isApplied) throw new Error(`the user ${name} still has other permissions`);
+    }
   }
 
   /** The default is a password that nobody knows: a user without one could never get one. */
@@ -76,16 +110,23 @@ export class Accounts {
   }
 
   async #setPermissions(role: string, wanted: NonNullable<User["permissions"]>): Promise<void> {
-    const json = await this.#skeinctl(["role", "get", role, "--write-out=json"]);
-    for (const { key } of (JSON.parse(json) as { perm?: { key: string }[] }).perm ?? []) {
-      // The empty prefix is stored as a zero byte.
-      const prefix = Buffer.from(key, "base64").toString().replace("\0", "");
+    for (const prefix of (await this.#permissionsOf(role)).keys()) {
       if (wanted.some((each) => each.prefix === prefix)) continue;
       await this.#skeinctl(["role", "revoke-permission", "--prefix", "--", role, prefix]);
     }
     for (const { prefix, access } of wanted) {
       await this.#skeinctl(["role", "grant-permission", "--prefix", "--", role, access, prefix]);
     }
+  }
+
+  /** The access of a role, by prefix. */
+  async #permissionsOf(role: string): Promise<Map<string, string>> {
+    const json = await this.#skeinctl(["role", "get", role, "--write-out=json"]);
+    const { perm = [] } = JSON.parse(json) as { perm?: { key: string; permType?: number }[] };
+    // The empty prefix is stored as a zero byte.
+    const prefixOf = (key: string): string =>
+      Buffer.from(key, "base64").toString().replace("\0", "");
+    return new Map(perm.map(({ key, permType = 0 }) => [prefixOf(key), ACCESS_NAMES[permType]!]));
   }
 
   async #list(kind: "user" | "role"): Promise<string[]> {

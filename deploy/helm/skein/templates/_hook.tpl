@@ -22,6 +22,17 @@ spec:
           valueFrom:
             secretKeyRef: { name: {{ quote $root.Values.auth.rootPasswordSecret }}, key: password, optional: true }
       {{- end }}
+      {{- if eq (index . 1) "auth" }}
+        - name: AUTH_USERS
+          value: {{ $root.Values.auth.users | default list | toJson | quote }}
+        {{- range $at, $user := $root.Values.auth.users }}
+        {{- with $user.passwordSecret }}
+        - name: PASSWORD_{{ $at }}
+          valueFrom:
+            secretKeyRef: { name: {{ quote . }}, key: password, optional: true }
+        {{- end }}
+        {{- end }}
+      {{- end }}
       terminationMessagePolicy: FallbackToLogsOnError
       resources:
         requests: { cpu: 50m, memory: 128Mi }

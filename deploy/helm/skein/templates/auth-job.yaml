@@ -1,6 +1,6 @@
 {{- if .Values.auth.enabled }}
 # A running cluster gets its logins only after the last pod is ready. This job keeps an upgrade
-# from succeeding while the cluster still serves without them.
+# from succeeding while the cluster still serves without them, or with earlier permissions.
 apiVersion: batch/v1
 kind: Job
 # The name follows the values, because `kubectl apply` cannot update a job.
