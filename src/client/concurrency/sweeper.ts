@@ -54,6 +54,11 @@ export class Sweeper {
     this.#refused.set(key, sweep);
   }
 
+  /** True from `repeat` until a check finds the key gone. */
+  isRefused(key: string): boolean {
+    return this.#refused.has(key);
+  }
+
   async #run(): Promise<void> {
     const client = this.#client;
     let { reconnections } = client;

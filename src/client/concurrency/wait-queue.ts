@@ -124,6 +124,8 @@ export class WaitQueue {
     const put = ops.put(this.#key, value, { lease: id });
     const parts = { compare: onlyIf, success: [put, ...reads], failure: reads };
     const sweep = (): Promise<boolean> => this.#sweep();
+    // An earlier attempt to delete the key may still arrive, so this caller needs a new key.
+    if (sweeper.isRefused(this.#mutexKey)) await this.#remove();
     sweeper.add(this.#mutexKey, sweep, false);
     const answer = await retry(platform, signal, (attempt) =>
       kv.runTxn(parts, { signal: attempt }).catch((error: unknown) => {
@@ -190,7 +192,14 @@ export class WaitQueue {
    * Deletes the key, then releases the local mutex, because the next caller uses the same key.
    * Never rejects.
    */
-  async #withdraw(): Promise<void> {
+  #withdraw(): Promise<void> {
+    return this.#remove().then(
+      () => this.#leave(false),
+      () => this.#leave(true),
+    );
+  }
+
+  #remove(): Promise<void> {
     const { signal } = this.#session;
     const { kv, platform } = this.#client;
     const remove = async (attempt: AbortSignal): Promise<void> => {
@@ -201,10 +210,7 @@ export class WaitQueue {
       const removal = { compare: [isSame], success: [ops.delete(this.#key)] };
       await kv.runTxn(removal, { signal: attempt });
     };
-    await retry(platform, signal, remove).then(
-      () => this.#leave(false),
-      () => this.#leave(true),
-    );
+    return retry(platform, signal, remove);
   }
 }
 

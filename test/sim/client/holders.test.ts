@@ -244,6 +244,17 @@ for (const name of ["mutex of a session", "campaign of a session"]) {
   }
 }
 
+scenario("the next caller does not take over a key whose unlock was refused", async (scene) => {
+  const client = scene.connect();
+  const mutex = new Mutex(await Session.open(client, TTL), "x");
+  const first = await mutex.lock();
+  const { runTxn } = client.kv;
+  client.kv.runTxn = () => Promise.reject(new EtcdError(GrpcCode.resourceExhausted, "limit"));
+  await assert.rejects(first.unlock(), /limit/);
+  client.kv.runTxn = runTxn;
+  assert.ok((await mutex.lock()).revision > first.revision);
+});
+
 /** Holders of all recipes under random faults, and an operator who compares them with the keys. */
 class Turmoil {
   /** Each holder with its key as the operator has first seen it, or since when the key is gone. */
