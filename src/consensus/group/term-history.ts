@@ -93,6 +93,11 @@ export class TermHistory {
     return this.#spans[0]?.term === BOOTSTRAP_TERM ? this.#spans[0].digest : UNKNOWN;
   }
 
+  /** The index of the oldest entry that is recorded; 0 if none is. */
+  get firstIndex(): number {
+    return this.#spans[0]?.first ?? 0;
+  }
+
   /** The index of the newest entry that a leader has committed; 0 if no leader has. */
   get lastElectedIndex(): number {
     const span = this.#spans.at(-1);

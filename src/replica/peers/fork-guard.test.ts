@@ -162,7 +162,8 @@ test("a leader ignores a peer that is ahead without an origin, until it knows wh
   assert.equal(hear(2n, MIGRATED), "refuse", "a deposed leader raises no alarm");
   assert.deepEqual(guard.refusals(), []);
   group.isLeader = false;
-  tick(1);
+  assert.equal(hear(2n, MIGRATED), "refuse", "this side may still elect a leader");
+  tick(20);
   assert.equal(hear(2n, MIGRATED), "admit");
   assert.equal(guard.accepts(response), true);
   group.isLeader = true;

@@ -94,8 +94,8 @@ export class ForkGuard {
   readonly #strangers = new Set<bigint>();
   /** The history at each member's last request, and the own version that it was found to fit. */
   readonly #presented = new Map<bigint, { readonly theirs: TermHistory; version: number }>();
-  /** The members whose history cannot be compared, and for how many ticks each was ignored. */
-  readonly #heldTicks = new Map<bigint, number>();
+  /** The members whose history cannot be compared, and for how many ticks that has lasted. */
+  readonly #held = new Map<bigint, { ticks: number; ticksAsLeader: number }>();
   #alarmMs = Number.NEGATIVE_INFINITY;
   /** When a peer last showed a possible loss; null after an election timeout without that. */
   #lossMs: number | null = null;
@@ -228,8 +228,8 @@ export class ForkGuard {
     if (isMember) this.#presented.set(id, { theirs, version: -1 });
     const isAhead = theirs.lastElectedIndex > group().lastIndex;
     if (isMember && isAhead && theirs.origin === UNKNOWN && history.origin !== UNKNOWN)
-      this.#heldTicks.set(id, this.#heldTicks.get(id) ?? 0);
-    else this.#heldTicks.delete(id);
+      this.#held.set(id, this.#held.get(id) ?? { ticks: 0, ticksAsLeader: 0 });
+    else this.#held.delete(id);
     // The only voter has every committed entry, unless it has lost data. This shows a fork before
     // its first commit, and also where a history has gaps. So does a leader that keeps its quorum.
     const hasLost = isAhead && (this.#decidesAlone() || this.#isHeldForGood(id));
@@ -251,19 +251,31 @@ export class ForkGuard {
    * The record of a cluster that etcd has begun does not reach back to the short log of a wiped or
    * restored majority. A leader that is behind such a peer is either deposed, or has another
    * history. It ignores that peer until it knows which. The alarm then binds the whole cluster.
+   * Other members first leave their side the time to elect a leader.
    */
   #isHeld(id: bigint): boolean {
-    if (!this.#heldTicks.has(id)) return false;
-    const { isLeader, lastIndex } = this.#options.group();
-    if (this.#presented.get(id)!.theirs.lastElectedIndex <= lastIndex) return false;
-    return isLeader || (this.#hasAlarm() && this.#hasAlarm(id));
+    const held = this.#held.get(id);
+    if (held === undefined) return false;
+    const { isLeader, lastIndex, leader } = this.#options.group();
+    const { theirs } = this.#presented.get(id)!;
+    if (theirs.lastElectedIndex <= lastIndex) return false;
+    if (isLeader || this.#hasAlarmFor(id)) return true;
+    return leader !== id && theirs.firstIndex > lastIndex && !this.#isProof(held.ticks);
   }
 
   #isHeldForGood(id: bigint): boolean {
     if (!this.#isHeld(id)) return false;
+    return this.#hasAlarmFor(id) || this.#isProof(this.#held.get(id)!.ticksAsLeader);
+  }
+
+  #isProof(ticks: number): boolean {
     const { electionTimeoutMs, heartbeatIntervalMs } = this.#options.config;
-    const heldMs = this.#heldTicks.get(id)! * heartbeatIntervalMs;
-    return this.#hasAlarm(id) || heldMs >= PROOF_ELECTION_TIMEOUTS * electionTimeoutMs;
+    return ticks * heartbeatIntervalMs >= PROOF_ELECTION_TIMEOUTS * electionTimeoutMs;
+  }
+
+  /** True after `#raiseAlarm`. A differing hash raises only the alarm of the member. */
+  #hasAlarmFor(id: bigint): boolean {
+    return this.#hasAlarm() && this.#hasAlarm(id);
   }
 
   /**
@@ -282,7 +294,7 @@ export class ForkGuard {
   /** Whether Raft may see `message`. A log can also fork while its streams are open. */
   accepts(message: Message): boolean {
     if (this.#strangers.size > 0 && this.#strangers.has(message.from)) return false;
-    if (this.#heldTicks.size > 0 && this.#isHeld(message.from)) return false;
+    if (this.#held.size > 0 && this.#isHeld(message.from)) return false;
     // etcd presents no history. But the only voter knows every member, so it follows no other. A
     // learner that rejoins proposes under its new id.
     const isUnknown = message.type !== MessageType.prop && !this.knows(message.from);
@@ -298,8 +310,10 @@ export class ForkGuard {
     for (const id of this.#suspects) this.#reconnect(id);
     this.#suspects.clear();
     // Ticks, unlike the clock, stand still while this process is frozen.
-    for (const [id, ticks] of this.#heldTicks)
-      this.#heldTicks.set(id, this.#isHeld(id) ? ticks + 1 : 0);
+    for (const held of this.#held.values()) {
+      held.ticks += 1;
+      held.ticksAsLeader = this.#options.group().isLeader ? held.ticksAsLeader + 1 : 0;
+    }
     const { platform, config, start, history, membership } = this.#options;
     const nowMs = platform.clock.monotonicMs();
     if (nowMs - (this.#lossMs ?? nowMs) >= config.electionTimeoutMs) this.#lossMs = null;

@@ -38,6 +38,8 @@ const ASK_MS = 1000;
 const CALLERS_MAX = 16;
 /** A rival dials once in this many ASK_MS at least, even if each of its requests is slow. */
 const REDIAL_ROUNDS = 8;
+/** The attempts to reach a restored rival. Both sides serve meanwhile, so they are few. */
+const PRESENTATIONS_MAX = 3;
 /** The former members that are remembered over several forced starts. The oldest are dropped. */
 const FORMER_MEMBERS_MAX = 64;
 /** The limit for an answer. It holds the list of some thousand members. */
@@ -200,7 +202,10 @@ export class Rivals {
    */
   *#presentHistory(routine: Routine, { peerUrls }: PeerMember): Steps<void> {
     const own = this.#options.historyFields().filter(([name]) => name !== VOTERS_FIELD);
-    yield* get(routine, peerUrls, "/members", [...own, [VOTERS_FIELD, votersText(this.#former!)]]);
+    const fields: HeadField[] = [...own, [VOTERS_FIELD, votersText(this.#former!)]];
+    for (let attempt = 0; attempt < PRESENTATIONS_MAX; attempt += 1) {
+      if ((yield* get(routine, peerUrls, "/members", fields)) !== null) return;
+    }
   }
 
   /** A rival goes on asking. A new member of a copy dials only while it replays the old log. */

@@ -101,7 +101,7 @@ for (const kind of ["restore", "force"] as const) {
   });
 }
 
-for (const kind of ["wiped", "restored"]) {
+for (const kind of ["wiped", "restored", "restored and restarted"]) {
   test(`a ${kind} majority notices a member whose record begins at a migration`, () => {
     const { cluster, accidents, hosts } = founded("static");
     const [intact, ...rest] = hosts;
@@ -116,6 +116,10 @@ for (const kind of ["wiped", "restored"]) {
       host.start();
     }
     accidents.requireWrites(rest);
+    for (const host of kind.endsWith("restarted") ? rest : []) {
+      host.crash("kill");
+      host.start();
+    }
     intact.start();
     cluster.run(10_000);
     for (const host of rest) assert.equal(replicaOf(host)!.forks.mayLackWrites, true);
