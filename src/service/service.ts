@@ -406,6 +406,7 @@ export class Service implements RpcService {
       consensus: this.shared.keyConsensus,
       reads: this.shared.keyReads,
       maxRequestBytes: config.maxRequestBytes,
+      hasEtcdPeer: this.#options.hasEtcdPeer,
       hub: this.watch.hub,
       lockStore: keySpace().storage.lockStore,
     });

@@ -48,6 +48,7 @@ export class LockCalls {
       keys,
       alarms: options.alarms,
       maxRequestBytes: options.maxRequestBytes,
+      hasEtcdPeer: options.hasEtcdPeer,
     }));
     this.locks = new LockService({ client, header, store, sink, waiters });
     this.elections = new ElectionService({

@@ -66,6 +66,7 @@ export interface WaitersOptions {
   /** Limits the memory of all waiting callers. */
   readonly memory: MemoryAccount;
   readonly maxRequestBytes: number;
+  readonly hasEtcdPeer: () => boolean;
 }
 
 /**
@@ -252,8 +253,9 @@ export class Waiters {
     waiter.revision = revision;
     const key = this.#join(waiter, revision);
     key.modRevision = revision;
-    // A new key has not been granted ownership yet.
-    key.freeRevision = revision;
+    // A new key has not been granted ownership yet. But an etcd member grants it to a retry without
+    // putting the key again, and that leaves no trace.
+    if (!this.#options.hasEtcdPeer()) key.freeRevision = revision;
     if (waiter.state === "over") this.#giveUp(waiter);
     else this.#enter(waiter);
   }
@@ -349,7 +351,15 @@ export class Waiters {
     waiter.value = null;
     waiter.state = "waiting";
     waiter.from = waiter.key!.createRevision;
-    if (this.#options.queues.enter(waiter.prefix, waiter)) this.#succeed(waiter);
+    if (!this.#options.queues.enter(waiter.prefix, waiter)) return;
+    if (waiter.kind === "campaign") return this.#succeed(waiter);
+    // The previous holder may have written and left since the put. Clients read at the revision of
+    // the answer, and use it as a fencing token.
+    const done = (found: FoundKey | null, revision: number): void => {
+      if (found?.createRevision === waiter.from) waiter.revision = revision;
+      this.#succeed(waiter);
+    };
+    this.#options.lockStore.find(waiter.key!.key, done, (error) => this.#fail(waiter, error));
   }
 
   #first(waiter: Waiter, behindRevision: number): void {

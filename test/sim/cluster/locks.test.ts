@@ -1,7 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { utf8 } from "../../../src/base/testing/bytes.ts";
-import { encodeLeaseGrantRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import {
+  createPutRequest,
+  decodePutResponse,
+  encodeLeaseGrantRequestToBytes,
+  encodePutRequestToBytes,
+} from "../../../src/proto/gen/etcdserverpb.ts";
 import {
   decodeLeaderResponse,
   encodeCampaignRequestToBytes,
@@ -15,7 +20,7 @@ import {
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
 import type { Outcome } from "../sim-member.ts";
-import { ClusterWorld, type Machine } from "./world.ts";
+import { ClusterWorld, type Machine, putBytes } from "./world.ts";
 
 interface Call {
   readonly callId: CallId;
@@ -184,6 +189,43 @@ for (const [what, claim] of Object.entries({ lock, campaign })) {
     }
   });
 }
+
+test("the revision of a lock does not precede the writes of the previous holder", () => {
+  for (let waitMs = 0; waitMs < 4; waitMs += 0.25) {
+    const { world, leader, other } = worldOf(91);
+    const holder = lock(leader, 1n);
+    assert.ok(world.clock.runUntil(() => holder.outcome !== null, 5000));
+    // A member that has crashed leaves such a key.
+    const left = encodePutRequestToBytes({ ...createPutRequest(), key: utf8("l/2"), lease: 2n });
+    assert.ok(world.call(leader, "KV/Put", left).ok);
+    const retry = lock(other, 2n);
+    world.clock.runFor(waitMs);
+    const write = begin(leader, "KV/Put", putBytes("counter", "1"));
+    begin(leader, "v3lockpb.Lock/Unlock", encodeUnlockRequestToBytes({ key: utf8("l/1") }));
+    world.clock.runFor(2000);
+    assert.ok(retry.outcome?.ok && write.outcome?.ok);
+    const [granted, written] = [retry.outcome.message, write.outcome.message];
+    const { revision } = decodePutResponse(written, 0, written.length).header!;
+    const { header } = decodeLockResponse(granted, 0, granted.length);
+    assert.ok(header!.revision > revision, `unlocked after ${waitMs} ms`);
+  }
+});
+
+test("beside etcd, a call that is given up leaves a key that may have ownership", () => {
+  for (const isBesideEtcd of [false, true]) {
+    const { world, leader, other } = worldOf(92);
+    if (isBesideEtcd)
+      other.member!.transport.setLeaderPriority(leader.member!.replica.start.memberId, null);
+    const { store } = leader.member!.replica;
+    const { currentRevision } = store;
+    const first = lock(other, 1n);
+    // From here on, an etcd member would grant the lock to a retry.
+    assert.ok(world.clock.runUntil(() => store.currentRevision > currentRevision, 1000));
+    other.member!.cancel(first.callId);
+    world.clock.runFor(2000);
+    assert.equal(world.get(leader, "l/1"), isBesideEtcd ? "" : undefined);
+  }
+});
 
 test("a call that was not told in time that its key is there leaves none", () => {
   const { world, leader, other } = worldOf(90);
