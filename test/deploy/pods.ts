@@ -223,7 +223,8 @@ function nameOf(at: number): string {
   return isReadReplica(at) ? `skein-read-${at - READ_REPLICAS[0]}` : `skein-${at}`;
 }
 
-function hostOf(at: number): string {
+/** The DNS name of pod `at`. */
+export function hostOf(at: number): string {
   const domain = isReadReplica(at) ? "skein-read-peers.default.svc.cluster.local" : DOMAIN;
   return `${nameOf(at)}.${domain}`;
 }

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { chmodSync, existsSync, globSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { oraclePath } from "../compat/oracles/oracles.ts";
 import { assertKept, type Scenario, voters } from "./cluster-checks.ts";
-import type { Pods, Release } from "./pods.ts";
+import { hostOf, type Pods, type Release } from "./pods.ts";
 
 const UNKNOWN = /files that the chart does not know: notes\.txt\./;
 
@@ -43,6 +43,27 @@ async function crashEtcd(pods: Pods, dataDir: string): Promise<void> {
 
 /** As the scenarios of scenarios.ts, each starts with three ready pods that hold one key. */
 export const VOLUME_SCENARIOS: Record<string, Scenario> = {
+  async "a foreign volume in the first pod makes no other pod give up its data"(pods) {
+    await pods.exec(1, "skeinctl snapshot save ../backup.db");
+    await pods.destroy(0);
+    mkdirSync("pod-0/data", { recursive: true });
+    const url = `http://${hostOf(0)}:2380`;
+    await pods.exec(
+      1,
+      "skeinutl snapshot restore ../backup.db --data-dir=../pod-0/data/skein --name=skein-0 " +
+        `--initial-cluster=skein-0=${url} --initial-advertise-peer-urls=${url}`,
+    );
+    await pods.exec(1, "skeinctl put later kept --command-timeout=60s");
+    pods.create(0);
+    await pods.ready(0);
+    await pods.delete(1);
+    pods.create(1);
+    await pods.logged(1, /an old or a foreign volume/);
+    await pods.ready(1);
+    assert.equal(await pods.exec(1, "skeinctl get later --command-timeout=60s"), "later\nkept");
+    assert.deepEqual(globSync("pod-*/data/skein-aside-*"), []);
+  },
+
   async "no pod joins or rejoins on a volume with unknown files"(pods, render) {
     const before = await voters(pods, 0);
     pods.apply(render(4, { rejoin: ["skein-1"] }));

@@ -16,15 +16,21 @@
  * its volume is empty. A pod that does not answer may have data.
  * Invariant: an empty volume never takes over a member id. The pod joins as a new learner.
  * Invariant: a voter or a cluster that has run is replaced only with the operator's consent.
+ * Invariant: a voter's data counts as removed only if its own server says so. Another pod may have
+ * an old or a foreign volume.
  * Invariant: a read replica is never promoted, and never counts as a voter.
  * Invariant: data is set aside for a restore only after that restore has succeeded.
  */
-import { existsSync, writeFileSync } from "node:fs";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { basename } from "node:path";
 import { applyUsers, awaitAuth } from "./enable-auth.mts";
-import { adoptOnlyMember, join, promote, REJOIN_FILE, shrink, wasRemoved } from "./membership.mts";
-import { removeAbandonedReplicas, shrinkReadReplicas } from "./membership.mts";
+import { adoptOnlyMember, join, promote, REJOIN_FILE, shrink } from "./membership.mts";
+import {
+  isMissingFromCluster,
+  removeAbandonedReplicas,
+  shrinkReadReplicas,
+} from "./membership.mts";
 import { bootstrap, BOOTSTRAP_FILE, requireAllEmpty, restore } from "./new-cluster.mts";
 import { useRestored, whyRestoredWaits } from "./new-cluster.mts";
 import { clientUrl, identityFlags, log, otherPods, POD, pods, readyAmong } from "./pod.mts";
@@ -38,8 +44,10 @@ import { snapshotOf } from "./take-over.mts";
 import { Turn } from "./turn.mts";
 import { DATA_DIR, hasMember, hasRestored, isEmpty, moveAside, requireAccess } from "./volume.mts";
 
-/** Exists once this pod has run a member. It outlives the container, but not the pod. */
+/** Exists once this pod has run a member of the cluster. It outlives the container, but not the pod. */
 const STARTED_FILE = "tmp/started";
+/** Exists if the server has last ended by itself and without an error, as a removed member does. */
+const REMOVED_FILE = `${DATA_DIR}/skein-removed`;
 const LISTEN_HOST = process.env["LISTEN_HOST"] ?? "0.0.0.0";
 /**
  * Process 1 of the container. Unlike Node, a shell reaps every process that ends. It passes signals
@@ -58,6 +66,7 @@ const SUPERVISOR = `
   trap 'test -n "$next" || { next=start; kill -TERM $server; }' USR2
   next=
   while wait $server; code=$?; kill -0 $server 2>/dev/null; do :; done
+  test -n "$next" || test $code != 0 || : > ${REMOVED_FILE}
   test "$next" = start || exit $((code == 143 ? 0 : code))
   kill -KILL $helper 2>/dev/null; wait $helper
   shift $added
@@ -140,26 +149,37 @@ async function chooseCluster(extraFlags: string[]): Promise<string[]> {
   // An ordinary restart serves no status, or the startup probe would pass before the server runs.
   let status: Server | undefined;
   const turn = new Turn(POD, isVoterPod(POD));
-  const isRemoved = await retry(async () => {
+  const isUnlisted = await retry(async () => {
     try {
       requireUsable();
-      return hasMember() && (await wasRemoved());
+      return hasMember() && (await isMissingFromCluster());
     } catch (error) {
       status ??= serveStatus(turn);
       throw error;
     }
   });
-  if (hasMember() && !isRemoved) return existingFlags();
-  status ??= serveStatus(turn);
-  if (isRemoved) await retry(setRemovedAside);
-  return retry(() => turn.attempt(() => findCluster(extraFlags, turn)));
+  if (isUnlisted && isVoterPod(POD) && !existsSync(REMOVED_FILE)) {
+    log(
+      "another pod has a cluster without this pod's member. The member starts, and ends if it was " +
+        "removed. If it does not end, one of the two pods has an old or a foreign volume",
+    );
+    return existingFlags();
+  }
+  let flags = existingFlags();
+  if (isUnlisted || !hasMember()) {
+    status ??= serveStatus(turn);
+    if (isUnlisted) await retry(setRemovedAside);
+    flags = await retry(() => turn.attempt(() => findCluster(extraFlags, turn)));
+  }
+  writeFileSync(STARTED_FILE, "");
+  return flags;
 }
 
 async function start(extraFlags: string[]): Promise<void> {
   process.on(REQUEST_SIGNAL, answerSetAside);
   answerSetAside();
   const cluster = await chooseCluster(extraFlags);
-  writeFileSync(STARTED_FILE, "");
+  rmSync(REMOVED_FILE, { force: true });
   const flags = [
     `--data-dir=${DATA_DIR}`,
     `--listen-client-urls=${scheme()}://${LISTEN_HOST}:2379`,

@@ -55,10 +55,11 @@ async function readyVoter(candidates: string[]): Promise<string> {
 }
 
 /**
- * In a voter's pod, false if no quorum answers: after a full outage, all voters must start without
- * one. @throws Error in that case in a read replica's pod, whose volume may be of a former cluster.
+ * True if the first ready pod does not list this pod. In a voter's pod, false if none is ready:
+ * after a full outage, all voters must start without a quorum.
+ * @throws Error in that case in a read replica's pod, whose volume may be of a former cluster.
  */
-export async function wasRemoved(): Promise<boolean> {
+export async function isMissingFromCluster(): Promise<boolean> {
   try {
     return (await ownMember(await readyVoter(otherPods()))) === undefined;
   } catch (error) {
