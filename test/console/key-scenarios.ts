@@ -140,6 +140,18 @@ async function exportAndImport(world: World): Promise<void> {
     assert.equal(await world.get("to/7"), overwrites ? "v" : "kept");
   }
   assert.equal(await world.get(Buffer.from("to/\xff", "latin1")), "\0\xff");
+
+  const key = btoa("to/7");
+  for (const partial of [{ kvs: [{ key }] }, { kvs: [{ key, value: btoa("x") }], more: true }]) {
+    const buffer = Buffer.from(JSON.stringify(partial));
+    await press(page, "Import");
+    await page.getByLabel("File").setInputFiles({ name: "a.json", mimeType: "text/plain", buffer });
+    await page.getByLabel("Overwrite").check();
+    await page.getByRole("dialog").getByRole("button", { name: "Import" }).click();
+    await see(page, "The file lacks values or keys");
+    await page.keyboard.press("Escape");
+  }
+  assert.equal(await world.get("to/7"), "v");
 }
 
 async function paging(world: World, isFull: boolean): Promise<void> {

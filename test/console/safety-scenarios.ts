@@ -3,7 +3,19 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import type { Page } from "playwright-core";
-import { base64, confirm, eventually, go, press, type Scenario, see, type World } from "./world.ts";
+import { startConsole } from "./skeinctl.ts";
+import {
+  base64,
+  confirm,
+  eventually,
+  go,
+  logIn,
+  PASSWORD,
+  press,
+  type Scenario,
+  see,
+  type World,
+} from "./world.ts";
 
 const HTML = `<img src=x onerror="window.hacked=1"><script>window.hacked=1</script>`;
 const MEGABYTE = 1024 * 1024;
@@ -100,6 +112,30 @@ async function otherOrigin(world: World): Promise<void> {
   }
 }
 
+async function portTakenOver(world: World): Promise<void> {
+  const page = await world.browser.newPage();
+  const heard: string[] = [];
+  const impostor = createServer((request, response) => {
+    heard.push(`${request.method} ${request.headers.authorization}`);
+    response.writeHead(401).end('{"code":16,"message":"etcdserver: invalid auth token"}');
+  });
+  try {
+    {
+      await using running = await startConsole(`--endpoints=${world.cluster.members[0]!.endpoint}`);
+      await page.goto(`${running.base}/console/`);
+      await logIn(page, "root", PASSWORD);
+      await see(page, "All members answer");
+    }
+    impostor.listen(Number(new URL(page.url()).port), "127.0.0.1");
+    await eventually(() => assert.ok(heard.length >= 3));
+    assert.deepEqual(new Set(heard), new Set(["GET undefined"]));
+    assert.equal(await page.evaluate("sessionStorage.length"), 0);
+  } finally {
+    impostor.close().closeAllConnections();
+    await page.close();
+  }
+}
+
 async function permissions(world: World): Promise<void> {
   await world.putAll(["team/a/1", "team/a/2", "team/b/1"]);
   await world.addUser("ann");
@@ -149,5 +185,6 @@ export const SAFETY_SCENARIOS: readonly Scenario[] = [
   { name: "HTML, invalid UTF-8 and a megabyte", run: hostileData },
   { name: "a page of another origin", run: otherOrigin },
   { name: "another site and a member without authentication", run: withoutAuthentication },
+  { name: "another user takes the port of skeinctl console", run: portTakenOver },
   { name: "grant a permission; a read-only user is refused", run: permissions },
 ];

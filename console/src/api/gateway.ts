@@ -6,7 +6,7 @@ import {
   REPEATED_REQUEST,
   REQUEST_ID_HEADER,
 } from "../../../src/wire/grpc/metadata.ts";
-import { isSkeinctl, server } from "./server.ts";
+import { isSkeinctl, type Server, server } from "./server.ts";
 
 /** The gRPC codes that the console tells apart. `network` means that no response arrived. */
 export const Code = {
@@ -106,8 +106,26 @@ export async function consoleRoute<T>(
   return (await response.json().catch(networkError)) as T;
 }
 
+/**
+ * Once skeinctl has ended, any local user can take its port. That server must get no token or
+ * password, and must not make the page reload. It cannot know `instance`, which the page never
+ * sends.
+ */
+async function requireSameServer(): Promise<void> {
+  const instance = server.peek()?.instance;
+  if (instance === undefined) return;
+  const now = await fetch("server", { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" })
+    .then((response) => response.json() as Promise<Server | null>)
+    .catch(() => null);
+  if (now?.instance === instance) return;
+  // A reload would run that server's script.
+  sessionStorage.removeItem(STORAGE_KEY);
+  networkError();
+}
+
 /** `url` is relative, so that the console works below a secret path, or that of a reverse proxy. */
 async function fetchOk(url: string, init: RequestInit): Promise<Response> {
+  await requireSameServer();
   const response = await fetch(url, init).catch(networkError);
   if (response.ok) return response;
   const text = await response.text().catch(networkError);

@@ -6,6 +6,8 @@ import type { ExaminedFile } from "../../../src/doctor/diagnosis.ts";
 export interface Server {
   /** `host:port` of each of skeinctl's endpoints. */
   readonly endpoints?: readonly string[];
+  /** A random number that tells this run of skeinctl from any later server on its port. */
+  readonly instance?: string;
   /** The user of the calls that have no token. */
   readonly user?: string;
   readonly isReadOnly?: boolean;

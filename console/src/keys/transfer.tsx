@@ -44,18 +44,32 @@ export function exportPrefix(prefix: ByteString, ranges: readonly KeyRange[]): v
   openDialog({ title: t("Export"), body, action: t("Export"), submit });
 }
 
-/** Moves the keys from the file's prefix to `target`. A file of skeinctl has the empty prefix. */
+/** A file of skeinctl has no prefix, and omits empty values. */
+interface KeyFile {
+  readonly prefix?: string;
+  readonly more?: boolean;
+  readonly kvs: readonly { readonly key: string; readonly value?: string }[];
+}
+
+/** Moves the keys from the file's prefix to `target`. */
 function pairsOf(text: string, target: ByteString | null): Pair[] {
+  let file: KeyFile;
+  let pairs: Pair[];
   try {
-    const file = JSON.parse(text) as { prefix?: string; kvs: { key: string; value?: string }[] };
+    file = JSON.parse(text) as KeyFile;
     const prefix = atob(file.prefix ?? "");
-    return file.kvs.map(({ key, value = "" }) => {
+    pairs = file.kvs.map(({ key, value = "" }) => {
       if (!atob(key).startsWith(prefix)) throw new Error("a key outside the prefix");
       return [(target ?? prefix) + atob(key).slice(prefix.length), atob(value)];
     });
   } catch {
     throw new Error(t("Choose a file from Export, or from skeinctl get -w json."));
   }
+  const lacksValues = pairs.length > 0 && file.kvs.every(({ value }) => value === undefined);
+  if (lacksValues || file.more === true) {
+    throw new Error(t("The file lacks values or keys. Make it without --keys-only and --limit."));
+  }
+  return pairs;
 }
 
 function* batches(pairs: readonly Pair[]): Generator<Pair[]> {

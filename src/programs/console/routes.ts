@@ -1,5 +1,6 @@
 // What `skeinctl console` serves: the console's files and the JSON gateway, as a member does.
 
+import { randomUUID } from "node:crypto";
 import { EtcdError } from "../../client/errors.ts";
 import { Gateway } from "../../edge/gateway/gateway.ts";
 import { errorResponse } from "../../edge/gateway/mapping.ts";
@@ -63,6 +64,8 @@ export interface ConsoleRoutesOptions {
 export class ConsoleRoutes {
   readonly #options: ConsoleRoutesOptions;
   readonly #gateway: Gateway;
+  /** The page checks it before each request, because another user may take the port later. */
+  readonly #instance = randomUUID();
   #token: string | undefined;
   /** All tabs share the examination that is running. */
   #examining: Promise<Facts | null> | null = null;
@@ -108,7 +111,8 @@ export class ConsoleRoutes {
       return this.#endpointsReply(request.headers.get("authorization"));
     if (target === SERVER_PATH) {
       const hasTimes = findTime && true;
-      return jsonReply(200, JSON.stringify({ endpoints, hasTimes, user, isReadOnly, snapshot }));
+      const server = { endpoints, hasTimes, user, isReadOnly, snapshot, instance: this.#instance };
+      return jsonReply(200, JSON.stringify(server));
     }
     if (!target.startsWith(CONSOLE_PATH)) return notFound();
     return consoleFile({ readAsset, gzip: new NodeGzip() }, request);
