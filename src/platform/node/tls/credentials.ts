@@ -40,6 +40,14 @@ export function readerOf(contents: FileContents): ReadFile {
   return ({ flag, path }) => ({ flag, path, bytes: Buffer.from(contents[flag]!, "base64") });
 }
 
+/** Stands in for a CRL that cannot be used, also in other threads. It revokes every certificate. */
+const REVOKE_ALL = Buffer.from("revoke all");
+
+/** The revoked serial numbers, or "all". @throws TlsFileError */
+function parseRevoked(file: TlsFile): Set<bigint> | "all" {
+  return file.bytes.equals(REVOKE_ALL) ? "all" : parseRevocations(file);
+}
+
 /** The last valid content of files that must change together. */
 class Reloadable<T> {
   value: T;
@@ -49,8 +57,11 @@ class Reloadable<T> {
   /** The content that was last parsed, valid or not. */
   #files: readonly TlsFile[];
   #lastError = "";
+  readonly #standIn: Buffer | undefined;
 
-  constructor(files: readonly TlsFile[], parse: (...files: TlsFile[]) => T) {
+  /** While the files are unusable, `standIn` is their content; without it, the last valid one. */
+  constructor(files: readonly TlsFile[], parse: (...files: TlsFile[]) => T, standIn?: Buffer) {
+    this.#standIn = standIn;
     this.#parse = parse;
     this.#files = this.validFiles = files;
     this.value = parse(...this.#files);
@@ -74,9 +85,17 @@ class Reloadable<T> {
       if (error.message === this.#lastError) return false;
       this.#lastError = error.message;
       const fields = { error: error.message, remedy: error.remedy };
-      logger.log("warn", "failed to reload TLS files; keeping the previous ones", fields);
+      const bytes = this.#standIn;
+      const outcome = bytes ? "refusing all certificates" : "keeping the previous ones";
+      logger.log("warn", `failed to reload TLS files; ${outcome}`, fields);
       onFailure();
-      return false;
+      if (bytes === undefined) return false;
+      const standIns = this.validFiles.map((file) => ({ ...file, bytes }));
+      // A file that was missing may return with its former content.
+      if (this.#files === this.validFiles) this.#files = standIns;
+      this.validFiles = standIns;
+      this.value = this.#parse(...standIns);
+      return true;
     }
   }
 }
@@ -92,7 +111,7 @@ export class Credentials {
   readonly #serverPair: Reloadable<KeyPair> | undefined;
   readonly #clientPair: Reloadable<KeyPair> | undefined;
   readonly #authorities: Reloadable<Certificate[]> | undefined;
-  readonly #revoked: Reloadable<Set<bigint>> | undefined;
+  readonly #revoked: Reloadable<Set<bigint> | "all"> | undefined;
   #systemRoots: readonly Certificate[] | undefined;
   #serverContext: SecureContext | null = null;
   #clientContext: SecureContext | null = null;
@@ -115,10 +134,10 @@ export class Credentials {
       name("client-key-file", options.clientKeyFile),
     );
     this.#authorities = load(parseAuthorities, name("trusted-ca-file", options.trustedCaFile));
-    this.#revoked = load(parseRevocations, {
-      flag: `--${options.role}-crl-file`,
-      path: options.crlFile ?? "",
-    });
+    const crl = { flag: `--${options.role}-crl-file`, path: options.crlFile ?? "" };
+    // A CRL changes only to lock somebody out. As in etcd, nobody gets in while it is unusable.
+    this.#revoked =
+      crl.path === "" ? undefined : new Reloadable([read(crl)], parseRevoked, REVOKE_ALL);
     this.requiresClientCert = options.clientCertAuth === true || this.#authorities !== undefined;
   }
 
@@ -174,7 +193,9 @@ export class Credentials {
 
   /** The error if one of the certificates that the remote side sent is revoked, or null. */
   revocationError(sent: readonly Certificate[]): string | null {
-    const revoked = sent.find(({ serial }) => this.#revoked?.value.has(serial));
+    const serials = this.#revoked?.value;
+    if (serials === "all") return `the CRL file ${this.#options.crlFile} cannot be used`;
+    const revoked = sent.find(({ serial }) => serials?.has(serial));
     return revoked ? `transport: certificate serial ${revoked.serial.toString(16)} revoked` : null;
   }
 

@@ -309,11 +309,10 @@ both("invalid files keep the previous ones, and do not delay a revocation", asyn
   writeFileSync(files.trustedCaFile, otherCa.own.cert + ca.own.cert.slice(0, 200));
   writeFileSync(files.crlFile, await intermediate.revoke(leaf));
   assert.equal(await served(), "server");
-  rmSync(files.crlFile);
   assert.equal(await echoes(connect(rig, chained)), false);
   writeFileSync(files.keyFile, good.key);
   assert.equal(await served(), "good");
-  assert.match(rig.metrics.expose(), /reload_failures_total\{endpoint="peer"\} 3/);
+  assert.match(rig.metrics.expose(), /reload_failures_total\{endpoint="peer"\} 2/);
 });
 
 both("a CA that is commented out is no longer trusted, even if it was the only one", async (t) => {
@@ -391,6 +390,22 @@ both(
     assert.equal(rig.warnings.filter((line) => line.startsWith("failed to reload")).length, 1);
   },
 );
+
+both("nobody gets in while the CRL is missing or cut off", async (t) => {
+  const list = await ca.revoke(good);
+  const crlFile = file(list);
+  const rig = await TlsRig.open(t, { ...MUTUAL, crlFile });
+  const lose = () => rmSync(crlFile);
+  const cut = () => writeFileSync(crlFile, list.subarray(0, -1));
+  for (const accidents of [[lose], [cut], [cut, lose], [lose, cut]]) {
+    for (const accident of accidents) {
+      accident();
+      for (let i = 0; i < 2; i++) assert.equal(await echoes(connect(rig, chained)), false);
+    }
+    writeFileSync(crlFile, list);
+    assert.ok(await echoes(connect(rig, chained)));
+  }
+});
 
 both("a port that allows plaintext serves both, and only TLS has a session", async (t) => {
   const rig = await TlsRig.open(t, MUTUAL, { allowsPlaintext: true });
