@@ -6,8 +6,9 @@ export type { ByteString, KeyRange };
 /** Stays well below the limit for the number of a call's arguments. */
 const CHUNK_BYTES = 8192;
 const DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-/** A lead byte with as many continuation bytes as it announces, or else any one byte. */
-const SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[^]/g;
+/** A valid UTF-8 sequence of several bytes (RFC 3629, section 4), or else any one byte. */
+const SEQUENCE =
+  /(?:[\xc2-\xdf]|\xe0[\xa0-\xbf]|\xed[\x80-\x9f]|[\xe1-\xec\xee\xef][\x80-\xbf]|(?:\xf0[\x90-\xbf]|\xf4[\x80-\x8f]|[\xf1-\xf3][\x80-\xbf])[\x80-\xbf])[\x80-\xbf]|[^]/g;
 /** Characters that are invisible, or that change the direction of the text around them. */
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u;
 
@@ -50,7 +51,8 @@ export function escaped(bytes: ByteString): string {
   if (/^[ -[\]-~]*$/.test(bytes)) return bytes;
   return bytes.replace(SEQUENCE, (sequence) => {
     if (sequence === "\\") return "\\\\";
-    const text = sequence < "\x80" ? sequence : toText(sequence);
+    // A key may have a million invalid bytes, and an exception for each would freeze the page.
+    const text = sequence < "\x80" ? sequence : sequence.length === 1 ? null : toText(sequence);
     if (text !== null && !INVISIBLE.test(text)) return text;
     return sequence.replace(/[^]/g, (byte) => `\\x${hexOf(byte)}`);
   });

@@ -16,6 +16,7 @@ import {
   type FrontEnd,
   NO_CALL,
 } from "../../rpc/rpc.ts";
+import { FROM_CONSOLE } from "../../wire/grpc/metadata.ts";
 import { CODE_COUNT } from "../../wire/grpc/status.ts";
 import type { GrpcCounters } from "../grpc/counters.ts";
 import {
@@ -383,7 +384,12 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
   }
 
   #beginResponse(): void {
-    if (!this.#hasBegunResponse) this.#response.begin(200, [...this.#cors, JSON_TYPE, GRPC_TYPE]);
+    if (this.#hasBegunResponse) return;
+    const headers = [...this.#cors, JSON_TYPE, GRPC_TYPE];
+    // By default nginx holds back the events of a watch, and the console would show an old state.
+    if (metadataOf(this.#request.headers, FROM_CONSOLE) !== undefined)
+      headers.push(["X-Accel-Buffering", "no"]);
+    this.#response.begin(200, headers);
     this.#hasBegunResponse = true;
   }
 

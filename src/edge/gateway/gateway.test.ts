@@ -190,6 +190,17 @@ test("each message of a stream is one chunk, and nothing overtakes a large one",
   assertFreed();
 });
 
+test("only the console's streams ask a reverse proxy not to buffer", () => {
+  for (const header of ["", "Grpc-Metadata-skein-console: 1\r\n"]) {
+    const { connect, clock, service } = setUp();
+    const client = connect(post("watch", "{}", header));
+    service.send(service.callIds[0]!, "");
+    clock.runFor(0);
+    assert.match(client.text, /"result"/);
+    assert.equal(/^X-Accel-Buffering: no\r$/im.test(client.text), header !== "");
+  }
+});
+
 /** The chunks or frames that a client has received. */
 function unitsOf({ pieces }: { readonly pieces: readonly Buffer[] }): string[] {
   const reader = new FramingReader();
