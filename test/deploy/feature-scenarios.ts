@@ -9,7 +9,7 @@ import { text } from "node:stream/consumers";
 import { connect } from "node:tls";
 import { sendHttp } from "../../src/programs/common/http-client.ts";
 import { WireClient } from "../compat/zookeeper/client.ts";
-import { Pods, type Release, type Release } from "./pods.ts";
+import { Pods, type Release } from "./pods.ts";
 import { joinWithOldCertificates, switchOnReadReplicas } from "./read-replica-scenarios.ts";
 import { helmRelease, SECRETS } from "./releases.ts";
 

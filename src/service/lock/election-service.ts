@@ -24,7 +24,7 @@ const OBSERVER_BYTES = 1024;
 
 export interface ElectionServiceOptions extends Omit<
   WaitersOptions,
-  "alarms" | "keys" | "maxRequestBytes"
+  "alarms" | "hasEtcdPeer" | "keys" | "maxRequestBytes"
 > {
   readonly waiters: Waiters;
   readonly clock: LeaderResponsesOptions["clock"];

@@ -253,9 +253,9 @@ export class Waiters {
     waiter.revision = revision;
     const key = this.#join(waiter, revision);
     key.modRevision = revision;
-    // A new key has not been granted ownership yet. But an etcd member grants it to a retry without
-    // putting the key again, and that leaves no trace.
-    if (!this.#options.hasEtcdPeer()) key.freeRevision = revision;
+    // A new key has not been granted ownership yet. But Leader and Observe show a leader at once,
+    // and an etcd member grants ownership to a retry without putting the key again.
+    if (waiter.kind === "lock" && !this.#options.hasEtcdPeer()) key.freeRevision = revision;
     if (waiter.state === "over") this.#giveUp(waiter);
     else this.#enter(waiter);
   }

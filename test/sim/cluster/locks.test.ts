@@ -204,26 +204,31 @@ test("the revision of a lock does not precede the writes of the previous holder"
     begin(leader, "v3lockpb.Lock/Unlock", encodeUnlockRequestToBytes({ key: utf8("l/1") }));
     world.clock.runFor(2000);
     assert.ok(retry.outcome?.ok && write.outcome?.ok);
-    const [granted, written] = [retry.outcome.message, write.outcome.message];
+    const granted = retry.outcome.message;
+    const written = write.outcome.message;
     const { revision } = decodePutResponse(written, 0, written.length).header!;
     const { header } = decodeLockResponse(granted, 0, granted.length);
     assert.ok(header!.revision > revision, `unlocked after ${waitMs} ms`);
   }
 });
 
-test("beside etcd, a call that is given up leaves a key that may have ownership", () => {
-  for (const isBesideEtcd of [false, true]) {
+test("a call that is given up leaves a key whose ownership its client may know of", () => {
+  for (const [claim, isBesideEtcd, isKept] of [
+    [lock, false, false],
+    [lock, true, true],
+    [campaign, false, true],
+  ] as const) {
     const { world, leader, other } = worldOf(92);
     if (isBesideEtcd)
       other.member!.transport.setLeaderPriority(leader.member!.replica.start.memberId, null);
     const { store } = leader.member!.replica;
     const { currentRevision } = store;
-    const first = lock(other, 1n);
-    // From here on, an etcd member would grant the lock to a retry.
+    const first = claim(other, 1n);
+    // From here on, an etcd member grants a retry, and every member names the new leader.
     assert.ok(world.clock.runUntil(() => store.currentRevision > currentRevision, 1000));
     other.member!.cancel(first.callId);
     world.clock.runFor(2000);
-    assert.equal(world.get(leader, "l/1"), isBesideEtcd ? "" : undefined);
+    assert.equal(world.get(leader, "l/1") !== undefined, isKept);
   }
 });
 
