@@ -91,6 +91,20 @@ async function enableAuthLater(_: Context, namespace: Namespace): Promise<void> 
   await namespace.fails(anonymous, /user name is empty/);
 }
 
+/** A release is installed again on its volumes, with fewer pods and with a wrong password. */
+async function installAgain(_: Context, namespace: Namespace): Promise<void> {
+  const install = `${INSTALL} --set tls.enabled=false --wait`;
+  const uninstall = `
+    helm uninstall skein --wait
+    kubectl wait --for=delete pod/skein-0 pod/skein-1 pod/skein-2 --timeout=200s`;
+  await namespace.run(`${install} ${uninstall}\n${install} --set replicas=2`);
+  assert.doesNotMatch(await namespace.run(skeinctl("skein-0", "member list")), /skein-2/);
+  await namespace.run(`${uninstall}
+    echo secret | kubectl create secret generic root --from-file=password=/dev/stdin`);
+  const auth = "--set replicas=2,auth.enabled=true,auth.rootPasswordSecret=root";
+  await namespace.fails(`${install} ${auth}`, /the store is open.*has a line break/);
+}
+
 async function useHostPath({ guide }: Context, namespace: Namespace): Promise<void> {
   await namespace.run(`${INSTALL} --set storage.className=hostpath`);
   for (const pod of ["skein-0", "skein-1", "skein-2"]) {
@@ -181,6 +195,7 @@ const SCENARIOS = [
   { title: "users, encryption, and a damaged member", name: "secure", body: secureAndRestore },
   { title: "the record and the CA outlive the volumes", name: "record", body: loseAllVolumes },
   { title: "a claim of another release gets a password", name: "later", body: enableAuthLater },
+  { title: "another installation on the same volumes", name: "again", body: installAgain },
 ];
 
 /** Runs the scenarios of this file. */

@@ -31,6 +31,7 @@ import {
   removeAbandonedReplicas,
   shrinkReadReplicas,
 } from "./membership.mts";
+import { warnOfAbsentVoters } from "./membership.mts";
 import { bootstrap, BOOTSTRAP_FILE, requireAllEmpty, restore } from "./new-cluster.mts";
 import { useRestored, whyRestoredWaits } from "./new-cluster.mts";
 import { clientUrl, identityFlags, log, otherPods, POD, pods, readyAmong } from "./pod.mts";
@@ -201,7 +202,7 @@ async function finish(): Promise<void> {
     if ((await readyAmong([POD])).length === 0) throw new Error("this pod is not ready yet");
   });
   const tidyMembers = retry(removeAbandonedReplicas).then(() => retry(adoptOnlyMember));
-  await Promise.all([retry(recordStart), applyUsers(), tidyMembers]);
+  await Promise.all([retry(recordStart), applyUsers(), tidyMembers, retry(warnOfAbsentVoters)]);
 }
 
 // Process 1 of a container has no default signal handlers.

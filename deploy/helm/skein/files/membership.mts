@@ -229,6 +229,18 @@ export async function shrinkReadReplicas(): Promise<void> {
   });
 }
 
+/** Names the voters that no hook has removed. They count for the quorum, but have no pod. */
+export async function warnOfAbsentVoters(): Promise<void> {
+  const surplus = surplusVoters(await members(POD), pods()).map(({ pod }) => pod);
+  const running = await runningAmong(surplus);
+  const absent = surplus.filter((pod) => !running.includes(pod));
+  if (absent.length === 0) return;
+  log(
+    `${absent.join(", ")} are beyond \`replicas\` but still members, so the loss of one pod may ` +
+      `stop the cluster. To remove them, run: ${commandIn(POD, `shrink ${settings().replicas}`)}`,
+  );
+}
+
 /**
  * Removes the read replicas that no hook has removed, as after `helm uninstall` and an installation
  * with fewer. It spares those that run, because this pod's settings may be a minute old.

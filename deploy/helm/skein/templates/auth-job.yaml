@@ -1,6 +1,7 @@
 {{- if .Values.auth.enabled }}
 # A running cluster gets its logins only after the last pod is ready. This job keeps an upgrade
-# from succeeding while the cluster still serves without them, or with earlier permissions.
+# from succeeding while the cluster still serves without them, or with earlier permissions. An
+# installation may find a cluster on its volumes too.
 apiVersion: batch/v1
 kind: Job
 # The name follows the values, because `kubectl apply` cannot update a job.
@@ -11,7 +12,7 @@ metadata:
   namespace: {{ quote .Release.Namespace }}
   labels: {{- include "skein.labels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: post-upgrade
+    helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
 spec:
