@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { newSpan } from "../../../base/span.ts";
 import { collectGarbage } from "../../../base/testing/collect-garbage.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
@@ -16,7 +17,7 @@ const MOVES = 2000;
 const SORT_BY_VERSION = 1;
 const SORT_BY_VALUE = 4;
 
-test("large values that are alike are compared a few in a step", () => {
+test("large values that are alike are compared a few in a step, and not kept", async () => {
   const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
   // The values differ only in their last byte, and come in equal pairs.
   const last = (key: number): number => ((key * 7) % KEYS) >> 1;
@@ -36,13 +37,19 @@ test("large values that are alike are compared a few in a step", () => {
   let steps = 1;
   let readBytes = 0;
   let mostBytes = 0;
+  const spans: WeakRef<object>[] = [];
   const readKeyValue = store.readKeyValue.bind(store);
   store.readKeyValue = (state, out) => {
     readBytes += state.sizeBytes;
     mostBytes = Math.max(mostBytes, readBytes);
+    spans.push(new WeakRef(out));
     return readKeyValue(state, out);
   };
   for (; !table.stepSort(store, MOVES); readBytes = 0) steps += 1;
+  // A weak reference holds its target until the current task has ended.
+  await setImmediate();
+  collectGarbage();
+  assert.ok(spans.every((span) => span.deref() === undefined));
   assert.ok(steps >= 20, `${steps} steps`);
   assert.ok(mostBytes < 15 * VALUE_BYTES, `${mostBytes} bytes in one step`);
   const state = newKeyState();

@@ -1,5 +1,5 @@
 import type { Sliced } from "../../../base/sliced.ts";
-import { compareSpans, newSpan, SMALL_ARRAY_BYTES } from "../../../base/span.ts";
+import { type ByteSpan, compareSpans, newSpan, SMALL_ARRAY_BYTES } from "../../../base/span.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../mvcc/types.ts";
 import { type RangePlan, SortOrder, SortTarget } from "./range-plan.ts";
@@ -54,8 +54,6 @@ export class StateTable {
   #comparedBytes = 0;
   readonly #a = newKeyState();
   readonly #b = newKeyState();
-  readonly #valueA = newSpan();
-  readonly #valueB = newSpan();
 
   constructor(request: RangeRequest, plan: RangePlan) {
     this.#request = request;
@@ -169,8 +167,7 @@ export class StateTable {
     const known = prefixes[row]!;
     if (known >= 0) return known;
     this.#fill(row, this.#a);
-    store.readKeyValue(this.#a, this.#valueA);
-    const { bytes, start, end } = valueOf(this.#valueA);
+    const { bytes, start, end } = readValue(store, this.#a);
     this.#comparedBytes += end - start;
     let prefix = 0;
     for (let i = 0; i < PREFIX_BYTES; i += 1) {
@@ -209,15 +206,20 @@ export class StateTable {
   #compareValues(store: KvStore, x: number, y: number): number {
     this.#fill(x, this.#a);
     this.#fill(y, this.#b);
-    store.readKeyValue(this.#a, this.#valueA);
-    const a = valueOf(this.#valueA);
-    store.readKeyValue(this.#b, this.#valueB);
-    const b = valueOf(this.#valueB);
+    const a = readValue(store, this.#a);
+    const b = readValue(store, this.#b);
     this.#comparedBytes += a.end - a.start + b.end - b.start;
     // An array on V8's heap must not reach the native comparison (ADR 0096).
     if (Math.min(a.bytes.length, b.bytes.length) <= SMALL_ARRAY_BYTES) return compareSpans(a, b);
     return compare.call(a.bytes, b.bytes, b.start, b.end, a.start, a.end);
   }
+}
+
+/** A table keeps no value between its steps, because it is charged only for its rows. */
+function readValue(store: KvStore, state: KeyState): ByteSpan {
+  const stored = newSpan();
+  store.readKeyValue(state, stored);
+  return valueOf(stored);
 }
 
 /** Where a row begins in its page. */
