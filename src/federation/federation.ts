@@ -452,6 +452,7 @@ export class FederatedKeySpace implements KeySpace {
       withdraw: (matches) => this.#outbox.withdraw(matches),
       pendingRevocations: () =>
         revocationsIn([...this.state.queue.all(), ...this.#host.group.unapplied()]),
+      isAlone: () => false,
       readNow: () => local.readNow() && this.#mayServe(),
       ledMs: () =>
         this.#mayServe() && !this.#isEnding() ? local.ledMs() : Number.NEGATIVE_INFINITY,

@@ -54,6 +54,8 @@ export interface KeyConsensus extends Consensus<"keys"> {
    * to another lease.
    */
   pendingRevocations(): IdMap<true>;
+  /** True if `readNow` is, and no other server takes writes for these keys, as a standby does. */
+  isAlone(): boolean;
 }
 
 /** Numbers for Status and health. */

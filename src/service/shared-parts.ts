@@ -239,6 +239,7 @@ function currentConsensus(keySpace: () => KeySpace): KeyConsensus {
     proposeAsLeader: (data) => keySpace().consensus.proposeAsLeader(data),
     withdraw: (matches) => keySpace().consensus.withdraw(matches),
     pendingRevocations: () => keySpace().consensus.pendingRevocations(),
+    isAlone: () => keySpace().consensus.isAlone(),
     readNow: () => keySpace().consensus.readNow(),
     readIndex: () => keySpace().consensus.readIndex(),
     ledMs: () => keySpace().consensus.ledMs(),

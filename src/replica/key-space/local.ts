@@ -157,6 +157,7 @@ export function ownConsensus({ service, group }: KeySpaceHost): KeyConsensus {
     ...service.clusterConsensus,
     scope: "keys",
     pendingRevocations: () => revocationsIn(group.unapplied()),
+    isAlone: () => service.clusterConsensus.readNow(),
   };
 }
 

@@ -120,6 +120,7 @@ class Rig {
       proposeAsLeader: (data) => proposed.push(data) > 0,
       scope: "keys",
       pendingRevocations: () => new IdMap(),
+      isAlone: () => false,
       readNow: () => this.isCaughtUp,
       readIndex: () => this.nextRound,
       ledMs: () => clock.monotonicMs() - this.confirmationMs,

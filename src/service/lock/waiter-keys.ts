@@ -112,7 +112,7 @@ export class WaiterKeys implements Task {
   /** True when this member is responsible for the key, which was found with this modRevision. */
   isOurs(one: WaiterKey, modRevision: number): boolean {
     // In a single-member cluster, all calls are local.
-    return modRevision === one.modRevision || this.#options.consensus.readNow();
+    return modRevision === one.modRevision || this.#options.consensus.isAlone();
   }
 
   /** Makes this member responsible for the key, which was found with this modRevision. */
@@ -246,7 +246,7 @@ export class WaiterKeys implements Task {
    * adopts the key and checks it again, because the other member may have granted ownership.
    */
   #putByAnother(one: WaiterKey, modRevision: number): void {
-    if (this.#options.consensus.readNow()) {
+    if (this.#options.consensus.isAlone()) {
       this.adopt(one, modRevision);
       this.#later(one);
     } else this.#settled(one);

@@ -370,7 +370,7 @@ export class Waiters {
     if (!keys.keep(waiter.key!, startConfirm)) return;
     // etcd does not check that a new leader's key still exists. With several members we do: a call
     // with the same lease, cancelled on another member, may have deleted the key.
-    if (waiter.kind === "campaign" && lockStore.isLocal && consensus.readNow())
+    if (waiter.kind === "campaign" && lockStore.isLocal && consensus.isAlone())
       this.#succeed(waiter);
     else startConfirm();
   }

@@ -44,7 +44,12 @@ export async function snapshotOf([dir = ""]: readonly string[]): Promise<void> {
   const unreadable = whyUnreadable(dir);
   if (unreadable !== null) throw new Error(unreadable);
   if (!isDataDir(dir)) throw new Error(`name a data directory; "${dir}" has no member/`);
-  if (resolve(dir) === resolve(DATA_DIR)) throw new Error("use `skeinctl snapshot save` instead");
+  if (resolve(dir) === resolve(DATA_DIR)) {
+    throw new Error(
+      "use `skeinctl snapshot save` instead. If this pod runs no server, make a snapshot with " +
+        `\`skeinutl recover --data-dir ${DATA_DIR}\`, and restore it in ${pods()[0]}`,
+    );
+  }
   const copy = mkdtempSync("tmp/copy-");
   try {
     cpSync(`${dir}/member`, `${copy}/member`, { recursive: true, dereference: true });
