@@ -173,6 +173,14 @@ test("a leader ignores a peer that is ahead without an origin, until it knows wh
   assert.equal(hear(2n, MIGRATED), "refuse, alarm c1, alarm 2");
 });
 
+test("the time for which a member has led after catching up proves nothing", () => {
+  const { guard, group, hear } = guarded();
+  hear(2n, "2-150-158-0");
+  group.lastIndex = 200;
+  for (let at = 0; at < 100; at += 1) guard.tick();
+  assert.equal(hear(2n, "2-150-258-0"), "refuse");
+});
+
 test("former peers never stop a forced or restored member", () => {
   const { rig, guard, group, hear } = guarded(LONE);
   noteNewCluster(rig.disk, rig.config, 1);

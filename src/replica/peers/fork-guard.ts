@@ -310,9 +310,10 @@ export class ForkGuard {
     for (const id of this.#suspects) this.#reconnect(id);
     this.#suspects.clear();
     // Ticks, unlike the clock, stand still while this process is frozen.
-    for (const held of this.#held.values()) {
+    for (const [id, held] of this.#held) {
       held.ticks += 1;
-      held.ticksAsLeader = this.#options.group().isLeader ? held.ticksAsLeader + 1 : 0;
+      const isBehind = this.#options.group().isLeader && this.#isHeld(id);
+      held.ticksAsLeader = isBehind ? held.ticksAsLeader + 1 : 0;
     }
     const { platform, config, start, history, membership } = this.#options;
     const nowMs = platform.clock.monotonicMs();
