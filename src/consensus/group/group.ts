@@ -122,6 +122,7 @@ export class Group {
       clock,
       node: this.#node,
       timeoutMs: options.proposalTimeoutMs,
+      tickMs: options.tickMs,
       applied: () => this.#applying,
       mustHold: () => this.availability.obstacle !== null,
       canReach: options.canReach,

@@ -41,6 +41,8 @@ const FORWARDING_FRACTION = 1 / 4;
  * its log. They are usually applied within this time after the next leader's first entry.
  */
 const PASS_ON_MS = 1000;
+/** A member that misses this many ticks counts as paused. That is half an election timeout. */
+const PAUSE_TICKS = 5;
 
 /** Why a proposal was not taken. */
 export type Refusal = "uncommitted limit" | "too many requests";
@@ -57,6 +59,8 @@ export interface ProposalsOptions {
   readonly send: (messages: readonly Message[]) => void;
   /** Callers give up a proposal after this time. */
   readonly timeoutMs: number;
+  /** The usual time between two calls of `tick`. */
+  readonly tickMs: number;
   /** The last applied entry. */
   readonly applied: () => { readonly index: number; readonly term: number };
   /** True while this member might not learn the result of a proposal that it passes on. */
@@ -95,10 +99,14 @@ export class Proposals {
   #seenIndex: number;
   /** The last term that began with a leadership transfer (MsgTimeoutNow). */
   #handedOverTerm = 0;
+  /** When `#notePause` last ran, and when it last found a pause, in monotonic ms. */
+  #awakeMs: number;
+  #wokenMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: ProposalsOptions) {
     this.#options = options;
     this.#seenIndex = options.applied().index;
+    this.#awakeMs = options.clock.monotonicMs();
     // The fixed cap: readers that use up the total must not make writes fail.
     this.#bytesMax = options.memory.capBytes("proposals");
     this.#forwardingBytesMax = options.memory.peerQueueBytesMax * FORWARDING_FRACTION;
@@ -346,12 +354,15 @@ export class Proposals {
     const { owner, applied } = this.#options;
     // The proof of a loss (ADR 0080) uses only this member's own record of what it has applied.
     assert(this.#seenIndex === applied().index, "proposals: an applied entry was not examined");
+    this.#notePause();
     const again: Proposal[] = [];
     for (const batch of this.#sent.batches()) {
       if (batch.term >= this.#appliedTerm) break;
       if (!batch.isBound && this.#mayBePassedOn(batch)) continue;
+      // During a pause of this member, the client may have left and written at another member.
+      const isRecent = batch.sentMs >= this.#wokenMs;
       for (const proposal of this.#sent.remove(batch)) {
-        proposal.isRepeated = batch.isBound && owner.mayRepeat(proposal.id);
+        proposal.isRepeated = isRecent && batch.isBound && owner.mayRepeat(proposal.id);
         const isLost = batch.isBound && batch.term < applied().term;
         assert(isLost || !proposal.isRepeated, "proposals: a repeated proposal can still commit");
         if (proposal.isRepeated) again.push(proposal);
@@ -360,6 +371,13 @@ export class Proposals {
     }
     this.repeated += again.length;
     if (again.length > 0) this.#waiting.giveBack(again);
+  }
+
+  #notePause(): void {
+    const { clock, tickMs } = this.#options;
+    const nowMs = clock.monotonicMs();
+    if (nowMs - this.#awakeMs > PAUSE_TICKS * tickMs) this.#wokenMs = nowMs;
+    this.#awakeMs = nowMs;
   }
 
   #mayBePassedOn({ leader }: Batch): boolean {

@@ -54,6 +54,20 @@ test("a leader dies: its pending writes and new ones succeed without delay, and 
   assert.equal(others[0]!.member!.replica.store.currentRevision, 2 + all.length);
 });
 
+test("a member does not propose again what was lost during its own pause", () => {
+  const { world, leader, others } = start(31);
+  const [paused, other] = others as [Machine, Machine];
+  const abandoned = ask(paused, "key");
+  world.clock.runFor(0.05);
+  world.kill(leader, "kill");
+  world.stall(paused);
+  world.clock.runFor(1000);
+  world.resume(paused);
+  world.clock.runFor(HEALTHY_MS);
+  assert.equal(abandoned.outcome?.ok, false);
+  assert.equal(world.get(other, "key"), undefined);
+});
+
 test("a call that requires a leader waits through an early election", () => {
   const { world, leader, others } = start(34);
   const { member } = others[0]!;
