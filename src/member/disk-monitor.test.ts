@@ -26,6 +26,7 @@ function monitored(operationMs: number, count = 1, applyWaitMs = () => 0) {
     isBehind: () => false,
     diskWaitMs: applyWaitMs,
     withoutDisk: () => "refuses",
+    isCommitStalled: () => false,
     handOver: (done) => void handOvers.push(done),
   });
   disk.mkdirSync("data");

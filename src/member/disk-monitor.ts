@@ -20,6 +20,14 @@ const SERVING_TEXT =
   "this member's disk does not complete its writes, so it serves only while the other members " +
   "store them; check the device and the file system of the data directory";
 
+const COMMIT_STALLED: Refusal = {
+  name: "COMMIT_STALLED",
+  message:
+    "a quorum answers, but does not store new writes; check the disks of the other members, " +
+    "for example with skeinctl endpoint status --cluster",
+  refusesReads: false,
+};
+
 /** The common writes. The others, such as changes of users, time out as they do in etcd. */
 const REFUSED_METHODS: ReadonlySet<string> = new Set<PathWith<"effect", "write">>([
   "etcdserverpb.KV/Put",
@@ -44,6 +52,8 @@ export interface MonitoredReplica {
   /** See `Replica.diskWaitMs`. */
   diskWaitMs(): number;
   withoutDisk(): WithoutDisk;
+  /** See `Availability.isCommitStalled`. */
+  isCommitStalled(): boolean;
   /** Passes the leadership to another member, if this one leads. Always calls `done`. */
   handOver(done: () => void): void;
 }
@@ -102,7 +112,10 @@ export class DiskMonitor {
       },
       () => disk.reads.fetchedBlocks,
     );
-    dispatcher.addRefusals(() => (this.#isHung() ? [diskHung(replica)] : NO_REFUSALS));
+    dispatcher.addRefusals(() => {
+      if (this.#isHung()) return [diskHung(replica)];
+      return replica.isCommitStalled() ? [COMMIT_STALLED] : NO_REFUSALS;
+    });
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
   }
 

@@ -84,6 +84,7 @@ export class ReplicaHost {
       isBehind: () => this.#isBehind(),
       diskWaitMs: () => (this.isOpen ? this.replica.diskWaitMs : 0),
       withoutDisk: () => this.#withoutDisk(),
+      isCommitStalled: () => this.isOpen && this.replica.group.availability.isCommitStalled,
       handOver: (done) =>
         this.isServing && !this.#isStopping
           ? this.replica.service.cluster.leader.handOver(done)

@@ -14,6 +14,8 @@ import { NONE, StateType } from "../../raft/types.ts";
 const LATE_TICKS = 3;
 /** An obstacle lasts after this many election timeouts. An early election is over before. */
 const LASTING_TIMEOUTS = 1.5;
+/** Commits have stalled after this many election timeouts. A write times out after seven. */
+const STALLED_TIMEOUTS = 10;
 /**
  * A member stops forwarding when it has used this part of the room in which it can apply without
  * its disk. The rest is for the entries that commit before its last forwarded ones.
@@ -114,6 +116,17 @@ export class Availability {
     const { electionTicks } = this.#node.core.settings;
     const hasLasted = LATE_TICKS + this.#obstacleTicks >= LASTING_TIMEOUTS * electionTicks;
     return hasLasted ? this.obstacle : null;
+  }
+
+  /**
+   * True if a quorum answers, but has stored nothing for long. Unlike etcd, a member with a hung
+   * disk answers heartbeats, so the leader does not step down.
+   */
+  get isCommitStalled(): boolean {
+    const { log, settings, term } = this.#node.core;
+    const isLate = this.#ticksWithoutCommit > STALLED_TIMEOUTS * settings.electionTicks;
+    // Entries of an earlier term may just wait to be replaced by a Raft snapshot.
+    return isLate && this.obstacle === null && log.lastTerm() === term;
   }
 
   /** Ticks since the leader was last heard or, on a leader, since a quorum was. 1 is usual. */

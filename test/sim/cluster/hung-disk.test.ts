@@ -117,3 +117,18 @@ test("a new term makes no blocking call on an idle disk that has just begun to h
   world.clock.runFor(3000);
   assert.deepEqual(leader.disk.faults.blockedCalls, []);
 });
+
+test("a member is not healthy while the disks of a majority of others hang", () => {
+  const world = new ClusterWorld(5, 5);
+  world.start();
+  const leader = world.newLeader();
+  const [follower, ...hung] = world.machines.filter((each) => each !== leader);
+  const healthy = [leader, follower!];
+  writeFor(world, 1000);
+  const endHangs = hung.map(({ disk }) => disk.faults.hang());
+  writeFor(world, 12_000);
+  for (const each of healthy) assert.match(answerOf(world, each, "/health"), /COMMIT_STALLED/);
+  for (const endHang of endHangs) endHang();
+  writeFor(world, 3000);
+  for (const each of healthy) assert.match(answerOf(world, each, "/health"), /"health":"true"/);
+});
