@@ -63,6 +63,17 @@ export const SCENARIOS: Record<string, Scenario> = {
     await assertKept(pods, 2);
   },
 
+  async "a dead member is removed first"(pods, render) {
+    const ids = await voters(pods, 0);
+    // The list is in the order of the ids, so this member would be the last.
+    const last = BigInt(`0x${ids["skein-1"]}`) > BigInt(`0x${ids["skein-2"]}`) ? 1 : 2;
+    await pods.delete(last);
+    const hook = pods.hook(render(1));
+    await hook.done;
+    assert.match(hook.log(), new RegExp(`removed skein-${last}[^]*removed skein-${3 - last}`));
+    await assertKept(pods, 0);
+  },
+
   async "two volumes are lost, and the cluster is restored from a snapshot"(pods, render) {
     await pods.exec(0, "skeinctl snapshot save ../backup.db");
     await pods.destroy(0, 1);

@@ -62,6 +62,11 @@ export const VOLUME_SCENARIOS: Record<string, Scenario> = {
     await pods.ready(1);
     assert.equal(await pods.exec(1, "skeinctl get later --command-timeout=60s"), "later\nkept");
     assert.deepEqual(globSync("pod-*/data/skein-aside-*"), []);
+
+    // The operator decides that the first pod is right.
+    await entry(pods, 1, "set-aside");
+    await pods.logged(1, /promoted/);
+    assert.deepEqual(Object.keys(await voters(pods, 0)).sort(), ["skein-0", "skein-1"]);
   },
 
   async "no pod joins or rejoins on a volume with unknown files"(pods, render) {

@@ -36,7 +36,7 @@ import { bootstrap, BOOTSTRAP_FILE, requireAllEmpty, restore } from "./new-clust
 import { useRestored, whyRestoredWaits } from "./new-cluster.mts";
 import { clientUrl, identityFlags, log, otherPods, POD, pods, readyAmong } from "./pod.mts";
 import { hostOf, isVoterPod, readReplicaPods, retry, scheme, settings } from "./pod.mts";
-import { STATUS_PORT } from "./pod.mts";
+import { commandIn, STATUS_PORT } from "./pod.mts";
 import { learnerFlags } from "./read-replicas.mts";
 import { recordStart } from "./record.mts";
 import { answerSetAside, REQUEST_SIGNAL, requestSetAside } from "./set-aside.mts";
@@ -162,7 +162,8 @@ async function chooseCluster(extraFlags: string[]): Promise<string[]> {
   if (isUnlisted && isVoterPod(POD) && !existsSync(REMOVED_FILE)) {
     log(
       "another pod has a cluster without this pod's member. The member starts, and ends if it was " +
-        "removed. If it does not end, one of the two pods has an old or a foreign volume",
+        "removed. If it does not end, one of the two pods has an old or a foreign volume. " +
+        `If it is this one, run: ${commandIn(POD, "set-aside")}`,
     );
     return existingFlags();
   }

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import type { Member, Role } from "./member.mts";
 import { claimingAmong, commandIn, hostOf, isVoterPod, kubectl, log, otherPods } from "./pod.mts";
 import { peerUrl, POD, pods, readReplicaPods, readyAmong, retry, runningAmong } from "./pod.mts";
-import { settings, skeinctl, statusOf } from "./pod.mts";
+import { healthyAmong, settings, skeinctl, statusOf } from "./pod.mts";
 import { LEARNERS_MAX, surplusReplicas, surplusVoters } from "./read-replicas.mts";
 import { votersWithoutRoom } from "./read-replicas.mts";
 import type { Turn } from "./turn.mts";
@@ -195,8 +195,11 @@ export async function shrink(replicas: number): Promise<void> {
       const unready = kept.filter((pod) => !ready.includes(pod));
       if (unready.length > 0) throw new Error(`${unready.join(", ")} must be ready first`);
       await drain(via, surplus);
-      await skeinctl(via, "member", "remove", surplus[0]!.id);
-      log(`removed ${surplus[0]!.pod}`);
+      // A sick member goes first, or the remaining ones could lack a quorum.
+      const healthy = await healthyAmong(surplus.map(({ pod }) => pod));
+      const next = surplus.find(({ pod }) => !healthy.includes(pod)) ?? surplus[0]!;
+      await skeinctl(via, "member", "remove", next.id);
+      log(`removed ${next.pod}`);
     }
   });
 }

@@ -143,6 +143,10 @@ async function answering(candidates: string[], route: (pod: string) => string): 
 export const runningAmong = (candidates: string[]): Promise<string[]> =>
   answering(candidates, () => "/livez/serializable_read");
 
+/** The pods that can store writes. A ready pod may have a disk that hangs. */
+export const healthyAmong = (candidates: string[]): Promise<string[]> =>
+  answering(candidates, () => "/health?exclude=NOSPACE");
+
 /** The pods that reach a quorum, and run a voter or any member of a sharded cluster. */
 export const readyAmong = (candidates: string[]): Promise<string[]> =>
   answering(candidates, () => "/readyz");

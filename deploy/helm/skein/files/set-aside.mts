@@ -4,7 +4,8 @@
  */
 import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { commandIn, log, POD, pods, restoredAmong } from "./pod.mts";
+import { isMissingFromCluster } from "./membership.mts";
+import { commandIn, isVoterPod, log, POD, pods, restoredAmong } from "./pod.mts";
 import { hasMember, hasRestored, isDataDir, listOf, moveAside, occupants } from "./volume.mts";
 import { requireAccess, VOLUME, whyUnreadable } from "./volume.mts";
 
@@ -36,7 +37,7 @@ export function requireNoUnknownFiles(): void {
   );
 }
 
-/** A member gives way only to a restore that has succeeded. */
+/** A member gives way only to a restore that has succeeded, or to a cluster that lacks it. */
 async function requireRestored(): Promise<void> {
   const first = pods()[0]!;
   if (POD === first ? hasRestored() : (await restoredAmong([first])).length > 0) return;
@@ -50,7 +51,7 @@ async function requireRestored(): Promise<void> {
 export async function requestSetAside(): Promise<void> {
   requireAccess();
   if (occupants().length === 0) return log("this volume has nothing to set aside");
-  if (hasMember()) await requireRestored();
+  if (hasMember() && !(isVoterPod(POD) && (await isMissingFromCluster()))) await requireRestored();
   rmSync(ANSWER_FILE, { force: true });
   writeFileSync(REQUEST_FILE, "");
   const deadline = AbortSignal.timeout(ANSWER_TIMEOUT_MS);
