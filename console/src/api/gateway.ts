@@ -108,10 +108,10 @@ export async function consoleRoute<T>(
 
 /**
  * Once skeinctl has ended, any local user can take its port. That server must get no token or
- * password, and must not make the page reload. It cannot know `instance`, which the page never
- * sends.
+ * password, and must not make the page reload or load a script. It cannot know `instance`, which
+ * the page never sends.
  */
-async function requireSameServer(): Promise<void> {
+export async function requireSameServer(): Promise<void> {
   const instance = server.peek()?.instance;
   if (instance === undefined) return;
   const now = await fetch("server", { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" })

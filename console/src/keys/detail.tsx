@@ -7,7 +7,7 @@ import {
   kubernetesObject,
   undisguisedObject,
 } from "../../../src/kubernetes/recognize.ts";
-import { mapCalls } from "../api/gateway.ts";
+import { mapCalls, requireSameServer } from "../api/gateway.ts";
 import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
 import { isReadOnly, isSnapshot } from "../api/server.ts";
 import {
@@ -98,7 +98,7 @@ function KeyFacts({ kv }: { kv: Kv }) {
 
 /** Loads the editor at its first use. */
 export function LazyEditor(props: EditorOptions) {
-  const query = useQuery(() => import("./editor.tsx"), []);
+  const query = useQuery(() => requireSameServer().then(() => import("./editor.tsx")), []);
   return <Loaded query={query}>{({ Editor }) => <Editor {...props} />}</Loaded>;
 }
 

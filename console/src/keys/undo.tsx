@@ -4,7 +4,7 @@ import { type Span, takeBack, writtenSpans } from "../../../src/undo/take-back.t
 import { applyUndo, type SkipReason, type UndoResult } from "../../../src/undo/undo-apply.ts";
 import { planUndo, type UndoPlan } from "../../../src/undo/undo-plan.ts";
 import type { Change, Selection, UndoNotes } from "../../../src/undo/undo-types.ts";
-import { revision } from "../api/gateway.ts";
+import { requireSameServer, revision } from "../api/gateway.ts";
 import type { Kv } from "../api/kv.ts";
 import { isReadOnly } from "../api/server.ts";
 import { type ByteString, prefixRange, singleKey } from "../lib/bytes.ts";
@@ -381,7 +381,10 @@ export function RestoreVersion({ version, onClose }: { version: Kv; onClose: () 
 /** Brings back a deleted key. For a Kubernetes Namespace, that includes the objects in it. */
 export function UndoDeletion(props: { name: ByteString; deletedAt: number; onClose: () => void }) {
   const { name, deletedAt, onClose } = props;
-  const load = async () => (await import("./undelete.ts")).undeletion(name, deletedAt);
+  const load = async () => {
+    await requireSameServer();
+    return (await import("./undelete.ts")).undeletion(name, deletedAt);
+  };
   return (
     <>
       <div class="tools">

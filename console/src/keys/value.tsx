@@ -3,6 +3,7 @@ import { diffLines } from "diff";
 import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { holdsSecret, kubernetesObject } from "../../../src/kubernetes/recognize.ts";
+import { requireSameServer } from "../api/gateway.ts";
 import { type ByteString, escaped, hexDump, toHex, toPlainText } from "../lib/bytes.ts";
 import { indentJson, PARSED_BYTES_MAX, parseJson, readable } from "../lib/formats.ts";
 import { t } from "../lib/i18n.ts";
@@ -31,6 +32,7 @@ async function objectYaml(
   showsSecrets: boolean,
 ): Promise<string | null> {
   if (kubernetesObject(value) === null && !holdsSecret(value, key)) return null;
+  await requireSameServer();
   const { shownYaml } = await import("../../../src/kubernetes/yaml.ts");
   return shownYaml(value, key, showsSecrets);
 }
@@ -61,6 +63,7 @@ async function formatted(
   if (text === null || value.length > PARSED_BYTES_MAX) return null;
   const isJson = parseJson(value) !== null;
   if (format === "json") return isJson ? indentJson(text) : null;
+  await requireSameServer();
   return (await import("../lib/yaml.ts")).toYaml(text, isJson);
 }
 
