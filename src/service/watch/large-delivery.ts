@@ -222,7 +222,8 @@ export class LargeDelivery implements Task {
       },
     });
     const totalBytes = head.length + eventBytes;
-    // Further fragments would still need the view.
+    // Further fragments would still need the view, so it can only be cancelled, and not buffered.
+    if (this.#eventsLeft > 0) this.#view.onCompactionWaiting = () => false;
     send(totalBytes, this.#eventsLeft > 0 ? source : buffers.wrap(source, totalBytes, this.#view));
   }
 

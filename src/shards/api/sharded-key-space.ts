@@ -136,6 +136,8 @@ export class ShardedKeySpace implements KeySpace {
     this.consensus = {
       ...ownConsensus(host),
       pendingRevocations: () => this.#pendingRevocations(),
+      // With shards, learners take writes too.
+      isAlone: () => host.service.clusterConsensus.readNow() && host.membership.list().length === 1,
     };
     this.leaseKeeper = host.leaderLeases;
     this.storage = {

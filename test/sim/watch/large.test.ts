@@ -144,6 +144,18 @@ test("without memory to buffer its event, a stalled watcher loses what was compa
   }
 });
 
+test("fragments that keep a compaction waiting can be cancelled for their space", () => {
+  const world = new WatchWorld({ seed: SEED });
+  fragmentsInFlight(world);
+  const { store } = world.member.replica;
+  world.put("other", "v");
+  world.compact(world.revision);
+  world.clock.runFor(1000);
+  assert.equal(store.cancelBlockingViews(), 1);
+  world.clock.runFor(5000);
+  assert.equal(store.finishedCompactRevision, world.revision);
+});
+
 test("a stalled watcher continues when nothing was compacted", () => {
   const world = new WatchWorld({ seed: SEED, msPerRead: 0.01 });
   const callId = inFlight(world);
