@@ -14,6 +14,7 @@ import { NO_HOOK } from "../../state/apply/results.ts";
 import { readV2Entry } from "../../state/apply/v2-entry.ts";
 import { ROOT } from "../../state/auth/auth-store.ts";
 import { readsEntry } from "../../state/kv/txn/compare.ts";
+import { AlarmType } from "../../state/membership/alarms.ts";
 import { type BucketList, isDated } from "../../storage/salvage/bucket-lists.ts";
 import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
 import type { LeaseRecord } from "../../storage/schema/leases.ts";
@@ -70,6 +71,8 @@ export class CheckedReplay {
   /** The revision of the store before the last entry whose outcome was assumed. */
   #assumedAt = 0;
   #assumedIndex = 0;
+  /** The last entry that the applier's hook has seen, so that it was not refused. */
+  #permittedIndex = 0;
   /** The revision that the replay had at the index of the last commit. */
   #revisionAtCommit = 0;
   /** Keys that the replay has created, but that a later compaction may have taken from the base. */
@@ -81,7 +84,11 @@ export class CheckedReplay {
     this.#options = options;
     this.index = base.index;
     this.history = new StoredHistory(trial);
-    this.#applier = state.newApplier(options.clock, NO_HOOK, 0);
+    const applyRequest = ({ index }: Entry): boolean => {
+      this.#permittedIndex = index;
+      return false;
+    };
+    this.#applier = state.newApplier(options.clock, { ...NO_HOOK, applyRequest }, 0);
     // etcd before 3.5 stores no term, and its index lags behind its leases.
     const lists = evidence.lists.filter(
       (list) => list.term > 0 && isWithin(list, base) && !failsChecksum(list, ["meta"]),
@@ -202,12 +209,28 @@ export class CheckedReplay {
       this.#assumedIndex = entry.index;
       if (this.#wasRefused(logged, writes)) return true;
     }
-    if (!lacksUsers) return this.#apply(entry);
+    const revision = store.currentRevision;
     const header = { ...logged.header, username: ROOT, authRevision: authStore.revision };
-    return this.#apply({
-      ...entry,
-      data: encodeInternalRaftRequestToBytes({ ...createInternalRaftRequest(), header, request }),
-    });
+    const asRoot = () =>
+      encodeInternalRaftRequestToBytes({ ...createInternalRaftRequest(), header, request });
+    if (!this.#apply(lacksUsers ? { ...entry, data: asRoot() } : entry)) return false;
+    const isRefused = store.currentRevision === revision && this.#permittedIndex !== entry.index;
+    if (isRefused && request.case === "txn" && this.#mayOlderEtcdAccept(writes)) {
+      this.#assumedAt = revision;
+      this.#assumedIndex = entry.index;
+    }
+    return true;
+  }
+
+  /**
+   * Before its recent patch releases, etcd checked neither permissions nor NOSPACE in a nested
+   * transaction, nor the permissions for the lease and the previous value of a put in any.
+   */
+  #mayOlderEtcdAccept({ puts, deletes }: Writes): boolean {
+    const { authStore, alarms } = this.#trial.state;
+    const isNested = [...puts, ...deletes].some(({ guard }) => guard?.outer);
+    if (!authStore.isEnabled) return isNested && alarms.active(AlarmType.noSpace);
+    return isNested || puts.some(({ put }) => put.lease !== 0n || put.prevKv);
   }
 
   #hasKeys(lease: bigint): boolean {

@@ -26,13 +26,19 @@ export function findFork(evidence: Evidence): number {
 }
 
 /** The terms that begin with revisions which an earlier term had passed. */
-function* termsThatGoBack({ puts, log, lists, commits }: Evidence): Generator<number> {
+function* termsThatGoBack(evidence: Evidence): Generator<number> {
+  const { puts, log, lists, commits } = evidence;
   const anchors = [...puts.anchors()].sort((a, b) => a.index - b.index);
   const [last] = commits;
   const isPassed = ({ index, revision }: Anchor): boolean =>
     log.termAt(index) < last!.list.term && revision > last!.revision;
   if (last && anchors.some(isPassed)) yield log.termAt(anchors.findLast(isPassed)!.index) + 1;
-  yield* termsAfterReplays(anchors, log);
+  // What a later term has committed too was not lost at its start. Such an anchor is too high if a
+  // client has written the same value again, and the log lacks that put.
+  const inTree = entriesOfLastTree(evidence);
+  const mayBeLost = ({ index }: Anchor): boolean =>
+    !last || !inTree.has(index) || log.termAt(index) >= last.list.term;
+  yield* termsAfterReplays(anchors, log, mayBeLost);
   let reached = 0;
   for (const [term, own] of Map.groupBy(anchors, ({ index }) => log.termAt(index))) {
     for (const list of lists) {
@@ -41,15 +47,29 @@ function* termsThatGoBack({ puts, log, lists, commits }: Evidence): Generator<nu
     const first = own.slice(0, FIRST_ANCHORS);
     const passed = reached;
     if (first.filter(({ revision }) => revision <= passed).length > first.length / 2) yield term;
-    for (const { revision } of own) reached = Math.max(reached, revision);
+    for (const { revision } of own.filter(mayBeLost)) reached = Math.max(reached, revision);
   }
+}
+
+/** The entries whose puts are in the tree of the last commit. */
+function entriesOfLastTree(evidence: Evidence): Set<number> {
+  const { survey, puts } = evidence;
+  const entries = new Set<number>();
+  for (const leaf of evidence.leavesOfLastTree()) {
+    for (const { kv } of survey.changesIn(leaf)) entries.add(puts.firstEntryOf(kv));
+  }
+  return entries;
 }
 
 /**
  * A server that starts on too few revisions applies the last entries of the term before again, at
  * lower revisions. Its own term may then begin above all that is left of the first history.
  */
-function* termsAfterReplays(anchors: readonly Anchor[], log: DamagedLog): Generator<number> {
+function* termsAfterReplays(
+  anchors: readonly Anchor[],
+  log: DamagedLog,
+  mayBeLost: (anchor: Anchor) => boolean,
+): Generator<number> {
   let highest: Anchor[] = [];
   let behind = 0;
   // A refused put that equals a change from before the log is below this.
@@ -60,6 +80,7 @@ function* termsAfterReplays(anchors: readonly Anchor[], log: DamagedLog): Genera
       if (++behind > STRAY_ANCHORS_MAX)
         yield Math.max(log.termAt(passed.index) + 1, log.termAt(anchor.index));
     }
+    if (!mayBeLost(anchor)) continue;
     highest = [...highest, anchor]
       .sort((a, b) => b.revision - a.revision)
       .slice(0, STRAY_ANCHORS_MAX + 1);

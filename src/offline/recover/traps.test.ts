@@ -6,8 +6,9 @@ import { createHash } from "node:crypto";
 import { test } from "node:test";
 import { encodeSnapshot, encodeState } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
+import { recover } from "./recover.ts";
 import { SETTLED_BYTES } from "./run.ts";
-import { type Files, namedKeys, recovered } from "./testing/directory.ts";
+import { type Files, namedKeys, recovered, worldWith } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "./testing/pages.ts";
 import { RandomHistory } from "./testing/random-cuts.ts";
 import { fill, Recording, segmentOf, stateText, type WalRecord } from "./testing/recording.ts";
@@ -246,6 +247,37 @@ test("an ordinary restart begins no second history", async () => {
   const db = member.commit();
   member.send(put("a", "1"));
   assert.equal((await assertWhole(member, { db, wal: member.wal() })).otherHistory, null);
+});
+
+test("values that are written again behind a hole begin no second history", async () => {
+  const first = fill(new Recording(), 5);
+  const register = [put("service/1", "up"), put("service/2", "up")];
+  first.send(...register);
+  fill(first, 30, "before");
+  const member = new Recording({ after: { db: first.commit(), entries: first.entries } });
+  const wal = fill(member, 60, "after").wal();
+  member.send(...register);
+  member.send(compact(member.revision));
+  member.commit();
+  // Later commits overwrite the free pages with the first puts.
+  for (let count = 0; count < 5; count += 1) fill(member, 20, `late ${count}`).commit();
+  const world = worldWith({ db: member.commit(), wal });
+  const report = await recover(world, { dataDir: "/data", output: "/out", ...PARTIAL });
+  assert.doesNotMatch(report.otherHistory ?? "", /started on/);
+  assert.equal(report.revision, member.revision);
+});
+
+test("a refusal that older etcd does not make is not taken for certain", async () => {
+  const member = fill(new Recording(), 10);
+  const db = member.commit();
+  const inner = txn([put("nested", "v")]);
+  assert.ok(inner.case === "txn");
+  const success = [{ request: { case: "requestTxn", value: inner.value } } as const];
+  member.send(alarm(true), put("plain", "v"), txn([put("flat", "v")]));
+  await assertWhole(member, { db, wal: member.wal() });
+  member.send({ case: "txn", value: { compare: [], success, failure: [] } }, alarm(false));
+  const report = await assertPartial(member, { db, wal: member.wal() });
+  assert.match(report.doubts.join(), /whether some requests were refused/);
 });
 
 test("the first segment is not the whole history after a restore or a Raft snapshot", async () => {
