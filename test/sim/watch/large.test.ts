@@ -334,6 +334,22 @@ test("many watchers of large values on one stream: none is looked for again and 
   }
 });
 
+test("a watcher without memory is cancelled, and ends the stream of a client in Python", () => {
+  for (const agent of ["grpc-go/1.70.0", "grpc-python/1.70.0"]) {
+    const world = new WatchWorld({ seed: SEED });
+    const { memory } = world.member.replica.service.watch;
+    world.sink.metadata = (_callId?: CallId, key?: string) =>
+      key === "user-agent" ? agent : undefined;
+    const callId = world.open();
+    memory.take(memory.capBytes - 100_000);
+    world.watch(callId, "k".repeat(200_000));
+    world.drain(callId);
+    const { end } = world.reader(callId);
+    if (agent.includes("python")) assert.match(end ?? "", /too many watchers/);
+    else assert.deepEqual([end, world.responses(callId)[0]!.canceled], [null, true]);
+  }
+});
+
 test("memory of watchers is given back as it was taken", () => {
   const world = new WatchWorld({ seed: SEED });
   const { watch } = world.member.replica.service;
