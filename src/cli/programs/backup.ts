@@ -9,7 +9,7 @@ import { type FlagSet, UsageError } from "../common/flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { clientOptions, connect } from "./connect.ts";
-import { METRICS_FLAG, serveMetrics } from "./listen.ts";
+import { type HealthCheck, METRICS_FLAG, serveMetrics } from "./listen.ts";
 import { PROCESS_FLAGS, runUntilSignal, type ProgramContext } from "./run-program.ts";
 
 /** Shorter intervals would keep the process, the target or a member busy all the time. */
@@ -60,8 +60,11 @@ async function run(context: ProgramContext, flags: FlagSet): Promise<void> {
     (name) => flags.text(name),
     process.env,
   );
+  // Opening takes the target over from a running backup, so a start must not fail after that.
+  let problem: HealthCheck = () => "the backup is starting";
+  await serveMetrics(context, flags, () => problem());
   const service = await BackupService.open({ ...settings, members, repository, logger, metrics });
-  await serveMetrics(context, flags, () => service.monitor.problem(Date.now()));
+  problem = () => service.monitor.problem(Date.now());
   const { target, isEncrypted } = repository;
   logger.log("info", "backing up", { target: target.location, encrypted: isEncrypted });
   void context.serve();
