@@ -65,6 +65,27 @@ for (const [revision, goesOn] of [
   });
 }
 
+test("a subscription that is too old to move holds no newer one at a slow member", () => {
+  const { calls, subscribe } = newHub();
+  const old = subscribe(0);
+  const recent = subscribe(1000);
+  const slow = old.feed!;
+  assert.equal(recent.feed, slow);
+  const answer = (fields: Partial<pb.WatchResponse>): void => {
+    const header = { ...pb.createResponseHeader(), revision: 1000 };
+    const response = { ...pb.createWatchResponse(), header, ...fields };
+    calls.at(-1)!.handler.onMessage(pb.encodeWatchResponseToBytes(response));
+  };
+  Object.assign(slow.call, { isStalled: true });
+  slow.onStalled();
+  answer({ created: true });
+  answer({ canceled: true, compactRevision: 500 });
+  answer({ created: true });
+  answer({ watchId: -1n });
+  assert.equal(recent.feed, calls.at(-1)!.handler);
+  assert.deepEqual([old.feed, old.next, calls[0]!.isOpen], [slow, 3, true]);
+});
+
 test("a merged subscription shows its token again once all members have restarted", () => {
   const { calls, clock, connections, subscribe } = newHub();
   let losses = 0;

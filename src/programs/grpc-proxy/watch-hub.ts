@@ -321,7 +321,7 @@ class Feed implements UpstreamHandler {
       // A member reports a compaction only after it has created the watcher.
       const isProven = !response.created || header.revision < this.#startRevision;
       if (!isProven) return this.#createdAsSuccessor(header);
-      this.#takeOver(this.#move.from);
+      this.#takeOver(this.#move);
     }
     if (response.canceled) return this.#end((subscriber) => subscriber.onCanceled(response));
     if (response.created) this.#created(header);
@@ -335,14 +335,7 @@ class Feed implements UpstreamHandler {
   onStalled(): void {
     if (this.#move !== null) return this.#move.from.#dropSuccessor();
     if (this.#successor !== null || this.#hub.clock.monotonicMs() < this.#refusals.untilMs) return;
-    const subscriptions = [...this.subscriptions];
-    const callers = this.#callersFor(
-      subscriptions.filter(({ subscriber }) => subscriber.isLasting),
-    );
-    if (callers.length === 0) return this.onEnd(STALLED);
-    const revision = subscriptions.reduce((least, { next }) => Math.min(least, next), Infinity);
-    const start = { revision, overlaps: revision > this.#startRevision };
-    this.#startSuccessor({ from: this, start, callers });
+    if (!this.#beginMove(0)) this.onEnd(STALLED);
   }
 
   onEnd(status: WireError): void {
@@ -368,6 +361,19 @@ class Feed implements UpstreamHandler {
     return [...byToken.values()];
   }
 
+  /** Moves the subscriptions that need nothing below `compactRevision`, if one of them lasts. */
+  #beginMove(compactRevision: number): boolean {
+    const subscriptions = [...this.subscriptions].filter(({ next }) => next >= compactRevision);
+    const callers = this.#callersFor(
+      subscriptions.filter(({ subscriber }) => subscriber.isLasting),
+    );
+    if (callers.length === 0) return false;
+    const revision = subscriptions.reduce((least, { next }) => Math.min(least, next), Infinity);
+    const overlaps = revision > Math.max(this.#startRevision, compactRevision);
+    this.#startSuccessor({ from: this, start: { revision, overlaps }, callers });
+    return true;
+  }
+
   #startSuccessor(move: Move): void {
     this.#successor = new Feed(this.#hub, this.#spec, move.start, move.callers[0]!);
     this.#successor.#move = move;
@@ -386,7 +392,7 @@ class Feed implements UpstreamHandler {
     if (created && callers.length > 1) this.#startSuccessor({ ...move, callers: callers.slice(1) });
     else if (start.overlaps && compactRevision === start.revision) {
       this.#startSuccessor({ ...move, start: { ...start, overlaps: false } });
-    } else this.#stay();
+    } else if (compactRevision <= start.revision || !this.#beginMove(compactRevision)) this.#stay();
   }
 
   #dropSuccessor(): void {
@@ -402,17 +408,21 @@ class Feed implements UpstreamHandler {
     this.#dropSuccessor();
   }
 
-  #takeOver(predecessor: Feed): void {
+  #takeOver({ from: predecessor, start }: Move): void {
     this.#move = null;
     predecessor.#successor = null;
     this.#wasShared = predecessor.#wasShared;
-    this.#absorb(predecessor);
+    this.#absorb(predecessor, start.revision);
   }
 
-  /** Takes the subscriptions of `other`, and closes it. */
-  #absorb(other: Feed): void {
-    for (const subscription of other.subscriptions) this.add(subscription);
-    other.close();
+  /**
+   * Takes the subscriptions of `other` that need nothing below `revision`, and closes it if empty.
+   */
+  #absorb(other: Feed, revision = 0): void {
+    for (const subscription of other.subscriptions) {
+      if (subscription.next >= revision) this.add(subscription);
+    }
+    if (other.subscriptions.size === 0) other.close();
     if (other.#progress !== "idle") this.requestProgress();
   }
 
