@@ -83,7 +83,9 @@ test("a subscription that is too old to move holds no newer one at a slow member
   answer({ created: true });
   answer({ watchId: -1n });
   assert.equal(recent.feed, calls.at(-1)!.handler);
-  assert.deepEqual([old.feed, old.next, calls[0]!.isOpen], [slow, 3, true]);
+  assert.equal(old.feed, slow);
+  assert.equal(old.next, 3);
+  assert.ok(calls[0]!.isOpen);
 });
 
 test("a merged subscription shows its token again once all members have restarted", () => {

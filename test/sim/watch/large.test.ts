@@ -345,8 +345,12 @@ test("a watcher without memory is cancelled, and ends the stream of a client in 
     world.watch(callId, "k".repeat(200_000));
     world.drain(callId);
     const { end } = world.reader(callId);
-    if (agent.includes("python")) assert.match(end ?? "", /too many watchers/);
-    else assert.deepEqual([end, world.responses(callId)[0]!.canceled], [null, true]);
+    if (agent.includes("python")) {
+      assert.match(end ?? "", /too many watchers/);
+    } else {
+      assert.equal(end, null);
+      assert.ok(world.responses(callId)[0]!.canceled);
+    }
   }
 });
 
