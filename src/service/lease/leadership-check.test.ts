@@ -12,13 +12,13 @@ const TICK_MS = 100;
 class Leader {
   readonly clock = new VirtualClock();
   readonly rounds = new ReadRounds(1);
+  readonly lessor = new Lessor({ hashSeed: 1, ttlMinSeconds: 2, hasCheckpoints: false });
   readonly #leadership: LeadershipCheck;
 
-  constructor() {
-    const { clock, rounds } = this;
-    const lessor = new Lessor({ hashSeed: 1, ttlMinSeconds: 2, hasCheckpoints: false });
+  constructor({ hasLease = true } = {}) {
+    const { clock, rounds, lessor } = this;
     lessor.promote(0, 0);
-    lessor.grant(1n, 5, 0);
+    if (hasLease) lessor.grant(1n, 5, 0);
     const asked: Partial<KeyConsensus> = {
       readNow: () => false,
       readIndex: () => rounds.request(),
@@ -36,6 +36,10 @@ class Leader {
 
   get isSure(): boolean {
     return this.#leadership.isSure(this.clock.monotonicMs());
+  }
+
+  get unsureSeconds(): number {
+    return this.#leadership.unsureSeconds(this.clock.monotonicMs());
   }
 }
 
@@ -64,4 +68,20 @@ test("leadership stays confirmed while followers respond, however far apply lags
   }
   clock.runFor(1000);
   assert.equal(leader.isSure, false);
+});
+
+test("only a quorum that is slow to answer shortens a TTL, and an idle cluster does not", () => {
+  const leader = new Leader({ hasLease: false });
+  const { clock, rounds, lessor } = leader;
+  rounds.request();
+  rounds.confirm(leader.tick()!, 1, 0);
+  clock.runFor(10_000);
+  assert.equal(leader.tick(), null, "a leader without leases asks for no confirmation");
+  lessor.grant(1n, 600, clock.monotonicMs());
+  assert.equal(leader.unsureSeconds, Infinity, "a renewal waits before the quorum was asked");
+  leader.tick();
+  clock.runFor(1000);
+  assert.equal(leader.unsureSeconds, Infinity, "it also waits while an answer is not yet late");
+  clock.runFor(1000);
+  assert.equal(leader.unsureSeconds, 11);
 });

@@ -27,6 +27,8 @@ export class LeadershipCheck {
    * beyond its full TTL (`Lessor.promote`).
    */
   readonly #sureMs: number;
+  /** Since when each tick has kept the confirmation fresh; Infinity while no lease needs it. */
+  #refreshingSinceMs = Infinity;
 
   constructor(options: LeadershipCheckOptions) {
     this.#options = options;
@@ -53,16 +55,25 @@ export class LeadershipCheck {
    * The whole seconds that an answer must take off the TTL if it does not wait until `isSure`;
    * Infinity without a confirmation. Any newer leader keeps the lease until at least
    * `ledMs + #sureMs + TTL`, so the rest of the TTL is as certain as a confirmed renewal.
+   *
+   * It is also Infinity until the quorum has had time to answer. The confirmation of a cluster that
+   * had no leases is old although its quorum is fast, and its clients must get their whole TTL.
    */
   unsureSeconds(requestedMs: number): number {
     if (this.isSure(requestedMs)) return 0;
+    if (requestedMs - this.#refreshingSinceMs <= this.#sureMs) return Infinity;
     return Math.ceil((requestedMs - this.#options.consensus.ledMs() - this.#sureMs) / MS_PER_S);
   }
 
   /** Call once per tick. Refreshes the confirmation early, so that renewals need not wait. */
   tick(): void {
     const { lessor, clock, consensus } = this.#options;
-    if (!lessor.isPrimary || lessor.size === 0 || consensus.readNow()) return;
-    if (clock.monotonicMs() - consensus.ledMs() >= this.#sureMs / 2) consensus.readIndex();
+    if (!lessor.isPrimary || lessor.size === 0 || consensus.readNow()) {
+      this.#refreshingSinceMs = Infinity;
+      return;
+    }
+    const nowMs = clock.monotonicMs();
+    this.#refreshingSinceMs = Math.min(this.#refreshingSinceMs, nowMs);
+    if (nowMs - consensus.ledMs() >= this.#sureMs / 2) consensus.readIndex();
   }
 }
