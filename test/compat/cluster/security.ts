@@ -129,7 +129,9 @@ async function checkLeases(root: Client, anns: readonly Client[]): Promise<void>
   await root.kv.put("foreign", "v", { lease: foreign.id });
   for (const { kv, lease } of anns) {
     await kv.put("app/leased", "v", { lease: own.id });
-    assert.equal((await lease.keepAliveOnce(own.id)).ttl, 3600);
+    const { ttl } = await lease.keepAliveOnce(own.id);
+    // A Skein leader tells an etcd follower only the confirmed part of the TTL, at least half.
+    assert.ok(ttl >= 1800 && ttl <= 3600, `the renewal's TTL is ${ttl}`);
     assert.equal((await lease.timeToLive(own.id, { keys: true })).keys.length, 1);
     await assert.rejects(lease.keepAliveOnce(foreign.id), DENIED);
     await assert.rejects(lease.revoke(foreign.id), DENIED);

@@ -75,7 +75,9 @@ async function joinAndLead(cluster: ProcessCluster, first: Client, second: Clien
     });
     // A follower forwards lease renewals to the leader's peer URL.
     const { id } = await waitFor("lease", () => follower.lease.grant(600));
-    assert.equal((await follower.lease.keepAliveOnce(id)).ttl, 600);
+    const { ttl } = await follower.lease.keepAliveOnce(id);
+    // A Skein leader tells an etcd follower only the confirmed part of the TTL, at least half.
+    assert.ok(ttl >= 300 && ttl <= 600, `the renewal's TTL is ${ttl}`);
     const { kvs } = await follower.kv.range("k", { prefix: true });
     assert.equal(kvs.filter((kv) => value.equals(kv.value)).length, 121);
   }
