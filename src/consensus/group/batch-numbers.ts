@@ -95,14 +95,15 @@ export class BatchSender {
 
   /**
    * Takes the oldest batch that must be sent again, and returns its message. The message omits
-   * proposals whose calls have ended, so it can be empty. The leader accepts only one message for
-   * each batch number.
+   * proposals whose calls have ended, so it can be empty. It is also empty if the batch was first
+   * sent before `sinceMs`, in monotonic ms. The leader accepts only one message for each number.
    */
-  takeDue(): Message {
+  takeDue(sinceMs: number): Message {
     const { sent, owner } = this.#options;
     const batch = this.#due.pop()!;
     // `rewind` selects by this member's own numbers. The leader knows a duplicate only by them.
     assert(batch.isBound && batch.number > 0, "proposals: a batch without a number is sent again");
+    if (batch.sentMs < sinceMs) return this.messageOf(batch, []);
     const wanted = sent.unappliedOf(batch).filter(({ id }) => owner.mayRepeat(id));
     return this.messageOf(batch, wanted);
   }

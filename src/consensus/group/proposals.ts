@@ -236,7 +236,8 @@ export class Proposals {
     const { clock, node, applied, send, mustHold } = this.#options;
     const { core } = node;
     const waiting = this.#waiting;
-    while (this.#sender.hasDue && this.#hasRoom()) send([this.#sender.takeDue()]);
+    if (this.#sender.hasDue || waiting.count > 0) this.#notePause();
+    while (this.#sender.hasDue && this.#hasRoom()) send([this.#sender.takeDue(this.#wokenMs)]);
     if (waiting.count === 0) return;
     let room = APPLY_BACKLOG_MAX - (core.log.lastIndex() - applied().index);
     if (mustHold()) room = 0;
@@ -359,7 +360,6 @@ export class Proposals {
     for (const batch of this.#sent.batches()) {
       if (batch.term >= this.#appliedTerm) break;
       if (!batch.isBound && this.#mayBePassedOn(batch)) continue;
-      // During a pause of this member, the client may have left and written at another member.
       const isRecent = batch.sentMs >= this.#wokenMs;
       for (const proposal of this.#sent.remove(batch)) {
         proposal.isRepeated = isRecent && batch.isBound && owner.mayRepeat(proposal.id);
@@ -373,11 +373,18 @@ export class Proposals {
     if (again.length > 0) this.#waiting.giveBack(again);
   }
 
+  /**
+   * Notices a pause of this member. Nothing from before a pause is sent a second time, because its
+   * client may have left meanwhile, and written at another member.
+   */
   #notePause(): void {
-    const { clock, tickMs } = this.#options;
+    const { clock, tickMs, owner } = this.#options;
     const nowMs = clock.monotonicMs();
-    if (nowMs - this.#awakeMs > PAUSE_TICKS * tickMs) this.#wokenMs = nowMs;
+    const hasPaused = nowMs - this.#awakeMs > PAUSE_TICKS * tickMs;
     this.#awakeMs = nowMs;
+    if (!hasPaused) return;
+    this.#wokenMs = nowMs;
+    for (const { id } of this.#waiting.remove(({ isRepeated }) => isRepeated)) owner.lost(id);
   }
 
   #mayBePassedOn({ leader }: Batch): boolean {

@@ -68,6 +68,23 @@ test("a member does not propose again what was lost during its own pause", () =>
   assert.equal(world.get(other, "key"), undefined);
 });
 
+test("a member does not send again what a connection has lost before its own pause", () => {
+  const { world, leader, others } = start(31);
+  const [paused, other] = others as [Machine, Machine];
+  world.network.block(paused.name, leader.name);
+  ask(paused, "key");
+  world.clock.runFor(0.05);
+  world.stall(paused);
+  world.network.reset(paused.name, leader.name);
+  world.network.heal();
+  world.clock.runFor(ELECTION_MS);
+  assert.ok(world.put(other, "key", "newer").ok);
+  world.resume(paused);
+  world.clock.runFor(HEALTHY_MS);
+  assert.equal(world.get(other, "key"), "newer");
+  assert.ok(world.put(paused, "later", "v").ok);
+});
+
 test("a call that requires a leader waits through an early election", () => {
   const { world, leader, others } = start(34);
   const { member } = others[0]!;
