@@ -85,6 +85,7 @@ export class Availability {
   #ticksWithoutCommit = 0;
   #diskObstacle: Obstacle | null = null;
   #obstacleTicks = 0;
+  #ticksWithoutObstacle = 0;
   /** True if an entry is not applied although it was committed several ticks ago. */
   isLagging = false;
 
@@ -124,7 +125,8 @@ export class Availability {
    */
   get isCommitStalled(): boolean {
     const { log, settings, term } = this.#node.core;
-    const isLate = this.#ticksWithoutCommit > STALLED_TIMEOUTS * settings.electionTicks;
+    const stalledTicks = Math.min(this.#ticksWithoutCommit, this.#ticksWithoutObstacle);
+    const isLate = stalledTicks > STALLED_TIMEOUTS * settings.electionTicks;
     // Entries of an earlier term may just wait to be replaced by a Raft snapshot.
     return isLate && this.obstacle === null && log.lastTerm() === term;
   }
@@ -166,6 +168,7 @@ export class Availability {
     this.#unreachedTicks = isUnreached ? this.#unreachedTicks + 1 : 0;
     this.#diskObstacle = this.#judgeDisk(seen);
     this.#obstacleTicks = this.obstacle === null ? 0 : this.#obstacleTicks + 1;
+    this.#ticksWithoutObstacle = this.obstacle === null ? this.#ticksWithoutObstacle + 1 : 0;
   }
 
   #judgeDisk(seen: Observation): Obstacle | null {

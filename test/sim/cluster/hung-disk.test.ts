@@ -132,3 +132,23 @@ test("a member is not healthy while the disks of a majority of others hang", () 
   writeFor(world, 3000);
   for (const each of healthy) assert.match(answerOf(world, each, "/health"), /"health":"true"/);
 });
+
+test("the time without a quorum does not count as a stall of commits", () => {
+  const world = new ClusterWorld(31, 3);
+  world.start();
+  const leader = world.newLeader();
+  writeFor(world, 1000);
+  for (const { name } of world.machines) {
+    if (name !== leader.name) world.network.block(name, leader.name);
+  }
+  writeFor(world, 100);
+  world.network.partition(...world.machines.map(({ name }) => [name]));
+  world.clock.runFor(15_000);
+  world.network.heal();
+  for (let ms = 0; ms < 5000; ms += 10) {
+    world.clock.runFor(10);
+    for (const { member } of world.machines) {
+      assert.equal(member!.replica.group.availability.isCommitStalled, false);
+    }
+  }
+});
