@@ -6,6 +6,7 @@ import { FEDERATION } from "../../proto/features.ts";
 import {
   createInternalRaftRequest,
   encodeInternalRaftRequestToBytes,
+  type TxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
@@ -215,7 +216,7 @@ export class CheckedReplay {
       encodeInternalRaftRequestToBytes({ ...createInternalRaftRequest(), header, request });
     if (!this.#apply(lacksUsers ? { ...entry, data: asRoot() } : entry)) return false;
     const isRefused = store.currentRevision === revision && this.#permittedIndex !== entry.index;
-    if (isRefused && request.case === "txn" && this.#mayOlderEtcdAccept(writes)) {
+    if (isRefused && request.case === "txn" && this.#mayOlderEtcdAccept(request.value, writes)) {
       this.#assumedAt = revision;
       this.#assumedIndex = entry.index;
     }
@@ -226,9 +227,10 @@ export class CheckedReplay {
    * Before its recent patch releases, etcd checked neither permissions nor NOSPACE in a nested
    * transaction, nor the permissions for the lease and the previous value of a put in any.
    */
-  #mayOlderEtcdAccept({ puts, deletes }: Writes): boolean {
+  #mayOlderEtcdAccept({ success, failure }: TxnRequest, { puts, deletes }: Writes): boolean {
     const { authStore, alarms } = this.#trial.state;
-    const isNested = [...puts, ...deletes].some(({ guard }) => guard?.outer);
+    if (puts.length + deletes.length === 0) return false;
+    const isNested = [...success, ...failure].some(({ request }) => request?.case === "requestTxn");
     if (!authStore.isEnabled) return isNested && alarms.active(AlarmType.noSpace);
     return isNested || puts.some(({ put }) => put.lease !== 0n || put.prevKv);
   }

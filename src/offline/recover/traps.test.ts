@@ -280,6 +280,24 @@ test("a refusal that older etcd does not make is not taken for certain", async (
   assert.match(report.doubts.join(), /whether some requests were refused/);
 });
 
+test("older etcd may have applied a put beside a nested read without permission", async () => {
+  const member = fill(new Recording(), 10);
+  const perm = { permType: 2, key: Buffer.from("mine"), rangeEnd: Buffer.of() } as const;
+  member.send(...enableAuth(), { case: "authRoleAdd", value: { name: "writer" } });
+  member.send({ case: "authRoleGrantPermission", value: { name: "writer", perm } });
+  member.send({ case: "authUserGrantRole", value: { user: "app", role: "writer" } });
+  const db = member.commit();
+  const inner = txn([put("other", "v")], 3);
+  const outer = txn([put("mine", "v")]);
+  assert.ok(inner.case === "txn" && outer.case === "txn");
+  const comparesOnly = { ...inner.value, success: [] };
+  const read = { request: { case: "requestTxn", value: comparesOnly } } as const;
+  member.user = "app";
+  member.send({ case: "txn", value: { ...outer.value, success: [...outer.value.success, read] } });
+  const report = await assertPartial(member, { db, wal: member.wal() });
+  assert.match(report.doubts.join(), /whether some requests were refused/);
+});
+
 test("the first segment is not the whole history after a restore or a Raft snapshot", async () => {
   const member = fill(new Recording(), 10);
   const received = member.commit();
