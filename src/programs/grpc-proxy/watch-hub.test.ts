@@ -65,7 +65,8 @@ for (const [revision, goesOn] of [
   });
 }
 
-test("a subscription that is too old to move holds no newer one at a slow member", () => {
+/** Two subscriptions at a slow member. A successor has been created for the newer one only. */
+function beginPartialMove() {
   const { calls, subscribe } = newHub();
   const old = subscribe(0);
   const recent = subscribe(1000);
@@ -81,11 +82,23 @@ test("a subscription that is too old to move holds no newer one at a slow member
   answer({ created: true });
   answer({ canceled: true, compactRevision: 500 });
   answer({ created: true });
-  answer({ watchId: -1n });
+  return { calls, old, recent, slow, finish: () => answer({ watchId: -1n }) };
+}
+
+test("a subscription that is too old to move holds no newer one at a slow member", () => {
+  const { calls, old, recent, slow, finish } = beginPartialMove();
+  finish();
   assert.equal(recent.feed, calls.at(-1)!.handler);
   assert.equal(old.feed, slow);
   assert.equal(old.next, 3);
-  assert.ok(calls[0]!.isOpen);
+  assert.equal(calls[0]!.isOpen, true);
+});
+
+test("a successor ends its call if all subscriptions that could move have ended", () => {
+  const { calls, recent, finish } = beginPartialMove();
+  recent.cancel();
+  finish();
+  assert.equal(calls.at(-1)!.isOpen, false);
 });
 
 test("a merged subscription shows its token again once all members have restarted", () => {

@@ -322,6 +322,7 @@ class Feed implements UpstreamHandler {
       const isProven = !response.created || header.revision < this.#startRevision;
       if (!isProven) return this.#createdAsSuccessor(header);
       this.#takeOver(this.#move);
+      if (this.subscriptions.size === 0) return this.close();
     }
     if (response.canceled) return this.#end((subscriber) => subscriber.onCanceled(response));
     if (response.created) this.#created(header);
