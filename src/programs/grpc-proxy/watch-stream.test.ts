@@ -54,10 +54,10 @@ function newRig() {
       return () => {};
     },
   };
-  const open = (address: string) => {
+  const open = (address: string, agent?: string) => {
     const responses: pb.WatchResponse[] = [];
     const frontEnd: unknown = {
-      metadata() {},
+      metadata: (_id: number, key: string) => (key === "user-agent" ? agent : undefined),
       send: (_id: number, bytes: Uint8Array, from: number, end: number) =>
         responses.push(pb.decodeWatchResponse(bytes, from, end)) > 0,
       finish: () => assert.fail("the whole call has ended"),
@@ -103,6 +103,15 @@ test("the heaviest client loses one watcher, but only to one that a member has a
   assert.equal(end!.compactRevision, CREATED_AT + 1, "a client that resumes there misses nothing");
   assert.deepEqual(others, []);
   assert.equal(feeds.size, WATCHES_MAX);
+});
+
+test("a member's refusal for load ends the whole call of a client in Python", () => {
+  const { open } = newRig();
+  const refusal = { canceled: true, cancelReason: "skein: too many watchers" };
+  assert.partialDeepStrictEqual(open("10.0.0.1:1", "grpc-go/1.70.0").watch("a", refusal), refusal);
+  const { watch } = open("10.0.0.1:2", "grpc-python/1.70.0");
+  assert.equal(watch("a", { canceled: true, cancelReason: "permission denied" }).canceled, true);
+  assert.throws(() => watch("b", refusal), /the whole call has ended/);
 });
 
 for (const refusal of ["onPrefix", "onTooLarge"] as const) {

@@ -9,6 +9,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
+import { statusForRefusal } from "../../rpc/watch-refusal.ts";
 import { type Stream, TOO_MANY_REQUESTS } from "./handlers.ts";
 import { ResponseQueue, type ResponseQueues } from "./response-queue.ts";
 import { headerOf } from "./range-cache.ts";
@@ -145,6 +146,9 @@ export class ProxyWatchStream implements Stream {
     } else {
       watcher.stop();
       this.#release(watcher.bytes);
+      const { calls } = this.context.responseQueues;
+      const status = statusForRefusal(calls, this.#callId, cancelReason);
+      if (status !== null) return this.responses.abort(status);
       this.send({ header, watchId: NO_WATCH_ID, created: true, canceled: true, cancelReason });
     }
     this.#advance();

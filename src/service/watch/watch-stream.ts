@@ -11,6 +11,7 @@ import type { CallTable } from "../../rpc/call-table.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { sendError } from "../../rpc/parts.ts";
 import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
+import { statusForRefusal } from "../../rpc/watch-refusal.ts";
 import type { CompactionNotices } from "./compaction-notices.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { ResponseBatch, BatchOwner } from "./response-batch.ts";
@@ -308,9 +309,8 @@ export class WatchStream implements WatchOwner, BatchOwner {
       reason = REASON_DUPLICATE_ID;
     } else if (!memory.tryTakeFor(this.callId, watcherBytes(spec))) reason = REASON_TOO_MANY;
     calls.watchAnswered(this.callId, request, reason, revision);
-    // python-etcd3 takes a refused watcher for a created one. etcd refuses none for its load.
-    if ((limited !== null || reason === REASON_TOO_MANY) && this.#isPython())
-      return this.#refuse({ code: Code.resourceExhausted, message: reason });
+    const status = statusForRefusal(this.#context.sink, this.callId, reason);
+    if (status !== null) return this.#refuse(status);
     if (reason !== "" || spec === null) {
       const refusal = { created: true, canceled: true, cancelReason: reason };
       this.#context.access.waive(this.callId);
@@ -326,10 +326,6 @@ export class WatchStream implements WatchOwner, BatchOwner {
     else this.setLastResponse(watcher, "event", startRevision - 1);
     this.#control(revision, watcher, { created: true });
     hub.add(watcher, startRevision === 0 ? revision + 1 : startRevision);
-  }
-
-  #isPython(): boolean {
-    return this.#context.sink.metadata(this.callId, "user-agent")?.includes("grpc-python") === true;
   }
 
   /** Returns the cancel reason if the caller may not read the range. Clients parse this text. */
