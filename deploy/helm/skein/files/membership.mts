@@ -163,13 +163,15 @@ export async function adoptOnlyMember(): Promise<void> {
   log(`changed the member's peer URL from ${only!.peerUrl} to that of this pod`);
 }
 
-/** In a sharded cluster, moves all shards off these members. It waits for the first one. */
-async function drain(via: string, surplus: Member[]): Promise<void> {
+/** In a sharded cluster, moves all shards off these members. It waits only for `next`. */
+async function drain(via: string, surplus: Member[], next: Member): Promise<void> {
   if (!(await isSharded(via))) return;
   // All at once, or shards would move to members that leave next.
   for (const { id } of surplus) await skeinctl(via, "shard", "drain", id, "--wait=false");
-  log(`draining ${surplus[0]!.pod}`);
-  await skeinctl(via, "shard", "drain", surplus[0]!.id);
+  // The server removes a dead member without a drain, if each shard keeps a majority.
+  if ((await runningAmong([next.pod])).length === 0) return;
+  log(`draining ${next.pod}`);
+  await skeinctl(via, "shard", "drain", next.id);
 }
 
 /**
@@ -194,10 +196,10 @@ export async function shrink(replicas: number): Promise<void> {
       if (surplus.length === 0) return;
       const unready = kept.filter((pod) => !ready.includes(pod));
       if (unready.length > 0) throw new Error(`${unready.join(", ")} must be ready first`);
-      await drain(via, surplus);
       // A sick member goes first, or the remaining ones could lack a quorum.
       const healthy = await healthyAmong(surplus.map(({ pod }) => pod));
       const next = surplus.find(({ pod }) => !healthy.includes(pod)) ?? surplus[0]!;
+      await drain(via, surplus, next);
       await skeinctl(via, "member", "remove", next.id);
       log(`removed ${next.pod}`);
     }
