@@ -49,7 +49,7 @@ async function editor(world: World): Promise<void> {
   assert.equal(await world.get("edit/json"), '{"a":1}');
   await input.fill('{"id":9007199254740993}');
   for (const name of ["Format", "Save"]) await press(page, name);
-  await see(page, "Saved");
+  await see(page, /Saved/);
   assert.equal(await world.get("edit/json"), '{\n  "id": 9007199254740993\n}');
 
   await press(page, "Edit");

@@ -66,7 +66,7 @@ async function browseAndEdit(world: World): Promise<void> {
   assert.equal(await world.get(key), config(3, "warn"));
   await world.look(page, "conflict");
   await press(page, "Overwrite");
-  await see(page, "Saved");
+  await see(page, /Saved/);
   const { kvs } = await world.call("kv/range", { key: base64(key) });
   assert.equal(kvs![0]!.value, base64(config(6, "info")));
   assert.equal(kvs![0]!.lease, lease);

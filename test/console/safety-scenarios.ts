@@ -167,7 +167,7 @@ async function permissions(world: World): Promise<void> {
   assert.equal(await world.get("team/a/2"), "v");
   await grant("Read and write");
   await press(page, "Save");
-  await see(page, "Saved");
+  await see(page, /Saved/);
   assert.equal(await world.get("team/a/2"), "changed");
   await go(page, "access");
   await see(page, "The roles of ann do not allow this");
