@@ -46,6 +46,7 @@ class Rig {
   readonly proposer: Proposer;
   isCaughtUp = true;
   isFull = false;
+  readonly leadership: LeadershipCheck;
   /** The age of the latest confirmation of leadership. */
   confirmationMs = 0;
   nextRound = 1;
@@ -86,6 +87,7 @@ class Rig {
     });
     const leadership = new LeadershipCheck({ clock, lessor, consensus, electionTimeoutMs: 1000 });
     leadership.tick();
+    this.leadership = leadership;
     const options = {
       access,
       leadership,
@@ -402,6 +404,9 @@ test("etcd's forwarded renewal gets the confirmed part of its TTL, or waits for 
     rig.lessor.grant(1n, 10, 0);
     rig.isCaughtUp = false;
     rig.confirmationMs = confirmationMs;
+    // The quorum counts as slow only after it has had an election timeout to answer.
+    rig.leadership.tick();
+    rig.clock.runFor(1001);
     rig.peerLeases.renewForEtcd(1n, (ttl) => rig.said.push(String(ttl)));
     assert.deepEqual(rig.said, said, `a confirmation of ${confirmationMs} ms ago`);
   }
