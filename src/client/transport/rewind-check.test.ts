@@ -153,6 +153,36 @@ test("only a linearizable response of KV below an earlier position raises a doub
   assert.equal(watch.rewoundTo, 59);
 });
 
+test("a range of the application ends a watch at once, unless it began before the position", () => {
+  const { check, add, call } = newRig();
+  const still = add(50);
+  const moved = add(30);
+  const range = call();
+  const txn = call(METHODS.txn);
+  moved.position = 45;
+  check.saw(moved, 45);
+  txn(40);
+  assert.equal(still.rewoundTo, null, "a transaction may be serializable");
+  range(40);
+  assert.equal(still.rewoundTo, 40);
+  assert.equal(moved.rewoundTo, null);
+});
+
+test("a doubt after a long outage does not wait for the pause of the failed reads", async () => {
+  const { cluster, check, reads, add, answer } = newRig();
+  const watch = add(50);
+  check.saw(watch, 49);
+  for (let failures = 0; failures < 5; failures++) {
+    await answer(0);
+    await cluster.advance(Math.min(PAUSE_MS * 2 ** (failures + 1), SILENCE_MS));
+  }
+  await answer(0);
+  const count = reads.length;
+  check.saw(watch, 8);
+  await cluster.advance(PAUSE_MS);
+  assert.equal(reads.length, count + 1);
+});
+
 test("a watch that has ended at a restore raises no further doubts", async () => {
   const { cluster, check, reads, add, answer, call } = newRig();
   add(10);

@@ -4,7 +4,8 @@
  *
  * Only a linearizable read proves that the store has gone back, because a member may just lag. One
  * read serves all watches of a client. It is made when a response names a revision below a watch's
- * position. It is also made while a watch is silent, because a proxy can hide a restart.
+ * position. It is also made while a watch is silent, because a proxy can hide a restart. A read of
+ * the application is such a proof too.
  *
  * Invariant: a watch is ended only if a read that began after it had reached a revision shows a
  * lower one.
@@ -17,7 +18,8 @@ import { type Method, METHODS } from "./method.ts";
 const SILENCE_MS = 10_000;
 /**
  * The least time between two reads, in ms, because a member that lags can raise doubts all the
- * time. It doubles after each failure, which may be a rate limit.
+ * time. It doubles after each failure, which may be a rate limit. A new doubt ends the longer
+ * pause, because it shows that a member answers again.
  */
 const PAUSE_MS = 500;
 const KV_SERVICE = "/etcdserverpb.KV/";
@@ -37,7 +39,10 @@ export interface CheckedWatch {
 /** Compares the positions of a client's watches with the revision of the store. */
 export class RewindCheck {
   readonly #platform: ClientPlatform;
-  readonly #watches = new Set<CheckedWatch>();
+  /** The last position that each watch has reported, and the value of `#calls` at that time. */
+  readonly #watches = new Map<CheckedWatch, { position: number; calls: number }>();
+  /** The number of calls that `observe` has seen begin. */
+  #calls = 0;
   /** At least the highest position of a watch. */
   #highest = 0;
   #hasDoubt = false;
@@ -55,7 +60,7 @@ export class RewindCheck {
 
   /** Checks `watch` from now on. */
   add(watch: CheckedWatch): void {
-    this.#watches.add(watch);
+    this.#watches.set(watch, { position: 0, calls: 0 });
     if (this.#timer === 0 && !this.#isBusy) this.#wait(SILENCE_MS);
   }
 
@@ -73,7 +78,10 @@ export class RewindCheck {
 
   /** Records that a member has sent `watch` a response at `revision`. */
   saw(watch: CheckedWatch, revision: number): void {
-    if (!this.#watches.has(watch)) return;
+    const seen = this.#watches.get(watch);
+    if (seen === undefined) return;
+    if (seen.position !== watch.position) seen.calls = this.#calls;
+    seen.position = watch.position;
     this.#highest = Math.max(this.#highest, watch.position);
     if (revision < watch.position) this.#doubt();
   }
@@ -83,15 +91,26 @@ export class RewindCheck {
     const highest = this.#highest;
     if (highest === 0 || method.isSerializable === true) return resolve;
     if (!method.path.startsWith(KV_SERVICE) || method === METHODS.compact) return resolve;
+    const call = ++this.#calls;
     return (reply) => {
-      if (revisionOf(method, reply) < highest) this.#doubt();
+      const revision = revisionOf(method, reply);
+      // A transaction can be serializable, so only a range is proof.
+      if (revision < highest && revision > 0 && method.path === METHODS.range.path) {
+        for (const [watch, { position, calls }] of this.#watches) {
+          if (calls < call && revision < position) watch.onRewound(revision);
+        }
+      }
+      if (revision < highest) this.#doubt();
       resolve(reply);
     };
   }
 
   #doubt(): void {
     this.#hasDoubt = true;
-    if (!this.#isBusy) this.#check();
+    if (!this.#isBusy) return this.#check();
+    if (this.#timer === 0 || this.#failures === 0) return;
+    this.#platform.cancelTimer(this.#timer);
+    this.#wait(Math.max(0, this.#readAtMs + PAUSE_MS - this.#platform.monotonicMs()));
   }
 
   #wait(ms: number): void {
@@ -103,7 +122,7 @@ export class RewindCheck {
     this.#timer = 0;
     this.#isBusy = false;
     if (this.#watches.size === 0) return;
-    const watches = [...this.#watches].filter(({ position }) => position > 0);
+    const watches = [...this.#watches.keys()].filter(({ position }) => position > 0);
     const sinceMs = this.#platform.monotonicMs() - SILENCE_MS;
     const isSilent = watches.some(({ confirmedAtMs }) => confirmedAtMs < sinceMs);
     const isDue = this.#hasDoubt || (isSilent && this.#readAtMs <= sinceMs);
@@ -125,7 +144,10 @@ export class RewindCheck {
       this.#failures = 0;
       for (const [watch, position] of positions) if (revision < position) watch.onRewound(revision);
     }
-    this.#highest = [...this.#watches].reduce((max, { position }) => Math.max(max, position), 0);
+    this.#highest = [...this.#watches.keys()].reduce(
+      (max, { position }) => Math.max(max, position),
+      0,
+    );
     if (this.#watches.size === 0) this.#isBusy = false;
     else this.#wait(Math.min(PAUSE_MS * 2 ** this.#failures, SILENCE_MS));
   }
