@@ -185,13 +185,31 @@ test("a second cut does not roll back to before the first one unasked", async ()
   }
 });
 
-test("no choice is needed if a restarted server has lost its only commit", async () => {
+test("the whole commit of a restarted server is not left out unasked, however small", async () => {
   const member = fill(new Recording(), 20);
   const after = { db: member.commit(), entries: member.entries.slice(0, -3) };
   const second = fill(new Recording({ after }), 8, "second");
   const now = new Layout(second.commit());
   const db = zeroed(now.bytes, now.rootOf());
-  assert.notEqual((await recovered(member, { db, wal: second.wal() })).output, null);
+  assert.equal((await recovered(member, { db, wal: second.wal() })).output, null);
+});
+
+test("a few revisions are not left out unasked if a commit before the torn one had them", async () => {
+  for (const hasRestarted of [true, false]) {
+    const member = fill(new Recording(), 20);
+    const after = { db: member.commit(), entries: member.entries.slice(0, -3) };
+    const shortWal = member.wal();
+    const later = hasRestarted ? new Recording({ after }) : member;
+    for (let count = 0; count < 5; count++) fill(later, 2, `later${count}-`).commit();
+    const now = new Layout(fill(later, 1, "last").commit());
+    const files = {
+      db: zeroed(now.bytes, now.rootOf()),
+      wal: hasRestarted ? later.wal() : shortWal,
+    };
+    const report = await recovered(member, files);
+    const isSilent = report.output !== null && !report.state.includes("later4-");
+    assert.equal(isSilent, false, `after a restart: ${hasRestarted}`);
+  }
 });
 
 test("many revisions of torn commits are not left out unasked", async () => {

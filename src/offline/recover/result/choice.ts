@@ -42,7 +42,8 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
     const revision = revisionOfRestarted(evidence, other.term);
     // A server that ends with fewer revisions has served a loss, but its writes still count.
     const isBehind = revision !== null && revision < older.storedRevision;
-    if ((revision === null || isBehind) && lacksLittle(evidence, older))
+    const isShort = (gapMs(older) ?? Infinity) < SHORT_GAP_MS;
+    if (revision === null ? isShort || lacksFewWrites(evidence, older) : isBehind && isShort)
       return { older, later: null, choice: null };
     const flags = ["--from-entry", String(other.entry), "--allow-partial"];
     const doubts = ["the server may have started on damaged files"];
@@ -63,7 +64,7 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
   const later = laterResult(place, search, older);
   const gain = later === null ? 0 : gainOf(later, older);
   if (later === null || gain <= 0) return { older, later: null, choice: null };
-  const isTornCommit = evidence.commits[0] === null && gain <= TORN_REVISIONS_MAX;
+  const isTornCommit = evidence.commits[0] === null && lacksTornCommit(evidence, older, gain);
   const isShort = isTornCommit || (gapMs(older) ?? Infinity) < SHORT_GAP_MS;
   const { lostRevisions, doubts } = later.findings;
   const lost = lostRevisions.reduce((sum, { from, to }) => sum + to - from + 1, 0);
@@ -130,11 +131,17 @@ function hasContinued({ puts }: Evidence, older: Finished, entry: number): boole
   );
 }
 
-/** True if Leases prove that a result lacks only seconds, or if it lacks one commit's writes. */
-function lacksLittle({ newestIndex }: Evidence, result: Finished): boolean {
+/** True if the later writes in the pages and in the log are only those of a torn commit. */
+function lacksFewWrites(evidence: Evidence, result: Finished): boolean {
   const { newestRevision, storedRevision, contents } = result;
-  const writes = Math.max(newestRevision - storedRevision, newestIndex - contents.index);
-  return (gapMs(result) ?? Infinity) < SHORT_GAP_MS || writes <= TORN_REVISIONS_MAX;
+  const writes = Math.max(newestRevision - storedRevision, evidence.newestIndex - contents.index);
+  return lacksTornCommit(evidence, result, writes);
+}
+
+/** True if a result lacks few `writes`, and has all of a whole commit that a meta page names. */
+function lacksTornCommit({ commits }: Evidence, result: Finished, writes: number): boolean {
+  const whole = commits[0] ?? commits[1];
+  return writes <= TORN_REVISIONS_MAX && (whole?.revision ?? Infinity) <= result.storedRevision;
 }
 
 /** True if the last commit has less than half as many keys as a result, as after a lost root. */
@@ -181,10 +188,11 @@ function laterResult(place: Workplace, search: BaseSearch, older: Finished): Fin
       run.lastWrite > 0 &&
       (log.runs.length === 2 || run.bytesIn(run.first, run.last) >= LONG_RUN_BYTES),
   );
+  const inPages = newestRevision - storedRevision;
   const isFarBehind =
     hasLongRun ||
     // Only pages tell how far a torn or lost commit has led.
-    (newestRevision - storedRevision > TORN_REVISIONS_MAX && gapMs(older) === null) ||
+    (inPages > 0 && !lacksTornCommit(place.evidence, older, inPages) && gapMs(older) === null) ||
     hasClockGoneBack(older) ||
     (gapMs(older) ?? 0) >= SHORT_GAP_MS ||
     commits.some((commit) => commit !== null && commit.revision > storedRevision);
