@@ -22,6 +22,7 @@ import { CountedPages } from "../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../storage/restore/read-only-backend.ts";
 import { readSchema } from "../storage/schema/open-schema.ts";
 import { readWal, validSnapshots, WalError } from "../storage/wal/wal.ts";
+import { damagedValueIn } from "./damaged-values.ts";
 import { newProgress, type World } from "./world.ts";
 
 /** How the progress of each stage is shown. */
@@ -127,9 +128,14 @@ export function snapshotIndexIn({ disk }: World, dataDir: string | null): number
 
 /**
  * Compares a database in which no check has found a problem with the WAL of its data directory, as
- * a start does. Returns the problem, or null. @throws DiskError.
+ * a start does. Unlike a start, it also compares long values. Returns null if it finds nothing.
+ * @throws DiskError.
  */
-export function problemBesideLog(world: World, file: FileId, dataDir: string): string | null {
+export function findingBesideLog(
+  world: World,
+  file: FileId,
+  dataDir: string,
+): { readonly text: string; readonly isProven: boolean } | null {
   const { disk, hashSeed } = world;
   const pages = new CountedPages(disk, file, `${dataDir}/member/snap/db`);
   // Checksums prove more than the log can.
@@ -142,7 +148,14 @@ export function problemBesideLog(world: World, file: FileId, dataDir: string): s
   const keys = { ...rebuildIndex(reader, hashSeed, readCompactionMarks(reader).scheduled), reader };
   const hardState = log.hardState ?? { commit: 0 };
   const logged = { entries: log.entries, hardState, snapshotTerm: start.term };
-  return inOneGo(comparingWithLog(keys, readSchema(reader), logged));
+  const schema = readSchema(reader);
+  const problem = inOneGo(comparingWithLog(keys, schema, logged));
+  if (problem !== null) return { text: problem, isProven: true };
+  if (!log.entries.some(({ index }) => index === schema.consistentIndex)) return null;
+  const revision = damagedValueIn(reader, log.entries, schema.consistentIndex);
+  if (revision === null) return null;
+  const text = `a part of the value of revision ${revision} differs from its put in the WAL`;
+  return { text, isProven: false };
 }
 
 /** The command that gets the keys out of a data directory or a database file. */

@@ -30,6 +30,8 @@ export class Findings {
   readonly keysInDoubt = new Set<string>();
   /** The revision of each live put that a compaction has removed, by `byteText` of its key. */
   readonly survivors = new Map<string, number>();
+  /** The revision of each value that the last commit has damaged and the log has, by its key. */
+  readonly repairedValues = new Map<string, number>();
   readonly damage = new Set<string>();
   readonly lostRevisions: RevisionSpan[] = [];
   readonly loneValues = new LoneValues();

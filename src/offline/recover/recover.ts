@@ -232,6 +232,8 @@ function reportOf(
   const timeMs = result.time.ofLeaseMs ?? result.time.ofAnyMs;
   // The entries of a start that took no writes are no loss.
   const isAtEnd = evidence.endsWithoutWrites(base.run, index);
+  const damagedValues =
+    result.removed.length + result.intactCopies.size + findings.repairedValues.size;
   const knownRevision = Math.max(newestRevision, contents.revision);
   return {
     verdict: choice?.isOpen === true ? "undecided" : verdictOf(properties),
@@ -257,10 +259,7 @@ function reportOf(
       index > base.index
         ? `${base.source}, and the entries ${base.index + 1} to ${index} of the WAL`
         : base.source,
-    files: describeFiles(
-      evidence,
-      hidden.length + result.removed.length + result.intactCopies.size > 0,
-    ),
+    files: describeFiles(evidence, hidden.length + damagedValues > 0),
     damage: [
       ...hidden,
       ...describeDamage(evidence),

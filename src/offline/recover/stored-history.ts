@@ -1,10 +1,12 @@
 // Compares each revision that a replay makes with the copies that the damaged file has of it.
 
 import { newSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import { decodeKeyValue, type KeyValue } from "../../proto/gen/mvccpb.ts";
 import type { Entry } from "../../raft/types.ts";
 import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
 import { copiesOf, type Copy } from "../../storage/salvage/merge.ts";
+import type { KeyPage } from "../../storage/salvage/survey.ts";
 import { hasSameShape, isClean } from "./copy-base.ts";
 import type { Trial } from "./findings.ts";
 import { isSame } from "./requests.ts";
@@ -19,6 +21,7 @@ export class StoredHistory {
   anchoredRevision: number;
   readonly #trial: Trial;
   readonly #copies: Generator<Copy[], undefined>;
+  readonly #lastTree: ReadonlySet<KeyPage>;
   #next: Copy[] | undefined;
 
   constructor(trial: Trial) {
@@ -27,6 +30,7 @@ export class StoredHistory {
       base: { run, index, revision },
     } = trial;
     this.#trial = trial;
+    this.#lastTree = new Set(trial.evidence.leavesOfLastTree());
     this.agreedTerm = run.termAt(Math.max(index, run.first));
     this.anchoredRevision = revision;
     this.#copies = copiesOf(
@@ -71,12 +75,17 @@ export class StoredHistory {
     const equal = copies.find(({ change }) => exists && isSame(change.value, stored));
     for (const copy of copies) {
       const { kv, value, isTombstone } = copy.change;
-      if (copy === equal || (exists && isSame(value, stored)) || !isClean(copy)) continue;
+      if (copy === equal || (exists && isSame(value, stored))) continue;
+      // Free pages are overwritten in a sound file too.
+      const isServed = this.#lastTree.has(copy.leaf);
+      if (!isClean(copy) && !isServed) continue;
       if (exists && this.#isDamagedCopy(kv, decodeKeyValue(stored, 0, stored.length))) {
         findings.damage.add("stored values differ from the log, whose values were taken");
-        findings.hasChangedValues = true;
+        findings.hasChangedValues ||= isClean(copy);
+        if (isServed) findings.repairedValues.set(byteText(kv.key), main);
         continue;
       }
+      if (!isClean(copy)) continue;
       const origin = isTombstone ? null : puts.firstEntryOf(kv);
       const isOfLaterStart = origin !== null && base.run.termAt(origin) > term;
       // This term began on a log that had lost the entry of that copy.

@@ -237,8 +237,9 @@ test("a server has given the indexes of lost entries to new ones", async () => {
   const db = member.commit();
   const second = new Recording({ after: { db, entries: member.entries.slice(0, 25) } });
   second.send(put("second", "1"));
-  const report = await recovered(member, { db, wal: second.wal() });
-  assert.equal(report.verdict, "consistent");
+  const files = { db, wal: second.wal() };
+  assert.equal((await recovered(member, files)).verdict, "undecided", "the database leads further");
+  assert.equal((await recovered(member, files, { allowsRollback: true })).verdict, "consistent");
 });
 
 test("an ordinary restart begins no second history", async () => {
@@ -296,6 +297,18 @@ test("older etcd may have applied a put beside a nested read without permission"
   member.send({ case: "txn", value: { ...outer.value, success: [...outer.value.success, read] } });
   const report = await assertPartial(member, { db, wal: member.wal() });
   assert.match(report.doubts.join(), /whether some requests were refused/);
+});
+
+test("a value that the log has repaired is reported", async () => {
+  const member = new Recording();
+  member.send(put("long", "x".repeat(3 * PAGE_BYTES)));
+  const db = Buffer.from(fill(member, 30).commit());
+  const wal = member.wal(1);
+  assert.deepEqual((await assertWhole(member, { db, wal })).files, []);
+  const block = Math.ceil(db.indexOf("x".repeat(PAGE_BYTES)) / PAGE_BYTES);
+  const report = await assertWhole(member, { db: zeroed(db, block), wal });
+  assert.deepEqual(report.files, ["the database is damaged"]);
+  assert.partialDeepStrictEqual(report.affected, [{ key: "long", effect: "repaired" }]);
 });
 
 test("the first segment is not the whole history after a restore or a Raft snapshot", async () => {

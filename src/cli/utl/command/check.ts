@@ -1,7 +1,7 @@
 import {
   dataDirOf,
+  findingBesideLog,
   judgeWithProgress,
-  problemBesideLog,
   recoverCommandFor,
   snapshotIndexIn,
 } from "../../../offline/check.ts";
@@ -25,10 +25,11 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const found = judgeWithProgress(world, source.file, path, snapshotIndexIn(world, dataDir));
   const isCopied = dataDir !== null && found.digest === "right";
   const isWhole = dataDir !== null && found.problems.length === 0;
-  const lost = isWhole ? problemBesideLog(world, source.file, dataDir) : null;
+  const lost = isWhole ? findingBesideLog(world, source.file, dataDir) : null;
   const judged = {
     ...found,
-    problems: lost === null ? found.problems : [lost],
+    problems: lost?.isProven === true ? [lost.text] : found.problems,
+    doubt: found.doubt ?? (lost?.isProven === false ? lost.text : null),
     warning: isCopied ? COPIED_SNAPSHOT : found.warning,
   };
   // The writes after such a start have overwritten the evidence, and have not undone the loss.
@@ -48,10 +49,11 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
     const advice = hasCopy
       ? "To dismiss this doubt, move the copy out of the data directory"
       : "Start no etcd on it, because each write can overwrite them";
-    throw new ToolError(
-      Exit.inDoubt,
-      `${path} has probably lost keys. ${advice}. To get them back, run: ${command}`,
-    );
+    const isOnlyValue = !hasCopy && found.doubt === null;
+    const finding = isOnlyValue
+      ? "lost a part of a value, and a server would not notice that. To get it back"
+      : `lost keys. ${advice}. To get them back`;
+    throw new ToolError(Exit.inDoubt, `${path} has probably ${finding}, run: ${command}`);
   }
   const what = count === 1 ? "1 problem" : `${count} problems`;
   const remedy = `use another snapshot, or another member. ${DAMAGE_REMEDY}`;

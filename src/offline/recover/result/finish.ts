@@ -258,6 +258,9 @@ function listDoubts({ state, findings }: Trial, result: Result, affected: Affect
   }
   for (const [name, { modRevision }] of result.intactCopies)
     affected.add(name, "repaired", true, modRevision);
+  for (const [name, revision] of findings.repairedValues) {
+    if (revisionOf(name) === revision) affected.add(name, "repaired", true, revision);
+  }
   for (const [name, revision] of findings.loneValues.revisions) {
     if (revisionOf(name) === revision) affected.add(name, "unchecked", false, revision);
   }
