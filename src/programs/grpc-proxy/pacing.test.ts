@@ -112,6 +112,18 @@ test("only a connection that cancels many young locks has to wait, and only for 
   assert.deepEqual(codes, []);
 });
 
+test("many connections that poll a lock do not stop one of their host that cancels none", () => {
+  const { clock, start, openOf } = newRig();
+  for (let round = 0; round < 40; round++) {
+    for (let port = 100; port < 130; port++)
+      start(1, LOCK, { ...HEAVY, address: `10.0.0.1:${port}` })[0]!.cancel();
+  }
+  const neighbour = { ...HEAVY, address: "10.0.0.1:3" };
+  start(1, LOCK, neighbour);
+  clock.runFor(1);
+  assert.equal(openOf(neighbour), 1);
+});
+
 test("many clients together reset no more young locks than a member allows", () => {
   const { clock, start, openOf } = newRig();
   let sent = 0;

@@ -23,6 +23,16 @@ export const EARLY_RESETS_MAX = 1400;
 /** A connection with fewer early resets in an interval is not the cause of its client's debt. */
 const FEW_RESETS = EARLY_RESETS.perInterval / 10;
 
+/**
+ * The debt of a client up to which one of its connections may call, after that connection's own
+ * early `resets` in this interval. Other programs may share the host or the user. So a connection
+ * with few resets has a reserve, and one with none has a reserve that those cannot use up.
+ */
+function allowanceAfter(resets: number): number {
+  if (resets >= FEW_RESETS) return EARLY_RESETS.perInterval;
+  return EARLY_RESETS.perInterval * (resets > 0 ? 2 : 2.5);
+}
+
 /** A call to a member. */
 export interface PacedCall {
   readonly caller: Party;
@@ -110,9 +120,7 @@ export class Resets {
   /** False if this client must not begin a call that it could cancel with `resetNow`. */
   allows(caller: Party): boolean {
     const debt = this.#debts.get(clientOf(caller)) ?? 0;
-    // Other programs may share the host or the user. Their connections have a reserve.
-    const isCause = (this.#recent.get(caller.address) ?? 0) >= FEW_RESETS;
-    const allowance = EARLY_RESETS.perInterval * (isCause ? 1 : 2);
+    const allowance = allowanceAfter(this.#recent.get(caller.address) ?? 0);
     return this.#debtTotal < EARLY_RESETS_MAX && debt * this.#debts.size < allowance;
   }
 
