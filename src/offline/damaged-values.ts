@@ -58,7 +58,7 @@ function longValuesIn(entries: readonly Entry[]): Map<string, LoggedValue[]> {
   return values;
 }
 
-/** True if one sector of two values of the same length is equal, and another is mostly different. */
+/** True if two values of one length have an equal sector, and a mostly different one. */
 function differsInSectors(a: Uint8Array, b: Uint8Array): boolean {
   let hasEqual = false;
   let hasDifferent = false;

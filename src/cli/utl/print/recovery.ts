@@ -173,7 +173,9 @@ function choiceLines(report: RecoveryReport): string[] {
       : `it is not proven, and has ${counted(later.affectedKeys, "key")} to check`;
   const gain = otherHistoryEntry === null ? (later.revision ?? 0) - older.revision! : 0;
   const others = isSame ? "the writes that only the other has" : "the later writes";
-  const loss = gain > 0 ? `the last ${counted(gain, "revision")}` : others;
+  // Writes that the later result takes from the WAL get revisions that the store never had.
+  const lost = Math.min(gain, report.unusedRevisions || gain);
+  const loss = lost > 0 ? `the last ${counted(lost, "revision")}` : others;
   const reach = later.revision === null ? "its last commit is lost" : `revision ${later.revision}`;
   const lines = [
     `${later.flags.join(" ")}${advice("later")}: ${reach}${size(later.keys)}; ${risk}`,

@@ -194,7 +194,7 @@ test("the whole commit of a restarted server is not left out unasked, however sm
   assert.equal((await recovered(member, { db, wal: second.wal() })).output, null);
 });
 
-test("a few revisions are not left out unasked if a commit before the torn one had them", async () => {
+test("the few revisions of commits before the torn one are not left out unasked", async () => {
   for (const hasRestarted of [true, false]) {
     const member = fill(new Recording(), 20);
     const after = { db: member.commit(), entries: member.entries.slice(0, -3) };
