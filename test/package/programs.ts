@@ -58,6 +58,7 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
     assert.match(readFileSync(`/proc/${server.pid}/comm`, "utf8"), /^skein$/m);
     assert.equal(await ctl("put", "a", "1"), "OK\n");
     assert.equal(await ctl("get", "a"), "a\n1\n");
+    assert.equal(await ctl("get", "--", "--node-options=--version"), "", "Node takes no argument");
     assert.match(await ctl("member", "list", "-w", "table"), /│ {2}NAME {2}│.*│ 北京一 │/s);
     await useHttp(url);
     await loadConsole(url);

@@ -55,7 +55,7 @@ const CRICTL = "sigs.k8s.io/cri-tools/cmd/crictl@v1.34.0";
 export async function rescueFiles(): Promise<Share> {
   const skeinutl = await cached("skeinutl", sourcesDigest(), (target, scratch) => {
     execute(["npm", "run", "install-tools", "--", scratch], { cwd: ROOT });
-    copyFileSync(path.join(scratch, "skein"), target);
+    copyFileSync(path.join(scratch, "skeinctl"), target);
   });
   const crictl = await cached("crictl", CRICTL, (target) => {
     const env = { ...process.env, GOBIN: path.dirname(target) };
