@@ -23,6 +23,18 @@ interface LeaseRevoker {
   revoke(id: bigint): Promise<unknown>;
 }
 
+/** A lease whose `ttl`, in seconds, began no earlier than `grantedMs`, in monotonic ms. */
+export interface Granted {
+  readonly id: bigint;
+  readonly ttl: number;
+  readonly grantedMs: number;
+}
+
+/** When the first renewal of a lease is due, in monotonic ms. */
+export function renewalDueMs({ grantedMs, ttl }: Granted): number {
+  return grantedMs + (ttl * MS_PER_S) / RENEWALS_PER_TTL;
+}
+
 /** A lease that is kept alive in the background; `Lease.keep` makes one. */
 export class KeptLease implements AsyncDisposable {
   readonly id: bigint;
@@ -49,7 +61,7 @@ export class KeptLease implements AsyncDisposable {
     lease: LeaseRevoker,
     keepAlives: KeepAlives,
     platform: ClientPlatform,
-    granted: { readonly id: bigint; readonly ttl: number; readonly grantedMs: number },
+    granted: Granted,
   ) {
     this.id = granted.id;
     this.ttl = granted.ttl;
@@ -57,7 +69,7 @@ export class KeptLease implements AsyncDisposable {
     this.#keepAlives = keepAlives;
     this.#platform = platform;
     this.#safeUntilMs = granted.grantedMs + granted.ttl * MS_PER_S;
-    this.#schedule(granted.grantedMs + (granted.ttl * MS_PER_S) / RENEWALS_PER_TTL);
+    this.#schedule(renewalDueMs(granted));
     keepAlives.join(this.id, this.#onEnd);
   }
 

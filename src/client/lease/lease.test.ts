@@ -53,6 +53,24 @@ test("a lease that is kept is renewed three times per TTL, until it is released"
   client.close();
 });
 
+for (const hasExpired of [false, true]) {
+  test(`a slow grant leaves the lease its whole TTL (it has expired: ${hasExpired})`, async () => {
+    const { cluster, client } = await rig();
+    const grants = (): number =>
+      cluster.seen.filter(({ path }) => path === `${LEASE}LeaseGrant`).length;
+    const serve = member(() => (hasExpired && grants() === 1 ? 0 : 6));
+    cluster.servers[0]!.behaviour = (call) => {
+      const isFirst = call.path === `${LEASE}LeaseGrant` && grants() === 1;
+      cluster.startTimer(isFirst ? 5800 : 400, () => serve(call));
+    };
+    const keeping = client.lease.keep(6);
+    await cluster.advance(20_000);
+    assert.equal((await keeping).lost, null);
+    assert.equal(grants() > 1, hasExpired);
+    client.close();
+  });
+}
+
 test("a lease that the server does not know any more is reported lost once", async () => {
   const { cluster, client } = await rig();
   let ttl = 6;

@@ -13,9 +13,9 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import { id64, integer, leaseId } from "../arguments.ts";
 import { withJson } from "../json.ts";
-import { EtcdError, GrpcCode, withContext } from "../errors.ts";
+import { EtcdError, GrpcCode, ignoreLeaseNotFound, withContext } from "../errors.ts";
 import type { KeepAlives } from "./keep-alives.ts";
-import { KeptLease, LEASE_NOT_FOUND } from "./kept-lease.ts";
+import { type Granted, KeptLease, LEASE_NOT_FOUND, renewalDueMs } from "./kept-lease.ts";
 import type { KeySpace } from "../key-space.ts";
 import type { ClientPlatform } from "../platform.ts";
 import type { Id, LeaseRef, ResponseHeader } from "../types.ts";
@@ -174,10 +174,21 @@ export class Lease {
     ttlSeconds: number,
     options: { readonly id?: Id } & CallOptions = {},
   ): Promise<KeptLease> {
-    const grantedMs = this.#platform.monotonicMs();
-    const method = options.id === undefined ? METHODS.sessionGrant : METHODS.leaseGrant;
-    const { id, ttl } = await this.#grant(method, ttlSeconds, options);
-    return new KeptLease(this, this.#keepAlives, this.#platform, { id, ttl, grantedMs });
+    const { id: wantedId, ...callOptions } = options;
+    const grant = async (): Promise<Granted> => {
+      const grantedMs = this.#platform.monotonicMs();
+      const method = wantedId === undefined ? METHODS.sessionGrant : METHODS.leaseGrant;
+      const { id, ttl } = await this.#grant(method, ttlSeconds, options);
+      return { id, ttl, grantedMs };
+    };
+    const granted = await grant();
+    const keep = (lease: Granted) => new KeptLease(this, this.#keepAlives, this.#platform, lease);
+    if (this.#platform.monotonicMs() < renewalDueMs(granted)) return keep(granted);
+    // The wait for a slow cluster counts against the TTL, and may have left too little of it.
+    return this.resume(granted.id, callOptions).catch(async (error: unknown) => {
+      ignoreLeaseNotFound(error);
+      return keep(await grant());
+    });
   }
 
   /** Like `keep`, for an existing lease. Rejects with `LeaseNotFound` if it does not exist. */

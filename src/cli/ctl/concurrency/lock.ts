@@ -1,9 +1,34 @@
-import { Mutex } from "../../../client/index.ts";
+import { EtcdError, Mutex, type Session } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { fromByteString, toByteString } from "../../../base/text.ts";
 import { saturated } from "../command/key-args.ts";
-import type { Command, Invocation } from "../io.ts";
+import type { Command, Invocation, Io } from "../io.ts";
 import { printAndHold, warnOfLostKey, withOwner } from "./owned.ts";
+
+/** The pause between two renewals of a session that counts as lost, as in etcd's client. */
+const RENEWAL_PAUSE_MS = 500;
+
+/**
+ * A session counts as lost as soon as its lease may have expired, and is then not renewed. But a
+ * job goes on. So this renews the lease until the job has `ended`, or the lease is really gone.
+ */
+export async function renewAfterLoss(
+  session: Session,
+  io: Pick<Io, "sleep">,
+  ended: AbortSignal,
+): Promise<void> {
+  await session.done;
+  const options = { signal: ended, timeoutMs: session.lease.ttl * 1000 };
+  while (!ended.aborted) {
+    try {
+      await session.client.lease.keepAliveOnce(session.id, options);
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error;
+      if (error.code === "LeaseNotFound" || ended.aborted) return;
+    }
+    await io.sleep(RENEWAL_PAUSE_MS);
+  }
+}
 
 function runLock(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
@@ -18,11 +43,14 @@ function runLock(invocation: Invocation): Promise<number> {
     });
     warnOfLostKey(io, lock);
     if (command.length === 0) return printAndHold(lock.key, session, context, "session expired");
+    const job = new AbortController();
+    void renewAfterLoss(session, io, job.signal);
     // Ctrl-C interrupts the program, too; the lock is held until the program has ended.
     const { exitCode, error } = await io.runProgram(command, {
       ETCD_LOCK_KEY: toByteString(lock.key),
       ETCD_LOCK_REV: String(lock.header.revision),
     });
+    job.abort();
     if (error !== "") throw new ToolError(exitCode, error);
   });
 }
