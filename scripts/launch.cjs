@@ -191,9 +191,13 @@ function inheritedDescriptors() {
       // This was the descriptor of the listing.
     }
   }
-  const all = [...targets.values()];
+  // The mode of the link tells which end of a pipe a descriptor is. Node has both ends of its own.
+  const endsOf = (target) =>
+    [...targets]
+      .filter(([, each]) => each === target)
+      .map(([fd]) => fs.lstatSync(`/proc/self/fd/${fd}`).mode);
   const isForeignPipe = (target) =>
-    target.startsWith("pipe:") && all.indexOf(target) === all.lastIndexOf(target);
+    target.startsWith("pipe:") && new Set(endsOf(target)).size === 1;
   return [...targets]
     .filter(([fd, target]) => fd > 2 && (target.startsWith("/") || isForeignPipe(target)))
     .map(([fd]) => fd);

@@ -1,3 +1,4 @@
+import { absolutePath } from "../../platform/node/system.ts";
 import { addressOf, isLoopback } from "../../base/address.ts";
 import { CONSOLE_PATH } from "../../edge/http/console.ts";
 import type { MemberConfig } from "../../replica/config.ts";
@@ -52,7 +53,7 @@ export function bannerText(options: BannerOptions): string {
   return `
 Skein ${version} runs as member "${config.name}" and speaks as etcd ${EMULATED_VERSION}.
   clients  ${clientUrls.join(", ")}
-${consoleLine(options)}  data     ${config.dataDir}
+${consoleLine(options)}  data     ${absolutePath(config.dataDir)}
   stop     Ctrl-C
 
 Try in another terminal:

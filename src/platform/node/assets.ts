@@ -7,7 +7,7 @@
  * Pass a string literal to `startWorker` and `loadModule`: the build looks for those calls, and
  * gives each name a file in the bundle. Assets must be listed under `files` in package.json.
  */
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { createRequire } from "node:module";
 import path from "node:path";
 import type { Worker, WorkerOptions } from "node:worker_threads";
@@ -56,9 +56,23 @@ export function bundleFileOf(name: string): string {
   return `${name.replace(/^src\/|^@|\.ts$/g, "").replaceAll("/", "-")}.cjs`;
 }
 
+/**
+ * Node starts no thread while the working directory is removed. The process then moves to a
+ * directory in which a relative path finds nothing either, and can create nothing.
+ */
+function leaveRemovedDirectory(): void {
+  try {
+    realpathSync.native(".");
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== "ENOENT") return;
+    process.chdir(existsSync("/proc/self/fdinfo") ? "/proc/self/fdinfo" : "/");
+  }
+}
+
 /** Starts a thread that runs the source file `name`. It inherits no Node options. */
 export function startWorker(name: string, options: WorkerOptions = {}): Worker {
   const threads = process.getBuiltinModule("node:worker_threads");
+  if (threads.isMainThread) leaveRemovedDirectory();
   const file = IS_BUNDLE ? `dist/${bundleFileOf(name)}` : name;
   // Our threads print nothing. To forward their output, Node would make ours non-blocking.
   const all = { execArgv: [], stdout: true, stderr: true, ...options };

@@ -56,6 +56,17 @@ export function absolutePath(path: string): string {
   return withSlashes(resolve(path));
 }
 
+/**
+ * The form of `path` that a program keeps while it runs. A relative path into the working directory
+ * stays relative, so that it still names the same place after that directory was renamed. Any other
+ * path becomes absolute, so that it still does after that directory was removed.
+ */
+export function lastingPath(path: string): string {
+  if (IS_WINDOWS || isAbsolute(path) || !isInside(path, ".")) return absolutePath(path);
+  const way = relative(".", path);
+  return way === "" ? "." : `./${way}`;
+}
+
 /** Whether `path` is `dir` or lies below it. It follows no links. Windows ignores the case. */
 export function isInside(path: string, dir: string): boolean {
   const way = relative(dir, path);

@@ -92,3 +92,37 @@ test("a server keeps the lock of flock(1), and defrag follows no link", OPTIONS,
   assert.match(await bash("utl defrag --data-dir data; echo exit $?"), /exit 0/);
   assert.equal(readFileSync(`${dir}/victim`, "utf8"), "intact");
 });
+
+/** The start of a script that defines `server`, and lets `ctl` talk to that server. */
+async function withServer(): Promise<string> {
+  const peer = await freePort();
+  return `export ETCDCTL_ENDPOINTS=http://127.0.0.1:${await freePort()}
+    server() { exec "$NODE" "$ROOT/scripts/start.cjs" --log-level=error "$@" \\
+      --listen-client-urls=$ETCDCTL_ENDPOINTS --advertise-client-urls=$ETCDCTL_ENDPOINTS \\
+      --listen-peer-urls=http://127.0.0.1:${peer}; }`;
+}
+
+test("a server follows its working directory when that is renamed", OPTIONS, async () => {
+  const output = await bash(`${await withServer()}
+    mkdir app; (cd app; server --data-dir=data --snapshot-count=5) >renamed.log 2>&1 & pid=$!
+    ctl put k v 2>/dev/null; mv app moved
+    for n in 1 2 3 4 5 6 7; do ctl put k v; done | uniq; kill $pid; wait $pid
+    [ -e app ] || ls moved/data/member/snap | grep -c -m1 '\\.snap$'; cat renamed.log`);
+  assert.equal(output, "OK\nOK\n1\n");
+});
+
+test("a server starts in a directory that was removed", OPTIONS, async () => {
+  const output = await bash(`${await withServer()}
+    data=$PWD/elsewhere; mkdir gone
+    (cd gone; rmdir ../gone; server --data-dir=$data) >gone.log 2>&1 &
+    ctl put k v 2>/dev/null; kill $!; wait`);
+  assert.equal(output, "OK\n");
+});
+
+test("a server keeps a pipe that it has inherited twice", OPTIONS, async (t) => {
+  if (!process.getBuiltinModule("node:ffi")) return t.skip("needs node:ffi");
+  const output = await bash(`${await withServer()}
+    { server --data-dir=audited --audit-log=/dev/fd/5 5>&1 2>/dev/null &
+      ctl put audited-key v >/dev/null 2>&1; kill $!; wait; } | grep -c audited-key`);
+  assert.equal(output, "1\n");
+});

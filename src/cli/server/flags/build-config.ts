@@ -1,5 +1,5 @@
 import { trimAscii } from "../../../base/text.ts";
-import { absolutePath } from "../../../platform/node/system.ts";
+import { absolutePath, lastingPath } from "../../../platform/node/system.ts";
 import type { TlsConfig, TlsRole, TlsVersion } from "../../../platform/tls.ts";
 import type { InitialMember, MemberConfig, MemberUrl } from "../../../replica/config.ts";
 import { DEFAULT_QUOTA_BACKEND_BYTES } from "../../../replica/config.ts";
@@ -155,6 +155,15 @@ function autoCompaction(settings: Settings): AutoCompaction {
   return "value" in parsed ? parsed.value : { mode: "off" };
 }
 
+/** A WAL inside the data directory has a path that begins with that directory's. */
+function walDirOf(dataDir: string, given: string): string {
+  const path = absolutePath(given || `${dataDir}/member/wal`);
+  const prefix = `${absolutePath(dataDir)}/`;
+  if (path.startsWith(prefix)) return `${dataDir}/${path.slice(prefix.length)}`;
+  if (path === absolutePath(dataDir)) return dataDir;
+  return given === "" ? path : lastingPath(given);
+}
+
 /** The configuration of the member. `settings` must have passed all checks. */
 export function buildConfig(
   settings: Settings,
@@ -162,12 +171,13 @@ export function buildConfig(
   advertised: readonly MemberUrl[],
   auth: AuthSettings,
 ): MemberConfig {
-  const dataDir = absolutePath(dataDirOf(settings));
+  const dataDir = lastingPath(dataDirOf(settings));
+  const walDir = settings.text("wal-dir");
   const quota = settings.number("quota-backend-bytes");
   return {
     name: settings.text("name"),
     dataDir,
-    walDir: absolutePath(settings.text("wal-dir") || `${dataDir}/member/wal`),
+    walDir: walDirOf(dataDir, walDir),
     initialCluster: cluster,
     ...discoveryConfig(settings),
     initialClusterState: settings.text("initial-cluster-state") as "new" | "existing",

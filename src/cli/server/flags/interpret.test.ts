@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { absolutePath } from "../../../platform/node/system.ts";
+import { lastingPath, absolutePath } from "../../../platform/node/system.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
 import { memberConfig } from "../../../replica/config.ts";
 import { envName, FLAGS } from "../flag-table/flag-table.ts";
@@ -38,7 +38,7 @@ function warnings(argv: readonly string[]): readonly string[] {
 }
 
 test("without flags the configuration is that of memberConfig in default.etcd", () => {
-  const dataDir = absolutePath("default.etcd");
+  const dataDir = lastingPath("default.etcd");
   assert.deepEqual(configOf([]), memberConfig({ dataDir }));
   assert.deepEqual(warnings([]), []);
 });
@@ -87,7 +87,7 @@ const FORMS: readonly (readonly [string, readonly string[], Partial<MemberConfig
   ["the shortest election", ["--election-timeout=500"], { electionTimeoutMs: 500 }],
   ["the longest election", ["--election-timeout=50000"], { electionTimeoutMs: 50_000 }],
   ["a wal directory", ["--wal-dir=/w"], { walDir: absolutePath("/w") }],
-  ["the data directory of a name", ["--name=a"], { dataDir: absolutePath("a.etcd") }],
+  ["the data directory of a name", ["--name=a"], { dataDir: lastingPath("a.etcd") }],
   [
     "the cluster of a name",
     ["--name=a"],
@@ -417,5 +417,5 @@ test("no setting with a replaced byte is used, wherever it comes from", () => {
     assert.match(reasonOf(["--config-file=f"], { file: JSON.stringify(file) }), refusal);
   }
   assert.match(reasonOf(["--listen-client-urls=unix:///a\ufffd"]), /is not valid UTF-8/);
-  assert.equal(configOf(["--data-dir=\u3000你好"]).dataDir, absolutePath("\u3000你好"));
+  assert.equal(configOf(["--data-dir=\u3000你好"]).dataDir, lastingPath("\u3000你好"));
 });
