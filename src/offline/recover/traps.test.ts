@@ -166,10 +166,9 @@ test("users and leases from after the end of the log are not taken for its own",
     const member = fill(new Recording(), 20);
     member.send(later);
     const now = new Layout(fill(member, 30, "more").commit());
-    await assertPartial(member, {
-      db: zeroed(now.bytes, now.leafAt(Infinity)),
-      wal: member.wal(2, 20),
-    });
+    const files = { db: zeroed(now.bytes, now.leafAt(Infinity)), wal: member.wal(2, 20) };
+    const older = await recovered(member, files, { ...PARTIAL, allowsRollback: true });
+    assert.equal(older.verdict, "partial");
   }
 });
 
