@@ -42,8 +42,11 @@ export interface Io {
    * this tool goes, and `env` is added to its environment.
    */
   runProgram(words: readonly string[], env: Readonly<Record<string, string>>): Promise<ProgramEnd>;
-  /** Returns a signal that aborts on the first SIGINT or SIGTERM. A later one ends the process. */
-  interruption(): AbortSignal;
+  /**
+   * Returns a signal that aborts on the first of `signals`, by default SIGINT and SIGTERM. A later
+   * one ends the process.
+   */
+  interruption(signals?: readonly string[]): AbortSignal;
   /**
    * Call it before renewing a lease. From then on `out` and `err` never wait for their reader, and
    * no signal ends or suspends the tool during `runProgram`.

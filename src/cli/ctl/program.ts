@@ -149,7 +149,7 @@ export async function main(): Promise<never> {
     promptSecret: (prompt) => promptSecret(input, prompt),
     runProgram: (words, env) =>
       holdsLease ? signals.outlast(() => runProgram(words, env)) : runProgram(words, env),
-    interruption: () => signals.interruption(),
+    interruption: (names) => signals.interruption(names),
     protectRenewals: () => void (holdsLease = true),
   };
   // A new name overwrites the raw arguments, so they are read first.

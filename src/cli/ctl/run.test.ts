@@ -168,6 +168,8 @@ test("a plaintext get loads neither TLS nor what other commands need", () => {
 test("commands that etcdctl lacks do not take its abbreviations", async () => {
   assert.match((await ctl(["snapshot", "s"])).err, /snapshot save expects/);
   assert.match((await ctl(["snapshot", "st"])).err, /snapshot status requires/);
+  assert.match((await ctl(["role", "a"])).err, /role add command requires/);
+  assert.match((await ctl(["role", "d"])).err, /role delete command requires/);
 });
 
 test("a flag that npm has taken is an error", async () => {

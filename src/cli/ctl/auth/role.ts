@@ -130,6 +130,7 @@ export const ROLE: Command = {
     { name: "add", args: "<role>", summary: "Creates a role", run: runAdd },
     {
       name: "allow-delete",
+      isExtension: true,
       args: "<role> <key> [range_end]",
       summary: "Removes the delete denial for exactly this key or range (Skein only)",
       flags: RANGE_FLAGS,
@@ -138,6 +139,7 @@ export const ROLE: Command = {
     { name: "delete", args: "<role>", summary: "Removes a role", run: runDelete },
     {
       name: "deny-delete",
+      isExtension: true,
       args: "<role> <key> [range_end]",
       summary: "Forbids a role's users to delete a key or range (Skein only)",
       flags: RANGE_FLAGS,
@@ -152,7 +154,12 @@ export const ROLE: Command = {
       run: runGrant,
     },
     { name: "list", summary: "Shows all roles", run: runList },
-    { name: "list-denials", summary: "Shows all delete denials (Skein only)", run: runListDenials },
+    {
+      name: "list-denials",
+      isExtension: true,
+      summary: "Shows all delete denials (Skein only)",
+      run: runListDenials,
+    },
     {
       name: "revoke-permission",
       args: "<role> <key> [range_end]",

@@ -61,6 +61,8 @@ async function send(
   call: Omit<Call, "path">,
   onEmpty = (_index: string): void => {},
 ): Promise<Result | null> {
+  if (`${posix.normalize(`./${key}`)}/`.startsWith("../"))
+    throw failure(V2Exit.badArgs, `the key ${key} is above the root`);
   const path = `/v2/keys${posix.normalize(`/${key}`)}`;
   const { status, body, index } = await api.call({ ...call, path });
   if (status === 200 && body === "" && call.query?.["wait"] === true) {
@@ -185,7 +187,8 @@ async function follow(
       else return;
     }
   };
-  const signal = io.interruption();
+  // As in etcdctl, SIGTERM ends the process, so that a script does not take it for an event.
+  const signal = io.interruption(["SIGINT"]);
   await Promise.race([loop(), new Promise((end) => signal.addEventListener("abort", end))]);
 }
 

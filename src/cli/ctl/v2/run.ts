@@ -55,7 +55,10 @@ function memberCommand(
 
 async function idOf(api: Api, given: string): Promise<string> {
   const members = (await listMembers(api)).map(({ id, name }) => ({ id: BigInt(`0x${id}`), name }));
-  return findMember(members, given)?.toString(16) ?? given;
+  const id = findMember(members, given)?.toString(16) ?? given;
+  // The id becomes a part of a path.
+  if (/[./]/.test(id)) throw failure(V2Exit.badArgs, `no member has the id or the name ${given}`);
+  return id;
 }
 
 const MEMBER_COMMANDS = [
