@@ -79,13 +79,17 @@ function lacksLoggedWrites({ evidence, base }: Trial): boolean {
   if (run === undefined || (isContinued && hasAnchor)) return false;
   if (!isContinued && !hasAnchor) return true;
   const writes = new LastWrites(evidence, isContinued ? base.index : Infinity);
+  // A database that is ahead of its log may have replaced a put, and compacted it. After a restore,
+  // the former cluster's database looks like that too.
+  const mayBeCompacted =
+    base.index > run.last && base.compactRevision > 0 && !log.beginsWithRestore;
   let stored = 0;
   let missing = 0;
   for (const [name, write] of writes.byKey) {
     const key = byteBuffer(name);
     if (write.run !== run || write.isDeletion || writes.mayBeUndone(key, write)) continue;
     if (puts.isStored(writes.putOf(key, write))) stored += 1;
-    else if (writes.isCertain(write)) return true;
+    else if (writes.isCertain(write) && !mayBeCompacted) return true;
     else missing += 1;
   }
   return missing > stored;

@@ -298,6 +298,16 @@ test("older etcd may have applied a put beside a nested read without permission"
   assert.match(report.doubts.join(), /whether some requests were refused/);
 });
 
+test("keys that were deleted and compacted after the end of the WAL stay deleted", async () => {
+  const member = fill(new Recording(), 30);
+  const wal = member.wal();
+  member.send(del("key3"), del("key20"));
+  fill(member, 10, "later").send(compact(member.revision));
+  // Later commits overwrite the free pages with the deleted keys.
+  for (let count = 0; count < 5; count += 1) fill(member, 20, `late ${count}`).commit();
+  await assertWhole(member, { db: member.commit(), wal });
+});
+
 test("a value that the log has repaired is reported", async () => {
   const member = new Recording();
   member.send(put("long", "x".repeat(3 * PAGE_BYTES)));
