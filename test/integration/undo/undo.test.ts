@@ -43,6 +43,18 @@ function yesAfter(work: () => Promise<unknown>): User {
   return { answer: () => work().then(() => "y") };
 }
 
+test("endpoints of two clusters are refused, and a dead one is left out", async (t) => {
+  const { endpoints, keys } = await afterMistake(t);
+  const other = await afterMistake(t, "other", { "initial-cluster-token": "other" });
+  const args = `${UNDO} --yes`.split(" ");
+  const mixed = await ctl(`${endpoints[0]},${other.endpoints[0]}`, args);
+  assert.match(mixed.text, /the endpoints are of different clusters/);
+  assert.deepEqual(await keys(), []);
+  assert.deepEqual(await other.keys(), []);
+  assert.equal((await ctl(`${PEER_URL},${endpoints[0]}`, args)).code, 0);
+  assert.equal((await keys()).length, 2);
+});
+
 test("nothing is written without consent, or with a wrong goal", async (t) => {
   const { expect, keys } = await afterMistake(t, "v", { "max-txn-ops": 1 });
   await expect(`${UNDO} --dry-run --yes`, 0, /^\+ p\/a v\n[^]*too large for one transaction/);

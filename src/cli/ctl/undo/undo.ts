@@ -12,6 +12,7 @@ import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { SOURCE_FLAGS } from "../../utl/backup/source.ts";
 import { boundedFlag } from "../command/key-args.ts";
+import { endpointsOfOneCluster } from "../command/one-cluster.ts";
 import { type Session, withSession } from "../command/session.ts";
 import { RESPONSE_BYTES_MAX } from "../explore/scan.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";
@@ -160,7 +161,7 @@ async function show(
   signal: AbortSignal,
 ): Promise<Previewed> {
   const { timeoutMs } = session;
-  const client = await session.client();
+  const client = await session.client(await endpointsOfOneCluster(session));
   const store = clientStore(client, timeoutMs);
   let warnings = "";
   const warn = (text: string): void => void (warnings += `Warning: ${text}\n`);
