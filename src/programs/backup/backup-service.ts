@@ -137,7 +137,10 @@ export class BackupService {
       const fields = { backup: newest.id, revision: newest.end.revision };
       this.#options.logger.log("info", "continuing the last backup", fields);
     }
-    const logging = setInterval(() => this.monitor.logHealth(), HEALTH_INTERVAL_MS);
+    const logging = setInterval(() => {
+      this.monitor.logHealth();
+      void this.#options.repository.keyCheck?.run(performance.now()).catch(this.#fail);
+    }, HEALTH_INTERVAL_MS);
     const loops = [
       this.#schedule(),
       this.#watchTarget(),
@@ -205,7 +208,8 @@ export class BackupService {
 
   #obstacle(): string | null {
     const { saved, backups } = this.#catalog;
-    const { problem } = this.#options.members;
+    const { members, repository } = this.#options;
+    const problem = members.problem ?? repository.keyCheck?.problem ?? null;
     if (problem !== null) return problem;
     if (this.#gap !== null) return `the last backup cannot be continued: ${this.#gap}`;
     if (!this.#isTargetReadable) return "the target cannot be read";

@@ -13,6 +13,7 @@ import {
 } from "./catalog.ts";
 import { DirectoryTarget } from "./directory-target.ts";
 import { type BackupKeys, DamagedBackupError, keyIdOf, seal, unseal } from "./envelope.ts";
+import { KeyCheck } from "./key-check.ts";
 import type { Environment } from "./s3-target.ts";
 import { BackupError, type Target } from "./target.ts";
 
@@ -91,23 +92,27 @@ export async function openRepository(
   const keys = await loadKeys({ file, command }).catch((error: unknown) => {
     throw error instanceof KeyError ? new BackupError(error.message) : error;
   });
+  const keyCheck = keys && new KeyCheck({ file, command }, keyId(keys[0]!), performance.now());
   if (location.startsWith("s3://")) {
     const { S3Target } = await import("./s3-target.ts");
-    return new Repository(new S3Target(location, env), keys);
+    return new Repository(new S3Target(location, env), keys, keyCheck);
   }
   // A mistyped URL must not become a local directory. A single letter is a drive of Windows.
   if (location === "" || /^(s3:|\w+:\/\/|\w{2,}:\/)/i.test(location)) {
     throw new BackupError("the target must be a directory or s3://BUCKET/PREFIX");
   }
-  return new Repository(new DirectoryTarget(location), keys);
+  return new Repository(new DirectoryTarget(location), keys, keyCheck);
 }
 
 /** The contents of a target's files. All methods may reject with a BackupError. */
 export class Repository {
   readonly target: Target;
+  /** Null without encryption. */
+  readonly keyCheck: KeyCheck | null;
   readonly #keys: BackupKeys;
 
-  constructor(target: Target, keys: BackupKeys) {
+  constructor(target: Target, keys: BackupKeys, keyCheck: KeyCheck | null = null) {
+    this.keyCheck = keyCheck;
     this.target = target;
     this.#keys = keys;
   }
