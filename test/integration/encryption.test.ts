@@ -173,7 +173,9 @@ test("the tools convert a directory, and a key that does not fit changes nothing
     const inside = `${dataDir}/member/wal/key`;
     fs.copyFileSync(key, inside);
     assert.match(await utl("encrypt", dataFlag, `--encryption-key-file=${inside}`), /^1 .*move it/);
-    fs.rmSync(inside);
+    fs.renameSync(inside, `${dataDir}/member/key`);
+    assert.match(await utl("encrypt", dataFlag, keyFlag), /^1 .*has the key/);
+    fs.rmSync(`${dataDir}/member/key`);
     assert.match(await utl("encrypt", dataFlag, keyFlag), /^0 /);
     assert.deepEqual(markedIn(dataDir), []);
 

@@ -57,6 +57,8 @@ export function readConfigFile(text: string): FileResult {
     for (const found of all.value) {
       if (found === null && !isString && GO_TYPES[flag.kind] === "[]string")
         values.delete(flag.name);
+      // An unset variable of a template leaves this. It must not mean that nothing is encrypted.
+      if (found === null && flag.name.startsWith("encryption-key-")) values.set(flag.name, "");
       if (found === null || (found === "" && flag.kind !== "string" && isString)) continue;
       const parsed = fileValue(flag, found);
       if ("value" in parsed) values.set(flag.name, parsed.value);

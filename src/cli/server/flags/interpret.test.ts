@@ -419,3 +419,13 @@ test("no setting with a replaced byte is used, wherever it comes from", () => {
   assert.match(reasonOf(["--listen-client-urls=unix:///a\ufffd"]), /is not valid UTF-8/);
   assert.equal(configOf(["--data-dir=\u3000你好"]).dataDir, lastingPath("\u3000你好"));
 });
+
+test("a configuration file does not drop an encryption key in silence", () => {
+  const file = "name: a";
+  const env = { ETCD_ENCRYPTION_KEY_FILE: "key" };
+  const onLine = ["--config-file=c", "--encryption-key-file=key"];
+  assert.match(reasonOf(onLine, { file }), /would not be encrypted/);
+  assert.match(reasonOf(["--config-file=c"], { file, env }), /would not be encrypted/);
+  assert.match(reasonOf(["--config-file=c"], { file: "encryption-key-file:" }), /empty/);
+  assert.equal(read(onLine, { file: "encryption-key-file: other" }).kind, "run");
+});

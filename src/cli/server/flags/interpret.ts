@@ -80,7 +80,7 @@ export function interpret(argv: readonly string[], around: Surroundings): Interp
   if (word !== undefined) return invalid(`${JSON.stringify(word)} is not a valid flag`, []);
   if (line.values.get("version") === true) return { kind: "version" };
   const file = (line.values.get("config-file") as string) || around.env["ETCD_CONFIG_FILE"] || "";
-  if (file !== "") return fromFile(file, around);
+  if (file !== "") return fromFile(file, line.values, around);
   return (
     refuseEmpty(line.values) ?? fromFlags(line.values, line.obsolete.map(obsoleteNote), around)
   );
@@ -109,7 +109,11 @@ function isEmpty(value: Value): boolean {
   return value === "" || (Array.isArray(value) && value.length === 0);
 }
 
-function fromFile(file: string, around: Surroundings): Interpretation {
+function fromFile(
+  file: string,
+  onLine: ReadonlyMap<string, Value>,
+  around: Surroundings,
+): Interpretation {
   const undecoded = undecodedProblem("--config-file", file);
   if (undecoded !== null) return invalid(undecoded, []);
   let text: string;
@@ -126,6 +130,15 @@ function fromFile(file: string, around: Surroundings): Interpretation {
   const message = `loaded server configuration, ${others} will be ignored if provided`;
   const note: Note = { level: "info", message, fields: { path: file } };
   const settings = new Settings(read.values, file);
+  const isIgnored = (name: string): boolean => onLine.has(name) || !!around.env[envName(name)];
+  const ignoredKey = KEY_SETTINGS.find(isIgnored);
+  if (ignoredKey !== undefined && !KEY_SETTINGS.some((name) => settings.isSet(name))) {
+    const risk = "so the data would not be encrypted";
+    return invalid(
+      `${ignoredKey} is ignored beside a configuration file, ${risk}. Set it in ${file}`,
+      [],
+    );
+  }
   return refuseEmpty(read.values) ?? fromSettings(settings, [note, ...read.notes], around);
 }
 
