@@ -1,6 +1,6 @@
 import { compareBytes } from "../../base/text.ts";
 import { string, toBytes, wrongType } from "../arguments.ts";
-import { EtcdError, NotOwnerError } from "../errors.ts";
+import { ClusterHistoryError, EtcdError, NotOwnerError } from "../errors.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import { type BackgroundOptions, reporter } from "../recipes/live.ts";
 import { pause } from "../transport/pause.ts";
@@ -114,7 +114,9 @@ export class Election {
         } catch (error) {
           if (stop.aborted) return;
           const isOutage = error instanceof EtcdError && isTransient(error);
-          if (!isOutage && !(error instanceof NotOwnerError)) throw error;
+          // A fail-over ends the refusal of a cluster's history.
+          const mayPass = error instanceof NotOwnerError || error instanceof ClusterHistoryError;
+          if (!isOutage && !mayPass) throw error;
           report(error);
         }
         await pause(platform, CAMPAIGN_PAUSE_MS, stop);

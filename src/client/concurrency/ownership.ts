@@ -11,6 +11,7 @@ import { closeOwnSession, type Session } from "./session.ts";
 import { retry } from "./retry.ts";
 import { type ReadPoint, readPoint, watchAfter } from "./watch-after.ts";
 
+const MS_PER_S = 1000;
 /** A holder begins to watch its key after this time, so that a brief lock costs no further call. */
 const WATCH_DELAY_MS = 100;
 /** The pause after a holder's read or watch has failed. Without a watch, it reads at this rate. */
@@ -172,10 +173,18 @@ export class Ownership {
     return new NotOwnerError(`${this.key} no longer exists, or is no longer the owner`);
   }
 
+  /** Reports the loss, and releases the key. It may still exist, and would then block others. */
   #lose(reason: unknown): void {
     this.#over.abort(reason);
+    const { lease, signal } = this.session;
+    const release = (): void => void this.release().catch(() => {});
     // A shared session goes on, so its next caller must be able to take the lock.
-    if (reason instanceof NotOwnerError && !this.#ownsSession) this.release().catch(() => {});
+    if (reason instanceof NotOwnerError && !this.#ownsSession) return release();
+    if (this.#released !== null) return;
+    // The holder gets as long to stop its work as the expiry of its lease would give it.
+    void pause(this.client.platform, lease.ttl * MS_PER_S, signal).then(() => {
+      if (!signal.aborted) release();
+    });
   }
 
   /** Changes the key's value. Rejects with NotOwnerError if the key no longer exists. */

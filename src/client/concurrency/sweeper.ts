@@ -49,6 +49,11 @@ export class Sweeper {
     if (recent.size > RECENT_KEYS_MAX) recent.delete(recent.keys().next().value!);
   }
 
+  /** True if `key` is among the recent keys that `add` has got. */
+  has(key: string): boolean {
+    return this.#recent.has(key);
+  }
+
   /** Records that the deletion of a key, which `add` knows, was refused. */
   repeat(key: string, sweep: Sweep): void {
     this.#refused.set(key, sweep);

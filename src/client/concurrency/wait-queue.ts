@@ -126,14 +126,25 @@ export class WaitQueue {
     const sweep = (): Promise<boolean> => this.#sweep();
     // An earlier attempt to delete the key may still arrive, so this caller needs a new key.
     if (sweeper.isRefused(this.#mutexKey)) await this.#remove();
+    const wasUsed = sweeper.has(this.#mutexKey);
     sweeper.add(this.#mutexKey, sweep, false);
-    const answer = await retry(platform, signal, (attempt) =>
-      kv.runTxn(parts, { signal: attempt }).catch((error: unknown) => {
-        sweeper.add(this.#mutexKey, sweep, error instanceof EtcdError && error.mayHaveApplied);
-        throw error;
-      }),
-    );
-    const [own, first] = answer.responses.slice(-reads.length).map(keyOf);
+    const write = async () => {
+      const answer = await retry(platform, signal, (attempt) =>
+        kv.runTxn(parts, { signal: attempt }).catch((error: unknown) => {
+          sweeper.add(this.#mutexKey, sweep, error instanceof EtcdError && error.mayHaveApplied);
+          throw error;
+        }),
+      );
+      const [own, first] = answer.responses.slice(-reads.length).map(keyOf);
+      return { answer, own, first };
+    };
+    let written = await write();
+    // A restore can bring back the key of an earlier caller, whose successor holds the lock now.
+    if (wasUsed && !written.answer.succeeded && written.own !== undefined) {
+      await this.#remove();
+      written = await write();
+    }
+    const { answer, own, first } = written;
     const { createRevision: revision = 0, value: current = NONE } = own ?? {};
     const isFirst = revision === first?.createRevision;
     return { header: answer.header, revision, isFirst, value: current };

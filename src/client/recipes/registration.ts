@@ -215,7 +215,8 @@ export class Registration implements AsyncDisposable {
     if (this.#wasListed) {
       const stored = await this.#client.kv.get(key, options);
       const isOwn = [session, ...this.#lostSessions].some(({ id }) => id === stored?.lease);
-      this.#isReplaced = stored !== null && !isOwn && key === this.key;
+      // A successor has a lease. A key without one is a copy, as from a mirror.
+      this.#isReplaced = (stored?.lease ?? 0n) !== 0n && !isOwn && key === this.key;
       if (this.#written === value && stored?.lease === session.id) return;
       conditions.push(compare.modRevision(key, "=", stored?.modRevision ?? 0));
     }

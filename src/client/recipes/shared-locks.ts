@@ -49,7 +49,8 @@ function acquire(client: ClientView, request: LockRequest): Promise<Lock | null>
       const revision = state.get(ownName)?.createRevision;
       if (revision === undefined) throw new NotOwnerError(`${key} was deleted from the wait queue`);
       if (request.isGranted([...state.values()].filter((kv) => kv.createRevision < revision))) {
-        const ownership = new Ownership(client, session, { key, revision }).ifAlive();
+        const held = { key, revision, ...(request.kind === WRITER && { queue: prefix }) };
+        const ownership = new Ownership(client, session, held).ifAlive();
         return new Lock({ header, ownership: ownership.adoptSession() });
       }
       if (!request.waits) break;

@@ -10,6 +10,7 @@ import {
   ReadWriteLock,
   Registry,
   Semaphore,
+  Session,
   watchChildren,
 } from "../../../src/client/index.ts";
 import { TTL } from "./holdings.ts";
@@ -133,4 +134,57 @@ scenario("a restore between a read and its watch is noticed", async ({ world, co
   assert.deepEqual((await names.next()).value, ["old"]);
   await restore(world, empty, () => other.kv.put("x/new", ""));
   assert.deepEqual((await Promise.race([names.next(), world.sleep(1000)]))?.value, ["new"]);
+});
+
+scenario("a new lock takes over no key that a restore has brought back", async (scene) => {
+  const { world, connect } = scene;
+  const mutex = new Mutex(await Session.open(connect(), TTL), "x");
+  const other = connect();
+  const first = await mutex.lock();
+  const waiting = new Mutex(other, "x", TTL).lock();
+  await world.sleep(100);
+  const backup = world.backUp();
+  await first.unlock();
+  const second = await waiting;
+  await world.restartMember(0, backup);
+  const third = mutex.lock();
+  await world.sleep(RECONNECT_MS);
+  await second.unlock();
+  assert.ok((await third).revision > second.revision, "the fencing token does not go back");
+});
+
+for (const recipe of ["mutex", "campaign", "write lock"] as const) {
+  scenario(`${recipe}: a holder that a restore has displaced blocks nobody`, async (scene) => {
+    const { world, connect } = scene;
+    const client = connect();
+    const other = connect();
+    const options = { ttl: 10 };
+    const take = {
+      mutex: () => new Mutex(client, "x", options).lock(),
+      campaign: () => new Election(client, "x").campaign("v", options),
+      "write lock": () => new ReadWriteLock(client, "x", options).writeLock(),
+    }[recipe];
+    await other.kv.put("x/owner", "");
+    const waiting = take();
+    await world.sleep(100);
+    const backup = world.backUp();
+    await other.kv.delete("x/owner");
+    const { signal } = await waiting;
+    await restore(world, backup, () => advance(other, 5));
+    assert.equal(signal.aborted, true);
+    await other.kv.delete("x/owner");
+    await world.sleep(15_000);
+    assert.deepEqual(await other.kv.keys("x/"), []);
+  });
+}
+
+scenario("an instance takes back a copy of its key that has no lease", async (scene) => {
+  const { world, connect } = scene;
+  const client = connect();
+  const registration = await new Registry(client).register("web", { address: "a:1" });
+  await client.kv.put(registration.key, (await client.kv.get(registration.key))!.value);
+  await world.sleep(20_000);
+  assert.equal(registration.status, "registered");
+  await registration.close();
+  assert.equal(await client.kv.get(registration.key), null);
 });
