@@ -7,6 +7,7 @@ import { findFlag } from "../cli/server/flag-table/flag-table.ts";
 import { interpret, type Surroundings } from "../cli/server/flags/interpret.ts";
 import type { Note } from "../cli/server/flags/note.ts";
 import type { LogFields, LogLevel } from "../platform/logger.ts";
+import { absolutePath } from "../platform/node/system.ts";
 import type { MemberConfig } from "../replica/config.ts";
 
 /** The value of a server flag. Durations and sizes are text with a unit: `"5m"`, `"512MiB"`. */
@@ -110,6 +111,9 @@ export function checkOptions(options: MemberOptions): CheckedOptions {
   // The flags cannot say "no listener": there, an empty list means the default port.
   const config: MemberConfig = {
     ...outcome.config,
+    // Unlike the server, the host process may change its working directory.
+    dataDir: absolutePath(outcome.config.dataDir),
+    walDir: absolutePath(outcome.config.walDir),
     ...("listen-peer-urls" in flags ? {} : { listenPeerUrls: [] }),
     ...("listen-client-urls" in flags ? {} : { listenClientUrls: [] }),
     ...("listen-client-urls" in flags || "advertise-client-urls" in flags
