@@ -1,10 +1,13 @@
 /** Each recipe that relies on a watch, after the store was replaced without a bump. */
 import assert from "node:assert/strict";
+import { mock } from "node:test";
 import {
   Barrier,
   type Client,
   Config,
   Election,
+  EtcdError,
+  GrpcCode,
   Mutex,
   Queue,
   ReadWriteLock,
@@ -187,4 +190,17 @@ scenario("an instance takes back a copy of its key that has no lease", async (sc
   assert.equal(registration.status, "registered");
   await registration.close();
   assert.equal(await client.kv.get(registration.key), null);
+});
+
+scenario("a session's lock whose reads were refused is held until its unlock", async (scene) => {
+  const { world, connect } = scene;
+  const client = connect();
+  const lock = await new Mutex(await Session.open(client, { ttl: 10 }), "x").lock();
+  const refusal = new EtcdError(GrpcCode.permissionDenied, "etcdserver: permission denied");
+  const refused = mock.method(client.kv, "range", () => Promise.reject(refusal));
+  await world.sleep(7000);
+  refused.mock.restore();
+  assert.equal(lock.signal.aborted, true);
+  await world.sleep(15_000);
+  assert.equal(await new Mutex(connect(), "x").tryLock(), null, "`skeinctl lock` still has a job");
 });
