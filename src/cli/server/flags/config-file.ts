@@ -49,6 +49,8 @@ export function readConfigFile(text: string): FileResult {
   }
   const values = new Map<string, Value>();
   const unread = unknownKeys(root);
+  const isKeySetting = (name: string): boolean => name.startsWith("encryption-key-");
+  let blankKey: string | undefined;
   for (const flag of SETTINGS) {
     if (flag.fileKey === null || flag.name === "config-file") continue;
     const all = lookUp(root, flag.fileKey);
@@ -57,8 +59,7 @@ export function readConfigFile(text: string): FileResult {
     for (const found of all.value) {
       if (found === null && !isString && GO_TYPES[flag.kind] === "[]string")
         values.delete(flag.name);
-      // An unset variable of a template leaves this. It must not mean that nothing is encrypted.
-      if (found === null && flag.name.startsWith("encryption-key-")) values.set(flag.name, "");
+      if (found === null && isKeySetting(flag.name)) blankKey = flag.name;
       if (found === null || (found === "" && flag.kind !== "string" && isString)) continue;
       const parsed = fileValue(flag, found);
       if ("value" in parsed) values.set(flag.name, parsed.value);
@@ -69,6 +70,8 @@ export function readConfigFile(text: string): FileResult {
       } else return { error: parsed.error, plain: false };
     }
   }
+  // An unset variable of a template leaves a blank. It must not mean that nothing is encrypted.
+  if (blankKey !== undefined && ![...values.keys()].some(isKeySetting)) values.set(blankKey, "");
   const restriction = unread.find((key) => GO_ACCESS_FIELD.test(key));
   if (restriction !== undefined) {
     const remedy =

@@ -427,5 +427,8 @@ test("a configuration file does not drop an encryption key in silence", () => {
   assert.match(reasonOf(onLine, { file }), /would not be encrypted/);
   assert.match(reasonOf(["--config-file=c"], { file, env }), /would not be encrypted/);
   assert.match(reasonOf(["--config-file=c"], { file: "encryption-key-file:" }), /empty/);
-  assert.equal(read(onLine, { file: "encryption-key-file: other" }).kind, "run");
+  assert.equal(
+    read(onLine, { file: "encryption-key-file: other\nencryption-key-command:" }).kind,
+    "run",
+  );
 });
