@@ -6,7 +6,7 @@ import { createKeyValue, encodeKeyValueToBytes } from "../proto/gen/mvccpb.ts";
 import { openMemoryBackend } from "../storage/testing/memory/memory-backend.ts";
 import { damagedValueIn } from "./damaged-values.ts";
 import { Recording } from "./recover/testing/recording.ts";
-import { put } from "./recover/testing/requests.ts";
+import { put, txn } from "./recover/testing/requests.ts";
 
 const BLOCK = 4096;
 const WHOLE = "x".repeat(3 * BLOCK);
@@ -14,7 +14,11 @@ const withBlockOf = (filler: string): string =>
   "x".repeat(BLOCK) + filler.repeat(BLOCK) + "x".repeat(BLOCK);
 
 /** The values are those of one key, oldest first. The last `unapplied` entries are not applied. */
-function findingFor(stored: string[], logged: string[], unapplied = 0): number | null {
+function findingFor(
+  stored: string[],
+  logged: string[],
+  { unapplied = 0, isGuarded = false } = {},
+): number | null {
   const backend = openMemoryBackend();
   for (const [at, value] of stored.entries()) {
     const kv = { ...createKeyValue(), key: utf8("key"), value: utf8(value), modRevision: at + 2 };
@@ -24,12 +28,15 @@ function findingFor(stored: string[], logged: string[], unapplied = 0): number |
     target.bytes.set(bytes, target.start);
   }
   const member = new Recording();
-  member.send(...logged.map((value) => put("key", value)));
+  member.send(
+    ...logged.map((value) => put("key", value)).map((each) => (isGuarded ? txn([each], 1) : each)),
+  );
   return damagedValueIn(backend, member.entries, member.index - unapplied);
 }
 
 test("a block of zeros or of other data in a logged value is found", () => {
   assert.equal(findingFor([withBlockOf("\0")], [WHOLE]), 2);
+  assert.equal(findingFor([withBlockOf("\0")], [WHOLE], { isGuarded: true }), 2);
   assert.equal(findingFor(["old", withBlockOf("y")], [WHOLE]), 3);
 });
 
@@ -37,7 +44,8 @@ test("values that a sound database can have are not doubted", () => {
   const other = withBlockOf("y");
   assert.equal(findingFor([WHOLE, other], [WHOLE, other]), null, "both values are logged");
   assert.equal(findingFor([other, WHOLE], [WHOLE]), null, "the first is older than the log");
-  assert.equal(findingFor([other], [WHOLE], 1), null, "the put is not applied yet");
+  assert.equal(findingFor([other], [WHOLE], { unapplied: 1 }), null, "the put is not applied yet");
+  assert.equal(findingFor([other], [WHOLE], { isGuarded: true }), null, "a compare has failed");
   assert.equal(findingFor([`y${WHOLE.slice(1)}`], [WHOLE]), null, "a small update was refused");
   assert.equal(findingFor(["y".repeat(3 * BLOCK)], [WHOLE]), null, "another value was refused");
 });

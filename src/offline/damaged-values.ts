@@ -32,7 +32,7 @@ export function damagedValueIn(
     damaged.delete(name);
     const puts = logged.get(name)?.filter((put) => put.value.length === value.length) ?? [];
     if (puts.some((put) => isSame(put.value, value))) continue;
-    if (puts.some((put) => put.index <= consistentIndex && differsInSectors(put.value, value)))
+    if (puts.some((put) => put.index <= consistentIndex && differsInSectors(put, value)))
       damaged.set(name, modRevision);
   }
   return damaged.values().next().value ?? null;
@@ -41,6 +41,8 @@ export function damagedValueIn(
 interface LoggedValue {
   readonly index: number;
   readonly value: Uint8Array;
+  /** True if the put depends on a compare. */
+  readonly isGuarded: boolean;
 }
 
 /** The values that can lose one sector and keep another, by the `byteText` of their key. */
@@ -48,25 +50,29 @@ function longValuesIn(entries: readonly Entry[]): Map<string, LoggedValue[]> {
   const values = new Map<string, LoggedValue[]>();
   for (const entry of entries) {
     const request = requestOf(entry)?.request;
-    for (const { put } of request === undefined ? [] : writesOf(request).puts) {
+    for (const { put, guard } of request === undefined ? [] : writesOf(request).puts) {
       if (put.value.length < 2 * SECTOR_BYTES) continue;
       const name = byteText(put.key);
       if (!values.has(name)) values.set(name, []);
-      values.get(name)!.push({ index: entry.index, value: put.value });
+      values.get(name)!.push({ index: entry.index, value: put.value, isGuarded: guard !== null });
     }
   }
   return values;
 }
 
-/** True if two values of one length have an equal sector, and a mostly different one. */
-function differsInSectors(a: Uint8Array, b: Uint8Array): boolean {
+/**
+ * True if a stored value of the same length has one sector of the logged one, and lacks another.
+ * Compares fail all the time, so beside a guarded put only zeros count as a lost sector.
+ */
+function differsInSectors({ value, isGuarded }: LoggedValue, stored: Uint8Array): boolean {
   let hasEqual = false;
-  let hasDifferent = false;
-  for (let start = 0; start + SECTOR_BYTES <= a.length; start += SECTOR_BYTES) {
-    let differences = 0;
-    for (let at = start; at < start + SECTOR_BYTES; at++) if (a[at] !== b[at]) differences += 1;
+  let hasLost = false;
+  for (let start = 0; start + SECTOR_BYTES <= value.length; start += SECTOR_BYTES) {
+    const sector = stored.subarray(start, start + SECTOR_BYTES);
+    const differences = sector.filter((byte, at) => byte !== value[start + at]).length;
     hasEqual ||= differences === 0;
-    hasDifferent ||= differences > SECTOR_BYTES / 2;
+    hasLost ||=
+      differences > SECTOR_BYTES / 2 && (!isGuarded || sector.every((byte) => byte === 0));
   }
-  return hasEqual && hasDifferent;
+  return hasEqual && hasLost;
 }

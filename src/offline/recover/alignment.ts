@@ -79,10 +79,12 @@ function lacksLoggedWrites({ evidence, base }: Trial): boolean {
   if (run === undefined || (isContinued && hasAnchor)) return false;
   if (!isContinued && !hasAnchor) return true;
   const writes = new LastWrites(evidence, isContinued ? base.index : Infinity);
+  const isCompactedPastLog = [...puts.anchors()].every(
+    ({ revision }) => revision < base.compactRevision,
+  );
   // A database that is ahead of its log may have replaced a put, and compacted it. After a restore,
   // the former cluster's database looks like that too.
-  const mayBeCompacted =
-    base.index > run.last && base.compactRevision > 0 && !log.beginsWithRestore;
+  const mayBeCompacted = base.index > run.last && isCompactedPastLog && !log.beginsWithRestore;
   let stored = 0;
   let missing = 0;
   for (const [name, write] of writes.byKey) {

@@ -308,6 +308,17 @@ test("keys that were deleted and compacted after the end of the WAL stay deleted
   await assertWhole(member, { db: member.commit(), wal });
 });
 
+test("a compaction within the WAL does not explain a write that the database lacks", async () => {
+  const [member, fork] = ["acknowledged", "foreign"].map((key) => {
+    const each = fill(new Recording(), 30);
+    each.send(put(key, "1"), put("same", "1"));
+    return each;
+  }) as [Recording, Recording];
+  fill(fork, 30, "later").send(compact(2));
+  const report = await assertPartial(fork, { db: fork.commit(), wal: member.wal() });
+  assert.match(report.state, /^acknowledged /mu);
+});
+
 test("a value that the log has repaired is reported", async () => {
   const member = new Recording();
   member.send(put("long", "x".repeat(3 * PAGE_BYTES)));

@@ -168,7 +168,9 @@ function originalWalOf(disk: Disk, dataDir: string): string {
   if (original === dataDir || disk.existsSync(`${original}/member/wal`)) return "";
   const record = walPlaceFileOf(dataDir);
   // An operator's own copy does not have that path.
-  return (disk.existsSync(record) && readTextFile(disk, record)) || "WAL_DIR";
+  const walDir = disk.existsSync(record) ? readTextFile(disk, record) : "";
+  // A relative path begins at the server's working directory, which is not known here.
+  return !walDir || walDir.startsWith(".") ? "WAL_DIR" : walDir;
 }
 
 /** The command `recover`, which etcdutl does not have. */
