@@ -151,7 +151,6 @@ export function findingBesideLog(
   const schema = readSchema(reader);
   const problem = inOneGo(comparingWithLog(keys, schema, logged));
   if (problem !== null) return { text: problem, isProven: true };
-  if (!log.entries.some(({ index }) => index === schema.consistentIndex)) return null;
   const revision = damagedValueIn(reader, log.entries, schema.consistentIndex);
   if (revision === null) return null;
   const text = `a part of the value of revision ${revision} differs from its put in the WAL`;

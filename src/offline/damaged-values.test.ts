@@ -37,6 +37,7 @@ function findingFor(
 test("a block of zeros or of other data in a logged value is found", () => {
   assert.equal(findingFor([withBlockOf("\0")], [WHOLE]), 2);
   assert.equal(findingFor([withBlockOf("\0")], [WHOLE], { isGuarded: true }), 2);
+  assert.equal(findingFor([withBlockOf("\0")], [WHOLE], { unapplied: -1 }), 2, "a short WAL");
   assert.equal(findingFor(["old", withBlockOf("y")], [WHOLE]), 3);
 });
 
@@ -46,6 +47,7 @@ test("values that a sound database can have are not doubted", () => {
   assert.equal(findingFor([other, WHOLE], [WHOLE]), null, "the first is older than the log");
   assert.equal(findingFor([other], [WHOLE], { unapplied: 1 }), null, "the put is not applied yet");
   assert.equal(findingFor([other], [WHOLE], { isGuarded: true }), null, "a compare has failed");
+  assert.equal(findingFor([other], [WHOLE], { unapplied: -1 }), null, "the WAL has lost its put");
   assert.equal(findingFor([`y${WHOLE.slice(1)}`], [WHOLE]), null, "a small update was refused");
   assert.equal(findingFor(["y".repeat(3 * BLOCK)], [WHOLE]), null, "another value was refused");
 });

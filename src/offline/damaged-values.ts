@@ -12,8 +12,8 @@ const SECTOR_BYTES = 512;
 
 /**
  * The revision of a current value that no entry has put, and that equals a logged value of its key
- * but for whole sectors; null if there is none. `entries` must reach the database's consistent
- * index. The result is no proof, because the logged put may have been refused.
+ * but for whole sectors; null if there is none.
+ * The result is no proof, because the logged put may have been refused.
  */
 export function damagedValueIn(
   reader: BackendReader,
@@ -21,6 +21,7 @@ export function damagedValueIn(
   consistentIndex: number,
 ): number | null {
   const logged = longValuesIn(entries);
+  const isLogShort = (entries.at(-1)?.index ?? 0) < consistentIndex;
   const damaged = new Map<string, number>();
   const changes = reader.changes();
   changes.seek(0, 0);
@@ -32,7 +33,13 @@ export function damagedValueIn(
     damaged.delete(name);
     const puts = logged.get(name)?.filter((put) => put.value.length === value.length) ?? [];
     if (puts.some((put) => isSame(put.value, value))) continue;
-    if (puts.some((put) => put.index <= consistentIndex && differsInSectors(put, value)))
+    if (
+      puts.some(
+        (put) =>
+          put.index <= consistentIndex &&
+          differsInSectors(put.value, value, put.isGuarded || isLogShort),
+      )
+    )
       damaged.set(name, modRevision);
   }
   return damaged.values().next().value ?? null;
@@ -62,9 +69,9 @@ function longValuesIn(entries: readonly Entry[]): Map<string, LoggedValue[]> {
 
 /**
  * True if a stored value of the same length has one sector of the logged one, and lacks another.
- * Compares fail all the time, so beside a guarded put only zeros count as a lost sector.
+ * Pass `onlyZeros` if another put can explain other data, as after a compare that may have failed.
  */
-function differsInSectors({ value, isGuarded }: LoggedValue, stored: Uint8Array): boolean {
+function differsInSectors(value: Uint8Array, stored: Uint8Array, onlyZeros: boolean): boolean {
   let hasEqual = false;
   let hasLost = false;
   for (let start = 0; start + SECTOR_BYTES <= value.length; start += SECTOR_BYTES) {
@@ -72,7 +79,7 @@ function differsInSectors({ value, isGuarded }: LoggedValue, stored: Uint8Array)
     const differences = sector.filter((byte, at) => byte !== value[start + at]).length;
     hasEqual ||= differences === 0;
     hasLost ||=
-      differences > SECTOR_BYTES / 2 && (!isGuarded || sector.every((byte) => byte === 0));
+      differences > SECTOR_BYTES / 2 && (!onlyZeros || sector.every((byte) => byte === 0));
   }
   return hasEqual && hasLost;
 }

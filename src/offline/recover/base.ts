@@ -32,8 +32,6 @@ export interface Base {
   readonly end: number;
   /** True if nothing shows that `tree` is as new as `index`. */
   readonly mayLag?: boolean;
-  /** True if `tree` has more leaves beyond the log than a power cut leaves intact. */
-  readonly isFarAhead?: boolean;
   /** True for a snapshot that the user gave, which may be of another history. */
   readonly isGiven?: boolean;
   /** For a salvaged base: see `findFork` and `foreignLeaves`. */

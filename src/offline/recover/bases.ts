@@ -133,7 +133,7 @@ export function mayLag(evidence: Evidence, logged: Anchor | null): boolean {
 }
 
 /** True if the last commit has several leaves of which the log has nothing. See `mayLag`. */
-export function isFarAhead(evidence: Evidence, logged: Anchor | null): boolean {
+function isFarAhead(evidence: Evidence, logged: Anchor | null): boolean {
   const { commits, log, lastRevisionOfFirstRun } = evidence;
   const last = commits[0]!;
   const logEnd = log.runs.at(-1)?.last ?? 0;

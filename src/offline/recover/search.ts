@@ -8,15 +8,7 @@ import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts"
 import type { Survey } from "../../storage/salvage/survey.ts";
 import { type Attempt, attempt, type Workplace } from "./attempt.ts";
 import type { Base } from "./base.ts";
-import {
-  alignedBase,
-  commitBase,
-  emptyBase,
-  intactCommit,
-  isFarAhead,
-  linkedBases,
-  mayLag,
-} from "./bases.ts";
+import { alignedBase, commitBase, emptyBase, intactCommit, linkedBases, mayLag } from "./bases.ts";
 import { remedyForBase } from "./inputs.ts";
 import { verdictOf } from "./properties.ts";
 import type { Contents } from "./report.ts";
@@ -107,11 +99,7 @@ export class BaseSearch {
     const faults = evidence.log.runs.length - 1 + Number(base.run.length === 0);
     const logged = (this.consistent ?? this.unproven)?.contents ?? null;
     if (faults > 1) return;
-    this.#try({
-      ...base,
-      mayLag: mayLag(evidence, logged),
-      isFarAhead: base.run.length === 0 && isFarAhead(evidence, logged),
-    });
+    this.#try({ ...base, mayLag: mayLag(evidence, logged) });
   }
 
   /** The result with the best proof, which need not lead furthest. */

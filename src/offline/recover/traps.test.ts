@@ -188,6 +188,25 @@ test("the pages of leases and users are older versions", async () => {
   await assertPartial(member, files("authUsers"));
 });
 
+test("far ahead of the WAL, an older page of users or of a value is not believed", async () => {
+  const member = new Recording();
+  for (let at = 0; at < 30; at++) member.send(addUser(`user${at}`));
+  const old = new Layout(fill(member, 20).commit());
+  const wal = member.wal();
+  member.send(deleteUser("user1"));
+  const now = new Layout(fill(member, 60, "more").commit());
+  const db = now.replaced(now.rootOf("authUsers"), old, old.rootOf("authUsers"));
+  await assertPartial(member, { db, wal });
+
+  const other = fill(new Recording(), 20);
+  const shortWal = other.wal();
+  for (let at = 0; at < 12; at++) other.send(put(`long${at}`, `${at % 10}`.repeat(5 * PAGE_BYTES)));
+  const damaged = Buffer.from(other.commit());
+  const block = Math.ceil(damaged.lastIndexOf("5".repeat(5 * PAGE_BYTES)) / PAGE_BYTES);
+  damaged.fill("x", block * PAGE_BYTES, (block + 1) * PAGE_BYTES);
+  await assertPartial(other, { db: damaged, wal: shortWal });
+});
+
 test("a replay on a base with a hole is not believed", async () => {
   const history = (last: Parameters<Recording["send"]>[0]): Recording => {
     const member = fill(new Recording(), 30);

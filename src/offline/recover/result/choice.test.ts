@@ -7,7 +7,7 @@ import { Cluster, object, START_MS, withHoleInLog } from "../testing/cluster.ts"
 import { recovered } from "../testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "../testing/pages.ts";
 import { fill, Recording, stateText } from "../testing/recording.ts";
-import { compact, put } from "../testing/requests.ts";
+import { compact, enableAuth, put } from "../testing/requests.ts";
 
 const PARTIAL = { allowsPartial: true };
 
@@ -286,4 +286,32 @@ test("the advised flags write a result, also after two restarts on short WALs", 
   const fromEntry = (await recovered(member, files)).otherHistoryEntry!;
   const later = await recovered(unchecked, files, { ...PARTIAL, fromEntry });
   assert.match(later.state, /^third39 /mu);
+});
+
+test("an intact database that is ahead only by its users is not left out unasked", async () => {
+  const member = fill(new Recording(), 30);
+  const wal = member.wal();
+  member.send(...enableAuth());
+  const files = { db: member.commit(), wal };
+  assert.equal((await recovered(member, files)).output, null);
+  assert.equal((await recovered(member, files, PARTIAL)).state, stateText(member.state));
+});
+
+test("a long log behind a hole is not left out unasked, even without a database", async () => {
+  const member = fill(new Recording(), 20);
+  for (let at = 0; at < 600; at++) member.send(put(`more${at}`, "v".repeat(1000)));
+  const report = await recovered(member, { wal: zeroed(member.wal(1), 4) });
+  assert.equal(report.output, null);
+});
+
+test("an old Lease does not date the writes of a restarted server", async () => {
+  const member = new Cluster().pad(20).renew(0);
+  const db = member.renew(10).commit();
+  const second = new Cluster({ after: { db, entries: member.entries.slice(0, -1) } });
+  const now = new Layout(fill(second, 60, "second").commit());
+  const report = await recovered(member, {
+    db: zeroed(now.bytes, now.rootOf()),
+    wal: second.wal(),
+  });
+  assert.equal(report.output, null);
 });

@@ -7,7 +7,7 @@ import type { Evidence } from "../evidence.ts";
 import { isMerelyUnchecked } from "../properties.ts";
 import type { Choice } from "../report.ts";
 import { SETTLED_BYTES } from "../run.ts";
-import type { BaseSearch } from "../search.ts";
+import type { BaseSearch, Result } from "../search.ts";
 import { mayHaveFormerLeaves } from "../second-history.ts";
 import { describeDamage, otherHistoryOf } from "./describe.ts";
 import { finish, type Finished } from "./finish.ts";
@@ -42,8 +42,8 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
     const revision = revisionOfRestarted(evidence, other.term);
     // A server that ends with fewer revisions has served a loss, but its writes still count.
     const isBehind = revision !== null && revision < older.storedRevision;
-    const isShort = (gapMs(older) ?? Infinity) < SHORT_GAP_MS;
-    if (revision === null ? isShort || lacksFewWrites(evidence, older) : isBehind && isShort)
+    // The times in the store prove no short gap here, as the API server may have stayed down.
+    if (revision === null && lacksFewWrites(evidence, older))
       return { older, later: null, choice: null };
     const flags = ["--from-entry", String(other.entry), "--allow-partial"];
     const doubts = ["the server may have started on damaged files"];
@@ -63,7 +63,12 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
   }
   const later = laterResult(place, search, older);
   const gain = later === null ? 0 : gainOf(later, older);
-  if (later === null || gain <= 0) return { older, later: null, choice: null };
+  if (later === null || (gain <= 0 && !hasLaterCommit(evidence, older, later))) {
+    const isGapShort = (gapMs(older) ?? Infinity) < SHORT_GAP_MS;
+    if (!isGapShort && hasRunAfter(evidence, older, LONG_RUN_BYTES))
+      older.findings.doubt("end", "the WAL has many writes behind a hole, which cannot be used");
+    return { older, later: null, choice: null };
+  }
   const isTornCommit = evidence.commits[0] === null && lacksTornCommit(evidence, older, gain);
   const isShort = isTornCommit || (gapMs(older) ?? Infinity) < SHORT_GAP_MS;
   const { lostRevisions, doubts } = later.findings;
@@ -167,6 +172,21 @@ function hasClockGoneBack({ time, laterTime }: Finished): boolean {
   return time.ofLeaseMs !== null && laterTime.earliestLeaseMs <= time.ofLeaseMs - SHORT_GAP_MS;
 }
 
+/** True if `other` has a whole commit beyond a result and its log, as after changes of users. */
+function hasLaterCommit({ commits, log }: Evidence, result: Finished, other: Result): boolean {
+  const index = commits[0]?.list.index ?? 0;
+  const isBeyond = index > result.contents.index && index > result.base.run.last;
+  return isBeyond && log.runs.length > 0 && other.contents.index >= index;
+}
+
+/** True if the log has a run with writes, of at least `bytes`, behind a hole after a result. */
+function hasRunAfter({ log }: Evidence, { contents }: Finished, bytes: number): boolean {
+  return log.runs.some(
+    (run) =>
+      run.first > contents.index && run.lastWrite > 0 && run.bytesIn(run.first, run.last) >= bytes,
+  );
+}
+
 /** The number of writes that only the later result has. */
 function gainOf(later: Finished, older: Finished): number {
   const filled = ({ affected }: Finished): number =>
@@ -177,17 +197,14 @@ function gainOf(later: Finished, older: Finished): number {
 /** The furthest result, if it merely lacks a check, or if more than a power cut lies between. */
 function laterResult(place: Workplace, search: BaseSearch, older: Finished): Finished | null {
   const { commits, log, newestRevision } = place.evidence;
-  const { storedRevision, contents, base } = older;
+  const { storedRevision, base } = older;
   if (base.trust === "salvaged") return null;
   const { unproven } = search;
   const isFurther = unproven !== null && unproven.contents.revision > storedRevision;
+  if (unproven !== null && !isFurther && hasLaterCommit(place.evidence, older, unproven))
+    return finish(place, search, unproven);
   const reached = Math.max(storedRevision, unproven?.contents.revision ?? 0);
-  const hasLongRun = log.runs.some(
-    (run) =>
-      run.first > contents.index &&
-      run.lastWrite > 0 &&
-      (log.runs.length === 2 || run.bytesIn(run.first, run.last) >= LONG_RUN_BYTES),
-  );
+  const hasLongRun = hasRunAfter(place.evidence, older, log.runs.length === 2 ? 0 : LONG_RUN_BYTES);
   const inPages = newestRevision - storedRevision;
   const isFarBehind =
     hasLongRun ||

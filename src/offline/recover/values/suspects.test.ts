@@ -95,7 +95,7 @@ test("an intact database ahead of its WAL is whole, unless a block looks foreign
   const endOfLeaf = Buffer.from(OTHER).fill(0, PAGE_BYTES - 100);
   const twoChanges = Buffer.from(OTHER);
   twoChanges.write("\0\0\0\0\0\0\0\x09_\0\0\0\0\0\0\0\0", 500);
-  for (const wal of [member.wal(10, 20), member.wal(10, 20).subarray(0, -20), flipped]) {
+  for (const wal of [member.wal(10, 20).subarray(0, -20), flipped]) {
     assert.deepEqual(await keysInDoubt(member, { db, wal }), []);
     for (const stale of [OLD.subarray(77), endOfLeaf, twoChanges]) {
       const files = { db: withOldBlock(db, RECENT, stale), wal };
@@ -105,6 +105,7 @@ test("an intact database ahead of its WAL is whole, unless a block looks foreign
   // A WAL that has lost a write shows a disk on which the database may have lost one too.
   const wal = zeroed(member.wal(10), Math.ceil(member.wal(10, index - 1).length / PAGE_BYTES));
   assert.deepEqual(await keysInDoubt(member, { db, wal }), ["recent"]);
+  assert.deepEqual(await keysInDoubt(member, { db, wal: member.wal(10, 20) }), ["recent"]);
 });
 
 for (const [seed, trap] of [

@@ -21,7 +21,7 @@ const UNORDERED_SHARE = 0.1;
 /** True if the database shows no lost write, and what the log lacks is not due to one either. */
 export function isOnlyLogDamaged({ log }: Evidence, base: Base): boolean {
   if (base.trust !== "intact") return false;
-  if (log.runs.length === 1 && (log.isCutOff || base.isFarAhead === true)) return true;
+  if (log.runs.length === 1 && log.isCutOff) return true;
   return log.damage.length === 1 && log.hasChangedRecord;
 }
 
