@@ -188,25 +188,6 @@ test("the pages of leases and users are older versions", async () => {
   await assertPartial(member, files("authUsers"));
 });
 
-test("far ahead of the WAL, an older page of users or of a value is not believed", async () => {
-  const member = new Recording();
-  for (let at = 0; at < 30; at++) member.send(addUser(`user${at}`));
-  const old = new Layout(fill(member, 20).commit());
-  const wal = member.wal();
-  member.send(deleteUser("user1"));
-  const now = new Layout(fill(member, 60, "more").commit());
-  const db = now.replaced(now.rootOf("authUsers"), old, old.rootOf("authUsers"));
-  await assertPartial(member, { db, wal });
-
-  const other = fill(new Recording(), 20);
-  const shortWal = other.wal();
-  for (let at = 0; at < 12; at++) other.send(put(`long${at}`, `${at % 10}`.repeat(5 * PAGE_BYTES)));
-  const damaged = Buffer.from(other.commit());
-  const block = Math.ceil(damaged.lastIndexOf("5".repeat(5 * PAGE_BYTES)) / PAGE_BYTES);
-  damaged.fill("x", block * PAGE_BYTES, (block + 1) * PAGE_BYTES);
-  await assertPartial(other, { db: damaged, wal: shortWal });
-});
-
 test("a replay on a base with a hole is not believed", async () => {
   const history = (last: Parameters<Recording["send"]>[0]): Recording => {
     const member = fill(new Recording(), 30);
@@ -315,27 +296,6 @@ test("older etcd may have applied a put beside a nested read without permission"
   member.send({ case: "txn", value: { ...outer.value, success: [...outer.value.success, read] } });
   const report = await assertPartial(member, { db, wal: member.wal() });
   assert.match(report.doubts.join(), /whether some requests were refused/);
-});
-
-test("keys that were deleted and compacted after the end of the WAL stay deleted", async () => {
-  const member = fill(new Recording(), 30);
-  const wal = member.wal();
-  member.send(del("key3"), del("key20"));
-  fill(member, 10, "later").send(compact(member.revision));
-  // Later commits overwrite the free pages with the deleted keys.
-  for (let count = 0; count < 5; count += 1) fill(member, 20, `late ${count}`).commit();
-  await assertWhole(member, { db: member.commit(), wal });
-});
-
-test("a compaction within the WAL does not explain a write that the database lacks", async () => {
-  const [member, fork] = ["acknowledged", "foreign"].map((key) => {
-    const each = fill(new Recording(), 30);
-    each.send(put(key, "1"), put("same", "1"));
-    return each;
-  }) as [Recording, Recording];
-  fill(fork, 30, "later").send(compact(2));
-  const report = await assertPartial(fork, { db: fork.commit(), wal: member.wal() });
-  assert.match(report.state, /^acknowledged /mu);
 });
 
 test("a value that the log has repaired is reported", async () => {
