@@ -26,11 +26,13 @@ test("keys that were deleted and compacted after the end of the WAL stay deleted
 });
 
 test("a compaction within the WAL does not explain a write that the database lacks", async () => {
-  const [member, fork] = ["acknowledged", "foreign"].map((key) => {
-    const each = fill(new Recording(), 30);
-    each.send(put(key, "1"), put("same", "1"));
-    return each;
-  }) as [Recording, Recording];
+  const historyWith = (key: string): Recording => {
+    const history = fill(new Recording(), 30);
+    history.send(put(key, "1"), put("same", "1"));
+    return history;
+  };
+  const member = historyWith("acknowledged");
+  const fork = historyWith("foreign");
   fill(fork, 30, "later").send(compact(2));
   const report = await assertPartial(fork, { db: fork.commit(), wal: member.wal() });
   assert.match(report.state, /^acknowledged /mu);
