@@ -101,12 +101,12 @@ export function dataDirOf(path: string): string | null {
   return /^(.+)\/member\/snap\/db$/u.exec(absolutePath(path))?.[1] ?? null;
 }
 
-/** Reads from a WAL. Returns null if that is damaged, which says nothing about the database. */
-function unlessWalError<T>(read: () => T): T | null {
+/** Reads from a WAL, or returns why it cannot. That says nothing about the database. */
+function orWalError<T>(read: () => T): T | WalError {
   try {
     return read();
   } catch (error) {
-    if (error instanceof WalError) return null;
+    if (error instanceof WalError) return error;
     throw error;
   }
 }
@@ -119,11 +119,18 @@ function unlessWalError<T>(read: () => T): T | null {
 export function snapshotIndexIn({ disk }: World, dataDir: string | null): number {
   if (dataDir === null) return 0;
   const snapshots = new SnapDirectory(disk, `${dataDir}/member/snap`);
-  const recorded = unlessWalError(() => validSnapshots({ disk, dir: `${dataDir}/member/wal` }));
+  const found = orWalError(() => validSnapshots({ disk, dir: `${dataDir}/member/wal` }));
+  const recorded = found instanceof WalError ? [] : found;
   const newest = snapshots
     .list()
-    .find(({ index }) => !recorded?.length || recorded.some((each) => each.index === index));
+    .find(({ index }) => recorded.length === 0 || recorded.some((each) => each.index === index));
   return newest && !disk.existsSync(snapshots.databasePath(newest.index)) ? newest.index : 0;
+}
+
+/** What the WAL tells about a database. The kinds are those of `CheckReport`. */
+export interface LogFinding {
+  readonly kind: "problem" | "doubt" | "warning";
+  readonly text: string;
 }
 
 /**
@@ -131,30 +138,35 @@ export function snapshotIndexIn({ disk }: World, dataDir: string | null): number
  * a start does. Unlike a start, it also compares long values. Returns null if it finds nothing.
  * @throws DiskError.
  */
-export function findingBesideLog(
-  world: World,
-  file: FileId,
-  dataDir: string,
-): { readonly text: string; readonly isProven: boolean } | null {
+export function findingBesideLog(world: World, file: FileId, dataDir: string): LogFinding | null {
   const { disk, hashSeed } = world;
   const pages = new CountedPages(disk, file, `${dataDir}/member/snap/db`);
   // Checksums prove more than the log can.
   if (pages.hasChecksums) return null;
   const place = { disk, dir: `${dataDir}/member/wal` };
-  const start = unlessWalError(() => validSnapshots(place).at(-1));
-  const log = start && unlessWalError(() => readWal(place, start));
-  if (!start || !log) return null;
+  const starts = orWalError(() => validSnapshots(place));
+  if (starts instanceof WalError) return warningOf(starts);
+  const start = starts.at(-1);
+  if (start === undefined) return null;
+  const log = orWalError(() => readWal(place, start));
+  if (log instanceof WalError) return warningOf(log);
   const reader = new ReadOnlyBackend(pages);
   const keys = { ...rebuildIndex(reader, hashSeed, readCompactionMarks(reader).scheduled), reader };
   const hardState = log.hardState ?? { commit: 0 };
   const logged = { entries: log.entries, hardState, snapshotTerm: start.term };
   const schema = readSchema(reader);
   const problem = inOneGo(comparingWithLog(keys, schema, logged));
-  if (problem !== null) return { text: problem, isProven: true };
+  if (problem !== null) return { kind: "problem", text: problem };
   const revision = damagedValueIn(reader, log.entries, schema.consistentIndex);
   if (revision === null) return null;
   const text = `a part of the value of revision ${revision} differs from its put in the WAL`;
-  return { text, isProven: false };
+  return { kind: "doubt", text };
+}
+
+/** A WAL that is elsewhere is no sign of damage, and a start repairs a torn end. */
+function warningOf({ code, file }: WalError): LogFinding | null {
+  if (code === "not-found" || code === "torn") return null;
+  return { kind: "warning", text: `its values are not compared with the damaged WAL ${file}` };
 }
 
 /** The command that gets the keys out of a data directory or a database file. */

@@ -39,10 +39,7 @@ export function checkAlignment(
     else if (base.tree !== null && !lookBack.hasAnchor) findings.doubt("position", unconfirmed);
     return;
   }
-  if (base.list !== null && base.survey === evidence.survey && lacksLoggedWrites(trial)) {
-    const reason = "the database lacks writes of the WAL, as if it came from somewhere else";
-    for (const name of ["tree", "history"] as const) findings.doubt(name, reason);
-  }
+  if (base.list !== null && base.survey === evidence.survey) checkLoggedWrites(trial);
   if (base.list !== null && lookBack.confirmedKeys === 0 && skipsChangesAfterRestore(trial))
     findings.doubt(
       "position",
@@ -65,10 +62,21 @@ export function checkAlignment(
 }
 
 /**
- * True if the log has writes that a commit does not show, and that no replay adds. The index of a
- * commit proves nothing about that: the file may be a snapshot, an old copy or another cluster's.
+ * Records a doubt if the log has writes that a commit does not show, and that no replay adds. The
+ * index of a commit proves nothing: the file may be a snapshot, an old copy or another cluster's.
  */
-function lacksLoggedWrites({ evidence, base }: Trial): boolean {
+function checkLoggedWrites(trial: Trial): void {
+  const { findings } = trial;
+  const writes = loggedWritesIn(trial);
+  // The tree is not doubted then, because the log would bring back keys that were deleted later.
+  if (writes === "perhaps compacted")
+    findings.doubt("history", "the database has compacted past the WAL, and lacks writes of it");
+  if (writes !== "missing") return;
+  const reason = "the database lacks writes of the WAL, as if it came from somewhere else";
+  for (const name of ["tree", "history"] as const) findings.doubt(name, reason);
+}
+
+function loggedWritesIn({ evidence, base }: Trial): "stored" | "missing" | "perhaps compacted" {
   const { log, puts } = evidence;
   const hasAnchor = puts.anchors().next().done !== true;
   const isContinued = base.run.length > 0;
@@ -76,8 +84,8 @@ function lacksLoggedWrites({ evidence, base }: Trial): boolean {
     ? base.run
     : log.runs.findLast(({ isAuthentic, lastWrite }) => isAuthentic && lastWrite > 0);
   // `LookBack` compares a run that continues the commit, but it excuses puts that may have failed.
-  if (run === undefined || (isContinued && hasAnchor)) return false;
-  if (!isContinued && !hasAnchor) return true;
+  if (run === undefined || (isContinued && hasAnchor)) return "stored";
+  if (!isContinued && !hasAnchor) return "missing";
   const writes = new LastWrites(evidence, isContinued ? base.index : Infinity);
   const isCompactedPastLog = [...puts.anchors()].every(
     ({ revision }) => revision < base.compactRevision,
@@ -87,14 +95,18 @@ function lacksLoggedWrites({ evidence, base }: Trial): boolean {
   const mayBeCompacted = base.index > run.last && isCompactedPastLog && !log.beginsWithRestore;
   let stored = 0;
   let missing = 0;
+  let lacksCertainWrite = false;
   for (const [name, write] of writes.byKey) {
     const key = byteBuffer(name);
     if (write.run !== run || write.isDeletion || writes.mayBeUndone(key, write)) continue;
     if (puts.isStored(writes.putOf(key, write))) stored += 1;
-    else if (writes.isCertain(write) && !mayBeCompacted) return true;
-    else missing += 1;
+    else {
+      missing += 1;
+      lacksCertainWrite ||= writes.isCertain(write);
+    }
   }
-  return missing > stored;
+  if (missing > stored || (lacksCertainWrite && !mayBeCompacted)) return "missing";
+  return lacksCertainWrite ? "perhaps compacted" : "stored";
 }
 
 /**

@@ -167,6 +167,7 @@ class LeaseSearch {
     for (const list of lists.toReversed()) {
       const leaves = leasesOf(list);
       if (leaves === null || this.#predatesLog(leaves.flat(), list)) continue;
+      if (this.#mayHaveUnloggedChange(list)) continue;
       const isLast =
         base.trust === "intact" && list.index === all.at(-1)!.index && isWithin(list, base);
       if (isLast && !this.#lacksOldLease(leaves.flat()) && !this.#hasNewerVersion(leaves.flat()))
@@ -227,12 +228,19 @@ class LeaseSearch {
       const records = isOfCommit && isWithin(list, base) ? leasesOf(list)?.flat() : undefined;
       if (
         records !== undefined &&
+        !this.#mayHaveUnloggedChange(list) &&
         this.#fitsLogAt(records, list.index) &&
         !this.#hasNewerVersion(records)
       )
         return this.#atBase(records, list.index);
     }
     return this.#unproven();
+  }
+
+  /** True if the base is beyond the log, where nothing shows that a page is no older version. */
+  #mayHaveUnloggedChange(list: BucketList): boolean {
+    const isUnlogged = list === this.#base.list && this.#evidence.log.hasLostEntry(list.index);
+    return isUnlogged && !isDated(list, "lease");
   }
 
   /** True if a bucket has each lease as its last request up to `index` has left it. */

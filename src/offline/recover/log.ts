@@ -93,6 +93,11 @@ export class DamagedLog {
     this.#isScanned = true;
   }
 
+  /** True if an applied entry is beyond the log's end, and a lost write may be the cause. */
+  hasLostEntry(index: number): boolean {
+    return index > (this.runs.at(-1)?.last ?? Infinity) && !this.isCutOff;
+  }
+
   /** The term of an entry; 0 if no run has it. */
   termAt(index: number): number {
     return (

@@ -217,6 +217,15 @@ function timeText(timeMs: number | null): string | null {
   return timeMs === null ? null : new Date(timeMs).toISOString();
 }
 
+function timesOf(result: Finished): Pick<RecoveryReport, "time" | "lastWriteTime"> {
+  const timeMs = result.time.ofLeaseMs ?? result.time.ofAnyMs;
+  const lastWriteMs = timeMs && Math.max(timeMs, result.laterTime.ofAnyMs ?? 0);
+  return {
+    time: timeText(timeMs),
+    lastWriteTime: result.endsUndated ? null : timeText(lastWriteMs),
+  };
+}
+
 function reportOf(
   { world, evidence }: Workplace,
   search: BaseSearch,
@@ -229,7 +238,6 @@ function reportOf(
   const { member, otherMembers } = describeMembers(evidence, base.list);
   const committed = Math.max(evidence.committedIndex, base.index);
   const other = otherHistoryOf(evidence, search, result);
-  const timeMs = result.time.ofLeaseMs ?? result.time.ofAnyMs;
   // The entries of a start that took no writes are no loss.
   const isAtEnd = evidence.endsWithoutWrites(base.run, index);
   const damagedValues =
@@ -244,8 +252,7 @@ function reportOf(
     choice,
     output: null,
     damagedValues: null,
-    time: timeText(timeMs),
-    lastWriteTime: timeText(timeMs && Math.max(timeMs, result.laterTime.ofAnyMs ?? 0)),
+    ...timesOf(result),
     affected: result.affected,
     isAffectedComplete: result.isAffectedComplete && other === null,
     dangling: result.dangling,

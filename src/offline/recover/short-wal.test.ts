@@ -4,8 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Files, recovered } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES } from "./testing/pages.ts";
-import { fill, Recording } from "./testing/recording.ts";
-import { addUser, compact, del, deleteUser, put } from "./testing/requests.ts";
+import { fill, Recording, stateText } from "./testing/recording.ts";
+import { addUser, compact, del, deleteUser, grant, put, revoke } from "./testing/requests.ts";
 
 async function assertPartial(member: Recording, files: Files) {
   const report = await recovered(member, files, { allowsPartial: true });
@@ -20,17 +20,25 @@ test("keys that were deleted and compacted after the end of the WAL stay deleted
   fill(member, 10, "later").send(compact(member.revision));
   // Later commits overwrite the free pages with the deleted keys.
   for (let count = 0; count < 5; count += 1) fill(member, 20, `late ${count}`).commit();
-  const report = await recovered(member, { db: member.commit(), wal }, { allowsRollback: true });
-  assert.equal(report.verdict, "consistent", report.doubts.join());
-  assert.equal(report.index, member.index);
+  const report = await recovered(member, { db: member.commit(), wal }, { allowsPartial: true });
+  assert.equal(report.verdict, "partial", "the files of a clone would look the same");
+  assert.equal(report.state, stateText(member.state));
+});
+
+function historyWith(key: string): Recording {
+  const history = fill(new Recording(), 30);
+  history.send(put(key, "1"), put("same", "1"));
+  return history;
+}
+
+test("a compaction past the WAL does not make the database of a clone consistent", async () => {
+  const clone = fill(historyWith("foreign"), 30, "later");
+  clone.send(compact(clone.revision));
+  for (let count = 0; count < 5; count += 1) fill(clone, 20, `late ${count}`).commit();
+  await assertPartial(clone, { db: clone.commit(), wal: historyWith("acknowledged").wal() });
 });
 
 test("a compaction within the WAL does not explain a write that the database lacks", async () => {
-  const historyWith = (key: string): Recording => {
-    const history = fill(new Recording(), 30);
-    history.send(put(key, "1"), put("same", "1"));
-    return history;
-  };
   const member = historyWith("acknowledged");
   const fork = historyWith("foreign");
   fill(fork, 30, "later").send(compact(2));
@@ -56,3 +64,20 @@ test("far ahead of the WAL, an older page of users or of a value is not believed
   damaged.fill("x", block * PAGE_BYTES, (block + 1) * PAGE_BYTES);
   await assertPartial(other, { db: damaged, wal: shortWal });
 });
+
+for (const choosesIds of [false, true]) {
+  test(`beyond the WAL, an older page of leases is doubted (chosen: ${choosesIds})`, async () => {
+    const member = new Recording();
+    const ids: bigint[] = [];
+    for (let at = 0; at < 70; at++) {
+      ids.push(choosesIds ? BigInt(at + 1) : member.nextRequestId);
+      member.send(grant(ids.at(-1)!));
+    }
+    const old = new Layout(fill(member, 20).commit());
+    const wal = member.wal();
+    member.send(revoke(ids[0]!));
+    const now = new Layout(fill(member, 60, "more").commit());
+    const db = now.replaced(now.rootOf("lease"), old, old.rootOf("lease"));
+    await assertPartial(member, { db, wal });
+  });
+}

@@ -170,7 +170,7 @@ function isProven(
   if (AUTH_BUCKETS.every((name) => isDated(list, name))) return true;
   // After a change that the log has lost, nothing shows that a page is not an older version.
   const logEnd = evidence.log.runs.at(-1)?.last ?? Infinity;
-  const isUnlogged = list.index > logEnd && !evidence.log.isCutOff;
+  const isUnlogged = evidence.log.hasLostEntry(list.index);
   if (isUnlogged && !wasReached(evidence, { ...base, end: logEnd }, list, buckets)) return false;
   // One change frees the page of a bucket, and only a second one can write another version there.
   const isOverwritten = evidence.lists.some((later) => (authRevisionOf(later) ?? 0) > revision + 1);

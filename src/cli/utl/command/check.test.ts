@@ -58,6 +58,22 @@ test("check does not call a database sound while it warns of a loss", POSIX, asy
   assert.doesNotMatch(text, /sound/u);
 });
 
+test(
+  "check does not call a database sound that it cannot compare with its WAL",
+  POSIX,
+  async () => {
+    const member = fill(new Recording(), 60);
+    const db = member.commit();
+    const wal = member.wal();
+    const sound = await run(worldWith({ db, wal }), `check ${PATHS.db}`);
+    assert.match(sound.text, /db: sound/u);
+    wal[wal.indexOf("....", 2 * PAGE_BYTES)]! ^= 1;
+    const { text } = await run(worldWith({ db, wal }), `check ${PATHS.db}`);
+    assert.match(text, /damaged WAL.*db: inconclusive: /su);
+    assert.ok(text.includes(REMEDY), text);
+  },
+);
+
 test("a file without a database is not restored", POSIX, async () => {
   const digestOfNothing = createHash("sha256").digest();
   for (const db of [Buffer.alloc(0), digestOfNothing, Buffer.alloc(100), Buffer.alloc(16_384)]) {

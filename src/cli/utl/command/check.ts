@@ -26,11 +26,12 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const isCopied = dataDir !== null && found.digest === "right";
   const isWhole = dataDir !== null && found.problems.length === 0;
   const lost = isWhole ? findingBesideLog(world, source.file, dataDir) : null;
+  const unread = lost?.kind === "warning" ? lost.text : null;
   const judged = {
     ...found,
-    problems: lost?.isProven === true ? [lost.text] : found.problems,
-    doubt: found.doubt ?? (lost?.isProven === false ? lost.text : null),
-    warning: isCopied ? COPIED_SNAPSHOT : found.warning,
+    problems: lost?.kind === "problem" ? [lost.text] : found.problems,
+    doubt: found.doubt ?? (lost?.kind === "doubt" ? lost.text : null),
+    warning: isCopied ? COPIED_SNAPSHOT : (found.warning ?? unread),
   };
   // The writes after such a start have overwritten the evidence, and have not undone the loss.
   const hasCopy = dataDir !== null && hasStandingDoubt(world.disk, dataDir);
@@ -38,8 +39,11 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const earlier = `a start found that it has probably lost keys, and made the copy ${copy}`;
   const report = hasCopy ? { ...judged, doubt: earlier } : judged;
   if (report.warning !== null) {
-    const advice = "Compare its keys with another member or a backup";
-    world.err(`Warning: ${path}: ${report.warning}. ${advice}.\n`);
+    const advice =
+      report.warning === unread
+        ? `If no server starts on it, run: ${recoverCommandFor(dataDir!, keyFlagsOf(flags))}`
+        : "Compare its keys with another member or a backup.";
+    world.err(`Warning: ${path}: ${report.warning}. ${advice}\n`);
   }
   world.out(reportText(path, report, format));
   const count = report.problems.length;

@@ -146,9 +146,11 @@ function fileLines({ files, properties }: RecoveryReport): readonly string[] {
 }
 
 function timeLines({ time, lastWriteTime }: RecoveryReport): string[] {
-  if (time === null || lastWriteTime === null) return [];
-  const seconds = Math.round((Date.parse(lastWriteTime) - Date.parse(time)) / 1000);
+  if (time === null) return [];
   const text = time.replace("T", " ").replace(/\.\d+Z$/u, " UTC");
+  if (lastWriteTime === null)
+    return [`${text}; the time of the last write in the files is unknown`];
+  const seconds = Math.round((Date.parse(lastWriteTime) - Date.parse(time)) / 1000);
   return [seconds > 0 ? `${text}; the last write in the files was ${seconds} s later` : text];
 }
 

@@ -36,6 +36,22 @@ test("no choice is needed if the Leases prove a gap of under 20 s", async () => 
   assert.ok(report.unusedRevisions > 30, "the verdict still counts them");
 });
 
+test("the last Lease does not date the later writes of another program", async () => {
+  const { member, files } = withHoleInLog(5);
+  const db = fill(member, 30, "/app/").commit();
+  const wal = member.wal();
+  wal.set(files.wal!);
+  for (const later of [
+    { db, wal },
+    { db, wal: files.wal },
+    { db: files.db, wal },
+  ]) {
+    const report = await recovered(member, later, { allowsRollback: true });
+    assert.equal(report.lastWriteTime, null);
+    assert.equal((await recovered(member, later)).output, null);
+  }
+});
+
 test("a whole database can be had after a short gap, although the WAL has two faults", async () => {
   const { member, files } = withHoleInLog(5);
   const wal = files.wal!.subarray(0, -PAGE_BYTES);

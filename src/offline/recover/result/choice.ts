@@ -164,7 +164,7 @@ export function gapMs(result: Finished): number | null {
   const { time, laterTime } = result;
   if (time.ofLeaseMs === null || laterTime.ofLeaseMs === null) return null;
   const gap = Math.max(0, laterTime.ofAnyMs! - time.ofLeaseMs);
-  return gap < SHORT_GAP_MS && hasClockGoneBack(result) ? null : gap;
+  return gap < SHORT_GAP_MS && (result.endsUndated || hasClockGoneBack(result)) ? null : gap;
 }
 
 /** True if a Lease that a result lacks has a time well before the result's own. */

@@ -35,6 +35,8 @@ export interface Finished extends Result {
   /** The times in its objects, and those in the writes that it lacks. */
   readonly time: LatestTime;
   readonly laterTime: LatestTime;
+  /** True if the last of the writes that it lacks may be much later than `laterTime`. */
+  readonly endsUndated: boolean;
   /** The values that did not decode, and that it no longer has. */
   readonly removed: readonly KeyValue[];
   readonly hasLostUsers: boolean;
@@ -129,6 +131,7 @@ function mend(trial: Trial, result: Result, mending: Mending): Finished {
     dangling: objects.dangling(),
     time: objects.time,
     laterTime: later.time,
+    endsUndated: later.endsUndated,
     removed,
     hasLostUsers:
       mayHaveHadAuth(trial) && !findings.isProven("users") && !state.authStore.isEnabled,
