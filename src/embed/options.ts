@@ -108,12 +108,14 @@ export function checkOptions(options: MemberOptions): CheckedOptions {
   if (outcome.kind !== "run") {
     throw new RangeError(`startMember: ${"message" in outcome ? outcome.message : outcome.kind}`);
   }
+  const { command, file } = outcome.config.encryptionKey;
   // The flags cannot say "no listener": there, an empty list means the default port.
   const config: MemberConfig = {
     ...outcome.config,
     // Unlike the server, the host process may change its working directory.
     dataDir: absolutePath(outcome.config.dataDir),
     walDir: absolutePath(outcome.config.walDir),
+    encryptionKey: { command, file: file && absolutePath(file) },
     ...("listen-peer-urls" in flags ? {} : { listenPeerUrls: [] }),
     ...("listen-client-urls" in flags ? {} : { listenClientUrls: [] }),
     ...("listen-client-urls" in flags || "advertise-client-urls" in flags

@@ -15,6 +15,9 @@ export type { ByteString };
 /** The default of kube-apiserver's --etcd-prefix, with the slash that follows it. */
 export const REGISTRY_PREFIX = "/registry/";
 
+/** API servers take turns in compacting through this key, which is outside of their prefix. */
+export const COMPACTION_KEY = "compact_rev_key";
+
 /** The default roots of the API servers: that of Kubernetes, and the two of OpenShift. */
 const REGISTRIES = [REGISTRY_PREFIX, "/kubernetes.io/", "/openshift.io/"];
 /** The longest result of `prefixOf`. A root, a group of 253 bytes and a resource of 63 fit. */

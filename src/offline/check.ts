@@ -147,7 +147,7 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const starts = orWalError(() => validSnapshots(place));
   if (starts instanceof WalError) return warningOf(starts);
   const start = starts.at(-1);
-  if (start === undefined) return null;
+  if (start === undefined) return { kind: "warning", text: "its WAL has no valid Raft snapshot" };
   const log = orWalError(() => readWal(place, start));
   if (log instanceof WalError) return warningOf(log);
   const reader = new ReadOnlyBackend(pages);
@@ -158,9 +158,15 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const problem = inOneGo(comparingWithLog(keys, schema, logged));
   if (problem !== null) return { kind: "problem", text: problem };
   const revision = damagedValueIn(reader, log.entries, schema.consistentIndex);
-  if (revision === null) return null;
-  const text = `a part of the value of revision ${revision} differs from its put in the WAL`;
-  return { kind: "doubt", text };
+  if (revision !== null) {
+    const text = `a part of the value of revision ${revision} differs from its put in the WAL`;
+    return { kind: "doubt", text };
+  }
+  // A reader takes a block of zeros for the end of the log.
+  const lastIndex = log.entries.at(-1)?.index ?? start.index;
+  if (lastIndex >= schema.consistentIndex) return null;
+  const text = `its WAL can be read only to entry ${lastIndex} of ${schema.consistentIndex}`;
+  return { kind: "warning", text };
 }
 
 /** A WAL that is elsewhere is no sign of damage, and a start repairs a torn end. */

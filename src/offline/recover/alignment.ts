@@ -39,7 +39,13 @@ export function checkAlignment(
     else if (base.tree !== null && !lookBack.hasAnchor) findings.doubt("position", unconfirmed);
     return;
   }
-  if (base.list !== null && base.survey === evidence.survey) checkLoggedWrites(trial);
+  if (base.list !== null && base.survey === evidence.survey && lacksLoggedWrites(trial)) {
+    const reason = "the database lacks writes of the WAL, as if it came from somewhere else";
+    for (const name of ["tree", "history"] as const) findings.doubt(name, reason);
+  }
+  // The tree is not doubted, because the log would then bring back keys that were deleted later.
+  if (base.list !== null && base.survey === evidence.survey && isCompactedPastLog(trial))
+    findings.doubt("history", "the database has compacted past the WAL, which cannot confirm it");
   if (base.list !== null && lookBack.confirmedKeys === 0 && skipsChangesAfterRestore(trial))
     findings.doubt(
       "position",
@@ -62,21 +68,11 @@ export function checkAlignment(
 }
 
 /**
- * Records a doubt if the log has writes that a commit does not show, and that no replay adds. The
- * index of a commit proves nothing: the file may be a snapshot, an old copy or another cluster's.
+ * True if the log has writes that a commit does not show, and that no replay adds. The index of a
+ * commit proves nothing about that: the file may be a snapshot, an old copy or another cluster's.
  */
-function checkLoggedWrites(trial: Trial): void {
-  const { findings } = trial;
-  const writes = loggedWritesIn(trial);
-  // The tree is not doubted then, because the log would bring back keys that were deleted later.
-  if (writes === "perhaps compacted")
-    findings.doubt("history", "the database has compacted past the WAL, and lacks writes of it");
-  if (writes !== "missing") return;
-  const reason = "the database lacks writes of the WAL, as if it came from somewhere else";
-  for (const name of ["tree", "history"] as const) findings.doubt(name, reason);
-}
-
-function loggedWritesIn({ evidence, base }: Trial): "stored" | "missing" | "perhaps compacted" {
+function lacksLoggedWrites(trial: Trial): boolean {
+  const { evidence, base } = trial;
   const { log, puts } = evidence;
   const hasAnchor = puts.anchors().next().done !== true;
   const isContinued = base.run.length > 0;
@@ -84,29 +80,30 @@ function loggedWritesIn({ evidence, base }: Trial): "stored" | "missing" | "perh
     ? base.run
     : log.runs.findLast(({ isAuthentic, lastWrite }) => isAuthentic && lastWrite > 0);
   // `LookBack` compares a run that continues the commit, but it excuses puts that may have failed.
-  if (run === undefined || (isContinued && hasAnchor)) return "stored";
-  if (!isContinued && !hasAnchor) return "missing";
+  if (run === undefined || (isContinued && hasAnchor)) return false;
+  if (!isContinued && !hasAnchor) return true;
   const writes = new LastWrites(evidence, isContinued ? base.index : Infinity);
-  const isCompactedPastLog = [...puts.anchors()].every(
-    ({ revision }) => revision < base.compactRevision,
-  );
   // A database that is ahead of its log may have replaced a put, and compacted it. After a restore,
   // the former cluster's database looks like that too.
-  const mayBeCompacted = base.index > run.last && isCompactedPastLog && !log.beginsWithRestore;
+  const mayBeCompacted = isCompactedPastLog(trial) && !log.beginsWithRestore;
   let stored = 0;
   let missing = 0;
-  let lacksCertainWrite = false;
   for (const [name, write] of writes.byKey) {
     const key = byteBuffer(name);
     if (write.run !== run || write.isDeletion || writes.mayBeUndone(key, write)) continue;
     if (puts.isStored(writes.putOf(key, write))) stored += 1;
-    else {
-      missing += 1;
-      lacksCertainWrite ||= writes.isCertain(write);
-    }
+    else if (writes.isCertain(write) && !mayBeCompacted) return true;
+    else missing += 1;
   }
-  if (missing > stored || (lacksCertainWrite && !mayBeCompacted)) return "missing";
-  return lacksCertainWrite ? "perhaps compacted" : "stored";
+  return missing > stored;
+}
+
+/** True if a commit is ahead of the log, and may have compacted all of the log's changes. */
+function isCompactedPastLog({ evidence: { log, puts }, base }: Trial): boolean {
+  const run = log.runs.findLast(({ isAuthentic, lastWrite }) => isAuthentic && lastWrite > 0);
+  if (run === undefined || base.run.length > 0 || base.index <= run.last) return false;
+  const { compactRevision } = base;
+  return compactRevision > 0 && [...puts.anchors()].every((put) => put.revision < compactRevision);
 }
 
 /**

@@ -28,6 +28,7 @@ import { failsChecksum } from "./users.ts";
 
 /** A server takes lease ids from the counter of its requests, which has this many bits. */
 const COUNTER_BITS = 48n;
+const UNPROVEN = "the leases may be from another moment than the keys";
 
 /** The leases at the index of a base. */
 export interface Leases {
@@ -68,6 +69,10 @@ export function findLeases(
 ): Leases {
   if (base.trust !== "exact") {
     const leases = new LeaseSearch(evidence, base, hints, findings).find();
+    const { list } = base;
+    // After a change that the log has lost, nothing shows that a page is not an older version.
+    if (list !== null && !isDated(list, "lease") && evidence.log.hasLostEntry(list.index))
+      findings.doubt("leases", UNPROVEN);
     findings.prove("leases", "a version of their bucket fits the log");
     return leases;
   }
@@ -167,7 +172,6 @@ class LeaseSearch {
     for (const list of lists.toReversed()) {
       const leaves = leasesOf(list);
       if (leaves === null || this.#predatesLog(leaves.flat(), list)) continue;
-      if (this.#mayHaveUnloggedChange(list)) continue;
       const isLast =
         base.trust === "intact" && list.index === all.at(-1)!.index && isWithin(list, base);
       if (isLast && !this.#lacksOldLease(leaves.flat()) && !this.#hasNewerVersion(leaves.flat()))
@@ -207,7 +211,7 @@ class LeaseSearch {
   }
 
   #unproven(): Leases {
-    this.#findings.doubt("leases", "the leases may be from another moment than the keys");
+    this.#findings.doubt("leases", UNPROVEN);
     return this.#atBase([...this.#seen.values()], null);
   }
 
@@ -228,19 +232,12 @@ class LeaseSearch {
       const records = isOfCommit && isWithin(list, base) ? leasesOf(list)?.flat() : undefined;
       if (
         records !== undefined &&
-        !this.#mayHaveUnloggedChange(list) &&
         this.#fitsLogAt(records, list.index) &&
         !this.#hasNewerVersion(records)
       )
         return this.#atBase(records, list.index);
     }
     return this.#unproven();
-  }
-
-  /** True if the base is beyond the log, where nothing shows that a page is no older version. */
-  #mayHaveUnloggedChange(list: BucketList): boolean {
-    const isUnlogged = list === this.#base.list && this.#evidence.log.hasLostEntry(list.index);
-    return isUnlogged && !isDated(list, "lease");
   }
 
   /** True if a bucket has each lease as its last request up to `index` has left it. */

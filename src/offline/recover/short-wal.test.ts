@@ -2,10 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Cluster } from "./testing/cluster.ts";
 import { type Files, recovered } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES } from "./testing/pages.ts";
 import { fill, Recording, stateText } from "./testing/recording.ts";
-import { addUser, compact, del, deleteUser, grant, put, revoke } from "./testing/requests.ts";
+import { addUser, compact, del, deleteUser, grant, put, revoke, txn } from "./testing/requests.ts";
 
 async function assertPartial(member: Recording, files: Files) {
   const report = await recovered(member, files, { allowsPartial: true });
@@ -35,7 +36,11 @@ test("a compaction past the WAL does not make the database of a clone consistent
   const clone = fill(historyWith("foreign"), 30, "later");
   clone.send(compact(clone.revision));
   for (let count = 0; count < 5; count += 1) fill(clone, 20, `late ${count}`).commit();
-  await assertPartial(clone, { db: clone.commit(), wal: historyWith("acknowledged").wal() });
+  for (const write of [put("own", "1"), txn([put("own", "1")], 0), del("key2")]) {
+    const original = fill(new Recording(), 30);
+    original.send(write, put("same", "1"));
+    await assertPartial(clone, { db: clone.commit(), wal: original.wal() });
+  }
 });
 
 test("a compaction within the WAL does not explain a write that the database lacks", async () => {
@@ -79,5 +84,16 @@ for (const choosesIds of [false, true]) {
     const now = new Layout(fill(member, 60, "more").commit());
     const db = now.replaced(now.rootOf("lease"), old, old.rootOf("lease"));
     await assertPartial(member, { db, wal });
+    const whole = await assertPartial(member, { db: now.bytes, wal });
+    assert.equal(whole.state, stateText(member.state), "no free page brings a lease back");
   });
 }
+
+test("a doubt about the page of the leases does not cost the last seconds unasked", async () => {
+  const member = new Cluster();
+  for (let at = 0; at < 70; at++) member.send(grant(member.nextRequestId));
+  const wal = member.pad(30).renew(0).wal();
+  const report = await recovered(member, { db: member.pad(60).renew(5).commit(), wal });
+  assert.equal(report.output, null);
+  assert.equal(report.choice?.recommended, "later");
+});

@@ -109,9 +109,10 @@ export async function tryRecovery(
 export async function cutRandomHistory(seed: number): Promise<string[]> {
   const history = new RandomHistory(seed);
   const verdicts: string[] = [];
-  for (let cut = 0; cut <= CUTS_OF_HISTORY; cut++) {
+  for (let cut = 0; cut <= 2 * CUTS_OF_HISTORY; cut++) {
     try {
-      const files = cut === 0 ? history.sound() : history.cut();
+      const isQuiet = cut > CUTS_OF_HISTORY;
+      const files = cut === 0 ? history.sound() : isQuiet ? history.quietCut() : history.cut();
       verdicts.push((await recovered(history.recording, files, { allowsRollback: true })).verdict);
     } catch (cause) {
       if (!String(cause).includes("no key can be recovered"))

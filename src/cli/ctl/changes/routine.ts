@@ -4,6 +4,7 @@
 // is no evidence, because a person can edit a status, a lease or an event too.
 
 import { byteText } from "../../../base/text.ts";
+import { COMPACTION_KEY } from "../../../kubernetes/keys.ts";
 import {
   hasKubernetesMagic,
   isEncrypted,
@@ -31,8 +32,6 @@ const HAND_TOOL = /^(kubectl|oc|helm|k9s|curl|Wget|Mozilla|node-fetch)\b/;
 const LEADER_ANNOTATION = "control-plane.alpha.kubernetes.io/leader";
 /** API servers announce themselves under these keys, which their API does not serve. */
 const API_SERVER_LEASE = /\/(masterleases|peerserverleases)\/[^/]+$/;
-/** API servers take turns in compacting through this key. */
-const COMPACTION_KEY = "compact_rev_key";
 
 const EVENTS: ReadonlySet<string> = new Set(["v1 Event", "events.k8s.io/v1 Event"]);
 const ENDPOINTS: ReadonlySet<string> = new Set([

@@ -6,12 +6,14 @@ import { test } from "node:test";
 import { inOneGo } from "../../../base/sliced.ts";
 import { needs } from "../../../base/testing/needs.ts";
 import { PATHS, worldWith } from "../../../offline/recover/testing/directory.ts";
-import { Layout, PAGE_BYTES } from "../../../offline/recover/testing/pages.ts";
-import { fill, Recording } from "../../../offline/recover/testing/recording.ts";
+import { Layout, PAGE_BYTES, zeroed } from "../../../offline/recover/testing/pages.ts";
+import { fill, Recording, segmentOf } from "../../../offline/recover/testing/recording.ts";
 import { put } from "../../../offline/recover/testing/requests.ts";
 import type { World } from "../../../offline/world.ts";
 import { copyingAside } from "../../../replica/storage/doubt.ts";
 import { bytesOf } from "../../../storage/restore/testing/rig.ts";
+import { encodeSnapshot } from "../../../storage/wal/codec.ts";
+import { RecordType } from "../../../storage/wal/format.ts";
 import { runUtl } from "../run.ts";
 
 const POSIX = needs("POSIX paths");
@@ -64,9 +66,14 @@ test(
   async () => {
     const member = fill(new Recording(), 60);
     const db = member.commit();
-    const wal = member.wal();
+    const start = encodeSnapshot({ index: 0, term: 0, confState: null });
+    const wal = segmentOf([[RecordType.snapshot, start], ...member.entries]);
+    const purged = await run(worldWith({ db, wal: member.wal() }), `check ${PATHS.db}`);
+    assert.match(purged.text, /no valid Raft snapshot.*db: inconclusive: /su);
     const sound = await run(worldWith({ db, wal }), `check ${PATHS.db}`);
     assert.match(sound.text, /db: sound/u);
+    const hole = await run(worldWith({ db, wal: zeroed(wal, 2) }), `check ${PATHS.db}`);
+    assert.match(hole.text, /WAL can be read only to.*db: inconclusive: /su);
     wal[wal.indexOf("....", 2 * PAGE_BYTES)]! ^= 1;
     const { text } = await run(worldWith({ db, wal }), `check ${PATHS.db}`);
     assert.match(text, /damaged WAL.*db: inconclusive: /su);

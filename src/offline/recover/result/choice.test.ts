@@ -7,7 +7,7 @@ import { Cluster, object, START_MS, withHoleInLog } from "../testing/cluster.ts"
 import { recovered } from "../testing/directory.ts";
 import { Layout, PAGE_BYTES, zeroed } from "../testing/pages.ts";
 import { fill, Recording, stateText } from "../testing/recording.ts";
-import { compact, enableAuth, put } from "../testing/requests.ts";
+import { compact, del, enableAuth, put } from "../testing/requests.ts";
 
 const PARTIAL = { allowsPartial: true };
 
@@ -36,20 +36,35 @@ test("no choice is needed if the Leases prove a gap of under 20 s", async () => 
   assert.ok(report.unusedRevisions > 30, "the verdict still counts them");
 });
 
-test("the last Lease does not date the later writes of another program", async () => {
+const LATER_WRITES = {
+  puts: (member: Recording) => fill(member, 30, "/app/"),
+  "deletion of a range": (member: Recording) => member.send(del("/settled", "/settled0")),
+  "changes of users": (member: Recording) => member.send(...enableAuth()),
+};
+
+for (const [name, write] of Object.entries(LATER_WRITES)) {
+  test(`the last Lease does not date the ${name} after it`, async () => {
+    const { member, files } = withHoleInLog(5);
+    write(member);
+    const db = member.commit();
+    const wal = member.wal();
+    wal.set(files.wal!);
+    const inBoth = { db, wal };
+    const inDatabase = { db, wal: files.wal };
+    const inLog = { db: files.db, wal };
+    for (const later of [inBoth, inDatabase, inLog]) {
+      const report = await recovered(member, later, { allowsRollback: true });
+      assert.equal(report.lastWriteTime, null);
+      assert.equal((await recovered(member, later)).output, null);
+    }
+  });
+}
+
+test("the key of the API server's compactions is no write of another program", async () => {
   const { member, files } = withHoleInLog(5);
-  const db = fill(member, 30, "/app/").commit();
-  const wal = member.wal();
-  wal.set(files.wal!);
-  for (const later of [
-    { db, wal },
-    { db, wal: files.wal },
-    { db: files.db, wal },
-  ]) {
-    const report = await recovered(member, later, { allowsRollback: true });
-    assert.equal(report.lastWriteTime, null);
-    assert.equal((await recovered(member, later)).output, null);
-  }
+  member.send(put("compact_rev_key", "1"));
+  const report = await recovered(member, { db: member.commit(), wal: files.wal });
+  assert.notEqual(report.lastWriteTime, null);
 });
 
 test("a whole database can be had after a short gap, although the WAL has two faults", async () => {

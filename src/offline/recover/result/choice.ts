@@ -4,7 +4,7 @@ import { byteText } from "../../../base/text.ts";
 import { UNEXPLAINED_KEYS } from "../../../storage/salvage/restored-keys.ts";
 import type { Workplace } from "../attempt.ts";
 import type { Evidence } from "../evidence.ts";
-import { isMerelyUnchecked } from "../properties.ts";
+import { isMerelyUnchecked, obstaclesAmong } from "../properties.ts";
 import type { Choice } from "../report.ts";
 import { SETTLED_BYTES } from "../run.ts";
 import type { BaseSearch, Result } from "../search.ts";
@@ -85,9 +85,13 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
   const { revision, keys } = later.contents;
   // The later writes may be those that the former cluster took while its snapshot was downloaded.
   const mayBeFormer = mayHaveFormerLeaves(evidence) && evidence.likelyLoss === null;
+  // An older page of leases does less harm than the loss of acknowledged writes.
+  const doubtsOnlyLeases =
+    isWhole && obstaclesAmong(later.findings.properties).every(({ name }) => name === "leases");
+  const isOpen = !isShort || doubtsOnlyLeases;
   const choice: Choice = {
-    isOpen: !isShort,
-    recommended: isShort || losesMore || mayBeFormer ? "older" : "later",
+    isOpen,
+    recommended: !isOpen || losesMore || mayBeFormer ? "older" : "later",
     older: olderSide,
     later: { revision, keys, flags: ["--allow-partial"], doubts, affectedKeys },
   };

@@ -19,6 +19,7 @@ import { LastWrites } from "./last-writes.ts";
 import { LaterTraces } from "./later-traces.ts";
 import { type LatestTime, LiveObjects } from "./objects.ts";
 import { findReplacements, type Replacement } from "./replacements.ts";
+import { hasUndatedWrites } from "./undated-writes.ts";
 
 /** An operator can look at this many keys, so they are always listed. */
 const DOUBTED_KEYS_MIN = 100;
@@ -131,7 +132,7 @@ function mend(trial: Trial, result: Result, mending: Mending): Finished {
     dangling: objects.dangling(),
     time: objects.time,
     laterTime: later.time,
-    endsUndated: later.endsUndated,
+    endsUndated: objects.time.ofAnyMs !== null && hasUndatedWrites(trial, result.contents),
     removed,
     hasLostUsers:
       mayHaveHadAuth(trial) && !findings.isProven("users") && !state.authStore.isEnabled,

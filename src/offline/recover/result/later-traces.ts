@@ -1,8 +1,6 @@
 // Compares a result with what the files tell about later writes, and names the keys that differ.
 
 import { byteBuffer, byteText } from "../../../base/text.ts";
-import type { InspectedObject } from "../../../kubernetes/inspect.ts";
-import { registryOf } from "../../../kubernetes/keys.ts";
 import type { KeyValue } from "../../../proto/gen/mvccpb.ts";
 import { copiesOf } from "../../../storage/salvage/merge.ts";
 import { isClean } from "../copy-base.ts";
@@ -21,25 +19,11 @@ function effectOf(live: KeyValue | null, value: Uint8Array | null): Effect | nul
   return isSame(live.value, value) ? null : "outdated";
 }
 
-/** The last places of two kinds of writes, either as revisions or as indexes of the log. */
-class LastPlaces {
-  ofLease = 0;
-  /** Of a write that is not the API server's. Only a later Lease tells when that was. */
-  ofOtherProgram = 0;
-
-  note(name: string, object: InspectedObject | null, place: number): void {
-    if (object?.kind === "Lease") this.ofLease = Math.max(this.ofLease, place);
-    else if (registryOf(name) === null) this.ofOtherProgram = Math.max(this.ofOtherProgram, place);
-  }
-}
-
 /** The writes that are later than a result, or that it may have lost. */
 export class LaterTraces {
   readonly time = new LatestTime();
   /** The number of revisions after the result's of which a page has a change. */
   revisions = 0;
-  readonly #inPages = new LastPlaces();
-  readonly #inLog = new LastPlaces();
   readonly #trial: Trial;
   readonly #objects: LiveObjects;
   readonly #affected: AffectedKeys;
@@ -48,11 +32,6 @@ export class LaterTraces {
     this.#trial = trial;
     this.#objects = objects;
     this.#affected = affected;
-  }
-
-  /** True if another program has written after the last Lease, as while the API server is down. */
-  get endsUndated(): boolean {
-    return [this.#inPages, this.#inLog].some((last) => last.ofOtherProgram > last.ofLease);
   }
 
   /** Compares the changes after `revision`, and those that only damaged leaves have. */
@@ -72,8 +51,8 @@ export class LaterTraces {
       if (kv.key.length === 0 || (main <= revision && !isLost(main))) continue;
       const live = keyAt(state.store, kv.key);
       if (main <= revision && live !== null && live.modRevision >= main) continue;
+      if (main > revision && !isTombstone) this.#noteTime(kv);
       const name = byteText(kv.key);
-      if (main > revision) this.#inPages.note(name, isTombstone ? null : this.#noteTime(kv), main);
       if (last.size >= LISTED_MAX && !last.has(name)) this.#affected.isCut = true;
       else last.set(name, [effectOf(live, isTombstone ? null : kv.value), isClean(copy), main]);
     }
@@ -90,8 +69,7 @@ export class LaterTraces {
       const live = keyAt(this.#trial.state.store, key);
       if (live !== null && !lastWrites.isAfter(write, live)) continue;
       const put = write.isDeletion ? null : lastWrites.putOf(key, write);
-      const object = put && this.#noteTime(put);
-      if (put !== null || live !== null) this.#inLog.note(name, object, write.index);
+      if (put !== null) this.#noteTime(put);
       const mayBeUndone = lastWrites.mayBeUndone(key, write);
       if (live === null && (mayBeUndone || lastWrites.isContradicted(name, write))) continue;
       const effect = effectOf(live, put?.value ?? null);
@@ -101,13 +79,9 @@ export class LaterTraces {
     }
   }
 
-  /**
-   * Notes the time of the object in a value, and returns that object. The later of a stored and a
-   * logged Lease is not known by their revisions, but by its time.
-   */
-  #noteTime(kv: Pick<KeyValue, "key" | "value">): InspectedObject | null {
+  /** The later of a stored and a logged Lease is not known by their revisions, but by its time. */
+  #noteTime(kv: Pick<KeyValue, "key" | "value">): void {
     const object = this.#objects.decode(kv);
     if (object !== null) this.time.note(object, object.latestTimeMs ?? 0);
-    return object;
   }
 }

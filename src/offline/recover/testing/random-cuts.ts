@@ -76,6 +76,27 @@ export class RandomHistory {
     };
   }
 
+  /**
+   * The files after a power cut that leaves few signs: the log has lost its end without a trace,
+   * and one block of the database is older than the others.
+   */
+  quietCut(): Files {
+    const prng = this.#prng;
+    const last = prng.between(2 * LOST_COMMITS_MAX, COMMITS - 1);
+    const first = last - prng.between(1, LOST_COMMITS_MAX);
+    const logStart = this.#frames[prng.below(first - LOST_COMMITS_MAX + 1)]!.index;
+    const db = Buffer.from(this.#frames[last]!.db);
+    const old = this.#frames[prng.between(first, last - 1)]!.db;
+    const blockOf = (bytes: Buffer, at: number): Buffer => bytes.subarray(at, at + BLOCK_BYTES);
+    const changed: number[] = [];
+    for (let at = 0; at < old.length; at += BLOCK_BYTES) {
+      if (!blockOf(old, at).equals(blockOf(db, at))) changed.push(at);
+    }
+    const at = prng.pick(changed);
+    blockOf(old, at).copy(db, at);
+    return { db, wal: this.recording.wal(logStart, this.#frames[first]!.index) };
+  }
+
   /** The files as they are after a kill. */
   sound(): Files {
     const at = this.#prng.between(2, COMMITS - 1);
