@@ -28,7 +28,8 @@ import { failsChecksum } from "./users.ts";
 
 /** A server takes lease ids from the counter of its requests, which has this many bits. */
 const COUNTER_BITS = 48n;
-const UNPROVEN = "the leases may be from another moment than the keys";
+/** The doubt about the leases of a database that is ahead of its WAL. */
+export const UNLOGGED_LEASES = "the log cannot confirm the last changes of the leases";
 
 /** The leases at the index of a base. */
 export interface Leases {
@@ -72,7 +73,7 @@ export function findLeases(
     const { list } = base;
     // After a change that the log has lost, nothing shows that a page is not an older version.
     if (list !== null && !isDated(list, "lease") && evidence.log.hasLostEntry(list.index))
-      findings.doubt("leases", UNPROVEN);
+      findings.doubt("end", UNLOGGED_LEASES);
     findings.prove("leases", "a version of their bucket fits the log");
     return leases;
   }
@@ -211,7 +212,7 @@ class LeaseSearch {
   }
 
   #unproven(): Leases {
-    this.#findings.doubt("leases", UNPROVEN);
+    this.#findings.doubt("leases", "the leases may be from another moment than the keys");
     return this.#atBase([...this.#seen.values()], null);
   }
 

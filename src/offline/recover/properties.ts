@@ -6,7 +6,7 @@ export const CLAIMS = {
   position: "the stored changes belong to their place in the log",
   earlierEntries: "the keys agree with the entries before the replay",
   replay: "the replay of the later entries agrees with the stored changes",
-  end: "the database has the keys of its last entries",
+  end: "the database has the keys and leases of its last entries",
   values: "each value that a lost write can have damaged is intact",
   leases: "the leases belong to the same entry as the keys",
   users: "the users and roles belong to the same entry as the keys",

@@ -4,7 +4,8 @@ import { byteText } from "../../../base/text.ts";
 import { UNEXPLAINED_KEYS } from "../../../storage/salvage/restored-keys.ts";
 import type { Workplace } from "../attempt.ts";
 import type { Evidence } from "../evidence.ts";
-import { isMerelyUnchecked, obstaclesAmong } from "../properties.ts";
+import { UNLOGGED_LEASES } from "../leases.ts";
+import { isMerelyUnchecked } from "../properties.ts";
 import type { Choice } from "../report.ts";
 import { SETTLED_BYTES } from "../run.ts";
 import type { BaseSearch, Result } from "../search.ts";
@@ -86,8 +87,7 @@ export function offer(place: Workplace, search: BaseSearch): Offer {
   // The later writes may be those that the former cluster took while its snapshot was downloaded.
   const mayBeFormer = mayHaveFormerLeaves(evidence) && evidence.likelyLoss === null;
   // An older page of leases does less harm than the loss of acknowledged writes.
-  const doubtsOnlyLeases =
-    isWhole && obstaclesAmong(later.findings.properties).every(({ name }) => name === "leases");
+  const doubtsOnlyLeases = isWhole && doubts.every((doubt) => doubt === UNLOGGED_LEASES);
   const isOpen = !isShort || doubtsOnlyLeases;
   const choice: Choice = {
     isOpen,
