@@ -46,6 +46,8 @@ export const VALID_READS = 2;
 
 /** Keeps a value valid; see `Backend.hold`. */
 export interface ValueHold {
+  /** Makes the value valid as if it was just read. False if it must be read again after all. */
+  renew(): boolean;
   /** May be called twice. A hold that is never released only makes garbage. */
   release(): void;
 }
@@ -214,8 +216,8 @@ export interface Backend extends BackendReader {
   /** Null if there is no copier thread, if it is stalled, or if all its buffers are in use. */
   newCopy?(): ValueCopy | null;
   /**
-   * Keeps the value that was read last valid across any reads and writes. Returns null for a value
-   * that is cheap to read again.
+   * Keeps the value that was read last across any reads and writes, unless too many are held.
+   * Returns null for a value that is cheap to read again.
    */
   hold?(value: ByteSpan): ValueHold | null;
   /** Does the part of `commit` that reads pages. Returns false if they are still being fetched. */

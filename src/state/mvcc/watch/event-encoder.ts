@@ -56,7 +56,7 @@ export class EventEncoder {
   #storedHold: ValueHold | null = null;
   #prevHold: ValueHold | null = null;
 
-  /** With `holdsValues`, large values stay valid until the next `load` or `release`. */
+  /** With `holdsValues`, `reload` rarely has to read a large value again. */
   constructor(store: KvStore, holdsValues = false) {
     this.#store = store;
     this.#holdsValues = holdsValues;
@@ -79,8 +79,8 @@ export class EventEncoder {
    * that are held are not read again, or each piece of a large event could read all of it.
    */
   reload(cursor: ChangeCursor): boolean {
-    if (this.#prevHold === null) this.#isPrevKnown = false;
-    if (this.#storedHold !== null) return true;
+    if (this.#prevHold?.renew() !== true) this.#isPrevKnown = false;
+    if (this.#storedHold?.renew() === true) return true;
     cursor.seek(this.main, this.sub);
     if (!cursor.next() || cursor.main !== this.main || cursor.sub !== this.sub) return false;
     this.#useValue(cursor);

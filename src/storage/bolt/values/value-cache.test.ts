@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { OVERWRITTEN } from "../../../base/buffer-pool.ts";
 import { overwritingPool } from "../../../base/testing/overwriting-pool.ts";
 import { VALID_READS } from "../../backend/backend.ts";
-import { ENTRY_BYTES, ValueCache } from "./value-cache.ts";
+import { ENTRY_BYTES, HELD_BYTES_MIN, ValueCache } from "./value-cache.ts";
 
 const VALUE_BYTES = 100;
 
@@ -67,6 +67,28 @@ test("a value stays until its last hold is released", () => {
   assert.equal(value[0], 1);
   second.release();
   assert.equal(value[0], OVERWRITTEN);
+});
+
+test("holds of evicted values end at a limit, except for those that are renewed", () => {
+  const pool = overwritingPool();
+  const cache = new ValueCache(pool, 0, false);
+  const holdNew = (main: number) => {
+    const value = pool.take(HELD_BYTES_MIN / 8).fill(main);
+    cache.add(main, 0, value);
+    return { value, hold: cache.hold(value)! };
+  };
+  const active = holdNew(1);
+  const stalled = holdNew(2);
+  for (let main = 3; main <= 10; main++) {
+    assert.ok(active.hold.renew(), `before value ${main}`);
+    holdNew(main);
+  }
+  assert.equal(active.value[0], 1);
+  assert.equal(stalled.hold.renew(), false);
+  assert.equal(stalled.value[0], OVERWRITTEN, "its buffer is back in the pool");
+  const reused = holdNew(11);
+  stalled.hold.release();
+  assert.equal(reused.value[0], 11, "a late release does not return that buffer again");
 });
 
 test("a strict cache ends a read after VALID_READS others, unless its value is held", () => {

@@ -4,6 +4,11 @@ import { VALID_READS, type ValueHold } from "../../backend/backend.ts";
 
 /** The memory of an entry besides its value, measured. */
 export const ENTRY_BYTES = 256;
+/**
+ * Holds may keep as many evicted bytes as the cache has, and at least these. That is enough for ten
+ * watchers that read the largest values at different revisions.
+ */
+export const HELD_BYTES_MIN = 16 * 1024 * 1024;
 
 interface Entry {
   readonly main: number;
@@ -14,7 +19,7 @@ interface Entry {
   lastRead: number;
   /** The CLOCK reference bit. */
   isUsed: boolean;
-  /** Counts the holds, and the cache itself until it evicts the entry. */
+  /** Counts the holds, and the cache itself until it evicts the entry. 0 ends all holds. */
   users: number;
 }
 
@@ -24,6 +29,7 @@ interface Entry {
  *
  * Invariant: a buffer goes back to the pool only if nobody holds it, and more than VALID_READS
  * reads have followed the last one that returned it.
+ * Invariant: the evicted values that are still held have a bounded size.
  */
 export class ValueCache {
   readonly #buffers: BufferPool;
@@ -32,6 +38,9 @@ export class ValueCache {
   readonly #freeSlots: number[] = [];
   /** All cached entries, in the order in which eviction looks at them. */
   readonly #clock = new Queue<Entry>();
+  /** The evicted entries that are still held, with the one that was used longest ago first. */
+  readonly #held = new Set<Entry>();
+  #heldBytes = 0;
   #bytes = 0;
   #reads = 0;
   #isInBatch = false;
@@ -82,14 +91,20 @@ export class ValueCache {
     }
   }
 
-  /** Keeps `value` unchanged until the hold is released. Null unless the last read returned it. */
+  /** See `Backend.hold`. Null unless the last read returned `value`. */
   hold(value: Uint8Array): ValueHold | null {
     let entry = this.#last;
     if (entry?.value !== value) return null;
     entry.users += 1;
     return {
+      renew: () => {
+        if (entry === null || entry.users === 0) return false;
+        if (this.#held.delete(entry)) this.#held.add(entry);
+        this.#countRead(entry);
+        return true;
+      },
       release: () => {
-        if (entry !== null) this.#dropUser(entry);
+        if (entry !== null && entry.users > 0) this.#setUsers(entry, entry.users - 1);
         entry = null;
       },
     };
@@ -125,12 +140,25 @@ export class ValueCache {
     this.#slots[entry.slot] = null;
     this.#freeSlots.push(entry.slot);
     this.#bytes -= ENTRY_BYTES + entry.value.length;
-    this.#dropUser(entry);
+    this.#setUsers(entry, entry.users - 1);
+    if (entry.users > 0) this.#keepHeld(entry);
   }
 
-  #dropUser(entry: Entry): void {
-    entry.users -= 1;
-    const mayBeInUse = entry.users > 0 || this.#reads - entry.lastRead <= VALID_READS;
-    if (!mayBeInUse) this.#buffers.give(entry.value);
+  /** Each client that stops reading keeps a hold, so the oldest holds end at the limit. */
+  #keepHeld(entry: Entry): void {
+    this.#held.add(entry);
+    this.#heldBytes += entry.value.length;
+    for (const oldest of this.#held) {
+      if (this.#heldBytes <= Math.max(this.#bytesMax, HELD_BYTES_MIN)) return;
+      this.#setUsers(oldest, 0);
+    }
+  }
+
+  #setUsers(entry: Entry, users: number): void {
+    entry.users = users;
+    if (users > 0) return;
+    const { value } = entry;
+    if (this.#held.delete(entry)) this.#heldBytes -= value.length;
+    if (this.#reads - entry.lastRead > VALID_READS) this.#buffers.give(value);
   }
 }
