@@ -353,6 +353,22 @@ test("half-sent bodies block no small request, and large ones only for 5 s", () 
   assertFreed();
 });
 
+test("a slow but steady upload is not taken for a stalled one", () => {
+  const { connect, clock, service, assertFreed } = setUp();
+  service.onRequest = (_, callId) => service.reply(callId, "");
+  const large = post("kv/put", `{"key":"${"A".repeat(100_000)}"}`);
+  const upload = post("kv/put", `{"key":"${"A".repeat(160_000)}"}`);
+  const steady = connect(upload.slice(0, 80_000));
+  clock.runFor(4000);
+  steady.write(upload.slice(80_000, -5));
+  clock.runFor(2000);
+  for (let count = 0; count < 30; count++) connect(large.slice(0, -5));
+  steady.write(upload.slice(-5));
+  clock.runFor(0);
+  assert.match(steady.text, /^HTTP\/1.1 200 /);
+  assertFreed();
+});
+
 test("size and depth are limited, and the connection stays usable", () => {
   const { connect, service, limitsReached } = setUp();
   service.onRequest = (_, callId) => service.reply(callId, "");

@@ -19,8 +19,9 @@ const SCAN_BYTES = 16 * 1024;
 const INLINE_STEPS = 3;
 /** A body of this size is read even when memory is short. The HTTP servers bound their number. */
 const SMALL_BODY_BYTES = 2048;
-/** When memory is short, a message that has been incomplete for this long is dropped, in ms. */
+/** When memory is short, a message is dropped if it grows by less than these bytes in this time. */
 const STALLED_MS = 5000;
+const PROGRESS_BYTES = 64 * 1024;
 const NO_BYTES = Buffer.alloc(0);
 
 const OUT_OF_MEMORY: WireError = {
@@ -39,7 +40,7 @@ export interface ReaderContext {
   readonly memory: MemoryAccount;
   /** The maximum size of one JSON value. */
   readonly jsonBytesMax: number;
-  /** Readers with a large incomplete message, and since when (monotonic ms), oldest first. */
+  /** Readers with a large incomplete message, and their last progress in ms, oldest first. */
   readonly incomplete: Map<RequestReader, number>;
   /** Shares `memory` among the clients. */
   readonly share: FairShare;
@@ -71,6 +72,7 @@ export class RequestReader implements Task {
   #end = 0;
   #conversion: Sliced<Uint8Array> | null = null;
   #chargedBytes = 0;
+  #bytesSinceProgress = 0;
   #hasEnded = false;
   #isHeld = false;
   #isBacklogged = false;
@@ -95,6 +97,8 @@ export class RequestReader implements Task {
     }
     copyBytes(bytes, start, end, this.#buffer, this.#end);
     this.#end += count;
+    this.#bytesSinceProgress += count;
+    if (this.#bytesSinceProgress >= PROGRESS_BYTES) this.#noteProgress();
     this.#run();
   }
 
@@ -180,7 +184,12 @@ export class RequestReader implements Task {
     const json = bufferText(this.#buffer, this.#start, this.#scanned);
     this.#start = this.#scanned;
     this.#conversion = fromJson(this.#descriptor, json);
-    // The reader has made progress, so it moves to the end of the eviction order.
+    this.#noteProgress();
+  }
+
+  /** Moves the reader to the end of the eviction order. */
+  #noteProgress(): void {
+    this.#bytesSinceProgress = 0;
     const { incomplete, clock } = this.#context;
     if (incomplete.delete(this)) incomplete.set(this, clock.monotonicMs());
   }
