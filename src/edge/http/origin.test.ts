@@ -57,3 +57,12 @@ test("WebSocket libraries and pages behind a TLS proxy are not affected", () => 
   assert.equal(verdict("https://proxy.example", proxied("same-origin")), "trusted");
   assert.equal(verdict("https://proxy.example", proxied("same-site")), "refused");
 });
+
+test("a page that came over TLS cannot post a form to the plain port of its rebound name", () => {
+  const host = "evil.example:2379";
+  assert.equal(verdict(`https://${host}`, { host }), "refused");
+  const headers = { "x-forwarded-proto": "https" };
+  assert.equal(verdict(`https://${host}`, { host, headers }), "trusted", "behind a proxy");
+  const handshake = { upgrade: "websocket", "user-agent": "Mozilla/5.0" };
+  assert.equal(verdict(`https://${host}`, { host, headers: handshake }), "trusted");
+});

@@ -41,11 +41,20 @@ export function mayBeRebound(request: HttpRequest, { origins, hosts }: PagePolic
   if (request.secure || request.headers.has("sec-fetch-site") || !isBrowser(request)) return false;
   const name = hostName(request.host).toLowerCase();
   if (!isLocalClient(request) || !isHostName(name) || name === "localhost") return false;
-  // The page came through a proxy that ends TLS, and a certificate cannot be rebound.
-  if (request.headers.get("origin") === `https://${request.host}`) return false;
+  if (isOwnTlsPage(request)) return false;
   const origin = request.headers.get("origin") ?? `http://${request.host}`;
   if (origins.includes("*") || origins.includes(origin)) return false;
   return !hosts.some((each) => each === "*" || each.toLowerCase() === name);
+}
+
+/**
+ * True if a page has reached its own origin over TLS, here or at a proxy. A certificate cannot be
+ * rebound. But such a page can post a form to the plain port of its rebound name, so the origin
+ * alone proves nothing. A form sets no header, and browsers refuse that page a plain WebSocket.
+ */
+function isOwnTlsPage({ headers, host, secure }: HttpRequest): boolean {
+  if (headers.get("origin") !== `https://${host}`) return false;
+  return secure || headers.has("upgrade") || headers.get("x-forwarded-proto") === "https";
 }
 
 /** True for a request of a browser, whatever headers its page has set. */
@@ -78,7 +87,7 @@ export function judgeOrigin(
     return "trusted";
   }
   // Browsers send this header only to TLS and loopback origins, which DNS rebinding cannot forge.
-  if (headers.get("sec-fetch-site") === "same-origin" || origin === `https://${host}`) {
+  if (headers.get("sec-fetch-site") === "same-origin" || isOwnTlsPage(request)) {
     return "trusted";
   }
   const isOwn = origin === `http://${host}`;
