@@ -56,22 +56,22 @@ function inflateExactly(stream: Uint8Array, length: number): Unframed {
   return filled === length ? object : "unreadable";
 }
 
-function inflate(body: Uint8Array): Unframed {
+function inflate(body: Uint8Array, bytesMax: number): Unframed {
   let length = 0;
   for (const [at, byte] of body.subarray(0, LENGTH_BYTES_MAX).entries()) {
     length |= (byte & 127) << (7 * at);
     if (byte >= 128) continue;
-    if (length === 0 || length > INFLATED_BYTES_MAX) break;
+    if (length === 0 || length > Math.min(bytesMax, INFLATED_BYTES_MAX)) break;
     return inflateExactly(body.subarray(at + 1), length);
   }
   return "unreadable";
 }
 
-/** Opens a value that begins with `FRAME_MAGIC`. */
-export function unframe(frame: Uint8Array): Unframed {
+/** Opens a value that begins with `FRAME_MAGIC`. It inflates no more than `bytesMax`. */
+export function unframe(frame: Uint8Array, bytesMax = Infinity): Unframed {
   if (!hasValidChecksum(frame)) return "damaged";
   const algorithm = frame[ALGORITHM_OFFSET];
   const body = frame.subarray(HEADER_BYTES);
   if (algorithm === STORED) return body;
-  return algorithm === DEFLATE ? inflate(body) : "unreadable";
+  return algorithm === DEFLATE ? inflate(body, bytesMax) : "unreadable";
 }

@@ -109,18 +109,18 @@ function fromJson(body: ByteString): KubernetesObject | null {
 }
 
 /** The content of a compressed value, or null if it is unreadable. Other values are unchanged. */
-function uncompressed(stored: ByteString): ByteString | null {
+function uncompressed(stored: ByteString, bytesMax = Infinity): ByteString | null {
   if (!stored.startsWith(FRAME_MAGIC)) return stored;
-  const content = unframe(rawBytes(stored));
+  const content = unframe(rawBytes(stored), bytesMax);
   return typeof content === "string" ? null : byteText(content);
 }
 
 /**
  * Identifies a built-in object (protobuf) or a custom resource (JSON), also if it is compressed.
- * Null for other values.
+ * Null for other values, and for one that would be inflated to more than `bytesMax`.
  */
-export function kubernetesObject(stored: ByteString): KubernetesObject | null {
-  const value = uncompressed(stored) ?? "";
+export function kubernetesObject(stored: ByteString, bytesMax = Infinity): KubernetesObject | null {
+  const value = uncompressed(stored, bytesMax) ?? "";
   if (value.startsWith(MAGIC)) return fromProtobuf(value.slice(MAGIC.length));
   return value.includes('"apiVersion"') ? fromJson(value) : null;
 }

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settled } from "node:timers/promises";
+import { compressed } from "../../kubernetes/testing/frames.ts";
 import { LiveWrites } from "./live-writes.ts";
 import { ALL_KEYS, type Change, type Source } from "./source.ts";
 import { fieldManager, Writers } from "./writers.ts";
@@ -32,6 +33,13 @@ test("the field manager is the one with the latest time", () => {
   assert.deepEqual(objects({ a: 2, b: 1, c: 2 }).map(fieldManager), ["a, c", "a, c"]);
   const others = [...objects({}), "text", '{"apiVersion":"v1","kind":"X"}'];
   assert.deepEqual(others.map(fieldManager), ["", "", "", ""]);
+});
+
+test("a hostile value costs no more than a real object", () => {
+  const named = (length: number): string => objects({ ["m".repeat(length)]: 1 })[0]!;
+  assert.equal(fieldManager(compressed(named(1))), "m");
+  assert.equal(fieldManager(named(100_000)).length, 128);
+  assert.equal(fieldManager(compressed(named(100_000))), "", "it is not inflated");
 });
 
 test("a busy key has a row for each manager, and other keys share that of their prefix", () => {

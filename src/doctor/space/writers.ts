@@ -12,6 +12,10 @@ const PREFIX_LEVELS = 3;
 const OWN_ROW_SHARE = 0.05;
 /** Bounds the memory. Further keys are counted with their prefix, and further prefixes together. */
 const KEYS_MAX = 10_000;
+/** An API server accepts no longer name of a manager. Any client can store a longer one. */
+const MANAGER_LENGTH_MAX = 128;
+/** Objects are compressed to about a fifth. Hostile ones would cost a thousand times their size. */
+const EXPANSION_MAX = 64;
 /** The numbers of Kubernetes' protobuf fields. */
 const FIELD = { metadata: 1, managedFields: 17, manager: 1, time: 4, seconds: 1 } as const;
 
@@ -82,13 +86,13 @@ function sum(a: Writer, b: Writer): Writer {
  * stores whole seconds, so all managers of the last second are named.
  */
 export function fieldManager(value: ByteString): string {
-  const object = kubernetesObject(value);
+  const object = kubernetesObject(value, EXPANSION_MAX * value.length);
   if (object === null) return "";
   try {
     const entries = (object.encoding === "json" ? jsonManagers : protobufManagers)(object.body);
     const newest = Math.max(...entries.map(([, time]) => time));
     const names = entries.filter(([, time]) => time === newest).map(([name]) => name);
-    return [...new Set(names)].join(", ");
+    return [...new Set(names)].join(", ").slice(0, MANAGER_LENGTH_MAX);
   } catch {
     // Any client can store a value that only looks like an object.
     return "";
