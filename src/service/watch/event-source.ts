@@ -48,6 +48,14 @@ export class EventSource implements ByteSource {
   }
 
   read(into: Uint8Array, at: number, maxBytes: number): number {
+    try {
+      return this.#read(into, at, maxBytes);
+    } finally {
+      this.#options.scan.pause();
+    }
+  }
+
+  #read(into: Uint8Array, at: number, maxBytes: number): number {
     const { head, scan, isHeld, onTaken } = this.#options;
     if (!isHeld()) return -1;
     const isAtEnd = this.#eventsLeft === 0 && this.#eventAt === this.#eventBytes;

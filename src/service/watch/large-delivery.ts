@@ -195,6 +195,7 @@ export class LargeDelivery implements Task {
   #sendPiece(): StepOutcome {
     const events = this.#pieceEvents;
     const bytes = this.#pieceBytes;
+    this.#lookahead!.pause();
     this.#eventsLeft -= events;
     this.#pieceEvents = this.#pieceBytes = 0;
     const head = this.#eventsLeft > 0 ? this.#fragmentHead : this.#options.head(false);

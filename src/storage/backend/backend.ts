@@ -46,8 +46,8 @@ export const VALID_READS = 2;
 
 /** Keeps a value valid; see `Backend.hold`. */
 export interface ValueHold {
-  /** Makes the value valid as if it was just read. False if it must be read again after all. */
-  renew(): boolean;
+  /** Returns the value's bytes as if they were just read; null if the hold has been ended. */
+  renew(): Uint8Array | null;
   /** May be called twice. A hold that is never released only makes garbage. */
   release(): void;
 }
@@ -98,6 +98,8 @@ export interface ChangeCursor {
   skipDamage?(): ValueDigest | "leaf" | null;
   /** The page of the current change, if that is a long leaf. */
   readonly longLeafPage?: number | null;
+  /** Lets go of the current value's memory. `next` still goes on after the current change. */
+  pause?(): void;
 }
 
 /** What a backend knows of a change without reading it. */

@@ -13,6 +13,7 @@ import { VirtualClock } from "../../../sim/world/clock.ts";
 import { VirtualDisk } from "../../../sim/world/disk.ts";
 import { newChangeBatch } from "../../../storage/backend/backend.ts";
 import { type BoltOptions, openBolt } from "../../../storage/bolt/tree/bolt-backend.ts";
+import { HELD_BYTES_MIN } from "../../../storage/bolt/values/value-cache.ts";
 import { openMemoryBackend } from "../../../storage/testing/memory/memory-backend.ts";
 import { KeyIndex } from "../index/key-index.ts";
 import { newKeyState } from "../types.ts";
@@ -169,12 +170,50 @@ test("a half-sent event stays the same while other values are read and written",
     };
     assert.equal(scan.next(), "event");
     const before = encoded();
+    scan.pause();
     changesOf(world.fill().fill().backend.changes());
     world.readBytes = 0;
     assert.ok(scan.again());
     assert.ok(Buffer.compare(encoded(), before) === 0, "the event has the same bytes");
     if (isCommitted) assert.equal(world.readBytes, 0, "values from the file are not read again");
   }
+});
+
+test("a scan goes on after a pause in which other readers have ended its holds", () => {
+  const world = new World().fill();
+  const { store } = world;
+  const first = store.currentRevision + 1;
+  for (let count = 0; count < 3; count++) world.write({ key: "k0", bytes: LONE_BYTES });
+  world.commit();
+  const spec = { key: utf8("k0"), end: null, flags: WatchFlag.prevKv };
+  const scanFrom = (revision: number): EventScan => {
+    const scan = new EventScan(store, spec, { first: revision, last: first + 2, prevFrom: 1 });
+    while (scan.next() === "paused");
+    return scan;
+  };
+  const encoded = (scan: EventScan): Buffer => {
+    const into = Buffer.alloc(scan.size());
+    scan.copyPart(0, { into, at: 0, maxBytes: into.length });
+    return into;
+  };
+  const paused = scanFrom(first + 1);
+  paused.pause();
+  for (let bytes = 0; bytes <= HELD_BYTES_MIN; bytes += LONE_BYTES) {
+    const other = new EventScan(store, spec, { first, last: first, prevFrom: first });
+    assert.equal(other.next(), "event");
+    // These reads evict the value that the other scan holds.
+    for (let count = 0; count < 2; count++) changesOf(world.backend.changes());
+  }
+  const cursor = world.backend.changes();
+  cursor.seek(0, 0);
+  while (cursor.next() && cursor.main < first - 1);
+  world.readBytes = 0;
+  assert.ok(paused.again());
+  assert.ok(world.readBytes >= LONE_BYTES, "the holds have ended");
+  assert.ok(encoded(paused).equals(encoded(scanFrom(first + 1))), "the event is the same");
+  paused.pause();
+  assert.equal(paused.next(), "event");
+  assert.equal(paused.revision, first + 2);
 });
 
 test("a cursor that fetches ahead stays at its entry, and the next reads do not wait", () => {

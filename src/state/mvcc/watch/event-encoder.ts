@@ -79,12 +79,26 @@ export class EventEncoder {
    * that are held are not read again, or each piece of a large event could read all of it.
    */
   reload(cursor: ChangeCursor): boolean {
-    if (this.#prevHold?.renew() !== true) this.#isPrevKnown = false;
-    if (this.#storedHold?.renew() === true) return true;
+    const prev = this.#prevHold?.renew() ?? null;
+    if (prev === null) this.#isPrevKnown = false;
+    else this.#prev.bytes = prev;
+    const stored = this.#storedHold?.renew() ?? null;
+    if (stored !== null) {
+      this.#stored = newSpan(stored);
+      readKeyOf(this.#stored, this.key);
+      return true;
+    }
     cursor.seek(this.main, this.sub);
     if (!cursor.next() || cursor.main !== this.main || cursor.sub !== this.sub) return false;
     this.#useValue(cursor);
     return true;
+  }
+
+  /** Keeps the values only by their holds, whose memory is bounded, until `reload`. */
+  pause(): void {
+    this.#stored = newSpan();
+    this.key.bytes = this.#stored.bytes;
+    this.#prev.bytes = this.#stored.bytes;
   }
 
   /** Lets go of the values. The event is valid again only after `reload`. */

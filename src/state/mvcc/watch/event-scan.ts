@@ -115,6 +115,12 @@ export class EventScan {
     return this.#encoder.reload(this.#cursor);
   }
 
+  /** Call before a wait for a client. Otherwise each client that stalls would keep a value. */
+  pause(): void {
+    this.#encoder.pause();
+    this.#cursor.pause?.();
+  }
+
   /** Call when the scan is not needed any more, so that the memory of its values is reused. */
   release(): void {
     this.#encoder.release();

@@ -135,6 +135,12 @@ export class MergedChangeCursor implements ChangeCursor {
     return this.#moved();
   }
 
+  pause(): void {
+    this.#stored = null;
+    this.#isAtStored = false;
+    this.value.bytes = NO_BYTES;
+  }
+
   get longLeafPage(): number | null {
     const isCurrent = this.#isAtStored && this.#view.generation === this.#generation;
     return isCurrent ? this.#stored!.longLeafPage : null;

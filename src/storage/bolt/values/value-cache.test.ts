@@ -84,7 +84,7 @@ test("holds of evicted values end at a limit, except for those that are renewed"
     holdNew(main);
   }
   assert.equal(active.value[0], 1);
-  assert.equal(stalled.hold.renew(), false);
+  assert.equal(stalled.hold.renew(), null);
   assert.equal(stalled.value[0], OVERWRITTEN, "its buffer is back in the pool");
   const reused = holdNew(11);
   stalled.hold.release();

@@ -9,6 +9,7 @@ export const ENTRY_BYTES = 256;
  * watchers that read the largest values at different revisions.
  */
 export const HELD_BYTES_MIN = 16 * 1024 * 1024;
+const NO_BYTES = new Uint8Array(0);
 
 interface Entry {
   readonly main: number;
@@ -98,10 +99,10 @@ export class ValueCache {
     entry.users += 1;
     return {
       renew: () => {
-        if (entry === null || entry.users === 0) return false;
+        if (entry === null || entry.users === 0) return null;
         if (this.#held.delete(entry)) this.#held.add(entry);
         this.#countRead(entry);
-        return true;
+        return entry.value;
       },
       release: () => {
         if (entry !== null && entry.users > 0) this.#setUsers(entry, entry.users - 1);
@@ -158,6 +159,7 @@ export class ValueCache {
     entry.users = users;
     if (users > 0) return;
     const { value } = entry;
+    entry.value = NO_BYTES;
     if (this.#held.delete(entry)) this.#heldBytes -= value.length;
     if (this.#reads - entry.lastRead > VALID_READS) this.#buffers.give(value);
   }
