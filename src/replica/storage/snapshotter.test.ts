@@ -118,3 +118,31 @@ test("a snapshot that is due on a frozen file system waits without a blocking ca
     assert.deepEqual(rig.disk.listSync(SNAP_DIR), isStopped ? [] : [snapName(1, 1)]);
   }
 });
+
+for (const isRestarted of [false, true]) {
+  test(`no snapshot lets etcd revive overwritten entries (restarted: ${isRestarted})`, () => {
+    const rig = new LogRig();
+    rig.disk.mkdirSync(SNAP_DIR);
+    const save = (term: number, first: number, last: number): void => {
+      for (let index = first; index <= last; index++)
+        rig.saveNow({ term, vote: 1n, commit: 1 }, [entryOf(index, term, 99)]);
+    };
+    save(1, 1, 30);
+    save(2, 5, 11);
+    if (isRestarted) {
+      rig.crash("power");
+      rig.open();
+    }
+    const { committer, snapshotter } = snapshotterOf(rig, Number.POSITIVE_INFINITY);
+    committer.advance(11, 2);
+    committer.commit();
+    const newestSnapshot = (): number => {
+      snapshotter.tick();
+      rig.clock.runFor(1);
+      return validSnapshots(rig).at(-1)!.index;
+    };
+    assert.equal(newestSnapshot(), 0, "etcd would read the entries 12 to 30 of term 1");
+    save(2, 12, 12);
+    assert.equal(newestSnapshot(), 11);
+  });
+}

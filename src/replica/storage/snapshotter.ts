@@ -95,7 +95,7 @@ export class Snapshotter {
     if (!this.#isDue(durable.index, term)) return;
     const index = this.#indexFor(durable.index);
     // The membership is only known as it is now, not as it was at `index`.
-    if (membership.changeIndex > index) return;
+    if (membership.changeIndex > index || wal.wouldReviveEntries(index)) return;
     this.#isBusy = true;
     this.#triedVersion = membership.clusterVersion;
     this.#tried = { index, term, savedBytes: wal.savedBytes() };

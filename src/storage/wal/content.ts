@@ -52,6 +52,8 @@ export interface LogScan {
   readonly entries: readonly Entry[];
   /** Index of the last entry; 0 when there is none. */
   readonly lastEntry: number;
+  /** The highest index of any entry, also of one that was overwritten. */
+  readonly highestEntry: number;
   /** Index of the last entry or snapshot record; names the next segment. */
   readonly lastIndex: number;
   /** All snapshot records, in file order. */
@@ -84,6 +86,7 @@ export interface Collected extends WalContent {
   readonly lastIndex: number;
   /** As in `LogScan`. */
   readonly syncedOffset: number;
+  readonly highestEntry: number;
 }
 
 /**
@@ -141,11 +144,11 @@ export function* scanLog(
   }
   if (metadata === null) throw reader.refuse("corrupt", "no metadata record");
   entries.settle();
-  const { kept, last: lastEntry, gap, received, abandoned } = entries;
+  const { kept, last: lastEntry, highest: highestEntry, gap, received, abandoned } = entries;
   const lastIndex = Math.max(lastEntry, snapshotIndex);
   const syncedOffset = synced.offset;
   const content = { metadata, hardState, entries: kept, snapshots, received, abandoned };
-  return { ...content, lastEntry, lastIndex, gap, syncedOffset };
+  return { ...content, lastEntry, highestEntry, lastIndex, gap, syncedOffset };
 }
 
 /**
@@ -229,7 +232,7 @@ export function newestOf(scan: LogScan, appliedIndex: number): WalSnapshot | und
 
 /** The content that was read, from `start` on. @throws WalError when it contradicts `start`. */
 export function contentFrom(reader: RecordReader, scan: LogScan, start: WalStart): Collected {
-  const { metadata, hardState, entries, lastIndex, gap, syncedOffset } = scan;
+  const { metadata, hardState, entries, lastIndex, gap, syncedOffset, highestEntry } = scan;
   const same = scan.snapshots.filter(({ index }) => index === start.index);
   for (const snapshot of same) {
     const { term } = snapshot;
@@ -242,7 +245,7 @@ export function contentFrom(reader: RecordReader, scan: LogScan, start: WalStart
   if (gap !== null && gap.upTo > start.index) throw gap.error;
   const lastEntryIndex = Math.max(scan.lastEntry, start.index);
   const snapshotFound = same.length > 0;
-  const read = { metadata, hardState, entries, lastIndex, syncedOffset };
+  const read = { metadata, hardState, entries, lastIndex, syncedOffset, highestEntry };
   return { ...read, start, snapshotFound, lastEntryIndex };
 }
 
@@ -292,6 +295,7 @@ export class Slabs {
 class Entries {
   readonly kept: Entry[] = [];
   last = 0;
+  highest = 0;
   gap: EntryGap | null = null;
   readonly received = new Set<WalSnapshot>();
   readonly abandoned = new Set<WalSnapshot>();
@@ -413,6 +417,7 @@ class Entries {
       this.gap = { upTo: index - 1, error: this.#reader.refuse("entry-gap", message) };
     }
     this.last = index;
+    if (index > this.highest) this.highest = index;
     this.#terms.note(index, term);
   }
 }

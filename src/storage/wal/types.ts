@@ -98,6 +98,12 @@ export interface Wal {
    */
   saveSnapshot(snapshot: WalSnapshot): number;
   /**
+   * True if etcd, starting at a snapshot with this index, would take overwritten entries for the
+   * log. It skips the entries up to its snapshot, and so does not see that they cut the log short.
+   * It would then vote with the term of a stale entry. The next entry ends that danger.
+   */
+  wouldReviveEntries(index: number): boolean;
+  /**
    * Raises the recorded commit index to `index`, which must be durable locally. Creates no ticket:
    * the record becomes durable with the next sync.
    */

@@ -40,6 +40,8 @@ export interface WriterStart {
   readonly metadata: Uint8Array;
   readonly hardState: HardState | null;
   readonly lastIndex: number;
+  /** As in `LogScan`. */
+  readonly highestEntry: number;
   /** All segments of the directory, oldest first; the last one is written to. */
   readonly segments: HeldSegment[];
   /** Where the log ends in the last segment, the size of that file, and the running checksum. */
@@ -73,6 +75,7 @@ export class WalWriter implements Wal {
   #keptFrom = Number.POSITIVE_INFINITY;
   #state: HardState = { term: 0, vote: 0n, commit: 0 };
   #lastIndex: number;
+  #highestEntry: number;
   #savedBytes = 0;
   /** The first operations of the next list; frames that were not taken yet follow. */
   #ops: DiskOp[] = [];
@@ -103,6 +106,7 @@ export class WalWriter implements Wal {
     this.#metadata = start.metadata;
     this.#state = start.hardState ?? this.#state;
     this.#lastIndex = start.lastIndex;
+    this.#highestEntry = start.highestEntry;
     this.#segments = start.segments;
     this.#current = {
       file: last.file,
@@ -158,6 +162,10 @@ export class WalWriter implements Wal {
     this.#frames.record(RecordType.snapshot, encodeSnapshot(snapshot));
     this.#lastIndex = Math.max(this.#lastIndex, index);
     return this.#saved(before, true);
+  }
+
+  wouldReviveEntries(index: number): boolean {
+    return index >= this.#lastIndex && index < this.#highestEntry;
   }
 
   noteCommit(index: number): void {
@@ -302,6 +310,7 @@ export class WalWriter implements Wal {
     if (entries.length > 0) {
       this.#unsynced.saved(entries[0].index);
       this.#lastIndex = entries[entries.length - 1].index;
+      this.#highestEntry = Math.max(this.#highestEntry, this.#lastIndex);
     }
     return this.#saveState(hardState) || entries.length > 0;
   }
