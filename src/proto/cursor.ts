@@ -55,6 +55,8 @@ export class Cursor {
   high = 0;
   /** Nested messages that were deferred at CHAIN_MAX. */
   deferred: Deferred[] | undefined = undefined;
+  /** True in an entry of the log, where a string that is not UTF-8 is read as `INVALID_TEXT`. */
+  isInLog = false;
 
   /** @throws AssertionError unless 0 <= start <= end <= bytes.length. */
   constructor(bytes: Uint8Array, start: number, end: number) {

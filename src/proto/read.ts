@@ -9,6 +9,12 @@ const HIGH_LIMIT = 2 ** 21;
 /** Up to this length, a loop decodes ASCII faster than TextDecoder (measured). */
 const SHORT_TEXT_BYTES = 32;
 
+/**
+ * Stands for a string of a log entry that is not UTF-8. etcd before 3.7 logs such requests, also
+ * those of callers without a login. This lone surrogate equals no text that was decoded.
+ */
+export const INVALID_TEXT = "\ud800";
+
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
@@ -179,7 +185,7 @@ export function readBytes(c: Cursor): Uint8Array {
   return new Uint8Array(c.bytes.buffer, c.bytes.byteOffset + pos, length);
 }
 
-/** Reads a string. @throws ProtoError when cut off or not UTF-8 (Go refuses it as well). */
+/** Reads a string. @throws ProtoError when cut off, or not UTF-8 unless `c.isInLog`. */
 export function readString(c: Cursor): string {
   const length = readLength(c);
   const { bytes, pos } = c;
@@ -189,18 +195,19 @@ export function readString(c: Cursor): string {
     let text = "";
     for (let i = pos; i < end; i++) {
       const b = bytes[i] as number;
-      if (b >= 0x80) return decodeText(bytes, pos, end);
+      if (b >= 0x80) return decodeText(c, pos, end);
       text += String.fromCharCode(b);
     }
     return text;
   }
-  return decodeText(bytes, pos, end);
+  return decodeText(c, pos, end);
 }
 
-function decodeText(bytes: Uint8Array, start: number, end: number): string {
+function decodeText({ bytes, isInLog }: Cursor, start: number, end: number): string {
   try {
     return UTF8.decode(bytes.subarray(start, end));
   } catch {
+    if (isInLog) return INVALID_TEXT;
     throw new ProtoError("string field contains invalid UTF-8");
   }
 }

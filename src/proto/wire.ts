@@ -6,7 +6,7 @@ export { Cursor, drain, enter, leave, malformed, mergeRecursive, ProtoError } fr
 export { GROUP_DEPTH_MAX, MESSAGE_DEPTH_MAX, NUMBER_MAX } from "./cursor.ts";
 export { EMPTY_BYTES, readBytes, readLength, readPair, readString, readTag } from "./read.ts";
 export { readBool, readInt, readInt32, readInt64, readUint, readUint32 } from "./read.ts";
-export { readUint64, skipField } from "./read.ts";
+export { INVALID_TEXT, readUint64, skipField } from "./read.ts";
 export { copyBytes, delimitedSize, ENCODE_DEPTH_MAX, finish, SizeTape, textSize } from "./write.ts";
 export { writeBytes, writeTag, writeText } from "./write.ts";
 export { varint64Size, varintSize, writePair, writeVarint, writeVarint64 } from "../base/varint.ts";

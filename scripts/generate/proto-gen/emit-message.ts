@@ -87,6 +87,7 @@ export function emitDecode(out: FileWriter, m: Message): void {
   out.add("  return m;", "}", "");
   const into = m.fields.length === 0 ? "_m" : "m";
   out.add(`export function merge${name}(${into}: ${name}, c: wire:Cursor): void {`);
+  if (name === "InternalRaftRequest") out.add("  c.isInLog = true;");
   out.add("  while (c.pos < c.end) {", "    const tag = wire:readTag(c);");
   if (m.fields.length === 0) {
     out.add("    wire:skipField(c, tag);", "  }", "}", "");

@@ -7930,6 +7930,7 @@ export function decodeInternalRaftRequest(
 }
 
 export function mergeInternalRaftRequest(m: InternalRaftRequest, c: Cursor): void {
+  c.isInLog = true;
   while (c.pos < c.end) {
     const tag = readTag(c);
     switch (tag) {

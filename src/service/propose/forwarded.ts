@@ -4,6 +4,7 @@ import { decodeConfChange } from "../../proto/gen/raftpb.ts";
 import { isKeySpaceRequest, type KeySpaceRequest } from "../../proto/log-request.ts";
 import {
   Cursor,
+  INVALID_TEXT,
   ProtoError,
   readLength,
   readString,
@@ -81,7 +82,10 @@ function requestProblem(data: Uint8Array, check: KeySpaceCheck): string | null {
   if (v2 !== null) return v2Problem(v2);
   // A federation routes an entry by its first request, and the decoder keeps the last.
   if (countRequests(data) > 1) return "several requests";
-  const { request } = decodeInternalRaftRequest(data, 0, data.length);
+  const { header, request } = decodeInternalRaftRequest(data, 0, data.length);
+  // An etcd 3.7 member would crash on it.
+  const fields: unknown[] = [header?.username, ...Object.values(request?.value ?? {})];
+  if (fields.includes(INVALID_TEXT)) return "string field contains invalid UTF-8";
   switch (request?.case) {
     case undefined:
       return "unknown request";

@@ -116,6 +116,28 @@ function applyAll({ applier }: Machine, entries: readonly Entry[]): void {
   for (let at = 0; at < entries.length;) at += applier.apply(entries, at);
 }
 
+/** An entry in which the name "??" consists of bytes that are not UTF-8, as etcd 3.5 logs it. */
+function withInvalidName({ data, ...rest }: Entry): Entry {
+  const bytes = Buffer.from(data);
+  const at = bytes.indexOf("??");
+  return { ...rest, data: bytes.fill(0xff, at, at + 2) };
+}
+
+test("a logged name that is not UTF-8 stops no member, and is nobody's name", () => {
+  const machine = newMachine();
+  const lookalike = { name: "\ufffd", password: "", hashedPassword: "", options: undefined };
+  applyAll(machine, [
+    entry(1, { case: "authUserAdd", value: lookalike }),
+    withInvalidName(entry(2, { case: "authUserGet", value: { name: "??" } })),
+    withInvalidName(entry(3, { case: "authUserDelete", value: { name: "??" } })),
+    entry(4, { case: "authUserDelete", value: { name: lookalike.name } }),
+  ]);
+  const notFound = ["failed 2: userNotFound", "failed 3: userNotFound"];
+  assert.deepEqual(machine.said, ["done 1", ...notFound, "done 4"]);
+  const addition = withInvalidName(entry(5, { case: "authRoleAdd", value: { name: "??" } }));
+  assert.throws(() => applyAll(machine, [addition]), /entry 5 .* not UTF-8.* etcd/u);
+});
+
 test("an entry that was applied is not applied again, later entries are", () => {
   const machine = newMachine();
   const entries = [put(1, "a"), put(2, "b"), put(3, "c")];

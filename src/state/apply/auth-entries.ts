@@ -1,6 +1,7 @@
 import type { AuthStore } from "../auth/auth-store.ts";
 import type { AuthError } from "../auth/errors.ts";
 import type { InternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
+import { INVALID_TEXT } from "../../proto/wire.ts";
 import { fromBase64 } from "../../proto/json/base64.ts";
 
 type Request = NonNullable<InternalRaftRequest["request"]>;
@@ -22,7 +23,8 @@ export function isAuthRequest(request: Request): request is AuthRequest {
  * Applies the auth entry at `index`, which has been authorized. Alarms and the quota do not block
  * it. Returns the error, or null on success.
  * @throws Error, with nothing changed, if the entry has a plain-text password, as etcd before 3.5
- * wrote them. The member must then stop; etcd can still open its data directory.
+ * wrote them, or adds a name that is not UTF-8. The member must then stop; etcd can still open its
+ * data directory.
  */
 export function applyAuth(
   authStore: AuthStore,
@@ -30,6 +32,14 @@ export function applyAuth(
   request: AuthRequest,
 ): AuthError | null {
   const { case: kind, value } = request;
+  if (hasInvalidName(value)) {
+    // Invariant: no stored user or role has such a name, so etcd finds none either.
+    if (kind !== "authUserAdd" && kind !== "authRoleAdd") return "userNotFound";
+    throw new Error(
+      `entry ${index} of the log adds a user or a role whose name is not UTF-8. Start the ` +
+        "directory with etcd 3.5 or 3.6, delete that user or role, and migrate again.",
+    );
+  }
   switch (kind) {
     case "authUserAdd":
       return authStore.addUser(value.name, () => hashIn(index, value), value.options);
@@ -64,6 +74,11 @@ export function applyAuth(
     case "authRoleList":
       return null;
   }
+}
+
+function hasInvalidName(request: object): boolean {
+  const { name, user, role } = request as Record<string, unknown>;
+  return [name, user, role].includes(INVALID_TEXT);
 }
 
 /** True for a password that its proposer did not hash, as in entries of etcd before 3.5. */

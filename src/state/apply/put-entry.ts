@@ -40,6 +40,7 @@ export class PutEntryReader {
 
   constructor(memberId: bigint) {
     this.#memberBits = memberBitsOf(memberId);
+    this.#cursor.isInLog = true;
   }
 
   /**

@@ -6,6 +6,7 @@ import {
   type User,
   type UserAddOptions,
 } from "../../proto/gen/authpb.ts";
+import { INVALID_TEXT } from "../../proto/wire.ts";
 import type { PlainBackend } from "../../storage/backend/backend.ts";
 import { KEY_BYTES_MAX } from "../../storage/bolt/pages/format.ts";
 import {
@@ -111,6 +112,7 @@ export class AuthStore {
 
   /** Returns null if the user does not exist. */
   account(name: string): Account | null {
+    if (name === INVALID_TEXT) return null;
     return this.#accounts.get(name) ?? (this.#isFrozen ? null : this.#loadAccount(name));
   }
 
