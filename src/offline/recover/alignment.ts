@@ -45,7 +45,7 @@ export function checkAlignment(
   }
   // The tree is not doubted, because the log would then bring back keys that were deleted later.
   if (base.list !== null && base.survey === evidence.survey && isCompactedPastLog(trial))
-    findings.doubt("history", "the database has compacted past the WAL, which cannot confirm it");
+    findings.doubt("earlierEntries", "the database has compacted past the end of the WAL");
   if (base.list !== null && lookBack.confirmedKeys === 0 && skipsChangesAfterRestore(trial))
     findings.doubt(
       "position",
