@@ -12,6 +12,8 @@ import { FoundKeysPage, LeaseLink } from "./found-keys.tsx";
 const FAILING = /(?<=^|\/)\.failing\//;
 /** The default prefix of a registry, a failing instance, or an address as the id. */
 const USUAL_NAME = /(^|\/)(services|\.failing)\/|\/[\w.-]{1,253}:\d{1,5}$/;
+/** Any writer chooses these texts, and a browser needs seconds to lay out a megabyte. */
+const SHOWN_LENGTH_MAX = 2000;
 
 interface Instance {
   readonly kv: Kv;
@@ -38,11 +40,15 @@ function instanceOf(kv: Kv): Instance | null {
   return {
     kv,
     service: key.slice(0, end),
-    address,
+    address: cut(address),
     isFailing,
     isConsul: json!["Consul"] === true,
-    details,
+    details: cut(details),
   };
+}
+
+function cut(text: string): string {
+  return text.length > SHOWN_LENGTH_MAX ? `${text.slice(0, SHOWN_LENGTH_MAX)}…` : text;
 }
 
 export function isInstance(kv: Kv): boolean {
