@@ -27,7 +27,6 @@ export class StoredKeyValue implements ByteSource {
   };
   readonly totalBytes: number;
   readonly #options: StoredKeyValueOptions;
-  readonly #span = newSpan();
   #at = 0;
 
   constructor(options: StoredKeyValueOptions) {
@@ -41,7 +40,8 @@ export class StoredKeyValue implements ByteSource {
 
   read(into: Uint8Array, at: number, maxBytes: number): number {
     const { store, clock, view, state, kvBytes, head } = this.#options;
-    const span = this.#span;
+    // A span that outlasted this read would keep the value for as long as the client stalls.
+    const span = newSpan();
     if (view.isCancelled || !store.readKeyValue(state, span)) return -1;
     if (span.end - span.start !== kvBytes) return -1;
     const isHead = this.#at < head.length;
