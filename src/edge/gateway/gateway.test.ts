@@ -339,6 +339,16 @@ test("stalled heads and WebSocket messages are shed before an idle watch", async
   assertFreed();
 });
 
+test("the padding of a header counts, although it is no part of its value", () => {
+  const { connect, clock, memory, server, assertFreed } = setUp();
+  const head = "POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\nA: a";
+  for (let count = 0; count < 30; count++) connect(`${head.padEnd(60_000)}\r\n\r\n`);
+  clock.runFor(0);
+  assert.ok(memory.usedBytes <= MIB);
+  assert.ok(server.connections < 20, `${server.connections} connections stay`);
+  assertFreed();
+});
+
 test("half-sent bodies block no small request, and large ones only for 5 s", () => {
   const { connect, clock, service, memory, assertFreed } = setUp();
   service.onRequest = (_, callId) => service.reply(callId, "");

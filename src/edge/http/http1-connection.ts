@@ -262,7 +262,7 @@ export class Http1Connection implements SocketHandler {
     const response = new Http1Response(this, head);
     this.#response = response;
     this.#isInBody = true;
-    this.#headBytes = head.line[1].length + headersBytes(head.fields);
+    this.#headBytes = Math.max(head.textBytes, head.line[1].length + headersBytes(head.fields));
     this.idleSinceMs = Infinity;
     const listener = this.#handler(requestOf(head, this.#socket), response);
     if (this.#response === response) this.#listener = listener;

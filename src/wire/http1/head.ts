@@ -45,6 +45,8 @@ export interface Head {
   readonly line: readonly [string, string, string];
   /** Values by lower-case name. The values of a repeated field are joined with ", ". */
   readonly fields: ReadonlyMap<string, string>;
+  /** The length of the whole text, which stays in memory as long as any part of it does. */
+  readonly textBytes: number;
 }
 
 /** A field to be sent. */
@@ -67,7 +69,7 @@ export function parseHead(text: string): Head | null {
     const colon = each.indexOf(":");
     addField(fields, each.slice(0, colon).toLowerCase(), trimAscii(each.slice(colon + 1)));
   }
-  return { line: [line[1]!, line[2]!, line[3] ?? ""], fields };
+  return { line: [line[1]!, line[2]!, line[3] ?? ""], fields, textBytes: text.length };
 }
 
 /** Adds a field, or appends its value to an earlier field of the same name. */
