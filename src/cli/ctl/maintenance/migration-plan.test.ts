@@ -27,6 +27,15 @@ test("the plan skips Skein members, replaces the leader last, and keeps the old 
   assert.equal(plan.isBlocked, false);
 });
 
+test("the plan warns of alarms beside etcd 3.5, if authentication is on", () => {
+  const plan = (facts: MemberFacts, backTo: string | null = null): string =>
+    migrationPlan([facts, { ...facts, name: "b" }], null, null, backTo).text;
+  assert.match(plan({ ...old("3.5.35"), hasAuth: true }), /during an alarm/u);
+  assert.match(plan({ ...ETCD, hasAuth: true }, "3.5"), /during an alarm/u);
+  assert.doesNotMatch(plan(old("3.5.35")), /during an alarm/u);
+  assert.doesNotMatch(plan({ ...ETCD, hasAuth: true }), /during an alarm/u);
+});
+
 test("the plan names each blocker", () => {
   const cases = [
     ["b is down", /b is down/u],

@@ -25,6 +25,11 @@ const V2_PROXY_STEP =
   "etcd does not serve Skein's v2 keys, so v2 clients would lose their keys and locks. Move " +
   "those clients to skein v2-proxy, and run all members without --enable-v2.";
 
+/** See etcd-io/etcd, pull request 22386. Restarted members of etcd 3.5 differ in the same way. */
+const ALARM_WARNING =
+  "etcd 3.5 checks no permissions during an alarm, so its members can then apply what Skein " +
+  "refuses. Stay well below the quota until all members run the same program.";
+
 /** What one voting member reports about itself. */
 export interface MemberFacts {
   readonly name: string;
@@ -90,7 +95,11 @@ export function migrationPlan(
   }
   if (flags?.refusal) blockers.add(`Skein would not start with these flags: ${flags.refusal}`);
   const warnings = [...warningsOf(members, isRolling, reports.length), ...(flags?.warnings ?? [])];
-  if (backTo !== null && mixes && members.some(({ hasAuth }) => hasAuth)) {
+  const versions = [backTo ?? EMULATED_VERSION, ...members.map(({ version }) => version)];
+  const mixesWithAuth = mixes && members.some(({ hasAuth }) => hasAuth);
+  if (mixesWithAuth && versions.some((version) => isBefore(version, "3.6")))
+    warnings.push(ALARM_WARNING);
+  if (backTo !== null && mixesWithAuth) {
     // Without a patch number, the operator may still choose a good one.
     const hasPatch = backTo !== majorMinor(backTo);
     for (const text of textsOf([permissionObstacle(backTo)])) {
