@@ -70,7 +70,7 @@ export function checkUrls(
   const password = passwordOf(credentials);
   if (account === null || password === null) return done(false);
   platform.crypto.passwords.verify(password, account.passwordHash, (matches) => {
-    if (host.service.isLive(callId)) done(matches);
+    if (host.service.isLive(callId)) done(matches === true);
   });
 }
 

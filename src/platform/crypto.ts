@@ -20,8 +20,8 @@ export interface Digest {
 export interface Passwords {
   /** Hashes with a random salt. The work is proportional to 2^cost. */
   hash(password: string, cost: number, done: (hash: string | Error) => void): void;
-  /** A malformed hash matches no password. */
-  verify(password: string, hash: string, done: (matches: boolean) => void): void;
+  /** A malformed hash matches no password. An Error means that the check could not be made. */
+  verify(password: string, hash: string, done: (matches: boolean | Error) => void): void;
 }
 
 /** The key options of `--auth-token=jwt`. A file name is empty if it was not given. */

@@ -20,5 +20,6 @@ test("an empty or malformed hash matches no password", async () => {
     `$2a$04$${"a".repeat(21)}${"ä".repeat(16)}`,
   ]) {
     assert.equal(await new Promise((done) => NODE_PASSWORDS.verify("", hash, done)), false);
+    assert.equal(await WORKER_BCRYPT.verify("", hash), false);
   }
 });

@@ -39,6 +39,6 @@ export const NODE_PASSWORDS: Passwords = {
   verify(password, hash, done) {
     library()
       .then((bcrypt) => bcrypt.verify(password, hash))
-      .then(done, () => done(false));
+      .then(done, done);
   },
 };
