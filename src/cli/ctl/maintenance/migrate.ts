@@ -113,17 +113,17 @@ async function inspect(session: Session, member: Member): Promise<MemberFacts | 
         if (error instanceof EtcdError && error.grpcCode === GrpcCode.unimplemented) return null;
         throw error;
       });
+    // etcd 3.4 has no such call, and later ones need a leader for it.
+    const hasAuthStatus = !isBefore(status.version, "3.5") && status.errors.length === 0;
+    const auth = hasAuthStatus ? await client.auth.status({ timeoutMs }) : null;
     return {
       name,
       version: status.version,
       storageVersion: status.storageVersion,
       isLeader: status.leader === status.header.memberId,
       isDowngrading: status.downgradeInfo?.enabled ?? false,
-      // etcd 3.4 has no such call, and later ones need a leader for it.
-      hasAuth:
-        !isBefore(status.version, "3.5") &&
-        status.errors.length === 0 &&
-        (await client.auth.status({ timeoutMs })).enabled,
+      hasAuth: auth?.enabled ?? false,
+      authRevision: auth?.authRevision ?? null,
       errors: status.errors,
       features: settings?.features ?? null,
       v2Paths: hasV2Store(status.version) ? await v2PathsAt(clientURLs[0], session) : null,

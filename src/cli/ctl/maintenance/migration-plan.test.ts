@@ -10,6 +10,7 @@ const ETCD: MemberFacts = {
   isLeader: false,
   isDowngrading: false,
   hasAuth: false,
+  authRevision: 1,
   errors: [],
   features: null,
   v2Paths: null,
@@ -45,6 +46,7 @@ test("the plan names each blocker", () => {
     [{ ...old("3.4.23"), v2Paths: ["/1/lock", "/2/users/ann"] }, /lose: key \/lock, user ann\./u],
     [{ ...ETCD, errors: ["alarm:NOSPACE"] }, /NOSPACE/u],
     [{ ...ETCD, isDowngrading: true }, /downgrade cancel/u],
+    [{ ...ETCD, authRevision: 2 }, /differ in their auth revision/u],
   ] as const;
   for (const [report, pattern] of cases) {
     const plan = migrationPlan([ETCD, report]);

@@ -39,6 +39,8 @@ export interface MemberFacts {
   readonly isLeader: boolean;
   readonly isDowngrading: boolean;
   readonly hasAuth: boolean;
+  /** Counts the changes of users and roles; null if the member cannot tell it. */
+  readonly authRevision: number | null;
   /** Alarms, and the lack of a leader. */
   readonly errors: readonly string[];
   /** The enabled Skein features; null if the member runs etcd. */
@@ -84,7 +86,7 @@ export function migrationPlan(
   const mixes = isRolling && reports.length > 1;
   const blockers = new Set([
     ...reports.flatMap((each) => (typeof each === "string" ? [each] : blockersOf(each, mixes))),
-    ...textsOf([directory]),
+    ...textsOf([directory, differingUsers(members)]),
   ]);
   if (backTo !== null) {
     for (const blocker of members.flatMap((each) => blockersBack(each, majorMinor(backTo)))) {
@@ -124,6 +126,19 @@ export function migrationPlan(
 
 function describe({ name, version, features, isLeader }: MemberFacts): string {
   return `${name}: ${features === null ? `etcd ${version}` : "Skein"}${isLeader ? ", leader" : ""}`;
+}
+
+/** The hashes of the keys do not cover users and roles, and releases refuse different changes. */
+function differingUsers(members: readonly MemberFacts[]): Obstacle | null {
+  const known = members.filter(({ authRevision }) => authRevision !== null);
+  if (known.every(({ authRevision }) => authRevision === known[0]!.authRevision)) return null;
+  const revisions = known.map(({ name, authRevision }) => `${name} ${authRevision}`).join(", ");
+  return {
+    message: `The members differ in their auth revision (${revisions}), which loses writes`,
+    remedy:
+      "If no user or role is being changed, compare the members' keys, and replace those " +
+      "that differ from the member that you trust.",
+  };
 }
 
 function usesOwnV2({ ownV2 }: MemberFacts): boolean {
@@ -251,6 +266,7 @@ function replacements(
       "Wait until this succeeds: skeinctl endpoint health --cluster",
     ]),
     "Compare the hashes at one revision: skeinctl endpoint hashkv --cluster --rev REVISION",
+    "Compare the users and roles: skeinctl migrate plan",
   ];
 }
 
