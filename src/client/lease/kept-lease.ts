@@ -1,5 +1,6 @@
 import { oneOf } from "../arguments.ts";
 import { EtcdError, GrpcCode, ignoreLeaseNotFound } from "../errors.ts";
+import { TOKEN_REFRESHED } from "../transport/duplex-call.ts";
 import type { KeepAlives } from "./keep-alives.ts";
 
 import type { ClientPlatform, TimerHandle } from "../platform.ts";
@@ -134,7 +135,7 @@ export class KeptLease implements AsyncDisposable {
     this.#timer = this.#platform.startTimer(waitMs, () => void this.#renew());
   }
 
-  async #renew(): Promise<void> {
+  async #renew(hasNewToken = false): Promise<void> {
     const sentMs = this.#platform.monotonicMs();
     const leftMs = this.#safeUntilMs - sentMs;
     if (leftMs <= 0) return this.#expire();
@@ -152,6 +153,9 @@ export class KeptLease implements AsyncDisposable {
       if (!this.#isOver) this.#schedule(sentMs + (ttl * MS_PER_S) / RENEWALS_PER_TTL);
     } catch (error) {
       if (this.#isOver) return;
+      // Each change of a user or a role outdates a JWT, so a new one must be used at once.
+      const isRefreshed = error instanceof EtcdError && error.message === TOKEN_REFRESHED;
+      if (isRefreshed && !hasNewToken) return this.#renew(true);
       this.#failures += 1;
       // Any other error may be transient.
       if (error instanceof EtcdError && error.code === "LeaseNotFound") this.#lose(error);

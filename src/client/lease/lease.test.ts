@@ -5,6 +5,7 @@ import {
   createLeaseKeepAliveResponse,
   decodeLeaseKeepAliveRequest,
   decodePutRequest,
+  encodeAuthenticateResponseToBytes,
   encodeLeaseGrantResponseToBytes,
   encodeLeaseKeepAliveResponseToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
@@ -52,6 +53,32 @@ test("a lease that is kept is renewed three times per TTL, until it is released"
   assert.equal(keepAlives(cluster), renewed);
   client.close();
 });
+
+for (const validMs of [200, -1]) {
+  test(`a new token is used at once, and only once (it is valid for ${validMs} ms)`, async () => {
+    const { cluster, client } = await rig(1, { auth: { username: "ann", password: "secret" } });
+    const loginsMs: number[] = [];
+    const renew = member(() => 6);
+    cluster.servers[0]!.behaviour = (call) => {
+      const { connection, streamId, path } = call;
+      const nowMs = cluster.monotonicMs();
+      if (path.endsWith("/Authenticate")) {
+        loginsMs.push(nowMs);
+        const token = { header: undefined, token: "jwt" };
+        connection.reply(streamId, encodeAuthenticateResponseToBytes(token));
+      } else if (path.endsWith("KeepAlive") && nowMs - loginsMs.at(-1)! > validMs)
+        connection.fail(streamId, 3, "etcdserver: revision of auth store is old");
+      else renew(call);
+    };
+    const keeping = client.lease.keep(5);
+    await cluster.run();
+    const lease = await keeping;
+    await cluster.advance(20_000);
+    assert.equal(lease.lost === null, validMs > 0);
+    assert.ok(loginsMs.length < 25, `${loginsMs.length} logins`);
+    client.close();
+  });
+}
 
 for (const hasExpired of [false, true]) {
   test(`a slow grant leaves the lease its whole TTL (it has expired: ${hasExpired})`, async () => {

@@ -4,6 +4,9 @@ import type { Channel, Credentials } from "./channel.ts";
 import type { CallHandler, CallStatus, LiveCall } from "./live-call.ts";
 import type { Method } from "./method.ts";
 
+/** The message with which a call ends once the client has replaced its rejected token. */
+export const TOKEN_REFRESHED = "the auth token was refreshed";
+
 /** Receives the events of a bidirectional call. */
 export interface DuplexHandler {
   /** One complete message. The handler owns the bytes. */
@@ -62,7 +65,7 @@ export class DuplexCall implements CallHandler {
     const error = code === GrpcCode.ok ? null : statusError(code, message);
     const { credentials } = this.#channel.options;
     if (credentials?.canRecover(error) !== true) return this.#end(error);
-    const renewed = new EtcdError(GrpcCode.unavailable, "the auth token was refreshed");
+    const renewed = new EtcdError(GrpcCode.unavailable, TOKEN_REFRESHED);
     this.#renew(credentials, (reason) => this.#end(reason ?? renewed));
   }
 
