@@ -325,6 +325,23 @@ test("a waiter wins only if its user still has permission, whatever its token", 
   }
 });
 
+test("a waiter without a login does not win once authentication is enabled", () => {
+  for (const method of ["Lock", "Campaign"]) {
+    const world = new AuthWorld(16, 1);
+    world.root.must("AuthDisable");
+    const { nobody } = world;
+    const withLease = (lease: bigint): Uint8Array =>
+      encodeLockRequestToBytes({ name: Buffer.from("x"), lease });
+    for (const lease of [1n, 2n]) nobody.must("LeaseGrant", grant(lease));
+    nobody.must(method, withLease(1n));
+    const waiting = nobody.start(method, withLease(2n));
+    world.clock.runFor(1000);
+    nobody.must("AuthEnable");
+    world.login("root").must("LeaseRevoke", LEASE_1);
+    assert.equal(world.settle(waiting), NO_USER, method);
+  }
+});
+
 test("a forwarded promotion carries the token, and the leader requires root", () => {
   const world = new AuthWorld(13, 3);
   const { token } = world.newUser("ann");
