@@ -2,6 +2,9 @@
 import type { Passwords } from "../crypto.ts";
 import { startWorker } from "./assets.ts";
 
+/** By default a thread reserves 512 MiB for its code, and V8 aborts if `ulimit -v` refuses that. */
+const CODE_RANGE_MIB = 8;
+
 /** What both bcrypt libraries can do. */
 export interface Bcrypt {
   hash(password: string, cost: number): Promise<string>;
@@ -17,7 +20,8 @@ export function nativeBcrypt(): Promise<Bcrypt> {
 export const WORKER_BCRYPT: Bcrypt = { hash: inWorker<string>, verify: inWorker<boolean> };
 
 function inWorker<T>(password: string, costOrHash: number | string): Promise<T> {
-  const options = { workerData: [password, costOrHash], name: "bcrypt" };
+  const resourceLimits = { codeRangeSizeMb: CODE_RANGE_MIB };
+  const options = { workerData: [password, costOrHash], name: "bcrypt", resourceLimits };
   return new Promise((resolve, reject) => {
     startWorker("src/platform/node/bcrypt-worker.ts", options)
       .on("message", resolve)
