@@ -55,7 +55,10 @@ export class Cursor {
   high = 0;
   /** Nested messages that were deferred at CHAIN_MAX. */
   deferred: Deferred[] | undefined = undefined;
-  /** True in an entry of the log, where a string that is not UTF-8 is read as `INVALID_TEXT`. */
+  /**
+   * True in an entry of the log, where all is accepted that etcd before 3.7 accepts. That etcd logs
+   * a request before it checks permissions, with its unknown fields and with any bytes as text.
+   */
   isInLog = false;
 
   /** @throws AssertionError unless 0 <= start <= end <= bytes.length. */

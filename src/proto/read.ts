@@ -9,11 +9,11 @@ const HIGH_LIMIT = 2 ** 21;
 /** Up to this length, a loop decodes ASCII faster than TextDecoder (measured). */
 const SHORT_TEXT_BYTES = 32;
 
-/**
- * Stands for a string of a log entry that is not UTF-8. etcd before 3.7 logs such requests, also
- * those of callers without a login. This lone surrogate equals no text that was decoded.
- */
+/** Stands for a string of a log entry that is not UTF-8. No valid string has a lone surrogate. */
 export const INVALID_TEXT = "\ud800";
+
+/** The highest field number, as a tag. It stands for all higher ones. */
+const UNKNOWN_TAG = TWO_32 - 8;
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
@@ -52,8 +52,8 @@ function readHigh(c: Cursor): void {
   for (let shift = 3; shift < 32; shift += 7) {
     if (pos >= end) malformed();
     const b = bytes[pos++] as number;
-    // The tenth byte holds only one bit.
-    if (shift === 31 && b > 1) malformed();
+    // The tenth byte holds only one bit. etcd before 3.7 ignores the others.
+    if (shift === 31 && b > (c.isInLog ? 0x7f : 1)) malformed();
     high |= (b & 0x7f) << shift;
     if (b < 0x80) break;
   }
@@ -144,7 +144,7 @@ export function readBool(c: Cursor): boolean {
 
 /**
  * Reads a tag: field number × 8 + wire type, an exact number below 2^32.
- * @throws ProtoError for a field number of 0 or above 2^29 - 1.
+ * @throws ProtoError for a field number of 0, or above 2^29 - 1 unless `c.isInLog`.
  */
 export function readTag(c: Cursor): number {
   const pos = c.pos;
@@ -157,7 +157,7 @@ export function readTag(c: Cursor): number {
     }
   }
   readPair(c);
-  if (c.high !== 0) malformed();
+  if (c.high !== 0) return c.isInLog ? UNKNOWN_TAG + (c.low & 7) : malformed();
   const tag = c.low >>> 0;
   if (tag < 8) malformed();
   return tag;
@@ -226,7 +226,7 @@ export function skipField(c: Cursor, tag: number): void {
     case 2:
       return skipBytes(c, readUint(c));
     case 3:
-      return skipGroup(c, tag >>> 3);
+      return c.isInLog ? skipLoggedGroup(c) : skipGroup(c, tag >>> 3);
     case 5:
       return skipBytes(c, 4);
     default:
@@ -237,6 +237,17 @@ export function skipField(c: Cursor, tag: number): void {
 function skipBytes(c: Cursor, length: number): void {
   if (length > c.end - c.pos) malformed();
   c.pos += length;
+}
+
+/** Skips a group as etcd before 3.7 does, which only counts the beginnings and the ends. */
+function skipLoggedGroup(c: Cursor): void {
+  for (let depth = 1; depth > 0;) {
+    readPair(c);
+    const wireType = c.low & 7;
+    if (wireType === 3) depth += 1;
+    else if (wireType === 4) depth -= 1;
+    else skipField(c, wireType);
+  }
 }
 
 /** Skips past the end of group `field`, using an explicit stack instead of recursion. */

@@ -82,12 +82,13 @@ export function emitDecode(out: FileWriter, m: Message): void {
   out.add("  bytes: Uint8Array,", "  start: number,", "  end: number,");
   out.add(`): ${name} {`);
   out.add(`  const m = create${name}();`);
-  out.add("  const c = new wire:Cursor(bytes, start, end);", `  merge${name}(m, c);`);
+  out.add("  const c = new wire:Cursor(bytes, start, end);");
+  if (name === "InternalRaftRequest") out.add("  c.isInLog = true;");
+  out.add(`  merge${name}(m, c);`);
   if (m.reachesCycle) out.add("  wire:drain(c);");
   out.add("  return m;", "}", "");
   const into = m.fields.length === 0 ? "_m" : "m";
   out.add(`export function merge${name}(${into}: ${name}, c: wire:Cursor): void {`);
-  if (name === "InternalRaftRequest") out.add("  c.isInLog = true;");
   out.add("  while (c.pos < c.end) {", "    const tag = wire:readTag(c);");
   if (m.fields.length === 0) {
     out.add("    wire:skipField(c, tag);", "  }", "}", "");

@@ -7924,13 +7924,13 @@ export function decodeInternalRaftRequest(
 ): InternalRaftRequest {
   const m = createInternalRaftRequest();
   const c = new Cursor(bytes, start, end);
+  c.isInLog = true;
   mergeInternalRaftRequest(m, c);
   drain(c);
   return m;
 }
 
 export function mergeInternalRaftRequest(m: InternalRaftRequest, c: Cursor): void {
-  c.isInLog = true;
   while (c.pos < c.end) {
     const tag = readTag(c);
     switch (tag) {

@@ -1,10 +1,14 @@
 import { AssertionError } from "../../base/assert.ts";
-import { decodeInternalRaftRequest } from "../../proto/gen/etcdserverpb.ts";
+import {
+  createInternalRaftRequest,
+  type InternalRaftRequest,
+  mergeInternalRaftRequest,
+} from "../../proto/gen/etcdserverpb.ts";
 import { decodeConfChange } from "../../proto/gen/raftpb.ts";
 import { isKeySpaceRequest, type KeySpaceRequest } from "../../proto/log-request.ts";
 import {
   Cursor,
-  INVALID_TEXT,
+  drain,
   ProtoError,
   readLength,
   readString,
@@ -82,10 +86,7 @@ function requestProblem(data: Uint8Array, check: KeySpaceCheck): string | null {
   if (v2 !== null) return v2Problem(v2);
   // A federation routes an entry by its first request, and the decoder keeps the last.
   if (countRequests(data) > 1) return "several requests";
-  const { header, request } = decodeInternalRaftRequest(data, 0, data.length);
-  // An etcd 3.7 member would crash on it.
-  const fields: unknown[] = [header?.username, ...Object.values(request?.value ?? {})];
-  if (fields.includes(INVALID_TEXT)) return "string field contains invalid UTF-8";
+  const { request } = decodeStrictly(data);
   switch (request?.case) {
     case undefined:
       return "unknown request";
@@ -114,6 +115,15 @@ function requestProblem(data: Uint8Array, check: KeySpaceCheck): string | null {
     default:
       return isKeySpaceRequest(request!) ? check(request) : null;
   }
+}
+
+/** Unlike a reader of the log, it refuses what only etcd before 3.7 can read. */
+function decodeStrictly(data: Uint8Array): InternalRaftRequest {
+  const decoded = createInternalRaftRequest();
+  const cursor = new Cursor(data, 0, data.length);
+  mergeInternalRaftRequest(decoded, cursor);
+  drain(cursor);
+  return decoded;
 }
 
 function countRequests(data: Uint8Array): number {

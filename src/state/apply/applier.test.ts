@@ -4,6 +4,7 @@ import { BusyClock } from "../../sim/world/busy-clock.ts";
 import { test } from "node:test";
 import { AuthStore } from "../auth/auth-store.ts";
 import { newSpan } from "../../base/span.ts";
+import { varintSize, writeVarint } from "../../base/varint.ts";
 import { Alarms } from "../membership/alarms.ts";
 import { Membership } from "../membership/membership.ts";
 import { Lessor } from "../lease/lessor.ts";
@@ -136,6 +137,35 @@ test("a logged name that is not UTF-8 stops no member, and is nobody's name", ()
   assert.deepEqual(machine.said, ["done 1", ...notFound, "done 4"]);
   const addition = withInvalidName(entry(5, { case: "authRoleAdd", value: { name: "??" } }));
   assert.throws(() => applyAll(machine, [addition]), /entry 5 .* not UTF-8.* etcd/u);
+});
+
+test("a logged put takes effect with any unknown field that etcd 3.5 accepts", () => {
+  const field = (tag: number, body: Buffer): Buffer => {
+    const length = Buffer.alloc(varintSize(body.length));
+    writeVarint(body.length, length, 0);
+    return Buffer.concat([Buffer.of(tag), length, body]);
+  };
+  const oddFields = {
+    "a number above 2^29": "a88080801005",
+    "a varint above 2^64": `9806${"ff".repeat(9)}7f`,
+    "a group with the end of another": "9b069406",
+    "a group with the field 0": "9b0600019c06",
+    "50,000 nested groups": "9b06".repeat(50_000) + "9c06".repeat(50_000),
+  };
+  for (const [name, hex] of Object.entries(oddFields)) {
+    for (const valueBytes of [1, 10_000]) {
+      const known = [field(0x0a, Buffer.from("key")), field(0x12, Buffer.alloc(valueBytes))];
+      const request = Buffer.concat([...known, Buffer.from(hex, "hex")]);
+      const inTxn = field(0x32, field(0x12, field(0x12, request)));
+      const machine = newMachine();
+      const entries = [field(0x22, request), inTxn].map((data, at) => ({
+        ...put(at + 1, ""),
+        data,
+      }));
+      applyAll(machine, entries);
+      assert.equal(machine.store.currentRevision, 3, `${name}, beside ${valueBytes} bytes`);
+    }
+  }
 });
 
 test("an entry that was applied is not applied again, later entries are", () => {

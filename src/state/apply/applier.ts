@@ -37,9 +37,8 @@ import { keepEtcdOut } from "./settings-entries.ts";
 import { STEP_BYTES } from "../kv/steps.ts";
 import { Comparer } from "../kv/txn/compare.ts";
 import { Executor, hasSeveralOperations, readsFirst, type TxnRun } from "../kv/txn/execute.ts";
-import { type LongTxnEntry, readLongTxnEntry } from "../kv/txn/long-entry.ts";
+import { type LongTxnEntry, readLongTxnEntry, scanningLongTxn } from "../kv/txn/long-entry.ts";
 import { LongTxn } from "../kv/txn/long-txn.ts";
-import { prescanTxn } from "../kv/txn/prescan.ts";
 import { PlanChecker, planTxn, type TxnPlan } from "../kv/txn/plan.ts";
 import { RangeReader } from "../kv/range/range-reader.ts";
 import { readV2Entry } from "./v2-entry.ts";
@@ -355,9 +354,8 @@ export class Applier implements StateMachine {
   *#applyLongTxn(data: Uint8Array, { rest, start, end }: LongTxnEntry): Sliced<void> {
     const requestId = ownId(this.#options.memberId, rest.header?.id ?? rest.id);
     this.#times?.begin("txn", requestId);
-    const cost = yield* prescanTxn(data, start, end);
+    const { txn, cost } = yield* scanningLongTxn(data, start, end);
     const { alarms, authorizer } = this.#options;
-    const txn = new LongTxn(data, start, end);
     const refused =
       refusedByAlarm(alarms, "txn", cost) ??
       (yield* authorizer.checkLongTxn(rest.header ?? ANONYMOUS, txn));

@@ -9,6 +9,7 @@ import {
 } from "../../proto/gen/authpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { PlainBackend, BackendReader } from "../backend/backend.ts";
+import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import {
   deleteEntry,
   keysOf,
@@ -25,6 +26,9 @@ type AuthBucket = "authUsers" | "authRoles";
 const AUTH_ENABLED: Place = { bucket: "auth", key: "authEnabled" };
 const AUTH_REVISION: Place = { bucket: "auth", key: "authRevision" };
 const FIRST = 1;
+const INVALID_NAME_REMEDY =
+  "If etcd 3.5 or 3.6 has stored this name, start that etcd again, and delete the user or role. " +
+  `Otherwise: ${DAMAGED_FILE_REMEDY}`;
 
 /**
  * Writes the initial auth revision if none is stored, as etcd does at every start. Without it,
@@ -78,7 +82,7 @@ export function checkAuthBuckets(reader: BackendReader): void {
 
 /** Names of all users or roles, in bytewise order. @throws SchemaError when one is not UTF-8. */
 export function readNames(reader: BackendReader, bucket: AuthBucket): string[] {
-  return keysOf(reader, bucket).map((key) => textOf({ bucket, key }, key));
+  return keysOf(reader, bucket).map((key) => textOf({ bucket, key }, key, INVALID_NAME_REMEDY));
 }
 
 /** A copy of the user; null when there is none. @throws SchemaError when it is damaged. */

@@ -57,11 +57,11 @@ export function keysOf(reader: BackendReader, bucket: Place["bucket"]): Uint8Arr
  * Decodes UTF-8.
  * @throws SchemaError if it is invalid.
  */
-export function textOf(place: Place, value: Uint8Array): string {
+export function textOf(place: Place, value: Uint8Array, remedy?: string): string {
   try {
     return UTF8.decode(value);
   } catch {
-    throw new SchemaError(place, "the value is not UTF-8");
+    throw new SchemaError(place, "the value is not UTF-8", remedy);
   }
 }
 

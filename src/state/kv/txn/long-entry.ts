@@ -1,10 +1,15 @@
+import { assert } from "../../../base/assert.ts";
+import type { Sliced } from "../../../base/sliced.ts";
 import {
   createInternalRaftRequest,
+  decodeInternalRaftRequest,
+  encodeTxnRequestToBytes,
   type InternalRaftRequest,
   mergeInternalRaftRequest,
 } from "../../../proto/gen/etcdserverpb.ts";
-import { Cursor, readLength, readTag, skipField } from "../../../proto/wire.ts";
-import { isLongTxn, SHORT_TXN_BYTES } from "./long-txn.ts";
+import { Cursor, ProtoError, readLength, readTag, skipField } from "../../../proto/wire.ts";
+import { isLongTxn, LongTxn, SHORT_TXN_BYTES } from "./long-txn.ts";
+import { prescanTxn } from "./prescan.ts";
 
 /** InternalRaftRequest.txn, field 6. */
 export const TAG_TXN = 0x32;
@@ -41,7 +46,31 @@ export function readLongTxnEntry(data: Uint8Array): LongTxnEntry | null {
   }
   if (!isLongTxn(data, start, end)) return null;
   const rest = createInternalRaftRequest();
-  mergeInternalRaftRequest(rest, new Cursor(data, 0, fieldStart));
-  mergeInternalRaftRequest(rest, new Cursor(data, end, data.length));
+  for (const part of [new Cursor(data, 0, fieldStart), new Cursor(data, end, data.length)]) {
+    part.isInLog = true;
+    mergeInternalRaftRequest(rest, part);
+  }
   return rest.request === undefined ? { rest, start, end } : null;
+}
+
+/**
+ * Checks the transaction in `data[start, end)` of an entry, and returns it with its cost for the
+ * quota. @throws ProtoError if no version of etcd can read it.
+ */
+export function* scanningLongTxn(
+  data: Uint8Array,
+  start: number,
+  end: number,
+): Sliced<{ txn: LongTxn; cost: number }> {
+  try {
+    return { cost: yield* prescanTxn(data, start, end), txn: new LongTxn(data, start, end) };
+  } catch (error) {
+    if (!(error instanceof ProtoError)) throw error;
+  }
+  // The steps read as strictly as from a client. This drops the odd fields of an older etcd.
+  const { request } = decodeInternalRaftRequest(data, 0, data.length);
+  assert(request?.case === "txn", "a long entry has a transaction");
+  const plain = encodeTxnRequestToBytes(request.value);
+  const cost = yield* prescanTxn(plain, 0, plain.length);
+  return { cost, txn: new LongTxn(plain, 0, plain.length) };
 }
