@@ -151,6 +151,8 @@ export class Authorizer {
   /** The rule for a transaction, in steps. `txn` is closed before and after. */
   *checkLongTxn(info: AuthInfo, txn: LongTxn): Sliced<Verdict> {
     if (!this.#auth.isEnabled) return null;
+    // etcd logs such a caller's transaction, which can be nested too deeply for this recursion.
+    if (info.username === "") return "userEmpty";
     yield* txn.open();
     let verdict = this.#checkCompares(info, txn);
     for (const op of txn.success.concat(txn.failure)) {
