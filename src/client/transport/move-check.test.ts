@@ -43,7 +43,7 @@ for (const [error, canResume] of [
     await cluster.advance(RESULT_LIFE_MS - 1);
     assert.equal(ask(), canResume);
     assert.equal(isCompacted, error?.code === "Compacted");
-    const request = { ...pb.createRangeRequest(), key: KEY, revision: 5, countOnly: true };
+    const request = { ...pb.createRangeRequest(), key: KEY, revision: 4, countOnly: true };
     assert.deepEqual(reads, [request]);
     await cluster.advance(1);
     assert.equal(ask(), false, "the result is too old");

@@ -59,10 +59,13 @@ export class MoveCheck {
     return this.#rpc.unary(METHODS.range, encodeRangeRequestToBytes(range), options);
   }
 
-  /** A read needs the same history and the same permission as a watch, and answers at once. */
+  /**
+   * A read needs the same history and the same permission as a watch, and answers at once. It is
+   * one revision early, because older etcd has compacted the deletions of its oldest revision.
+   */
   async #check(revision: number, onCompacted: () => void): Promise<void> {
     this.#isRunning = true;
-    const canResume = await this.#read(revision, { timeoutMs: RESULT_LIFE_MS }).then(
+    const canResume = await this.#read(revision - 1, { timeoutMs: RESULT_LIFE_MS }).then(
       () => true,
       (error: unknown) => {
         if (!(error instanceof EtcdError)) throw error;

@@ -20,14 +20,14 @@ const SUBSCRIBER: Subscriber = {
 
 /** A hub whose calls to members are in `calls`, in the order in which they began. */
 function newHub() {
-  const calls: { handler: UpstreamHandler; isOpen: boolean }[] = [];
+  const calls: { handler: UpstreamHandler; request: Uint8Array; isOpen: boolean }[] = [];
   const start = (
     _path: string,
-    _request: Uint8Array,
+    request: Uint8Array,
     _metadata: unknown,
     handler: UpstreamHandler,
   ) => {
-    const call = { handler, isOpen: true };
+    const call = { handler, request, isOpen: true };
     calls.push(call);
     const ignored = { release() {}, setCostly() {}, requestProgress() {}, suspectMember() {} };
     return { ...ignored, cancel: () => (call.isOpen = false) };
@@ -93,6 +93,23 @@ test("a subscription that is too old to move holds no newer one at a slow member
   assert.equal(old.next, 3);
   assert.equal(calls[0]!.isOpen, true);
 });
+
+for (const from of [0, 3]) {
+  test(`a watch from ${from} does not move to the revision of a compaction`, () => {
+    const { calls, subscribe } = newHub();
+    const subscription = subscribe(from);
+    assert.equal(subscription.next, 3);
+    subscription.feed!.onStalled();
+    const request = pb.decodeWatchRequest(calls[1]!.request, 0, calls[1]!.request.length);
+    assert.equal((request.requestUnion!.value as pb.WatchCreateRequest).startRevision, 2);
+    const refusal = { ...pb.createWatchResponse(), canceled: true, compactRevision: 3 };
+    calls[1]!.handler.onMessage(pb.encodeWatchResponseToBytes(refusal));
+    assert.deepEqual(
+      calls.map(({ isOpen }) => isOpen),
+      [true, false],
+    );
+  });
+}
 
 test("a successor ends its call if all subscriptions that could move have ended", () => {
   const { calls, recent, finish } = beginPartialMove();

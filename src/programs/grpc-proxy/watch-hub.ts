@@ -362,15 +362,19 @@ class Feed implements UpstreamHandler {
     return [...byToken.values()];
   }
 
-  /** Moves the subscriptions that need nothing below `compactRevision`, if one of them lasts. */
+  /**
+   * Moves the subscriptions that need nothing up to `compactRevision`, if one of them lasts. Older
+   * etcd accepts a watch from that revision, although it has compacted the deletions of it. So a
+   * successor begins one revision early, and a member refuses it in that case.
+   */
   #beginMove(compactRevision: number): boolean {
-    const subscriptions = [...this.subscriptions].filter(({ next }) => next >= compactRevision);
+    const subscriptions = [...this.subscriptions].filter(({ next }) => next > compactRevision);
     const callers = this.#callersFor(
       subscriptions.filter(({ subscriber }) => subscriber.isLasting),
     );
     if (callers.length === 0) return false;
     const revision = subscriptions.reduce((least, { next }) => Math.min(least, next), Infinity);
-    const overlaps = revision > Math.max(this.#startRevision, compactRevision);
+    const overlaps = revision > 1;
     this.#startSuccessor({ from: this, start: { revision, overlaps }, callers });
     return true;
   }
@@ -391,9 +395,7 @@ class Feed implements UpstreamHandler {
     const { start, callers } = move;
     this.#dropSuccessor();
     if (created && callers.length > 1) this.#startSuccessor({ ...move, callers: callers.slice(1) });
-    else if (start.overlaps && compactRevision === start.revision) {
-      this.#startSuccessor({ ...move, start: { ...start, overlaps: false } });
-    } else if (compactRevision <= start.revision || !this.#beginMove(compactRevision)) this.#stay();
+    else if (compactRevision < start.revision || !this.#beginMove(compactRevision)) this.#stay();
   }
 
   #dropSuccessor(): void {
