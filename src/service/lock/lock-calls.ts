@@ -33,7 +33,14 @@ export class LockCalls {
     this.memory = memory;
     const client = new InProcessClient(options.inProcess);
     const queues = (this.queues = new WaitQueues(options));
-    const keys = (this.keys = new WaiterKeys({ lockStore, consensus, scheduler, client, queues }));
+    const keys = (this.keys = new WaiterKeys({
+      lockStore,
+      consensus,
+      scheduler,
+      client,
+      queues,
+      hasEtcdPeer: options.hasEtcdPeer,
+    }));
     const waiters = (this.waiters = new Waiters({
       store,
       lockStore,

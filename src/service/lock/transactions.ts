@@ -49,11 +49,16 @@ export function touchTxn(owned: OwnedKey): Uint8Array {
   return guarded(owned, putOp({ key: owned.key, ...kept }));
 }
 
-/** Deletes a key if its mod revision is still `modRevision`. */
-export function deleteUntouchedTxn(key: Uint8Array, modRevision: number): Uint8Array {
+/** Deletes a key if its mod revision is still `modRevision`, and if `other`, if any, exists. */
+export function deleteUntouchedTxn(
+  key: Uint8Array,
+  modRevision: number,
+  other: OwnedKey | null,
+): Uint8Array {
   const targetUnion = { case: "modRevision", value: modRevision } as const;
   const isUntouched = { ...createCompare(), target: TARGET_MOD, key, targetUnion };
-  return encodeTxnRequestToBytes({ compare: [isUntouched], success: [deleteOp(key)], failure: [] });
+  const compare = other === null ? [isUntouched] : [isUntouched, compareOf(other)];
+  return encodeTxnRequestToBytes({ compare, success: [deleteOp(key)], failure: [] });
 }
 
 /** Deletes a key if its create revision is still the same. */

@@ -39,6 +39,8 @@ interface Deletion {
   /** Callbacks for when the key is deleted, is used by another call, or may have ownership. */
   readonly ends: (() => void)[];
   isInFlight: boolean;
+  /** True if the key is deleted even if it has ownership. */
+  isResignation: boolean;
 }
 
 export interface WaiterKeysOptions {
@@ -47,6 +49,7 @@ export interface WaiterKeysOptions {
   readonly client: InProcessClient;
   readonly queues: WaitQueues;
   readonly scheduler: Scheduler;
+  readonly hasEtcdPeer: () => boolean;
 }
 
 /**
@@ -55,7 +58,8 @@ export interface WaiterKeysOptions {
  * when the last call is cancelled, so that it does not block the queue.
  *
  * Members do not know each other's calls. When a retry arrives at another member, that member puts
- * the key again, unchanged.
+ * the key again, unchanged. An etcd member does not. Beside etcd, a key is therefore deleted only
+ * by a transaction that finds an older key still there.
  *
  * Invariant: only the member that last put a key grants ownership for it or cleans it up.
  */
@@ -147,6 +151,7 @@ export class WaiterKeys implements Task {
     one.modRevision = modRevision;
     one.freeRevision = modRevision;
     this.#delete(one, end);
+    one.deletion!.isResignation = true;
   }
 
   /**
@@ -190,7 +195,7 @@ export class WaiterKeys implements Task {
       one.deletion.ends.push(end);
       return;
     }
-    one.deletion = { ends: [end], isInFlight: false };
+    one.deletion = { ends: [end], isInFlight: false, isResignation: false };
     this.#all.set(one.id, one);
     this.#waiting.push(one);
     this.#schedule();
@@ -203,8 +208,9 @@ export class WaiterKeys implements Task {
   }
 
   #deleteIfFree(one: WaiterKey): void {
-    const { freeRevision, modRevision } = one;
-    if (freeRevision > 0 && freeRevision >= modRevision) this.#send(one);
+    const { freeRevision, modRevision, deletion } = one;
+    const staysFree = deletion!.isResignation || !this.#options.hasEtcdPeer();
+    if (staysFree && freeRevision > 0 && freeRevision >= modRevision) this.#send(one, null);
     else
       this.#options.queues.queryOldest(one.prefix, {
         oldest: (...found) => this.#deleteUnlessOldest(one, ...found),
@@ -218,17 +224,22 @@ export class WaiterKeys implements Task {
       return;
     }
     this.sawFree(one, revision);
-    this.#send(one);
+    this.#send(one, this.#options.hasEtcdPeer() ? oldest : null);
   }
 
-  #send(one: WaiterKey): void {
+  /** Deletes the key if nobody has put it again, and if `older`, where given, still exists. */
+  #send(one: WaiterKey, older: OwnedKey | null): void {
+    const retry = (modRevision: number): void => {
+      if (older !== null && modRevision === one.modRevision) this.#later(one);
+      else this.#putByAnother(one, modRevision);
+    };
     const done = (isDeleted: boolean): void => {
       if (isDeleted) this.#settled(one);
-      else this.#ifExists(one, (modRevision) => this.#putByAnother(one, modRevision));
+      else this.#ifExists(one, retry);
     };
     this.#options.client.txn(
       { caller: one.caller },
-      deleteUntouchedTxn(one.key, one.modRevision),
+      deleteUntouchedTxn(one.key, one.modRevision, older),
       done,
       (error) => this.#failed(one, error),
     );

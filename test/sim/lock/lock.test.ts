@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newSpan } from "../../../src/base/span.ts";
 import { utf8 } from "../../../src/base/testing/bytes.ts";
+import { Transport } from "../../../src/consensus/transport/transport.ts";
 import { newKeyState } from "../../../src/state/mvcc/types.ts";
 import {
   decodeLeaderResponse,
@@ -35,6 +36,24 @@ test("a lock goes from one holder to the next in the order in which they came", 
   assert.ok(world.unlock("l/1").ok);
   assert.equal(keyOf(world.settle(attempts[2]!)), "l/2");
   assert.equal(world.member.replica.service.locks.queues.size, 0);
+});
+
+test("beside etcd, a cancelled waiter's key goes only while an older key exists", (t) => {
+  t.mock.method(Transport.prototype, "hasEtcdPeer", () => true);
+  for (const [unlocked, left] of [
+    [["l/1"], ["l/2"]],
+    [["l/1", "l/2"], ["l/3"]],
+  ] as const) {
+    const world = worldWith(3);
+    const attempts = [1n, 2n, 3n].map((lease) => world.lock("l", lease));
+    world.settle(attempts[0]!);
+    world.clock.runFor(100);
+    // These are applied before the deletion. A retry at an etcd member may then own the lock.
+    for (const key of unlocked) world.member.call("v3lockpb.Lock/Unlock", unlockOf(key), () => {});
+    world.cancel(attempts[2]!);
+    world.clock.runFor(100);
+    assert.deepEqual([...world.keys().keys()], left);
+  }
 });
 
 test("a cancelled waiter leaves no key, and those behind go on", () => {
