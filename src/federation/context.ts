@@ -50,6 +50,17 @@ export function hasAppliedTerm({ group }: KeySpaceHost): boolean {
   return group.leader !== 0n && group.appliedTerm === group.term;
 }
 
+/** True if a quorum answers, but its disks have stored nothing for long. */
+export function cannotCommit({ group: { availability } }: KeySpaceHost): boolean {
+  return availability.isCommitStalled || availability.lasting === "needed-disk";
+}
+
+/** True if this member's slow disk delays a standby, which could use another member instead. */
+export function delaysStandbys({ host, state, ownSite }: Context): boolean {
+  const isSlow = host.group.availability.lasting === "own-disk";
+  return isSlow && state.isPrimary && ownSite().urls.length > 1;
+}
+
 /** See `Context.ownSite`. */
 export function ownSiteOf(host: KeySpaceHost, { stored, shared }: FederatedState): Site {
   const { config, membership, clusterId } = host;

@@ -5,14 +5,14 @@ import { SynchronousState } from "../proto/gen/skeinpb.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { CallId } from "../rpc/rpc.ts";
 import { refusalOf, requestsProblem } from "./admission.ts";
-import { type Context, newId } from "./context.ts";
+import { type Context, delaysStandbys, newId } from "./context.ts";
 import { doubtOf } from "./admin/difference.ts";
 import { founding, type PrimaryDuties } from "./duties.ts";
 import { claimOf, type Fencing } from "./fencing.ts";
 import { isInEpoch } from "./history.ts";
 import { checkUrls, isProven, UNPROVEN } from "./new-urls.ts";
 import type { Obstacles } from "./admin/obstacles.ts";
-import type { Refusals } from "./refusals.ts";
+import { type Refusals, SLOW_DISK } from "./refusals.ts";
 import type { RequestOutbox } from "./outbox.ts";
 import { findSite, isNamesake, isRegistered, isSameCluster } from "./shared.ts";
 import type { GivenPromises } from "./witness/given-promises.ts";
@@ -79,6 +79,9 @@ export class PeerService {
     const { fencing, isEnabled, promises, verification } = this.#options;
     if (!isEnabled() && !this.#context.isStandby()) return reply(WIRE_ERRORS.notFederated.message);
     if (message.lineage === this.#context.state.shared?.lineage) fencing.heard(message.epoch);
+    // These refusals move a standby's connections to another member.
+    const isMovable = request?.case === "hello" || request?.case === "join";
+    if (isMovable && delaysStandbys(this.#context)) return reply(SLOW_DISK.message);
     if (request?.case === "hello") return reply({ view: this.#view() });
     if (request?.case === "promise") return promises.give(message.claim, request.value, reply);
     if (request?.case === "vouch")

@@ -1,11 +1,12 @@
 /** The federation's reasons why a member refuses reads or writes. All health signals show them. */
+import { Queue } from "../base/queue.ts";
 import { SynchronousState } from "../proto/gen/skeinpb.ts";
 import { RequestField } from "../proto/log-request.ts";
 import type { WireError } from "../rpc/errors.ts";
 import type { RpcMethod } from "../rpc/methods.ts";
 import type { Refusal } from "../rpc/refusal.ts";
 import { Code } from "../rpc/rpc.ts";
-import type { Context } from "./context.ts";
+import { type Context, delaysStandbys } from "./context.ts";
 import { differenceOf } from "./admin/difference.ts";
 import { type PrimaryDuties, SILENT_MS } from "./duties.ts";
 import { requestFieldOf } from "./entries.ts";
@@ -37,6 +38,12 @@ const AUTH_ENABLED: WireError = {
   message: "skein: this standby has enabled authentication; log in and try again",
 };
 
+/** Sends a standby away from a member of the primary; see `delaysStandbys`. */
+export const SLOW_DISK: WireError = {
+  code: Code.unavailable,
+  message: "skein: this member's disk is slow; use another member",
+};
+
 interface RefusalSources {
   readonly links: Links;
   readonly duties: PrimaryDuties;
@@ -64,7 +71,11 @@ export class Refusals {
   #aloneMs: number;
   /** The oldest request that waits for the synchronous standby, and since when. */
   #oldest = { sequence: 0, sinceMs: 0 };
+  /** The newest waiting request at each tick at which it was a new one, oldest first. */
+  readonly #arrivals = new Queue<{ readonly sequence: number; readonly atMs: number }>();
+  #lastArrival = 0;
   #wasFenced = false;
+  #wasSlow = false;
 
   constructor(context: Context, sources: RefusalSources) {
     this.#context = context;
@@ -99,6 +110,7 @@ export class Refusals {
     const sequence = state.queue.first?.sequence ?? 0;
     if (sequence === 0 || sequence !== this.#oldest.sequence)
       this.#oldest = { sequence, sinceMs: nowMs };
+    this.#noteArrivals();
     if (this.#sources.links.current === undefined) this.#aloneMs = nowMs;
     const reason = this.#reason();
     if (reason === null) this.#writableMs = nowMs;
@@ -112,11 +124,25 @@ export class Refusals {
       reason !== null && (nowMs - this.#namedMs >= CUT_OFF_MS || NEED_OPERATOR.has(reason.name));
   }
 
+  #noteArrivals(): void {
+    const { state, now } = this.#context;
+    const arrivals = this.#arrivals;
+    const oldest = state.queue.first?.sequence ?? Infinity;
+    while ((arrivals.peek()?.sequence ?? Infinity) < oldest) arrivals.shift();
+    const sequence = state.queue.size > 0 ? state.shared!.sequence : 0;
+    if (sequence > this.#lastArrival) arrivals.push({ sequence, atMs: now() });
+    this.#lastArrival = sequence;
+  }
+
   /** A new fence also ends the calls that would go on for ever: streams, and waiting locks. */
   update(): void {
     const isFenced = this.#sources.fencing.fence !== undefined;
     if (isFenced && !this.#wasFenced) this.#endLongCalls((method) => this.admit(method));
     this.#wasFenced = isFenced;
+    const isSlow = delaysStandbys(this.#context);
+    if (isSlow && !this.#wasSlow)
+      this.#endLongCalls(({ path }) => (path === "skeinpb.Changes/Stream" ? SLOW_DISK : null));
+    this.#wasSlow = isSlow;
   }
 
   /**
@@ -185,12 +211,15 @@ export class Refusals {
   }
 
   #ofSynchronousMode(): Refusal | null {
-    const { state, now } = this.#context;
+    const { state, now, timeoutMs } = this.#context;
     const { duties, links } = this.#sources;
     const { shared } = state;
     if (shared === undefined || shared.state === SynchronousState.OFF) return null;
     const heardMs = duties.reports.get(shared.waitsFor)?.atMs ?? Number.NEGATIVE_INFINITY;
-    if (now() - Math.min(heardMs, this.#oldest.sinceMs) < STALLED_MS) return null;
+    const isStalled = now() - Math.min(heardMs, this.#oldest.sinceMs) >= STALLED_MS;
+    // On a thin link the standby makes progress, but each write times out before its turn.
+    const isOverloaded = now() - (this.#arrivals.peek()?.atMs ?? now()) >= timeoutMs;
+    if (!isStalled && !isOverloaded) return null;
     // The operator has just lifted the mode, and the next step releases the writes.
     if (wantedStandby(shared) === 0) return null;
     const cause = inParentheses(links.problemOf(shared.waitsFor));

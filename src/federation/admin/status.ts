@@ -15,6 +15,9 @@ import type { WitnessLease } from "../witness/witness-lease.ts";
 
 const { FederationRole: Role, SynchronousState } = pb;
 
+/** A member of a federation applies only what its own disk has, so these reasons stop its writes. */
+const HUNG = ["DISK_HUNG", "COMMIT_STALLED"];
+
 /** The parts that know something about the status. */
 export interface StatusSources {
   readonly links: Links;
@@ -40,7 +43,9 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
   // The member's other parts have reasons too, and the alarm CORRUPT refuses all writes.
   const others = host.dispatcher
     .refusals()
-    .filter(({ name, refusesReads }) => refusesReads && name !== refusal?.name)
+    .filter(
+      ({ name, refusesReads }) => (refusesReads || HUNG.includes(name)) && name !== refusal?.name,
+    )
     .map(({ message }) => message);
   if (host.alarms.active(AlarmType.corrupt)) others.push("the alarm CORRUPT is raised");
   const problems = [
@@ -48,6 +53,7 @@ export function statusOf(context: Context, sources: StatusSources): pb.Federatio
     reason,
     reason.includes(problem) ? "" : problem,
     sources.obstacles.problem.text,
+    host.alarms.active(AlarmType.noSpace) ? "the alarm NOSPACE refuses writes that add data" : "",
   ];
   const isConfirmed = isReachable && host.group.leader !== 0n;
   return {

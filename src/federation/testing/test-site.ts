@@ -161,6 +161,7 @@ export class TestSite {
     const isLeader = (): boolean => this.isLeader;
     const group = {
       leader: 1n,
+      availability: { isCommitStalled: false, lasting: null },
       get isLeader() {
         return isLeader();
       },

@@ -1,7 +1,7 @@
 /** A primary that cannot renew its lease asks all standbys to promise not to take over. */
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { Site } from "../../proto/gen/federationpb.ts";
-import { type Context, Problem } from "../context.ts";
+import { cannotCommit, type Context, Problem } from "../context.ts";
 import type { Fencing } from "../fencing.ts";
 import { callPeer, explain, HELLO_TIMEOUT_MS } from "../links.ts";
 import { CallError, Remote } from "../remote.ts";
@@ -120,7 +120,7 @@ export class HeldPromises {
   }
 
   #renew(promise: SitePromise): void {
-    const { state, now, afterLocalRead, wake } = this.#context;
+    const { state, host, now, afterLocalRead, wake } = this.#context;
     const promiseMs = promiseMsOf(state.shared!);
     const isOwn = promise.site.id === state.stored!.id;
     const beganMs = now();
@@ -130,9 +130,10 @@ export class HeldPromises {
       wake();
     };
     promise.dueMs = Number.POSITIVE_INFINITY;
-    // A member without a quorum must let the promises end, or no standby could take over.
+    // A cluster that cannot write must let the promises end, or no standby could take over.
     afterLocalRead((isCurrent) => {
-      if (!isCurrent || isOwn) end(isCurrent);
+      const canWrite = isCurrent && !cannotCommit(host);
+      if (!canWrite || isOwn) end(canWrite);
       else this.#ask(promise, end);
     });
   }

@@ -2,7 +2,7 @@ import { assert } from "../../base/assert.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { Shared } from "../../proto/gen/federationpb.ts";
 import type { Witness as WitnessSettings } from "../../proto/gen/skeinpb.ts";
-import { type Context, Problem } from "../context.ts";
+import { cannotCommit, type Context, Problem } from "../context.ts";
 import { type Fencing, twoPromotions } from "../fencing.ts";
 import { CallError } from "../remote.ts";
 import { epochOf } from "../history.ts";
@@ -101,7 +101,7 @@ export class WitnessLease {
   }
 
   update(): void {
-    const { state, now, afterLocalRead } = this.#context;
+    const { state, host, now, afterLocalRead } = this.#context;
     const witness = this.#witness.get();
     if (!this.#isCurrent(this.#round)) this.#round = null;
     // A fenced primary lets its lease expire, so that a standby can take over.
@@ -120,9 +120,10 @@ export class WitnessLease {
     const round = { ...this.#known!, witness, beganMs: now(), rosterSequence };
     this.#rosterSequence = rosterSequence;
     this.#round = round;
-    // A member without a quorum must let the lease expire, or no standby could take over.
+    // A cluster that cannot write must let the lease expire, or no standby could take over.
     afterLocalRead((isCurrent) => {
       if (!isCurrent) this.#end(round, "this cluster has no quorum");
+      else if (cannotCommit(host)) this.#end(round, "the disks of this cluster store no writes");
       else if (this.#lease === 0n) this.#read(round, 0);
       else this.#renew(round);
     });

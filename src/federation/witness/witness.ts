@@ -17,6 +17,11 @@ import { type Roster, rosterOf } from "../shared.ts";
  * only a part of its lease.
  */
 const WITNESS_TIMEOUT_MS = 1500;
+/**
+ * The time limit of a call that writes. A primary keeps its lease at a witness whose disk is slow,
+ * so its successor must be able to get one there.
+ */
+const WRITE_TIMEOUT_MS = 3000;
 
 /** The record, stored as JSON. */
 export interface WitnessRecord {
@@ -143,27 +148,44 @@ export class Witness {
 
   grant(lease: pb.LeaseGrantRequest, done: Done<pb.LeaseGrantResponse>): void {
     const request = pb.encodeLeaseGrantRequestToBytes(lease);
-    this.#call(METHODS.leaseGrant.path, request, pb.decodeLeaseGrantResponse, done);
+    this.#call(
+      { path: METHODS.leaseGrant.path, isWrite: true },
+      request,
+      pb.decodeLeaseGrantResponse,
+      done,
+    );
   }
 
   /** Renews the primary's lease. The TTL in the response is 0 if the lease is gone. */
   renew(id: bigint, done: Done<pb.LeaseKeepAliveResponse>): void {
     const request = pb.encodeLeaseKeepAliveRequestToBytes({ id });
-    this.#call(METHODS.leaseKeepAlive.path, request, pb.decodeLeaseKeepAliveResponse, done);
+    this.#call(
+      { path: METHODS.leaseKeepAlive.path, isWrite: false },
+      request,
+      pb.decodeLeaseKeepAliveResponse,
+      done,
+    );
   }
 
   #txn(txn: pb.TxnRequest, done: Done<pb.TxnResponse>): void {
-    this.#call(METHODS.txn.path, pb.encodeTxnRequestToBytes(txn), pb.decodeTxnResponse, done);
+    const isWrite = txn.compare.length > 0;
+    this.#call(
+      { path: METHODS.txn.path, isWrite },
+      pb.encodeTxnRequestToBytes(txn),
+      pb.decodeTxnResponse,
+      done,
+    );
   }
 
   #call<T>(
-    path: string,
+    { path, isWrite }: { readonly path: string; readonly isWrite: boolean },
     request: Uint8Array,
     decode: (bytes: Uint8Array, start: number, end: number) => T,
     done: Done<T>,
   ): void {
     const { url } = this.#remote;
-    this.#remote.call({ path, timeoutMs: WITNESS_TIMEOUT_MS }, request, decode, (result) => {
+    const timeoutMs = isWrite ? WRITE_TIMEOUT_MS : WITNESS_TIMEOUT_MS;
+    this.#remote.call({ path, timeoutMs }, request, decode, (result) => {
       if (!(result instanceof CallError)) return done(result);
       if (this.#remote.url === url) this.#remote.rotate();
       done(new CallError(result.code, `witness ${url}: ${result.message}`));

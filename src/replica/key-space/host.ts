@@ -29,7 +29,14 @@ export interface KeySpaceHost extends Stores {
   >;
   readonly group: Pick<
     Group,
-    "leader" | "isLeader" | "term" | "appliedTerm" | "lastIndex" | "appliedIndex" | "unapplied"
+    | "leader"
+    | "isLeader"
+    | "term"
+    | "appliedTerm"
+    | "lastIndex"
+    | "appliedIndex"
+    | "unapplied"
+    | "availability"
   >;
   readonly service: SharedParts;
   /** Forwards lease requests to the leader of this cluster. */

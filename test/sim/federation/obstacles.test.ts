@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { STORAGE_POLL_MS } from "../../../src/federation/admin/obstacles.ts";
+import { encodeAlarmRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
 import { decodePromoteResponse } from "../../../src/proto/gen/skeinpb.ts";
 import { decoded, errorOf } from "./calls.ts";
 import { started } from "./setup.ts";
@@ -30,6 +31,13 @@ test("a standby over its quota says so and refuses a switch-over, but follows an
   assert.ok(serves(west, "STANDBY", 1));
   calls.put(w, "forwarded", "1");
   assert.equal(calls.get(w, "forwarded"), "1");
+});
+
+test("the status names the alarm NOSPACE", () => {
+  const { calls, e } = started();
+  const alarm = encodeAlarmRequestToBytes({ action: 1, memberID: 1n, alarm: 1 });
+  assert.ok(calls.call(e, "Alarm", alarm).ok);
+  assert.match(statusOf(e)!.problem, /NOSPACE/u);
 });
 
 test("with a larger quota, the problem ends and the switch-over works", () => {

@@ -1,0 +1,77 @@
+// Participants of a federation that are slow, and not dead.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { FULL_TIER } from "../../../src/base/testing/tier.ts";
+import { putRequest } from "./calls.ts";
+import { started } from "./setup.ts";
+import { type Host, serves, statusOf } from "./world.ts";
+
+const HUNG_MS = 600_000;
+
+function setDiskMs(hosts: readonly Host[], ms: number): void {
+  for (const { diskMs } of hosts) Object.assign(diskMs, { min: ms, max: ms });
+}
+
+for (const [size, hung] of [
+  [1, 1],
+  [3, 2],
+  [3, 3],
+] as const) {
+  test(
+    `a primary with ${hung} of ${size} disks hung is replaced`,
+    size > 1 ? FULL_TIER : {},
+    () => {
+      const { world, calls, east, west, witness, w } = started({ size });
+      calls.useWitness(east, witness);
+      setDiskMs(east.hosts.slice(0, hung), HUNG_MS);
+      world.clock.runFor(8000);
+      assert.equal(statusOf(east.hosts[0]!)!.serving, false);
+      world.until("a fail-over", () => serves(west, "PRIMARY", 2), 40_000);
+      calls.put(w, "after", "1");
+    },
+  );
+}
+
+test("one hung disk of three causes no fail-over", FULL_TIER, () => {
+  for (const at of [0, 1, 2]) {
+    const { world, calls, east, west, witness, w } = started({ size: 3 });
+    calls.useWitness(east, witness);
+    setDiskMs([east.hosts[at]!], HUNG_MS);
+    world.clock.runFor(40_000);
+    assert.ok(serves(west, "STANDBY", 1), world.describe());
+    calls.put(w, "after", "1");
+  }
+});
+
+test("a synchronous standby leaves a follower whose disk is slow", FULL_TIER, () => {
+  const { world, calls, east, west } = started({ size: 3 });
+  calls.useSynchronous(east, west);
+  const leader = east.hosts.find(({ member }) => member!.replica.group.isLeader)!;
+  const load = (seconds: number): number => {
+    let acknowledged = 0;
+    for (let count = 0; count < 10 * seconds; count++) {
+      leader.member!.call("Put", putRequest("key", "1"), ({ ok }) => void (acknowledged += +ok));
+      world.clock.runFor(100);
+    }
+    return acknowledged;
+  };
+  // The second round finds the standby at a follower, if it has left the first slow one for that.
+  const followers = east.hosts.filter((host) => host !== leader);
+  for (const slow of [...followers, ...followers]) {
+    setDiskMs([slow], 1000);
+    load(8);
+    assert.ok(load(5) >= 48, `the writes wait for ${slow.name}`);
+    setDiskMs([slow], 1);
+    load(5);
+  }
+});
+
+test("a switch-over completes at a witness whose disk is slow", () => {
+  const { world, calls, east, west, witness, e, w } = started();
+  calls.useWitness(east, witness);
+  setDiskMs(witness.hosts, 800);
+  assert.ok(calls.switchover(e).ok);
+  world.until("the new primary", () => serves(west, "PRIMARY", 2));
+  calls.put(w, "after", "1");
+});
