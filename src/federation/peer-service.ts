@@ -82,7 +82,7 @@ export class PeerService {
     // These refusals move a standby's connections to another member.
     const isMovable = request?.case === "hello" || request?.case === "join";
     if (isMovable && delaysStandbys(this.#context)) return reply(SLOW_DISK.message);
-    if (request?.case === "hello") return reply({ view: this.#view() });
+    if (request?.case === "hello") return this.#hello(reply);
     if (request?.case === "promise") return promises.give(message.claim, request.value, reply);
     if (request?.case === "vouch")
       return verification.vouch(message.claim, request.value, (isVerified) =>
@@ -117,6 +117,16 @@ export class PeerService {
       default:
         return reply("an unknown request; upgrade this cluster");
     }
+  }
+
+  /** A standby measures its lag by the view, so a follower of the primary must not be behind. */
+  #hello(reply: Reply): void {
+    const { state, host, afterLocalRead } = this.#context;
+    const { leader, isLeader } = host.group;
+    if (!state.isPrimary || isLeader || leader === 0n) return reply({ view: this.#view() });
+    afterLocalRead((isCurrent) =>
+      reply(isCurrent ? { view: this.#view() } : "this member is behind its cluster"),
+    );
   }
 
   #isPrimaryOf({ lineage, epoch, primary }: pb.Request): boolean {

@@ -369,6 +369,9 @@ export class Takeover {
     if (isEntitled) return null;
     const remedy = "; if the primary stays down, run skeinctl federation promote";
     const { id, shared } = this.#context.state.stored!;
+    // The lease of a primary that has stepped down ends too. That cluster then takes over again.
+    if (this.#links.viewOf(record!.primary)?.isHandingOver === true)
+      return `it lacks the last writes of a primary that has stepped down${remedy}`;
     const latest = Math.max(record!.epoch, this.#fencing.highestEpoch);
     if (latest > epochOf(shared!).number) return `it lacks epoch ${latest}${remedy}`;
     const rival = this.#rival();

@@ -103,13 +103,22 @@ export class Availability {
     };
   }
 
-  /** While there is one, proposals must stay in the queue, where their fate is known. */
+  /** While there is one, proposals should stay in the queue, where their fate is known. */
   get obstacle(): Obstacle | null {
     const { id, tracker } = this.#node.core;
     if (Math.max(this.#silentTicks, this.#unreachedTicks) > LATE_TICKS) {
       return tracker.decidesAlone(id) ? null : "no-quorum";
     }
     return this.#diskObstacle;
+  }
+
+  /**
+   * True if proposals must stay in the queue. A member that does not apply unsynced entries always
+   * lags behind a slow disk and redirects nobody, so its disk is no reason.
+   */
+  holdsProposals(appliesUnsynced: () => boolean): boolean {
+    const { obstacle } = this;
+    return obstacle === "no-quorum" || (obstacle !== null && appliesUnsynced());
   }
 
   /** The obstacle, once it has lasted for so long that clients should use another member. */

@@ -124,7 +124,7 @@ export class Group {
       timeoutMs: options.proposalTimeoutMs,
       tickMs: options.tickMs,
       applied: () => this.#applying,
-      mustHold: () => this.availability.obstacle !== null,
+      mustHold: () => this.availability.holdsProposals(appliesUnsynced),
       canReach: options.canReach,
       queuedBytes: options.queuedBytes,
     });

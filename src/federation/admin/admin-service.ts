@@ -259,7 +259,7 @@ export class AdminService {
   }
 
   #switchover({ name }: pb.ClusterName, reply: Reply): void {
-    const { state, propose } = this.#context;
+    const { state, host, propose } = this.#context;
     const { duties, links, obstacles } = this.#options;
     const shared = state.shared!;
     const { number: epoch, primary } = state.epoch!;
@@ -289,8 +289,12 @@ export class AdminService {
         else reply(result);
       });
     }
+    // A small lag in the last report says nothing about the writes since.
+    const revision = host.store.currentRevision;
+    const isReady = (id: number): boolean =>
+      duties.isCaughtUp(id) && duties.reports.get(id)!.revision >= revision;
     const stepDown = (): void => {
-      const late = [site.id, shared.waitsFor].find((id) => id !== 0 && !duties.isCaughtUp(id));
+      const late = [site.id, shared.waitsFor].find((id) => id !== 0 && !isReady(id));
       if (late !== undefined)
         return reply(`${nameOf(shared, late)} is behind or not connected; nothing was changed`);
       if (state.epoch!.number === epoch) propose({ case: "end", value: { successor: site.id } });
@@ -299,7 +303,7 @@ export class AdminService {
     const decide = (refusal: string | null): void => {
       if (refusal !== null) return reply(`${refusal}; nothing was changed`);
       // Another standby that is behind may need a new seed afterwards.
-      this.#until(() => standbys.every(({ id }) => duties.isCaughtUp(id)), CATCH_UP_MS, stepDown);
+      this.#until(() => standbys.every(({ id }) => isReady(id)), CATCH_UP_MS, stepDown);
     };
     // Check the witness first. The standby needs it to take over once this primary has stepped
     // down.

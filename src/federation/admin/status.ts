@@ -15,7 +15,7 @@ import type { WitnessLease } from "../witness/witness-lease.ts";
 
 const { FederationRole: Role, SynchronousState } = pb;
 
-/** A member of a federation applies only what its own disk has, so these reasons stop its writes. */
+/** In a federation, a member applies only what its own disk has. So these stop its writes. */
 const HUNG = ["DISK_HUNG", "COMMIT_STALLED"];
 
 /** The parts that know something about the status. */

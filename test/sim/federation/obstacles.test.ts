@@ -36,7 +36,7 @@ test("a standby over its quota says so and refuses a switch-over, but follows an
 test("the status names the alarm NOSPACE", () => {
   const { calls, e } = started();
   const alarm = encodeAlarmRequestToBytes({ action: 1, memberID: 1n, alarm: 1 });
-  assert.ok(calls.call(e, "Alarm", alarm).ok);
+  assert.ok(calls.call(e, "Maintenance/Alarm", alarm).ok);
   assert.match(statusOf(e)!.problem, /NOSPACE/u);
 });
 

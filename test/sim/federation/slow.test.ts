@@ -75,3 +75,52 @@ test("a switch-over completes at a witness whose disk is slow", () => {
   world.until("the new primary", () => serves(west, "PRIMARY", 2));
   calls.put(w, "after", "1");
 });
+
+test("a follower of the primary with a slow disk passes its own clients' writes on", () => {
+  const { world, east } = started({ size: 3 });
+  const follower = east.hosts.find(({ member }) => !member!.replica.group.isLeader)!;
+  setDiskMs([follower], 500);
+  let acknowledged = 0;
+  for (let count = 0; count < 50; count++) {
+    follower.member!.call("Put", putRequest("key", "1"), ({ ok }) => void (acknowledged += +ok));
+    world.clock.runFor(200);
+  }
+  world.clock.runFor(8000);
+  assert.equal(acknowledged, 50);
+});
+
+test("a switch-over loses no write that is still on its way to the standby", FULL_TIER, (t) => {
+  for (const isWrittenBefore of [true, false]) {
+    const { world, calls, east, west, witness, e, w } = started();
+    calls.useWitness(east, witness);
+    // As behind a large message on a thin link, the stream is alive, but completes no entry.
+    const { proposer } = w.member!.replica.service.shared;
+    const held = t.mock.method(proposer, "proposeAsLeader", () => null);
+    if (isWrittenBefore) calls.put(e, "last", "1");
+    setDiskMs([e], 300);
+    e.member!.call("skeinpb.Federation/Switchover", new Uint8Array(0), () => {});
+    if (!isWrittenBefore) calls.put(e, "last", "1");
+    world.clock.runFor(40_000);
+    held.mock.restore();
+    world.until("a primary", () => serves(east, "PRIMARY") || serves(west, "PRIMARY"));
+    assert.equal(calls.get(serves(east, "PRIMARY") ? e : w, "last"), "1");
+  }
+});
+
+test("a follower of the primary that is behind hides no lag of a standby", FULL_TIER, () => {
+  const { world, calls, east, w } = started({ size: 3 });
+  const leader = east.hosts.find(({ member }) => member!.replica.group.isLeader)!;
+  const follower = east.hosts.find((host) => host !== leader)!;
+  const others = east.hosts.filter((host) => host !== follower);
+  // The standby reaches only this follower, which learns of each commit half a minute late.
+  world.cut([w], others);
+  world.clock.runFor(10_000);
+  assert.equal(statusOf(w)!.serving, true);
+  for (let delayMs = 0; delayMs < 30_000; delayMs += 500) {
+    for (const { name } of others) world.network.slow(name, follower.name, delayMs);
+    calls.put(leader, "key", "1");
+    world.clock.runFor(500);
+  }
+  const own = statusOf(w)!.clusters.find(({ name }) => name === "west")!;
+  assert.ok(own.lagMs > 10_000, `a lag of ${own.lagMs} ms\n${world.describe()}`);
+});
