@@ -27,6 +27,8 @@ export interface WaiterKey extends OwnedKey {
   calls: number;
   /** True once one of those calls was granted ownership. */
   isHeld: boolean;
+  /** True in an election, where Leader and Observe show the oldest key without a call of ours. */
+  isCandidate: boolean;
   /** Revision of the last put of the key by this member; 0: there was none. */
   modRevision: number;
   /** The last revision at which this key was known not to have ownership; 0 if none. */
@@ -41,6 +43,8 @@ interface Deletion {
   isInFlight: boolean;
   /** True if the key is deleted even if it has ownership. */
   isResignation: boolean;
+  /** True after a failed attempt, at which etcd would leave the key. */
+  isLate: boolean;
 }
 
 export interface WaiterKeysOptions {
@@ -99,6 +103,7 @@ export class WaiterKeys implements Task {
         freeRevision: 0,
         calls: 0,
         isHeld: false,
+        isCandidate: false,
         deletion: null,
       };
       this.#all.set(id, one);
@@ -195,7 +200,7 @@ export class WaiterKeys implements Task {
       one.deletion.ends.push(end);
       return;
     }
-    one.deletion = { ends: [end], isInFlight: false, isResignation: false };
+    one.deletion = { ends: [end], isInFlight: false, isResignation: false, isLate: false };
     this.#all.set(one.id, one);
     this.#waiting.push(one);
     this.#schedule();
@@ -208,9 +213,9 @@ export class WaiterKeys implements Task {
   }
 
   #deleteIfFree(one: WaiterKey): void {
-    const { freeRevision, modRevision, deletion } = one;
-    const staysFree = deletion!.isResignation || !this.#options.hasEtcdPeer();
-    if (staysFree && freeRevision > 0 && freeRevision >= modRevision) this.#send(one, null);
+    const { freeRevision, modRevision } = one;
+    const wasFree = freeRevision > 0 && freeRevision >= modRevision;
+    if (wasFree && !this.#mayWinUnnoticed(one)) this.#send(one, null);
     else
       this.#options.queues.queryOldest(one.prefix, {
         oldest: (...found) => this.#deleteUnlessOldest(one, ...found),
@@ -224,7 +229,13 @@ export class WaiterKeys implements Task {
       return;
     }
     this.sawFree(one, revision);
-    this.#send(one, this.#options.hasEtcdPeer() ? oldest : null);
+    this.#send(one, this.#mayWinUnnoticed(one) ? oldest : null);
+  }
+
+  /** True if a client may learn that the key has ownership, although no member puts it again. */
+  #mayWinUnnoticed({ isCandidate, deletion }: WaiterKey): boolean {
+    if (deletion!.isLate && isCandidate) return true;
+    return !deletion!.isResignation && this.#options.hasEtcdPeer();
   }
 
   /** Deletes the key if nobody has put it again, and if `older`, where given, still exists. */
@@ -249,6 +260,7 @@ export class WaiterKeys implements Task {
     // As in etcd, the key then stays until its lease ends.
     if (isRefusal(error)) return this.#settled(one);
     this.#isPaused = true;
+    one.deletion!.isLate = true;
     this.#later(one);
   }
 

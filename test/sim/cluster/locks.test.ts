@@ -111,6 +111,23 @@ test("a call given up at a member that is cut off takes no lock that was won els
   }
 });
 
+test("a campaign given up at a member that is cut off deposes no leader much later", () => {
+  const { world, leader, other } = worldOf(83);
+  const first = campaign(leader, 1n);
+  assert.ok(world.clock.runUntil(() => first.outcome !== null, 5000));
+  const second = campaign(other, 2n);
+  world.clock.runFor(1000);
+  cutOff(world, other);
+  other.member!.cancel(second.callId);
+  const unlock = encodeUnlockRequestToBytes({ key: utf8("l/1") });
+  assert.ok(world.call(leader, "v3lockpb.Lock/Unlock", unlock).ok);
+  world.clock.runFor(30_000);
+  world.network.heal();
+  world.clock.runFor(10_000);
+  assert.equal(world.get(leader, "l/2"), "v");
+  assert.equal(other.member!.replica.service.locks.keys.size, 0);
+});
+
 test("a call at a follower is given up as the lock comes free: others go on", () => {
   for (let waitMs = 0; waitMs < 3; waitMs += 0.25) {
     const { world, leader, other } = worldOf(84);
