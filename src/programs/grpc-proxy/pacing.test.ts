@@ -26,7 +26,13 @@ function newRig() {
   const upstream = new Upstream(options as UpstreamOptions);
   const open = new Map<CallHandler, Party | undefined>();
   const codes: number[] = [];
-  upstream.choose = () => ({}) as Connection;
+  /** The member reads its connection at once, unless it is behind. */
+  const member = { isBehind: false, receipts: [] as (() => void)[] };
+  const connection: unknown = {
+    start: (_request: unknown, { onEnd }: { onEnd: () => void }) =>
+      member.isBehind ? member.receipts.push(onEnd) : null,
+  };
+  upstream.choose = () => connection as Connection;
   upstream.attempt = ({ metadata }, _connection, handler) => {
     open.set(handler, metadata.caller);
     return { abandon: (): void => void open.delete(handler) } as LiveCall;
@@ -37,7 +43,7 @@ function newRig() {
       upstream.start(path, EMPTY, { token: undefined, needsLeader: false, caller }, handler),
     );
   const openOf = (caller: Party): number => [...open.values()].filter((it) => it === caller).length;
-  return { clock, codes, start, openOf };
+  return { clock, codes, member, start, openOf };
 }
 
 test("calls of any method are bounded, and another user, host or connection is next", () => {
@@ -56,6 +62,22 @@ test("calls of any method are bounded, and another user, host or connection is n
     calls.at(-1)!.cancel();
     clock.runUntilIdle();
     assert.equal(openOf(HEAVY), calls.length - 1, "a call that is cancelled early is not sent");
+  }
+});
+
+test("calls that were cancelled or are old keep their slots until the member has read them", () => {
+  for (const isCancelled of [true, false]) {
+    const { clock, member, start, openOf } = newRig();
+    member.isBehind = true;
+    const calls = start(SLOTS_MAX, RANGE, HEAVY);
+    if (isCancelled) for (const call of calls) call.cancel();
+    start(1, RANGE, ROOT);
+    clock.runFor(10 * SLOT_HOLD_MS);
+    assert.equal(openOf(ROOT), 0);
+    assert.equal(member.receipts.length, 1);
+    member.receipts[0]!();
+    clock.runFor(YOUNG_MS);
+    assert.equal(openOf(ROOT), 1);
   }
 });
 

@@ -2,6 +2,7 @@
 // calls, so that one client cannot fill that connection or make the member close it.
 
 import { hostOf } from "../../base/address.ts";
+import type { Connection } from "../../client/transport/connection.ts";
 import type { Clock } from "../../platform/clock.ts";
 import { clientOf, type Party } from "../../platform/sched/fair-share.ts";
 import { RoundRobin } from "../../platform/sched/round-robin.ts";
@@ -14,6 +15,8 @@ export const SLOT_HOLD_MS = 500;
 export const LOGIN_HOLD_MS = 30_000;
 /** How often waiting calls look for slots that have been held for too long. */
 const SLOT_CHECK_MS = 50;
+/** Fewer calls that were reset keep their slots until other calls wait, which saves a timer. */
+const ABANDONED_MIN = 32;
 /** Four times the age from which a member does not count a reset, to allow for uneven delays. */
 export const YOUNG_MS = 100;
 /** A member closes a connection that resets young calls at twice this rate. Clients share it. */
@@ -40,18 +43,65 @@ export interface PacedCall {
   begin(): void;
   /** Resets the stream. */
   abandon(): void;
+  /** False while the request may still be on its way to the member; see `Receipts`. */
+  wasRead(): boolean;
+}
+
+/** The cheapest call that every member answers, also without a login or a leader. */
+const RECEIPT = {
+  path: "/grpc.health.v1.Health/Check",
+  extraFields: [],
+  message: new Uint8Array(0),
+  isOpen: false,
+  hasBackpressure: false,
+};
+
+/**
+ * Finds out how far a member has read a connection, by a call behind the others. On a TLS port,
+ * etcd reads requests more slowly than a client can make and cancel them.
+ */
+export class Receipts {
+  readonly #clock: Clock;
+  readonly #states = new WeakMap<Connection, { readUpToMs: number; isAsking: boolean }>();
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  /** True if the member has read what was sent at `sentMs`. If not, it asks for a receipt. */
+  hasRead(connection: Connection, sentMs: number): boolean {
+    const state = this.#states.get(connection) ?? { readUpToMs: -Infinity, isAsking: false };
+    this.#states.set(connection, state);
+    if (sentMs <= state.readUpToMs) return true;
+    if (state.isAsking) return false;
+    const askedMs = this.#clock.monotonicMs();
+    const onEnd = (): void => {
+      state.readUpToMs = askedMs;
+      state.isAsking = false;
+    };
+    const call = connection.start(RECEIPT, { onMessage() {}, wantsMore: () => true, onEnd });
+    // A connection that takes no call cannot be filled any further.
+    state.isAsking = call !== null;
+    return call === null;
+  }
 }
 
 function namesOf({ caller }: PacedCall): string[] {
   return [clientOf(caller), hostOf(caller.address), caller.address];
 }
 
-/** Bounds the calls that have no response yet. While no slot is free, clients take turns. */
+/**
+ * Bounds the calls that have no response yet. While no slot is free, clients take turns.
+ *
+ * Invariant: a call without a response frees its slot only after the member has read it.
+ */
 export class CallSlots {
   readonly #clock: Clock;
   readonly #holdMs: number;
   /** When each call got its slot, in monotonic ms, oldest first. */
   readonly #holders = new Map<PacedCall, number>();
+  /** The holders that were reset. */
+  readonly #abandoned = new Set<PacedCall>();
   readonly #waiting = new RoundRobin<PacedCall>();
   #isAdvanceDue = false;
   #isCheckDue = false;
@@ -70,8 +120,16 @@ export class CallSlots {
 
   /** Frees the call's slot or its place in the queue, if it has one. */
   release(call: PacedCall): void {
+    this.#abandoned.delete(call);
     if (this.#holders.delete(call)) this.#advanceSoon();
     else if (this.#waiting.size > 0) this.#waiting.delete(namesOf(call), call);
+  }
+
+  /** Like `release`, for a call that was reset. */
+  releaseOnceRead(call: PacedCall): void {
+    if (!this.#holders.has(call) || call.wasRead()) return this.release(call);
+    this.#abandoned.add(call);
+    if (!this.#isCheckDue) this.#checkLater();
   }
 
   #begin(call: PacedCall): void {
@@ -91,8 +149,15 @@ export class CallSlots {
 
   #check(): void {
     const beforeMs = this.#clock.monotonicMs() - this.#holdMs;
-    for (const [call, sinceMs] of this.#holders) if (sinceMs <= beforeMs) this.release(call);
-    this.#isCheckDue = this.#waiting.size > 0;
+    for (const [call, sinceMs] of this.#holders) {
+      const isDue = sinceMs <= beforeMs || this.#abandoned.has(call);
+      if (isDue && call.wasRead()) this.release(call);
+    }
+    this.#checkLater();
+  }
+
+  #checkLater(): void {
+    this.#isCheckDue = this.#waiting.size > 0 || this.#abandoned.size >= ABANDONED_MIN;
     if (this.#isCheckDue) this.#clock.startTimer(SLOT_CHECK_MS, () => this.#check());
   }
 }

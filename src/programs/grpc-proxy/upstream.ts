@@ -27,7 +27,7 @@ import type { Party } from "../../platform/sched/fair-share.ts";
 import { FORWARDED_FOR, FROM_CONSOLE } from "../../wire/grpc/metadata.ts";
 import { REDIRECTS_KEY } from "../../wire/grpc/redirect.ts";
 import { repeatingClientOf } from "../../rpc/redirect-status.ts";
-import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Resets } from "./pacing.ts";
+import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Receipts, Resets } from "./pacing.ts";
 import { ProgressRequests } from "./progress-support.ts";
 import { isHarmless, mayTakeLong, readsEverything } from "./supervision.ts";
 
@@ -143,6 +143,7 @@ export interface UpstreamOptions {
 export class Upstream {
   readonly options: UpstreamOptions;
   readonly resets: Resets;
+  readonly receipts: Receipts;
   readonly shields = new Shields();
   readonly progress: ProgressRequests;
   readonly #slots: Readonly<Record<"logins" | "blocking" | "others", CallSlots>>;
@@ -150,6 +151,7 @@ export class Upstream {
   constructor(options: UpstreamOptions) {
     this.options = options;
     this.resets = new Resets(options.clock);
+    this.receipts = new Receipts(options.clock);
     this.progress = new ProgressRequests(options.logger);
     this.#slots = {
       logins: new CallSlots(options.clock, LOGIN_HOLD_MS),
@@ -380,7 +382,14 @@ export class UpstreamCall implements CallHandler, PacedCall {
 
   abandon(): void {
     this.#live?.abandon();
-    this.#endAttempt();
+    this.#live = null;
+    this.#slots.releaseOnceRead(this);
+  }
+
+  /** The calls at a member that was set aside must not keep the slots from the other members. */
+  wasRead(): boolean {
+    if (this.#connection === null || this.isStalled) return true;
+    return this.#upstream.receipts.hasRead(this.#connection, this.#begunMs);
   }
 
   /** A read waits for its share of memory. Other calls cannot be repeated, so they take it. */

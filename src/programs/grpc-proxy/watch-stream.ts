@@ -407,8 +407,9 @@ class Watcher implements Subscriber, LimitedWatcher {
       return this.#stream.answered(response.header, response.cancelReason);
     }
     const { compactRevision } = response;
-    // The feed was behind this watcher, which has had everything that is compacted.
-    if (compactRevision > 0 && compactRevision <= this.next && this.#subscribedFrom < this.next) {
+    // The feed was behind this watcher, which has had everything that is compacted. That includes
+    // the revision of the compaction, because older etcd removes its deletions.
+    if (compactRevision > 0 && compactRevision < this.next && this.#subscribedFrom < this.next) {
       return this.#subscribeAgain({ continuesStream: true, mayOverlap: false });
     }
     if (response.created) return this.#stream.giveUp(this.#request.key, response.cancelReason);
