@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { EtcdError, GrpcCode, type Session } from "../../../client/index.ts";
 import { LEASE_NOT_FOUND } from "../../../client/lease/kept-lease.ts";
-import { renewAfterLoss } from "./lock.ts";
+import { renewAfterLoss, revokeAfterLoss } from "./lock.ts";
 
 /** Runs the renewals of a lost session, and returns their number. `answer` gets that number. */
 async function renewals(answer: (count: number, job: AbortController) => void): Promise<number> {
@@ -28,4 +28,21 @@ test("a lease that is really gone is not renewed again", async () => {
     throw new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND);
   });
   assert.equal(count, 1);
+});
+
+test("the end of a job revokes the lease of a lost session, which may be gone", async () => {
+  const revoked: bigint[] = [];
+  const revoke = (id: bigint) => {
+    revoked.push(id);
+    return Promise.reject(new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND));
+  };
+  const session = (id: bigint, lost: Error | null): unknown => ({
+    id,
+    lost,
+    lease: { ttl: 10 },
+    client: { lease: { revoke } },
+  });
+  await revokeAfterLoss(session(1n, null) as Session);
+  await revokeAfterLoss(session(2n, new Error("lost")) as Session);
+  assert.deepEqual(revoked, [2n]);
 });

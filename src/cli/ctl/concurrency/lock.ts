@@ -30,6 +30,17 @@ export async function renewAfterLoss(
   }
 }
 
+/**
+ * Revokes the lease that `renewAfterLoss` has kept alive, which closing a lost session does not do.
+ * If that fails, the lease expires by itself.
+ */
+export async function revokeAfterLoss({ lost, client, id, lease }: Session): Promise<void> {
+  if (lost === null) return;
+  await client.lease.revoke(id, { timeoutMs: lease.ttl * 1000 }).catch((error: unknown) => {
+    if (!(error instanceof EtcdError)) throw error;
+  });
+}
+
 function runLock(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
   const [name, ...command] = args;
@@ -51,6 +62,7 @@ function runLock(invocation: Invocation): Promise<number> {
       ETCD_LOCK_REV: String(lock.header.revision),
     });
     job.abort();
+    await revokeAfterLoss(session);
     if (error !== "") throw new ToolError(exitCode, error);
   });
 }
