@@ -21,6 +21,8 @@ import { applyEnvironment, dumpSettings } from "./environment.ts";
 
 /** Minimum interval of keepalive pings, as in gRPC, in ms. */
 const KEEPALIVE_MIN_MS = 10_000;
+/** For etcdctl, `--dial-timeout=0` means no limit. A day is as good, and a timer can hold it. */
+const UNLIMITED_DIAL_MS = 24 * 60 * 60 * 1000;
 
 /** The connection settings and printer of one command. */
 export interface Session {
@@ -170,6 +172,7 @@ export async function withSession(
   const valueOnly = options.valueOnly ?? false;
   const format = flags.text("write-out") === options.ownFormat ? "simple" : flags.text("write-out");
   const printer = newPrinter(format, io, { hex: flags.flag("hex"), valueOnly });
+  const dialMs = flags.durationMs("dial-timeout");
   const clientOptions = {
     ...(io.clientPlatform && { platform: io.clientPlatform }),
     ...access,
@@ -177,7 +180,7 @@ export async function withSession(
     ...messageLimitsOf(flags, options.maxReceiveBytes),
     // As in etcdctl, a command without a time limit waits for the cluster.
     timeoutMs: Infinity,
-    connectTimeoutMs: flags.durationMs("dial-timeout"),
+    connectTimeoutMs: dialMs > 0 ? dialMs : UNLIMITED_DIAL_MS,
   };
   const opened: Client[] = [];
   let hasConnected = false;
