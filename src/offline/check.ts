@@ -16,7 +16,7 @@ import { DamagedPages } from "../storage/salvage/damaged-pages.ts";
 import { findingLostTree, type LostTree } from "../storage/salvage/lost-tree.ts";
 import { findUnexplainedPuts, UNEXPLAINED_KEYS } from "../storage/salvage/restored-keys.ts";
 import { SnapDirectory } from "../storage/snap/snap-directory.ts";
-import { comparingWithLog } from "../state/apply/lost-writes.ts";
+import { appliedEntries, comparingWithLog, findingMissingPut } from "../state/apply/lost-writes.ts";
 import { rebuildIndex } from "../state/mvcc/store/restore.ts";
 import { CountedPages } from "../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../storage/restore/read-only-backend.ts";
@@ -127,9 +127,9 @@ export function snapshotIndexIn({ disk }: World, dataDir: string | null): number
   return newest && !disk.existsSync(snapshots.databasePath(newest.index)) ? newest.index : 0;
 }
 
-/** What the WAL tells about a database. The kinds are those of `CheckReport`. */
+/** What the WAL tells about a database. See `CheckReport` for the kinds. */
 export interface LogFinding {
-  readonly kind: "problem" | "doubt" | "warning";
+  readonly kind: "problem" | "doubt" | "doubted value" | "warning";
   readonly text: string;
 }
 
@@ -160,8 +160,10 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const revision = damagedValueIn(reader, log.entries, schema.consistentIndex);
   if (revision !== null) {
     const text = `a part of the value of revision ${revision} differs from its put in the WAL`;
-    return { kind: "doubt", text };
+    return { kind: "doubted value", text };
   }
+  const missing = inOneGo(findingMissingPut(keys, appliedEntries(schema, logged)));
+  if (missing !== null) return { kind: "doubt", text: missing };
   // A reader takes a block of zeros for the end of the log.
   const lastIndex = log.entries.at(-1)?.index ?? start.index;
   if (lastIndex >= schema.consistentIndex) return null;

@@ -41,6 +41,8 @@ export class Findings {
   hasChangedValues = false;
   /** True if no page has the users, so that the result has none. */
   hasLostUsers = false;
+  /** True if the keys lead far beyond the last time for which the users are known. */
+  hasOutrunUsers = false;
   /** The revision of the replay after the last entry that is known to be committed. */
   committedRevision = 0;
   readonly #proofs = new Map<PropertyName, string>();

@@ -266,7 +266,7 @@ function reportOf(
       index > base.index
         ? `${base.source}, and the entries ${base.index + 1} to ${index} of the WAL`
         : base.source,
-    files: describeFiles(evidence, hidden.length + damagedValues > 0),
+    files: describeFiles(evidence, hidden.length + damagedValues > 0, other !== null),
     damage: [
       ...hidden,
       ...describeDamage(evidence),

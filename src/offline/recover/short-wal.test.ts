@@ -6,7 +6,17 @@ import { Cluster } from "./testing/cluster.ts";
 import { type Files, recovered } from "./testing/directory.ts";
 import { Layout, PAGE_BYTES } from "./testing/pages.ts";
 import { fill, Recording, stateText } from "./testing/recording.ts";
-import { addUser, compact, del, deleteUser, grant, put, revoke, txn } from "./testing/requests.ts";
+import {
+  addUser,
+  compact,
+  del,
+  deleteUser,
+  enableAuth,
+  grant,
+  put,
+  revoke,
+  txn,
+} from "./testing/requests.ts";
 
 async function assertPartial(member: Recording, files: Files) {
   const report = await recovered(member, files, { allowsPartial: true });
@@ -96,4 +106,19 @@ test("a doubt about the page of the leases does not cost the last seconds unaske
   const report = await recovered(member, { db: member.pad(60).renew(5).commit(), wal });
   assert.equal(report.output, null);
   assert.equal(report.choice?.recommended, "later");
+});
+
+test("users from before most keys are not proven, and the report says so", async () => {
+  const member = fill(new Recording(), 30);
+  const old = new Layout(member.commit());
+  const wal = member.wal();
+  member.send(...enableAuth());
+  const now = new Layout(fill(member, 150, "secret").commit());
+  // The old commit, and the later leaves without any later list.
+  const end = old.bytes.length / PAGE_BYTES;
+  const leaves = now.leaves.map(({ id }, at) => now.page(id, end + at));
+  const report = await assertPartial(member, { db: Buffer.concat([old.bytes, ...leaves]), wal });
+  assert.match(report.state, /^secret149 /mu);
+  assert.equal(report.hasLostUsers, true);
+  assert.equal(report.properties.find(({ name }) => name === "users")?.status, "unknown");
 });

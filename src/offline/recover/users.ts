@@ -36,6 +36,8 @@ import { BLOCK_BYTES } from "./values/long-values.ts";
 export const AUTH_BUCKETS = ["auth", "authRoles", "authUsers"] as const;
 /** The auth revision of a store that never had a user or a role. */
 const UNUSED = 1;
+/** The last commits before a power cut often leave leaves with so many revisions, and no list. */
+const UNLISTED_REVISIONS_MAX = 100;
 
 /** The auth buckets, and `members`, which has Skein's delete denials. */
 export interface Users {
@@ -90,6 +92,7 @@ export function findUsers(evidence: Evidence, base: Base, findings: Findings): U
   }
   let unproven: PlainBuckets | null = null;
   let unprovenIndex = 0;
+  let isOutrun = isOutrunByKeys(evidence, base, null);
   for (const list of listsFor(evidence, base, findings)) {
     const buckets = usersOf(list);
     if (buckets === null) continue;
@@ -99,16 +102,19 @@ export function findUsers(evidence: Evidence, base: Base, findings: Findings): U
     );
     unproven = buckets;
     unprovenIndex = upTo;
+    isOutrun = isOutrunByKeys(evidence, base, list);
+    if (isOutrun) continue;
     if (base.trust !== "exact" && !isProven(evidence, base, list, buckets)) continue;
     findings.prove("users", `they are those of the commit at entry ${list.index}`);
     return { buckets, index: lastChange?.index ?? 0 };
   }
-  const none = provenAbsence(evidence, base);
+  const none = isOutrun ? null : provenAbsence(evidence, base);
   if (none !== null) {
     findings.prove("users", "no list and no entry has ever had a user or a role");
     return { buckets: none, index: 0 };
   }
   findings.hasLostUsers = unproven === null;
+  findings.hasOutrunUsers = isOutrun;
   findings.doubt(
     "users",
     unproven === null
@@ -153,6 +159,28 @@ function listsFor(
     "no commit leads to the pages of the users, and a value can imitate such a page",
   );
   return lists;
+}
+
+/**
+ * True if a salvaged base has many keys from a time of which neither the log nor a list shows that
+ * the users were still those of `list`, or else those at the start of the log.
+ */
+function isOutrunByKeys(
+  { log, lists, puts }: Evidence,
+  base: Base,
+  list: BucketList | null,
+): boolean {
+  if (base.trust !== "salvaged") return false;
+  const revision = list === null ? UNUSED : authRevisionOf(list);
+  const alike = lists.findLast((each) => authRevisionOf(each) === revision) ?? list;
+  const listed = alike?.index ?? log.runs[0]?.first ?? 0;
+  const knownIndex = log.runs.find((run) => run.reaches(listed))?.last ?? listed;
+  if (base.index > knownIndex) return true;
+  const points = [...puts.anchors()].filter(({ index }) => index <= knownIndex);
+  if (points.length === 0) return false;
+  const last = points.reduce((a, b) => (b.index > a.index ? b : a));
+  // An entry makes at most one revision.
+  return base.revision - last.revision > knownIndex - last.index + UNLISTED_REVISIONS_MAX;
 }
 
 function isProven(

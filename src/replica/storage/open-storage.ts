@@ -13,6 +13,7 @@ import { NEVER_COMPACTED } from "../../state/mvcc/types.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Random } from "../../platform/random.ts";
+import type { Entry } from "../../raft/types.ts";
 import { reservePageCache } from "../../storage/bolt/pages/page-file.ts";
 import {
   type BoltBackend,
@@ -51,7 +52,12 @@ import { DAMAGED_FILE_REMEDY, RECOVER_REMEDY } from "../../storage/damage-remedy
 import { isReceivedAhead, joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";
 import { copyingAside, reportDoubt } from "./doubt.ts";
 import { IndexFile } from "./index-file.ts";
-import { comparingWithLog, type StoredKeys } from "../../state/apply/lost-writes.ts";
+import {
+  appliedEntries,
+  comparingWithLog,
+  findingMissingPut,
+  type StoredKeys,
+} from "../../state/apply/lost-writes.ts";
 import { type FoundLog, openingLog, type StartState, termAt } from "./open-log.ts";
 import { adoptSeed } from "./seed.ts";
 import {
@@ -121,8 +127,10 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
       refuseOtherMember(isJustRestored(stored, v2) ? schema : stored, found, config);
       // Checksums prove more than the log can. Another layout keeps its keys in other files.
       if (file.fingerprint !== null || config.clusterLayout !== "") return;
-      yield* checkingContents({ ...restored, reader: file }, schema, found);
-      yield* checkingTree(platform, config, file, restored);
+      const keys = { ...restored, reader: file };
+      yield* checkingContents(keys, schema, found);
+      if (!(yield* checkingTree(platform, config, file, restored)))
+        yield* checkingPuts(platform, config, keys, appliedEntries(schema, found));
     });
     const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
     logger.log("info", "read the log", end);
@@ -184,16 +192,31 @@ function* checkingContents(keys: StoredKeys, schema: SchemaState, log: FoundLog)
   if (problem !== null) throw new DamagedStoreError(problem);
 }
 
+/** Copies the files aside if the database lacks a logged put. @throws NoRoomForCopyError. */
+function* checkingPuts(
+  { disk, logger }: ProcessPlatform,
+  config: MemberConfig,
+  keys: StoredKeys,
+  applied: readonly Entry[],
+): Sliced<void> {
+  const evidence = yield* findingMissingPut(keys, applied);
+  if (evidence === null) return;
+  const fields = { path: databasePath(config), copy: doubtedCopyOf(config.dataDir) };
+  logger.log("warn", `the database has probably lost changes: ${evidence}`, fields);
+  yield* copyingAside(disk, config);
+}
+
 /**
  * Asks the judge of `skeinutl check` whether the database has lost its tree. If that is likely, it
- * copies the files aside. @throws DamagedStoreError if it is proven; NoRoomForCopyError.
+ * copies the files aside, and returns true.
+ * @throws DamagedStoreError if it is proven; NoRoomForCopyError.
  */
 function* checkingTree(
   { disk, logger }: ProcessPlatform,
   config: MemberConfig,
   backend: BoltBackend,
   { index }: RestoredIndex,
-): Sliced<void> {
+): Sliced<boolean> {
   const path = databasePath(config);
   const file = disk.openSync(path, {});
   try {
@@ -201,14 +224,16 @@ function* checkingTree(
       isUsedPage: (id) => backend.isUsedPage(id),
       hasKey: (key) => index.find(newSpan(key)) !== 0,
     });
-    if (lost === null) return;
+    if (lost === null) return false;
     if (lost.isProven) throw new DamagedStoreError(lost.text);
     if (lost.isLikely) {
       logger.log("warn", lost.text, { path, copy: doubtedCopyOf(config.dataDir) });
-      return yield* copyingAside(disk, config);
+      yield* copyingAside(disk, config);
+      return true;
     }
     const remedy = "If keys are missing, stop this member at once, and run skeinutl recover";
     logger.log("warn", lost.text, { path, remedy });
+    return false;
   } finally {
     disk.closeSync(file);
   }

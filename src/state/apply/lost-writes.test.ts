@@ -15,7 +15,12 @@ import { writeAlarm } from "../../storage/schema/alarms.ts";
 import { raiseAuthRevision, writeAuthEnabled } from "../../storage/schema/auth.ts";
 import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
-import { endsWithForeignChange, findingLostWrite, type StoredKeys } from "./lost-writes.ts";
+import {
+  endsWithForeignChange,
+  findingLostWrite,
+  findingMissingPut,
+  type StoredKeys,
+} from "./lost-writes.ts";
 
 function put(key: string, more: Partial<pb.PutRequest> = {}) {
   return { case: "put", value: { ...pb.createPutRequest(), key: utf8(key), ...more } } as const;
@@ -162,6 +167,33 @@ for (const [name, each] of Object.entries(LOST)) {
 for (const [name, each] of Object.entries(SOUND)) {
   test(`a database is sound after ${name}`, () => assert.equal(evidenceOf(each), null));
 }
+
+/** An etcd that has started on the damaged file has put `b` last, so the newest change fits. */
+function missingPutOf(each: Case): string | null {
+  return inOneGo(
+    findingMissingPut(...filesOf({ ...each, log: [...each.log, "new term", put("b")] })),
+  );
+}
+
+test("a put is missed behind later writes, unless one of them may have replaced it", () => {
+  assert.equal(missingPutOf({ log: [put("c")] }), "it lacks the put of log entry 3");
+  assert.notEqual(missingPutOf({ log: [put("a", { value: utf8("new") })] }), null, "an update");
+  assert.notEqual(missingPutOf({ log: [put("c"), del("x"), del("d", "\0"), REVOKE] }), null);
+  for (const later of [
+    del("c"),
+    del("b", "d"),
+    del("c", "\0"),
+    update("c", 9),
+    put("c", { lease: 1n }),
+  ])
+    assert.equal(missingPutOf({ log: [put("c"), later] }), null, later.case);
+});
+
+test("no put is missed that something may have refused", () => {
+  const refusable = Object.entries(SOUND).filter(([name]) => /^(a put|puts|a forced) /u.test(name));
+  assert.equal(refusable.length, 9);
+  for (const [name, each] of refusable) assert.equal(missingPutOf(each), null, name);
+});
 
 test("only the whole log shows that the newest change came from elsewhere", () => {
   const [edited, entries] = filesOf({ log: [], prepare: (backend) => append(backend, "x", 4) });

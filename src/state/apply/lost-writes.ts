@@ -8,7 +8,7 @@
 
 import type { Sliced } from "../../base/sliced.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";
-import { compareBytes } from "../../base/text.ts";
+import { byteText, compareBytes } from "../../base/text.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import type { LogRequest } from "../../proto/log-request.ts";
@@ -40,6 +40,11 @@ const INDEXED_TARGETS = ["version", "createRevision", "modRevision"] as const;
 /** Entries that are decoded between two pauses. */
 const PAUSE_ENTRIES = 64;
 
+/** A start keeps about so many applied entries, and `skeinutl check` must judge as a start does. */
+const COMPARED_ENTRIES_MAX = 5000;
+/** Each put is compared with all ranges that were deleted after it. With more, none is judged. */
+const RANGES_MAX = 500;
+
 /** The newest stored change. The value is null for a deletion. */
 interface NewestChange {
   readonly key: Uint8Array;
@@ -62,20 +67,105 @@ export interface LoggedEntries {
 /** The judge of both a start and `skeinutl check`. Returns the problem, or null. */
 export function* comparingWithLog(
   keys: StoredKeys,
-  { consistentIndex, term, members }: SchemaState,
+  schema: SchemaState,
   log: LoggedEntries,
 ): Sliced<string | null> {
-  const applied = log.entries.filter(({ index }) => index <= consistentIndex);
-  const last = applied.at(-1);
-  if (last?.index !== consistentIndex) return null;
-  // The log must have the very entries that were applied. etcd before 3.5 did not store the term.
-  if (term === 0 ? consistentIndex > log.hardState.commit : term !== last.term) return null;
+  const applied = appliedEntries(schema, log);
+  if (applied.length === 0) return null;
   const evidence = yield* findingLostWrite(keys, applied);
   if (evidence === null) return null;
   // Intact data that differs from the peers' is a case for their hashes and the CORRUPT alarm.
-  const hasPeers = members.length > 1;
+  const hasPeers = schema.members.length > 1;
   if (hasPeers && (yield* endsWithForeignChange(keys, applied, log.snapshotTerm))) return null;
   return `the database has lost keys: ${evidence}`;
+}
+
+/** The entries up to the consistent index; none unless they are the very ones that were applied. */
+export function appliedEntries(
+  { consistentIndex, term }: SchemaState,
+  log: LoggedEntries,
+): readonly Entry[] {
+  const applied = log.entries.filter(({ index }) => index <= consistentIndex);
+  const last = applied.at(-1);
+  if (last?.index !== consistentIndex) return [];
+  // etcd before 3.5 did not store the term.
+  const isSame = term === 0 ? consistentIndex <= log.hardState.commit : term === last.term;
+  return isSame ? applied : [];
+}
+
+/**
+ * Returns a doubt if the database lacks a put that nothing can have refused, and that no later
+ * entry has replaced; else null. This sign outlasts the writes of an etcd that has started on the
+ * damaged file. It is no proof, because such a start may also have replaced entries.
+ */
+export function* findingMissingPut(
+  stored: StoredKeys,
+  applied: readonly Entry[],
+): Sliced<string | null> {
+  const { reader } = stored;
+  if (readSettings(reader).features.length > 0 || readAlarms(reader).length > 0) return null;
+  const authRevision = isAuthEnabled(reader) ? readAuthRevision(reader) : null;
+  const later = new LaterWrites();
+  for (const entry of applied.slice(-COMPARED_ENTRIES_MAX).toReversed()) {
+    if (entry.index % PAUSE_ENTRIES === 0) yield;
+    const decoded = entry.type === EntryType.normal ? requestOf(entry) : null;
+    if (decoded === null) return null;
+    const { header, request } = decoded;
+    if (request === undefined) continue;
+    if (!NEUTRAL_REQUESTS.has(request.case)) return null;
+    const isCertain =
+      request.case === "put" && cannotFail(request.value) && isAllowed(header, authRevision);
+    if (isCertain && !later.mayHaveChanged(request.value.key) && !hasPut(stored, request.value))
+      return `it lacks the put of log entry ${entry.index}`;
+    later.add(request);
+  }
+  return null;
+}
+
+/** The keys that some requests may have written. */
+class LaterWrites {
+  readonly #keys = new Set<string>();
+  readonly #ranges: { readonly start: string; readonly end: string | null }[] = [];
+
+  add(request: LogRequest): void {
+    const requests: (LogRequest | pb.RequestOp["request"])[] = [request];
+    for (const each of requests) {
+      if (each?.case === "txn" || each?.case === "requestTxn") {
+        for (const op of [...each.value.success, ...each.value.failure]) requests.push(op.request);
+      } else if (each?.case === "put" || each?.case === "requestPut")
+        this.#keys.add(byteText(each.value.key));
+      else if (each?.case === "deleteRange" || each?.case === "requestDeleteRange") {
+        const start = byteText(each.value.key);
+        const end = byteText(each.value.rangeEnd);
+        if (end === "") this.#keys.add(start);
+        else this.#ranges.push({ start, end: end === "\0" ? null : end });
+      }
+    }
+  }
+
+  mayHaveChanged(key: Uint8Array): boolean {
+    const name = byteText(key);
+    if (this.#keys.has(name) || this.#ranges.length > RANGES_MAX) return true;
+    return this.#ranges.some(({ start, end }) => start <= name && (end === null || name < end));
+  }
+}
+
+function hasPut({ reader, index }: StoredKeys, { key, value }: pb.PutRequest): boolean {
+  const state = newKeyState();
+  const record = index.find(newSpan(key));
+  if (record === 0 || !index.stateAt(record, Number.MAX_SAFE_INTEGER, state)) return false;
+  const changes = reader.changes();
+  changes.seek(state.modRevision, state.sub);
+  if (!changes.next()) return false;
+  const { bytes, start, end } = changes.value;
+  return compareBytes(decodeKeyValue(bytes, start, end).value, value) === 0;
+}
+
+/** `authRevision` is null while authentication is off. */
+function isAllowed(header: pb.RequestHeader | undefined, authRevision: number | null): boolean {
+  return (
+    authRevision === null || (header?.username === "root" && header.authRevision >= authRevision)
+  );
 }
 
 /**
@@ -140,13 +230,11 @@ function* findingCertainWrite(
     if (!NEUTRAL_REQUESTS.has(request.case)) return null;
     if (request.case === "compaction") isAfterRemoval = false;
     if (!isAfterRemoval && mayHaveMade(request, newest)) return null;
-    const isAllowed =
-      authRevision === null || (header?.username === "root" && header.authRevision >= authRevision);
     // An etcd that has started on a short log may have replaced the entry of the newest change.
     // So an entry of an earlier term counts only if its key has left no trace at all.
     const isLost = ({ key }: pb.PutRequest): boolean =>
       entry.term === applied.at(-1)!.term || index.find(newSpan(key)) === 0;
-    if (isAllowed && certainPuts(request, index).some(isLost)) return entry;
+    if (isAllowed(header, authRevision) && certainPuts(request, index).some(isLost)) return entry;
   }
   return null;
 }

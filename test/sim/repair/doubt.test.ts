@@ -23,6 +23,27 @@ function plantDoubt({ disk }: RepairHost): void {
   disk.unlinkSync("data/member/db.sums");
 }
 
+test("a member that lacks a put of its log keeps a copy, although its newest change fits", () => {
+  const world = new ClusterWorld(1, 1);
+  const cluster = new RepairCluster(world);
+  const [host] = cluster.machines;
+  host!.start();
+  const machine = world.newLeader();
+  for (const key of ["lost", "last"]) assert.ok(world.put(machine, key, `the ${key} value`).ok);
+  cluster.run(LONG_MS);
+  host!.crash("kill");
+  const bytes = contentOf(machine.disk, DATABASE);
+  for (let at = 0; (at = bytes.indexOf("the lost", at)) >= 0;) bytes.write("an older", at);
+  const file = machine.disk.openSync(DATABASE, { write: true });
+  machine.disk.writeSync(file, bytes, 0);
+  machine.disk.closeSync(file);
+  machine.disk.unlinkSync("data/member/db.sums");
+  host!.start();
+  cluster.run(LONG_MS);
+  assert.ok(host!.isServing);
+  assert.ok(machine.disk.existsSync(COPY));
+});
+
 test("a member without room for the copy changes nothing, and joins when there is room", () => {
   const world = new ClusterWorld(1, 3);
   const cluster = new RepairCluster(world);

@@ -30,7 +30,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const judged = {
     ...found,
     problems: lost?.kind === "problem" ? [lost.text] : found.problems,
-    doubt: found.doubt ?? (lost?.kind === "doubt" ? lost.text : null),
+    doubt: found.doubt ?? (lost?.kind.startsWith("doubt") === true ? lost.text : null),
     warning: isCopied ? COPIED_SNAPSHOT : (found.warning ?? unread),
   };
   // The writes after such a start have overwritten the evidence, and have not undone the loss.
@@ -53,7 +53,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
     const advice = hasCopy
       ? "To dismiss this doubt, move the copy out of the data directory"
       : "Start no etcd on it, because each write can overwrite them";
-    const isOnlyValue = !hasCopy && found.doubt === null;
+    const isOnlyValue = !hasCopy && found.doubt === null && lost?.kind === "doubted value";
     const finding = isOnlyValue
       ? "lost a part of a value, and a server would not notice that. To get it back"
       : `lost keys. ${advice}. To get them back`;

@@ -8,7 +8,7 @@ import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import { checkSnapshot } from "../../../storage/restore/snapshot-check.ts";
 import type { BucketList } from "../../../storage/salvage/bucket-lists.ts";
 import type { OpenFile } from "../../../storage/salvage/damaged-pages.ts";
-import { dataDirOf, snapshotIndexIn } from "../../check.ts";
+import { dataDirOf, findingBesideLog, snapshotIndexIn } from "../../check.ts";
 import type { Workplace } from "../attempt.ts";
 import { showsLostWrite } from "../bases.ts";
 import { type Evidence, membersIn } from "../evidence.ts";
@@ -64,17 +64,25 @@ export function describeDamage(evidence: Evidence): string[] {
 /** The first problem that `check` finds in a database in which the survey has found none. */
 export function hiddenDamage({ world, evidence, progress }: Workplace, file: OpenFile): string[] {
   if (databaseProblem(evidence) !== null) return [];
-  return checkSnapshot({
+  const dataDir = dataDirOf(file.path);
+  const { problems } = checkSnapshot({
     ...file,
     newDigest: world.newDigest,
-    snapshotIndex: snapshotIndexIn(world, dataDirOf(file.path)),
+    snapshotIndex: snapshotIndexIn(world, dataDir),
     onProgress: (_, done, total) => progress.show("checking the database", done, total),
     compactedOf: (reader) => readCompactionMarks(reader).scheduled,
-  }).problems.slice(0, 1);
+  });
+  if (problems.length > 0 || dataDir === null) return problems.slice(0, 1);
+  const finding = findingBesideLog(world, file.file, dataDir);
+  return finding === null || finding.kind === "warning" ? [] : [finding.text];
 }
 
 /** The state of the files, without the words of their formats. */
-export function describeFiles(evidence: Evidence, hasOtherDamage: boolean): string[] {
+export function describeFiles(
+  evidence: Evidence,
+  hasOtherDamage: boolean,
+  hasOtherHistory: boolean,
+): string[] {
   const { log, survey } = evidence;
   const lines: string[] = [];
   const { endPage, pageBytes, metas } = survey.pages;
@@ -93,6 +101,7 @@ export function describeFiles(evidence: Evidence, hasOtherDamage: boolean): stri
   else if (log.runs.length > 1) lines.push("the WAL has a hole");
   else if (isShort) lines.push("the WAL has lost its end");
   else if (log.damage.length > 0) lines.push("the WAL is damaged");
+  if (lines.length === 0 && hasOtherHistory) lines.push("they had lost writes before a restart");
   return lines;
 }
 

@@ -144,7 +144,7 @@ function mend(trial: Trial, result: Result, mending: Mending): Finished {
 /** With authentication on, each put in the log names its user. */
 function mayHaveHadAuth({ evidence, findings }: Trial): boolean {
   const { log, puts, newestIndex } = evidence;
-  if (log.runs.some((run) => run.authRevisions[0])) return true;
+  if (findings.hasOutrunUsers || log.runs.some((run) => run.authRevisions[0])) return true;
   const hasUsers = log.runs.some(({ events }) =>
     events.some(({ request }) => changesAuth(request)),
   );
