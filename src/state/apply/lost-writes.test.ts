@@ -130,9 +130,16 @@ const SOUND: Readonly<Record<string, Case>> = {
   },
 };
 
-function append(backend: Backend, key: string, main: number, isTombstone = false): void {
+function append(
+  backend: Backend,
+  key: string,
+  main: number,
+  isTombstone = false,
+  value = "",
+): void {
   const numbers = isTombstone ? {} : { createRevision: main, modRevision: main, version: 1 };
-  const bytes = encodeKeyValueToBytes({ ...createKeyValue(), key: utf8(key), ...numbers });
+  const record = { ...createKeyValue(), key: utf8(key), value: utf8(value), ...numbers };
+  const bytes = encodeKeyValueToBytes(record);
   const target = newSpan();
   backend.appendChange({ main, sub: 0, isTombstone }, bytes.length, target);
   target.bytes.set(bytes, target.start);
@@ -187,6 +194,13 @@ test("a put is missed behind later writes, unless one of them may have replaced 
     put("c", { lease: 1n }),
   ])
     assert.equal(missingPutOf({ log: [put("c"), later] }), null, later.case);
+});
+
+test("no put is missed whose key a dropped entry has changed again", () => {
+  const overwritten = (backend: Backend): void => append(backend, "a", 4, false, "dropped");
+  for (const prepare of [overwritten, deleted]) {
+    assert.equal(missingPutOf({ log: [], prepare }), null);
+  }
 });
 
 test("no put is missed that something may have refused", () => {

@@ -150,15 +150,20 @@ class LaterWrites {
   }
 }
 
+/** An older version counts too: a forced start of etcd drops entries that it had applied. */
 function hasPut({ reader, index }: StoredKeys, { key, value }: pb.PutRequest): boolean {
-  const state = newKeyState();
   const record = index.find(newSpan(key));
-  if (record === 0 || !index.stateAt(record, Number.MAX_SAFE_INTEGER, state)) return false;
+  if (record === 0) return false;
   const changes = reader.changes();
-  changes.seek(state.modRevision, state.sub);
-  if (!changes.next()) return false;
-  const { bytes, start, end } = changes.value;
-  return compareBytes(decodeKeyValue(bytes, start, end).value, value) === 0;
+  let isFound = false;
+  index.forEachUpTo(record, Number.MAX_SAFE_INTEGER, (main, sub) => {
+    if (isFound) return;
+    changes.seek(main, sub);
+    if (!changes.next()) return;
+    const { bytes, start, end } = changes.value;
+    isFound = compareBytes(decodeKeyValue(bytes, start, end).value, value) === 0;
+  });
+  return isFound;
 }
 
 /** `authRevision` is null while authentication is off. */
