@@ -49,6 +49,24 @@ test("an outage is reported as one, and a restore removes the lost keys", FULL_T
   });
 });
 
+test("a restore without a noticed outage starts the TTLs again", () => {
+  const world = new ZkWorld(1, 1);
+  return world.run(async () => {
+    const { mirror, has } = await mirrorOf(world);
+    const snapshot = await world.snapshot();
+    await world.admin.kv.put("consul/kv/lost", "");
+    await mirror.sync();
+    const restoredMs = world.clock.monotonicMs();
+    world.members[0].crash("kill");
+    world.restore(snapshot, null);
+    await world.until(() => {
+      assert.equal(mirror.problem, null);
+      return !has("lost");
+    });
+    assert.ok(mirror.reachableSinceMs > restoredMs);
+  });
+});
+
 test("a bug is reported as a bug, and not as an outage", (t) => {
   const world = new ZkWorld(1, 1);
   return world.run(async () => {

@@ -212,7 +212,8 @@ export class ConsulMirror {
 
   #publish(state: ConsulState, confirmedMs: number): void {
     const { client, nowMs } = this.#options;
-    if (this.ageMs >= CUT_OFF_MS) this.reachableSinceMs = nowMs();
+    // A state that was loaded again may come from a restore, and lack renewals.
+    if (this.ageMs >= CUT_OFF_MS || this.state !== state) this.reachableSinceMs = nowMs();
     this.#confirmedMs = confirmedMs;
     this.#failure = outage("it does not answer in time");
     client.platform.cancelTimer(this.#cutOffTimer);
