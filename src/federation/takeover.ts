@@ -20,6 +20,8 @@ const READ_INTERVAL_MS = 500;
  * lease within this time.
  */
 const GRACE_MS = 1500;
+/** A primary that was handing over counts as alive for this long. That outlasts its elections. */
+const HANDOVER_MEMORY_MS = 10_000;
 /** An asynchronous standby that was this far behind when the lease ended waits for an operator. */
 export const AUTOMATIC_LAG_MAX_MS = 60_000;
 
@@ -78,6 +80,8 @@ export class Takeover {
   #isHandedOver = false;
   /** Since when the witness has had this record and no lease. */
   #vacant: { readonly modRevision: number; readonly sinceMs: number } | null = null;
+  /** When the old primary was last seen to hand its log over. */
+  #handoverSeenMs = Number.NEGATIVE_INFINITY;
 
   constructor(context: Context, { witness, links, fencing, promises }: TakeoverOptions) {
     this.#promises = promises;
@@ -365,12 +369,14 @@ export class Takeover {
     const nowMs = this.#context.now();
     if (this.#vacant?.modRevision !== modRevision) this.#vacant = { modRevision, sinceMs: nowMs };
     const { sinceMs } = this.#vacant;
+    const view = this.#links.viewOf(record!.primary);
+    if (view?.isHandingOver === true && !view.isFenced) this.#handoverSeenMs = nowMs;
     if (nowMs - sinceMs < GRACE_MS) return "";
     if (isEntitled) return null;
     const remedy = "; if the primary stays down, run skeinctl federation promote";
     const { id, shared } = this.#context.state.stored!;
     // The lease of a primary that has stepped down ends too. That cluster then takes over again.
-    if (this.#links.viewOf(record!.primary)?.isHandingOver === true)
+    if (nowMs - this.#handoverSeenMs < HANDOVER_MEMORY_MS)
       return `it lacks the last writes of a primary that has stepped down${remedy}`;
     const latest = Math.max(record!.epoch, this.#fencing.highestEpoch);
     if (latest > epochOf(shared!).number) return `it lacks epoch ${latest}${remedy}`;

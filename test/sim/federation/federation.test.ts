@@ -446,7 +446,9 @@ test("a successor that missed the end of the epoch gets it from the old primary"
   const { world, calls, east, west, e, w } = started();
   world.clock.runFor(1500);
   world.kill(west.hosts);
-  const revision = calls.put(e, "a", "1");
+  // The command waits for the writes that are complete, and this one is not.
+  const revision = e.member!.replica.store.currentRevision + 1;
+  e.member!.call("Put", putRequest("a", "1"), () => {});
   e.member!.call("skeinpb.Federation/Switchover", new Uint8Array(0), () => {});
   world.until("the step down", () => !stateOf(e)!.isPrimary);
   world.start(west.hosts);

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FULL_TIER } from "../../../src/base/testing/tier.ts";
+import { MessageType } from "../../../src/raft/message.ts";
 import { putRequest } from "./calls.ts";
 import { started } from "./setup.ts";
 import { type Host, serves, statusOf } from "./world.ts";
@@ -107,20 +108,26 @@ test("a switch-over loses no write that is still on its way to the standby", FUL
   }
 });
 
-test("a follower of the primary that is behind hides no lag of a standby", FULL_TIER, () => {
-  const { world, calls, east, w } = started({ size: 3 });
+test("a follower of the primary that is behind hides no lag of a standby", (t) => {
+  const { world, calls, east, west } = started({ size: 3 });
   const leader = east.hosts.find(({ member }) => member!.replica.group.isLeader)!;
   const follower = east.hosts.find((host) => host !== leader)!;
-  const others = east.hosts.filter((host) => host !== follower);
-  // The standby reaches only this follower, which learns of each commit half a minute late.
-  world.cut([w], others);
+  // The standby reaches only this follower.
+  world.cut(
+    west.hosts,
+    east.hosts.filter((host) => host !== follower),
+  );
   world.clock.runFor(10_000);
+  const w = west.hosts.find(({ member }) => member!.replica.group.isLeader)!;
   assert.equal(statusOf(w)!.serving, true);
-  for (let delayMs = 0; delayMs < 30_000; delayMs += 500) {
-    for (const { name } of others) world.network.slow(name, follower.name, delayMs);
-    calls.put(leader, "key", "1");
-    world.clock.runFor(500);
-  }
+  // As on a thin link, heartbeats arrive and entries do not.
+  const { group } = follower.member!.replica;
+  const receive = group.receive.bind(group);
+  t.mock.method(group, "receive", (...args: Parameters<typeof receive>) => {
+    if (args[0].type !== MessageType.app) receive(...args);
+  });
+  calls.put(leader, "key", "1");
+  world.clock.runFor(12_000);
   const own = statusOf(w)!.clusters.find(({ name }) => name === "west")!;
   assert.ok(own.lagMs > 10_000, `a lag of ${own.lagMs} ms\n${world.describe()}`);
 });
