@@ -30,6 +30,9 @@ function rangeOf({ args, flags }: Invocation): KeyRange {
   if (start === undefined || args.length > 2) {
     refuse("undo takes a key, a key and a range end, --prefix and a prefix, or --namespace");
   }
+  if (end !== undefined && /^(?:true|false|yes|no)$/iu.test(end)) {
+    refuse(`"${end}" would be the end of a range; give a flag its value as --flag=${end}`);
+  }
   checkRangeFlags(flags);
   const { key, range } = keyBytes(args, flags);
   if (range.fromKey) return { start, end: "" };
