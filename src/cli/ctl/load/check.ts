@@ -134,8 +134,11 @@ async function checkPerf(check: Check): Promise<number> {
   const { io, model } = check;
   const { concurrency, rate } = model;
   const load = { name: "writing", total: Infinity, durationMs: PERF.durationMs, concurrency, rate };
-  const measured = await runLoad({ ...load, send: randomPuts(check, PERF) }, io, io.interruption());
+  const signal = io.interruption();
+  const measured = await runLoad({ ...load, send: randomPuts(check, PERF) }, io, signal);
   await cleanUp(check);
+  // The first seconds of a check prove too little for a PASS.
+  if (signal.aborted) throw new ToolError(Exit.error, "interrupted");
   const lines = perfVerdict(measured, rate);
   io.out(`${lines.join("\n")}\n`);
   return lines.at(-1) === "PASS" ? Exit.ok : Exit.error;
