@@ -1,7 +1,8 @@
 import { inOneGo } from "../base/sliced.ts";
 import { Exit, ToolError } from "../base/terminal/exit.ts";
 import { commandLine } from "../base/terminal/shell.ts";
-import { absolutePath, USER_SHELL } from "../platform/node/system.ts";
+import { openedPath } from "../platform/node/disk/resolve-path.ts";
+import { USER_SHELL } from "../platform/node/system.ts";
 import { snapshotShape } from "../storage/restore/snapshot-file.ts";
 import type { FileId } from "../platform/disk.ts";
 import { readOrigin } from "../shards/store/origin.ts";
@@ -98,7 +99,7 @@ function lostTreeOf(world: World, file: FileId, path: string): LostTree | null {
 
 /** The data directory that has the database at `path`; null for any other file. */
 export function dataDirOf(path: string): string | null {
-  return /^(.+)\/member\/snap\/db$/u.exec(absolutePath(path))?.[1] ?? null;
+  return /^(.+)\/member\/snap\/db$/u.exec(openedPath(path))?.[1] ?? null;
 }
 
 /** Reads from a WAL, or returns why it cannot. That says nothing about the database. */

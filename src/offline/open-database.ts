@@ -1,4 +1,4 @@
-import { absolutePath } from "../platform/node/system.ts";
+import { openedPath } from "../platform/node/disk/resolve-path.ts";
 import { DiskError } from "../platform/disk.ts";
 import type { FileId } from "../platform/disk.ts";
 import { BoltError } from "../storage/bolt/pages/error.ts";
@@ -69,13 +69,13 @@ export async function lockFile(world: World, request: OpenRequest): Promise<File
  */
 export function refuseSharded({ disk }: World, path: string): void {
   const match = /^(.*\/)?shards\/(?:groups\/[\d-]+\.db|control\/member\/snap\/db)$/u.exec(
-    absolutePath(path),
+    openedPath(path),
   );
-  const [, dir] = match ?? /^(.*\/)member\/snap\/db$/u.exec(absolutePath(path)) ?? [];
+  const [, dir] = match ?? /^(.*\/)member\/snap\/db$/u.exec(openedPath(path)) ?? [];
   if (dir === undefined || !disk.existsSync(`${dir}shards/layout`)) return;
   throw new ToolError(
     Exit.error,
-    `${absolutePath(dir)} belongs to a sharded cluster, and has no database of etcd's format. ` +
+    `${openedPath(dir)} belongs to a sharded cluster, and has no database of etcd's format. ` +
       "Run skeinctl snapshot save against the cluster, or skeinutl shard export if that is down, " +
       "and use that file.",
   );

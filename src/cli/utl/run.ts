@@ -4,6 +4,7 @@ import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import { fromByteString, lossyText } from "../../base/text.ts";
 import { toolErrorOf } from "../../offline/failure.ts";
 import { rootCommand } from "./command/root.ts";
+import { refuseAmbiguousDirs } from "./invocation.ts";
 import { type Remedies, remedyLine } from "../common/terminal-errors.ts";
 
 const REMEDIES: Remedies = [
@@ -26,6 +27,7 @@ export async function runUtl(
       usageError: (line, help) => world.err(lossyText(line + help + (isReadByPerson ? "" : line))),
       invocation: (args, flags) => {
         refuseFlagsTakenByNpm("skeinutl", flags, world.env);
+        refuseAmbiguousDirs(flags, world);
         return { args: args.map(fromByteString), flags, world };
       },
     });

@@ -12,6 +12,7 @@ import { realWorld } from "../../../src/cli/utl/program.ts";
 import { runUtl } from "../../../src/cli/utl/run.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { lockFile } from "../../../src/offline/open-database.ts";
+import { dataDirOf } from "../../../src/offline/check.ts";
 import { runHere } from "../../compat/ctl/in-process.ts";
 import type { Step } from "../../compat/ctl/step.ts";
 import { Rig } from "../backup/rig.ts";
@@ -185,6 +186,16 @@ for (const { line, ready, isExclusive } of SERVICES) {
     assert.deepEqual(harm({ may: "change" }, "far/new", changes), []);
   });
 }
+
+test("no tool takes a member's directory that the server would look for elsewhere", async () => {
+  using box = new Sandbox(template);
+  for (const { line } of TOOLS.filter((each) => /--(data|wal)-dir @/u.test(each.line))) {
+    const { code, err } = await run(line, box.dir, "link/../new");
+    assert.equal(code, 128, line);
+    assert.match(err, /new for the server, but .*far.new for other programs/u, line);
+  }
+  assert.equal(dataDirOf(`${box.dir}/link/../new/member/snap/db`), `${box.dir}/far/new`);
+});
 
 test("a signal during a download leaves only the old snapshot", async (t) => {
   using box = new Sandbox(template);

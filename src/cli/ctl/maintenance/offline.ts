@@ -11,6 +11,7 @@ import { realWorld } from "../../utl/program.ts";
 import {
   type Command as UtlCommand,
   type Invocation as UtlInvocation,
+  refuseAmbiguousDirs,
   TIMEOUT_FLAG,
 } from "../../utl/invocation.ts";
 import { applyEnvironment, decodedEnvironment } from "../command/environment.ts";
@@ -33,6 +34,7 @@ export async function asUtl<T>(
     env: decodedEnvironment(io),
   };
   try {
+    refuseAmbiguousDirs(utlFlags, world);
     return await run({
       // Only paths are read here. Other commands have keys as arguments, which need not be text.
       get args() {

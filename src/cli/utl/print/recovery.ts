@@ -1,5 +1,6 @@
 // The report of `skeinutl recover`, and the commands that follow it.
 
+import { openedPath } from "../../../platform/node/disk/resolve-path.ts";
 import { absolutePath, USER_SHELL } from "../../../platform/node/system.ts";
 import { maskControls } from "../../../base/terminal/escape.ts";
 import { commandLine, quoted, type Shell } from "../../../base/terminal/shell.ts";
@@ -66,7 +67,7 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     ...place.tool,
     "snapshot",
     "restore",
-    absolutePath(output),
+    openedPath(output),
     ...Object.entries(flags).flat(),
     "--mark-compacted",
     ...place.keyFlags,

@@ -29,3 +29,8 @@ export function resolvePath(path: string): string {
   }
   return missing.length === 0 ? existing : [existing.replace(/\/$/u, ""), ...missing].join("/");
 }
+
+/** An absolute path of the file that the kernel opens for `path`. It keeps links where it can. */
+export function openedPath(path: string): string {
+  return absolutePath(path.split("/").includes("..") ? resolvePath(path) : path);
+}
