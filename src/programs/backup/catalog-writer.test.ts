@@ -100,7 +100,12 @@ test("an unfinished backup is deleted, but not the current one or a foreign fold
   const { id } = await add(40);
   files.delete(manifestFile({ id }));
   writer.begunId = (await add(50)).id;
-  for (const name of ["photos", `${id}.old`, `old-${id}`]) files.set(`${name}/a`, Uint8Array.of(1));
+  files.set(
+    `${changesFile(backupOf(40, 40, { id }), "0a1b2c3d", 1)}.0a1b2c3d.tmp`,
+    Uint8Array.of(1),
+  );
+  for (const name of ["photos", `${id}.old`, `old-${id}`, "20270105T134155Z-6fcf9dfb"])
+    files.set(`${name}/a`, Uint8Array.of(1));
   assert.deepEqual(await writer.prune(0), [id]);
 });
 

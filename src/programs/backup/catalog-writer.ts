@@ -1,4 +1,11 @@
-import { type Backup, type Catalog, manifestFile, randomId, retained } from "./catalog.ts";
+import {
+  type Backup,
+  type Catalog,
+  isBackupFile,
+  manifestFile,
+  randomId,
+  retained,
+} from "./catalog.ts";
 import { DamagedBackupError, ifDamaged } from "./envelope.ts";
 import { recoverBackups, withUnlisted } from "./recovery.ts";
 import { CATALOG, CATALOG_COPY, type Repository } from "./repository.ts";
@@ -80,11 +87,14 @@ export class CatalogWriter {
     const folders = await this.#repository.backupFolders();
     const isUnlisted = (id: string): boolean =>
       id !== this.begunId && !this.backups.some((each) => each.id === id);
+    const { target } = this.#repository;
     const unfinished: string[] = [];
     for (const id of folders.filter(isUnlisted)) {
       // A folder with a manifest was put back by someone. The next `open` lists it.
-      const manifest = await this.#repository.target.get(manifestFile({ id }));
-      if (manifest === null || this.#dropped.has(id)) unfinished.push(id);
+      const manifest = await target.get(manifestFile({ id }));
+      // Another program may name its folders by a time and a hash too.
+      const isOwn = manifest === null && (await target.files(id)).every(isBackupFile);
+      if (isOwn || this.#dropped.has(id)) unfinished.push(id);
     }
     // All folders seem to be deleted while a mount is gone.
     if (saved === null || !folders.includes(saved.id)) return unfinished;

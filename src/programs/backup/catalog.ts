@@ -132,6 +132,11 @@ export function changesFile({ id }: Backup, runId: string, number: number): stri
   return `${id}/changes-${runId}-${String(number).padStart(8, "0")}`;
 }
 
+/** True for the names above, also with the suffix of a temporary file. */
+export function isBackupFile(name: string): boolean {
+  return /\/(?:manifest|snapshot-\d{6,}|changes-\w+-\d{8,})(?:\.\w+\.tmp)?$/u.test(name);
+}
+
 /** The parts of the snapshot, in order. */
 export function snapshotFiles(backup: Backup): string[] {
   return Array.from({ length: backup.snapshotFiles }, (_, at) => snapshotFile(backup, at + 1));
