@@ -51,6 +51,7 @@ export class PrefixImage {
   readonly #onDamage: OnDamage | undefined;
   #head = positionOf(undefined);
   #chunks = 0;
+  /** True once a record has been decoded. Another program may use the same names for its keys. */
   #hasOwnKeys = false;
 
   /** `checkpoint` may be null only with `onDamage`. */
@@ -66,7 +67,6 @@ export class PrefixImage {
     if (key === Key.import && this.#checkpoint === null) {
       throw new ZkDataError("an import was interrupted; run it again");
     }
-    this.#hasOwnKeys ||= key === Key.head || key.startsWith(Key.log);
     if (key === Key.head) this.#head = positionOf(kv);
     else if (key.startsWith(Key.log)) this.#batches.push(storedBatch(kv));
     else if (key.startsWith(Key.delta)) this.#decode(key, () => this.#addDelta(key, kv.value));
@@ -219,9 +219,9 @@ export class PrefixImage {
 
   #addRecord(key: string, value: Uint8Array): void {
     const id = recordIdOf(key);
-    this.#hasOwnKeys ||= id !== null;
     if (typeof id === "string") this.#records.push(decodeNode(id, value, this.#machine.tree.acls));
     if (typeof id === "number") this.#machine.setSession(id, decodeSession(id, value));
+    this.#hasOwnKeys ||= id !== null;
   }
 
   #decode(key: string, decode: () => unknown): void {

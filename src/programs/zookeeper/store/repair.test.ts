@@ -137,7 +137,8 @@ test("a repair leaves alone the keys of another program, and an unfinished impor
   const options = { revision: 0, onDamage: () => {} };
   return world.run(async () => {
     await assert.rejects(repair(link, options), /has no keys/);
-    await link.store.kv.put("settings", "");
+    for (const key of ["settings", "head", "log/level", "sessions/abc", "tree/a"])
+      await link.store.kv.put(key, "of another program");
     await assert.rejects(repair(link, options), /has no node/);
     await link.store.kv.put("import", "");
     await assert.rejects(repair(link, options), /import was interrupted/);
