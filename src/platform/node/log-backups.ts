@@ -2,6 +2,7 @@ import fs from "node:fs";
 import path from "node:path";
 import type { LogRotation } from "../log-file.ts";
 import { wallMs } from "../../base/node/real-time.ts";
+import { openedPath } from "./disk/resolve-path.ts";
 
 const GZIP_SUFFIX = ".gz";
 const STAMP = /^(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3})$/;
@@ -18,7 +19,7 @@ export class LogBackups {
   #lastMs = 0;
 
   constructor(file: string, rotation: LogRotation) {
-    this.#file = path.parse(path.resolve(file));
+    this.#file = path.parse(openedPath(file));
     this.#rotation = rotation;
     this.#scheduleCleanup();
   }
