@@ -65,7 +65,10 @@ export class MoveCheck {
    */
   async #check(revision: number, onCompacted: () => void): Promise<void> {
     this.#isRunning = true;
-    const canResume = await this.#read(revision - 1, { timeoutMs: RESULT_LIFE_MS }).then(
+    // A read at revision 0 would be one at the current revision.
+    const canResume = await this.#read(Math.max(1, revision - 1), {
+      timeoutMs: RESULT_LIFE_MS,
+    }).then(
       () => true,
       (error: unknown) => {
         if (!(error instanceof EtcdError)) throw error;

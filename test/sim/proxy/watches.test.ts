@@ -56,16 +56,20 @@ test("a watch stays at its frozen member if the others have compacted what it ne
     assert.equal(watch.end, null);
   }));
 
-test("a watch moves if exactly its next revision is the compacted one", () =>
+// Older etcd would accept the watch, although it has removed the deletions of that revision.
+test("a watch stays if exactly its next revision is the compacted one", () =>
   ProxyWorld.run(async (world) => {
     const watch = await world.watch(["k"]);
     const sick = world.watched;
     using client = world.direct(sick);
     await client.kv.get("k");
-    world.freeze(sick);
+    const thaw = world.freeze(sick);
     const { header } = await client.kv.put("k", "");
     await client.kv.compact(header.revision);
     await world.sleep(MOVE_MS);
+    assert.deepEqual(watch.kinds, ["created"]);
+    thaw();
+    await world.sleep(3000);
     assert.deepEqual(watch.revisions, [header.revision]);
   }));
 
