@@ -30,3 +30,18 @@ test("a log that a full device does not take stops no work", needs("/dev/full"),
   );
   assert.equal(status, 0);
 });
+
+test("a command whose work is not its output goes on after one warning", needs("/dev/full"), () => {
+  const module = JSON.stringify(new URL("./output.ts", import.meta.url).href);
+  const program = `import * as output from ${module};
+    output.tolerateLostOutput();
+    output.writeOut(1, Buffer.from("OK"));
+    new output.QueuedOutput(1).write(Buffer.from("OK"));`;
+  const { status, stderr } = spawnSync(
+    process.execPath,
+    ["--input-type=module-typescript", "-e", program],
+    { stdio: ["ignore", openSync("/dev/full", "w"), "pipe"], encoding: "utf8" },
+  );
+  assert.match(stderr, /^Warning: the output cannot be written: ENOSPC.*\n$/);
+  assert.equal(status, 0);
+});

@@ -12,6 +12,16 @@ const RETRY_MS = 1;
 /** More than this is dropped if the reader takes nothing. It holds thousands of lines. */
 const QUEUED_BYTES_MAX = 1024 * 1024;
 const SLEEP_CELL = new Int32Array(new SharedArrayBuffer(4));
+const LOSS = { isTolerated: false, wasReported: false };
+
+/**
+ * From now on, only a closed pipe ends the process. Other failures of standard output lose the
+ * text, with one warning. It is for a command whose work is not its output: a script would repeat
+ * a write that seems to have failed.
+ */
+export function tolerateLostOutput(): void {
+  LOSS.isTolerated = true;
+}
 
 /**
  * Writes all of `bytes` to standard output (1) or error (2) before it returns, so that nothing is
@@ -27,7 +37,7 @@ export function writeOut(descriptor: number, bytes: Uint8Array): void {
       const { code } = error as NodeJS.ErrnoException;
       // As in Go, a log that cannot be written stops no work.
       if (descriptor === STDERR && code !== "EAGAIN" && code !== "EPIPE") return;
-      if (code !== "EAGAIN") giveUp(error as Error);
+      if (code !== "EAGAIN") return giveUp(error as Error);
       Atomics.wait(SLEEP_CELL, 0, 0, RETRY_MS);
     }
   }
@@ -78,8 +88,12 @@ export function stderrIsTerminal(): boolean {
   return process.env["TERM"] !== "dumb" && isTerminal(STDERR);
 }
 
-function giveUp({ code, message }: NodeJS.ErrnoException): never {
+/** Returns only if the loss of the text is tolerated. */
+function giveUp({ code, message }: NodeJS.ErrnoException): void {
   if (code === "EPIPE") exitProcess(EXIT_PIPE);
-  writeOut(STDERR, Buffer.from(`Error: the output cannot be written: ${message}\n`));
-  exitProcess(Exit.error);
+  if (LOSS.wasReported) return;
+  LOSS.wasReported = true;
+  const level = LOSS.isTolerated ? "Warning" : "Error";
+  writeOut(STDERR, Buffer.from(`${level}: the output cannot be written: ${message}\n`));
+  if (!LOSS.isTolerated) exitProcess(Exit.error);
 }

@@ -52,6 +52,8 @@ export interface Io {
    * no signal ends or suspends the tool during `runProgram`.
    */
   readonly protectRenewals?: () => void;
+  /** Call it if the command's work is not its output, which a full disk may then lose. */
+  readonly tolerateLostOutput?: () => void;
   /** With `--allow-damaged`: prints a warning now and at the end, and sets the exit code. */
   readonly onDamagedFile?: (warning: string) => void;
 }

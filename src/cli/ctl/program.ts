@@ -3,7 +3,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ownManifest } from "../../platform/node/assets.ts";
 import { endBySignal, exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { isTerminal } from "../../platform/node/process/stdio.ts";
-import { fileModeWarner, QueuedOutput, stderrIsTerminal, writeOut } from "../common/output.ts";
+import {
+  fileModeWarner,
+  QueuedOutput,
+  stderrIsTerminal,
+  tolerateLostOutput,
+  writeOut,
+} from "../common/output.ts";
 import {
   rawArguments,
   rawEnvironment,
@@ -150,7 +156,11 @@ export async function main(): Promise<never> {
     runProgram: (words, env) =>
       holdsLease ? signals.outlast(() => runProgram(words, env)) : runProgram(words, env),
     interruption: (names) => signals.interruption(names),
-    protectRenewals: () => void (holdsLease = true),
+    protectRenewals: () => {
+      holdsLease = true;
+      tolerateLostOutput();
+    },
+    tolerateLostOutput,
   };
   // A new name overwrites the raw arguments, so they are read first.
   const argv = rawArguments();

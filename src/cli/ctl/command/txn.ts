@@ -81,6 +81,7 @@ async function runTxn(invocation: Invocation): Promise<number> {
     const success = await readBlock(io, (line) => parseRequest(line, io));
     prompt("failure requests (get, put, del):");
     const failure = await readBlock(io, (line) => parseRequest(line, io));
+    io.tolerateLostOutput?.();
     try {
       printer.txn(await (await client()).kv.runTxn({ compare: conditions, success, failure }));
     } catch (error) {

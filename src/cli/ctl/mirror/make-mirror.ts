@@ -33,6 +33,7 @@ function newPrefix(flags: FlagSet): string {
 }
 
 async function report(copier: Copier, io: Io): Promise<never> {
+  io.tolerateLostOutput?.();
   for (;;) {
     await io.sleep(REPORT_MS);
     io.out(`${copier.total}\n`);

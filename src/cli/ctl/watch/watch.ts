@@ -68,6 +68,7 @@ function endOf(error: unknown): WatchAnswer {
 
 /** Prints everything that a watch reports; resolves when it is cancelled. @throws ToolError. */
 async function show({ key, options, command }: WatchSpec, context: WatchContext): Promise<void> {
+  if (command.length > 0) context.io.tolerateLostOutput?.();
   const { client, printer, io, over } = context;
   // etcdctl requires a leader too. Behind a load balancer, nothing else leaves a cut-off member.
   const batches = client.watch(key, { ...options, requireLeader: true, signal: over });
