@@ -87,6 +87,7 @@ test("cut at every byte: as the twin", FULL_TIER, () => {
  */
 function comparable(library: string, oddities: ReadonlySet<Oddity>, accepted: boolean): boolean {
   if (oddities.has("long varint") || oddities.has("bad field number")) return false;
+  if (oddities.has("accepted only in the log")) return false;
   if (library === "protobufjs") return !oddities.has("group in an empty message");
   return accepted && !oddities.has("wrong wire type");
 }

@@ -2,6 +2,7 @@
  * The dumb twin of the generated decoders: reads any message by its model, one byte at a time with
  * bigints, after the rules of Go's protobuf. Slow and obvious.
  */
+import { INVALID_TEXT } from "../read.ts";
 import { blank, type Field, type Message, ourNumber, type Plain } from "./model.ts";
 
 class TwinError extends Error {}
@@ -13,10 +14,13 @@ export type Oddity =
   | "long varint"
   | "bad field number"
   | "not UTF-8"
+  | "accepted only in the log"
   | "cut to 32 bits";
 
 interface State {
   readonly bytes: Uint8Array;
+  /** An entry of the log follows the looser rules of etcd before 3.7. */
+  readonly isInLog: boolean;
   pos: number;
   readonly oddities: Set<Oddity>;
 }
@@ -26,7 +30,8 @@ export function decodeByModel(
   model: Message,
   bytes: Uint8Array,
 ): { message: Plain | undefined; oddities: Set<Oddity> } {
-  const state: State = { bytes, pos: 0, oddities: new Set() };
+  const isInLog = model.fullName === "etcdserverpb.InternalRaftRequest";
+  const state: State = { bytes, isInLog, pos: 0, oddities: new Set() };
   const message = blank(model);
   try {
     readInto(message, model, { state, end: bytes.length, depth: 1 });
@@ -41,6 +46,11 @@ interface Range {
   readonly state: State;
   readonly end: number;
   readonly depth: number;
+}
+
+function refuseOutsideLog(state: State, reason: string): void {
+  if (!state.isInLog) throw new TwinError(reason);
+  state.oddities.add("accepted only in the log");
 }
 
 function varint(state: State, end: number): bigint {
@@ -60,9 +70,9 @@ function varint(state: State, end: number): bigint {
   }
   if (value >= 1n << 64n) {
     state.oddities.add("long varint");
-    throw new TwinError("varint of more than 64 bits");
+    refuseOutsideLog(state, "varint of more than 64 bits");
   }
-  return value;
+  return BigInt.asUintN(64, value);
 }
 
 function delimited(state: State, end: number): number {
@@ -79,7 +89,8 @@ function readInto(message: Plain, model: Message, { state, end, depth }: Range):
     const wire = Number(tag & 7n);
     if (number < 1n || number > (1n << 29n) - 1n) {
       state.oddities.add("bad field number");
-      throw new TwinError("field number");
+      if (number < 1n) throw new TwinError("field number");
+      refuseOutsideLog(state, "field number");
     }
     if (wire === 3 && model.fields.length === 0) state.oddities.add("group in an empty message");
     const field = model.fields.find((f) => BigInt(f.number) === number);
@@ -133,7 +144,8 @@ function scalar(field: Field, state: State, end: number): unknown {
     const text = Buffer.from(bytes).toString("utf8");
     if (Buffer.compare(Buffer.from(text, "utf8"), bytes) !== 0) {
       state.oddities.add("not UTF-8");
-      throw new TwinError("not UTF-8");
+      refuseOutsideLog(state, "not UTF-8");
+      return INVALID_TEXT;
     }
     return text;
   }
@@ -188,9 +200,9 @@ function skipGroup(range: Range, field: number): void {
     const tag = varint(state, end);
     const number = Number(tag >> 3n);
     if (number < 1 || number > 2 ** 29 - 1) state.oddities.add("bad field number");
-    if (number < 1 || number > 2 ** 31 - 1) throw new TwinError("field number");
+    if (number < 1 || number > 2 ** 31 - 1) refuseOutsideLog(state, "field number");
     if ((tag & 7n) === 4n) {
-      if (number !== field) throw new TwinError("end of another group");
+      if (number !== field) refuseOutsideLog(state, "end of another group");
       return;
     }
     skip(range, number, Number(tag & 7n));
