@@ -254,6 +254,9 @@ export function givenConfig(options: SimMemberOptions): MemberConfig {
   });
 }
 
+/** The message with which a start fails if it has copied its database aside. */
+export const NEEDLESS_DOUBT = "a start has doubted a database that has lost nothing";
+
 /** One run of a member in a simulated world, with methods to call its service. */
 export class SimMember implements MemberRun {
   readonly host: ReplicaHost;
@@ -327,7 +330,7 @@ export class SimMember implements MemberRun {
       prepareDirectories(options.disk, config);
       inOneGo(this.host.opening(config));
       if (options.disk.existsSync(doubtedCopyOf(config.dataDir))) {
-        throw new Error("a start has doubted a database that has lost nothing");
+        throw new Error(NEEDLESS_DOUBT);
       }
     } else {
       this.#sequence = new StartSequence({ ...run, platform: shared, host: this.host, peerPort });

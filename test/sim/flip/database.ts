@@ -3,6 +3,7 @@ import { PAGE_HEADER_BYTES } from "../../../src/storage/bolt/pages/format.ts";
 import { PageFile } from "../../../src/storage/bolt/pages/page-file.ts";
 import { DB_PATH } from "../crash/bbolt.ts";
 import type { World } from "../crash/life.ts";
+import { NEEDLESS_DOUBT } from "../sim-member.ts";
 import { type Buckets, bucketsOf, differenceOf } from "./buckets.ts";
 import { masksOf } from "./log.ts";
 import { type Region, regionsOf } from "./regions.ts";
@@ -41,6 +42,9 @@ class Original {
   /** Starts a member on a copy with one byte changed. It is only whole if all its buckets are. */
   tryFlip(at: number, mask: number): Outcome {
     const outcome = this.#tryStart(at, mask);
+    const isDoubted = outcome.kind === "crashed" && outcome.message.includes(NEEDLESS_DOUBT);
+    // The doubt is right if the value differs from its logged put (ADR 0110). The member serves it.
+    if (isDoubted && this.regions[at] === "value of key") return { ...outcome, kind: "wrong" };
     const isStale = outcome.kind === "wrong" && this.#leadsToFreePage(at, mask);
     return isStale ? { ...outcome, kind: "stale" } : outcome;
   }
