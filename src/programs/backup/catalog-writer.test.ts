@@ -96,7 +96,7 @@ test("a deleted folder is dropped from the catalog, unless the newest one is gon
 });
 
 test("an unfinished backup is deleted, but not the current one or a foreign folder", async () => {
-  const { files, writer, add } = await stored();
+  const { files, repository, writer, add } = await stored();
   const { id } = await add(40);
   files.delete(manifestFile({ id }));
   writer.begunId = (await add(50)).id;
@@ -107,6 +107,7 @@ test("an unfinished backup is deleted, but not the current one or a foreign fold
   for (const name of ["photos", `${id}.old`, `old-${id}`, "20270105T134155Z-6fcf9dfb"])
     files.set(`${name}/a`, Uint8Array.of(1));
   assert.deepEqual(await writer.prune(0), [id]);
+  assert.deepEqual(await (await CatalogWriter.open(repository)).prune(0), [], "after a restart");
 });
 
 test("a backup that is put back is left alone, also while its files still arrive", async () => {

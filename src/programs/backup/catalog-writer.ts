@@ -92,9 +92,9 @@ export class CatalogWriter {
     for (const id of folders.filter(isUnlisted)) {
       // A folder with a manifest was put back by someone. The next `open` lists it.
       const manifest = await target.get(manifestFile({ id }));
+      if (manifest !== null && !this.#dropped.has(id)) continue;
       // Another program may name its folders by a time and a hash too.
-      const isOwn = manifest === null && (await target.files(id)).every(isBackupFile);
-      if (isOwn || this.#dropped.has(id)) unfinished.push(id);
+      if ((await target.files(id)).every(isBackupFile)) unfinished.push(id);
     }
     // All folders seem to be deleted while a mount is gone.
     if (saved === null || !folders.includes(saved.id)) return unfinished;
