@@ -156,10 +156,7 @@ export async function main(): Promise<never> {
     runProgram: (words, env) =>
       holdsLease ? signals.outlast(() => runProgram(words, env)) : runProgram(words, env),
     interruption: (names) => signals.interruption(names),
-    protectRenewals: () => {
-      holdsLease = true;
-      tolerateLostOutput();
-    },
+    protectRenewals: () => void (holdsLease = true),
     tolerateLostOutput,
   };
   // A new name overwrites the raw arguments, so they are read first.

@@ -47,7 +47,7 @@ export async function delOperation(
 async function runDel(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
   const { key, options } = await delOperation(args, flags, io);
-  io.tolerateLostOutput?.();
+  if (!flags.flag("prev-kv")) io.tolerateLostOutput?.();
   return withSession(invocation, async ({ printer, timeoutMs, client }) => {
     try {
       printer.del(await (await client()).kv.delete(key, { ...options, timeoutMs }));

@@ -71,7 +71,7 @@ async function runPut(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
   const { key, value, options: given } = await putOperation(args, flags, io);
   const options = withTtl(given, flags);
-  io.tolerateLostOutput?.();
+  if (!flags.flag("prev-kv")) io.tolerateLostOutput?.();
   return withSession(invocation, async ({ printer, timeoutMs, client }) => {
     try {
       printer.put(await (await client()).kv.put(key, value, { ...options, timeoutMs }));

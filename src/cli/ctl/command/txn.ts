@@ -81,7 +81,8 @@ async function runTxn(invocation: Invocation): Promise<number> {
     const success = await readBlock(io, (line) => parseRequest(line, io));
     prompt("failure requests (get, put, del):");
     const failure = await readBlock(io, (line) => parseRequest(line, io));
-    io.tolerateLostOutput?.();
+    const writes = [...success, ...failure].some(({ request }) => request?.case !== "requestRange");
+    if (writes) io.tolerateLostOutput?.();
     try {
       printer.txn(await (await client()).kv.runTxn({ compare: conditions, success, failure }));
     } catch (error) {

@@ -118,6 +118,7 @@ async function runKeepAlive(invocation: Invocation): Promise<number> {
 async function keepAlive(id: bigint, work: Work, { io }: Invocation): Promise<void> {
   const { client, printer } = work;
   io.protectRenewals?.();
+  io.tolerateLostOutput?.();
   let endMs = io.nowMs() + Math.max(work.timeoutMs, FIRST_RENEWAL_MS);
   for (let sentMs = io.nowMs(); sentMs < endMs; sentMs = io.nowMs()) {
     let waitMs = RETRY_MS;

@@ -30,7 +30,7 @@ function rangeOf({ args, flags }: Invocation): KeyRange {
   if (start === undefined || args.length > 2) {
     refuse("undo takes a key, a key and a range end, --prefix and a prefix, or --namespace");
   }
-  if (end !== undefined && /^(?:true|false|yes|no)$/iu.test(end)) {
+  if (end !== undefined && /^(?:true|false|yes|no|on|off|1)$/iu.test(end)) {
     refuse(`"${end}" would be the end of a range; give a flag its value as --flag=${end}`);
   }
   checkRangeFlags(flags);
