@@ -13,6 +13,7 @@ import { rebuildIndex } from "../mvcc/store/restore.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { writeAlarm } from "../../storage/schema/alarms.ts";
 import { raiseAuthRevision, writeAuthEnabled } from "../../storage/schema/auth.ts";
+import { writeLease } from "../../storage/schema/leases.ts";
 import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import {
@@ -194,6 +195,37 @@ test("a put is missed behind later writes, unless one of them may have replaced 
     put("c", { lease: 1n }),
   ])
     assert.equal(missingPutOf({ log: [put("c"), later] }), null, later.case);
+});
+
+test("a put with a lease is missed only if that lease has existed ever since", () => {
+  const prepare = (backend: Backend): void => writeLease(backend, { id: 1n, ttl: 5, remaining: 0 });
+  const leased = put("c", { lease: 1n });
+  assert.notEqual(missingPutOf({ log: [leased], prepare }), null);
+  const grant: LogRequest = { case: "leaseGrant", value: { id: 1n, ttl: 5 } };
+  assert.equal(missingPutOf({ log: [leased, grant], prepare }), null, "granted later");
+  assert.equal(missingPutOf({ log: [leased, REVOKE], prepare }), null, "revoked later");
+});
+
+test("a creation of Kubernetes is missed, unless a compaction may have erased its key", () => {
+  const creation = update("c", 0);
+  for (const [name, each] of Object.entries<Case>({
+    alone: { log: [creation] },
+    "before an update": { log: [creation, update("c", 4)] },
+    "before a deletion that has left no tombstone": { log: [creation, del("c")] },
+    "before a compaction": { log: [creation, COMPACT], prepare: compacted },
+    "after a compaction": { log: [COMPACT, creation, REVOKE], prepare: compacted },
+  }))
+    assert.notEqual(missingPutOf(each), null, name);
+  for (const [name, each] of Object.entries<Case>({
+    "a key that exists": { log: [update("a", 0)] },
+    "an update": { log: [update("c", 4)] },
+    "another relation": { log: [update("c", 0, { result: pb.CompareCompareResult.GREATER })] },
+    "a compare of another key": { log: [update("c", 0, { key: utf8("a") })] },
+    "a deletion": { log: [creation, del("c"), COMPACT], prepare: compacted },
+    "an older key with a lease": { log: [creation, REVOKE, COMPACT], prepare: compacted },
+    "a compaction that etcd 3.4 has not counted": { log: [creation, REVOKE], prepare: compacted },
+  }))
+    assert.equal(missingPutOf(each), null, name);
 });
 
 test("no put is missed whose key a dropped entry has changed again", () => {

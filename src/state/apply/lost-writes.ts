@@ -22,6 +22,7 @@ import { newKeyState } from "../mvcc/types.ts";
 import type { BackendReader } from "../../storage/backend/backend.ts";
 import { readAlarms } from "../../storage/schema/alarms.ts";
 import { isAuthEnabled, readAuthRevision } from "../../storage/schema/auth.ts";
+import { hasLease } from "../../storage/schema/leases.ts";
 import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import { readSettings } from "../../storage/schema/settings.ts";
 
@@ -105,7 +106,10 @@ export function* findingMissingPut(
   const { reader } = stored;
   if (readSettings(reader).features.length > 0 || readAlarms(reader).length > 0) return null;
   const authRevision = isAuthEnabled(reader) ? readAuthRevision(reader) : null;
+  const compacted = readCompactionMarks(reader).scheduled;
   const later = new LaterWrites();
+  // etcd 3.4 stores no consistent index for a compaction, so `applied` may end before it.
+  later.hasCompaction = compacted > 0 && !(yield* hasCompaction(applied, compacted));
   for (const entry of applied.slice(-COMPARED_ENTRIES_MAX).toReversed()) {
     if (entry.index % PAUSE_ENTRIES === 0) yield;
     const decoded = entry.type === EntryType.normal ? requestOf(entry) : null;
@@ -113,21 +117,53 @@ export function* findingMissingPut(
     const { header, request } = decoded;
     if (request === undefined) continue;
     if (!NEUTRAL_REQUESTS.has(request.case)) return null;
-    const isCertain =
-      request.case === "put" && cannotFail(request.value) && isAllowed(header, authRevision);
-    if (isCertain && !later.mayHaveChanged(request.value.key) && !hasPut(stored, request.value))
+    if (isAllowed(header, authRevision) && lacksPutOf(stored, request, later))
       return `it lacks the put of log entry ${entry.index}`;
     later.add(request);
   }
   return null;
 }
 
-/** The keys that some requests may have written. */
+function lacksPutOf(stored: StoredKeys, request: LogRequest, later: LaterWrites): boolean {
+  const put = request.case === "put" ? request.value : creationIn(request);
+  if (put === null || put.ignoreLease || put.ignoreValue) return false;
+  // A lease that exists now, and that no later entry has granted or revoked, existed then.
+  if (put.lease !== 0n && (later.leases.has(put.lease) || !hasLease(stored.reader, put.lease)))
+    return false;
+  if (request.case === "put") return !later.mayHaveChanged(put.key) && !hasPut(stored, put);
+  // The key existed afterwards, whether or not the compare held. Only a compaction can erase that.
+  const mayBeErased = later.hasCompaction && (later.hasRevocation || later.mayHaveChanged(put.key));
+  return !mayBeErased && stored.index.find(newSpan(put.key)) === 0;
+}
+
+/** The put of a transaction that creates a key unless it exists, as Kubernetes sends it. */
+function creationIn(request: LogRequest): pb.PutRequest | null {
+  if (request.case !== "txn") return null;
+  const { compare, success, failure } = request.value;
+  const [guard] = compare;
+  const op = success[0]?.request;
+  if (guard === undefined || compare.length > 1 || success.length > 1) return null;
+  if (failure.some((each) => each.request?.case !== "requestRange")) return null;
+  if (op?.case !== "requestPut" || compareBytes(op.value.key, guard.key) !== 0) return null;
+  const expected = guard.targetUnion;
+  const isAbsent = expected?.case === INDEXED_TARGETS[guard.target] && expected?.value === 0;
+  return isEquality(guard) && isAbsent ? op.value : null;
+}
+
+/** What the requests after some entry may have done. */
 class LaterWrites {
+  /** The ids that were granted or revoked. */
+  readonly leases = new Set<bigint>();
+  hasRevocation = false;
+  hasCompaction = false;
   readonly #keys = new Set<string>();
   readonly #ranges: { readonly start: string; readonly end: string | null }[] = [];
 
   add(request: LogRequest): void {
+    if (request.case === "leaseGrant" || request.case === "leaseRevoke")
+      this.leases.add(request.value.id);
+    this.hasRevocation ||= request.case === "leaseRevoke";
+    this.hasCompaction ||= request.case === "compaction";
     const requests: (LogRequest | pb.RequestOp["request"])[] = [request];
     for (const each of requests) {
       if (each?.case === "txn" || each?.case === "requestTxn") {

@@ -1,6 +1,6 @@
 import { assert } from "../../base/assert.ts";
 import type { Sliced } from "../../base/sliced.ts";
-import { copyOfSpan } from "../../base/span.ts";
+import { copyOfSpan, newSpan } from "../../base/span.ts";
 import { decodeLease, encodeLeaseToBytes } from "../../proto/gen/leasepb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { PlainBackend, BackendReader } from "../backend/backend.ts";
@@ -33,6 +33,11 @@ export function* readLeases(
     onLease(decode(copyOfSpan(cursor.key), copyOfSpan(cursor.value)));
     if (count % STEP_LEASES === 0) yield;
   }
+}
+
+/** True if a lease with this id is stored. */
+export function hasLease(reader: BackendReader, id: bigint): boolean {
+  return reader.get("lease", keyOf(id), newSpan());
 }
 
 /** Puts the lease into the open batch, in place of the one stored under its id. */

@@ -27,10 +27,11 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const isWhole = dataDir !== null && found.problems.length === 0;
   const lost = isWhole ? findingBesideLog(world, source.file, dataDir) : null;
   const unread = lost?.kind === "warning" ? lost.text : null;
+  const isDoubted = lost?.kind === "doubt" || lost?.kind === "doubted value";
   const judged = {
     ...found,
     problems: lost?.kind === "problem" ? [lost.text] : found.problems,
-    doubt: found.doubt ?? (lost?.kind.startsWith("doubt") === true ? lost.text : null),
+    doubt: found.doubt ?? (isDoubted ? lost.text : null),
     warning: isCopied ? COPIED_SNAPSHOT : (found.warning ?? unread),
   };
   // The writes after such a start have overwritten the evidence, and have not undone the loss.
