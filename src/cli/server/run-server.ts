@@ -9,7 +9,7 @@ import { useHardwareCrcUnderLoad } from "../../platform/node/hardware-crc.ts";
 import { exitProcess, notifyReady, programName } from "../../platform/node/host.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { type Member, startMember } from "../../member/member.ts";
-import { RemovedError } from "../../replica/start-error.ts";
+import { RemovedError, StartError } from "../../replica/start-error.ts";
 import type { NodeLogger } from "../../platform/node/logger.ts";
 import { createNodeLogger } from "../../platform/node/logger.ts";
 import { LineSinks } from "../../platform/node/logger-sinks.ts";
@@ -18,6 +18,7 @@ import {
   type nodePlatform,
   systemMemoryBytes,
 } from "../../platform/node/platform.ts";
+import { addressSpaceLimitBytes } from "../../platform/node/process-metrics.ts";
 import { warnOfSystem } from "../../platform/node/system.ts";
 import { budgetBytesOf, MEMORY_LIMIT_ADVISED_BYTES } from "../../platform/sched/memory-budget.ts";
 import { bannerText } from "./banner.ts";
@@ -50,6 +51,12 @@ export interface ServerSettings {
 const EXIT_FAILURE = 1;
 /** Exit code after an internal error; the same as Go's after a panic. */
 const EXIT_CRASH = 2;
+
+/**
+ * V8 aborts the process if a new thread, such as that of a login, finds no address space. That was
+ * seen at 3 GB. etcd maps 10 GiB for its database, so it starts under no limit that we refuse.
+ */
+const ADDRESS_SPACE_GIB_MIN = 8;
 
 const IS_NPM_START = process.env["npm_lifecycle_event"] === "start";
 
@@ -107,6 +114,7 @@ export async function runServer(
   for (const note of notes) logger.log(note.level, note.message, note.fields);
   logger.log("info", "starting an etcd server", startFields(config));
   warnOfSystem(logger);
+  await refuseSmallAddressSpace(config, logger);
   const signal = nextStopSignal();
   const limitBytes = config.memoryLimitBytes || systemMemoryBytes();
   const io = await startIoThreads(ioThreads ?? 0, limitBytes, logger);
@@ -179,6 +187,13 @@ function crash(error: Error, config: MemberConfig, logger: NodeLogger): never {
     },
   );
   exitProcess(fault === null ? EXIT_CRASH : EXIT_FAILURE);
+}
+
+async function refuseSmallAddressSpace(config: MemberConfig, logger: NodeLogger): Promise<void> {
+  if (addressSpaceLimitBytes() >= ADDRESS_SPACE_GIB_MIN * 2 ** 30) return;
+  const message = `the address space is limited to less than ${ADDRESS_SPACE_GIB_MIN} GiB`;
+  const remedy = "Lift ulimit -v or LimitAS. To limit memory, use a cgroup, or --memory-limit.";
+  await failToStart(new StartError(message, remedy), config, logger);
 }
 
 function startCopier(): Worker {

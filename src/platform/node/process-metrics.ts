@@ -60,7 +60,7 @@ function registerAddressSpace(
   gauge(
     "process_virtual_memory_max_bytes",
     "Bytes of address space that the process may map; 2^64 when there is no limit.",
-    () => Number(/^Max address space[ \t]+(\d+)/mu.exec(procText("limits"))?.[1] ?? 2 ** 64),
+    addressSpaceLimitBytes,
   );
 }
 
@@ -85,6 +85,11 @@ function ipStatistic(column: string): number {
     .filter((line) => line.startsWith("IpExt:"))
     .map((line) => line.split(" "));
   return Number(values[names.indexOf(column)] ?? 0);
+}
+
+/** The soft limit that `ulimit -v` sets; 2^64 if there is none, or if the system does not tell. */
+export function addressSpaceLimitBytes(): number {
+  return Number(/^Max address space[ \t]+(\d+)/mu.exec(procText("limits"))?.[1] ?? 2 ** 64);
 }
 
 /** Reads a file in /proc/self; empty if unavailable. */

@@ -1,6 +1,6 @@
 // One table of all programs, with their signals and the flags of their descriptors.
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawnSync } from "node:child_process";
 import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -103,6 +103,15 @@ describe("a program leaves its caller's descriptors as it found them", OPTIONS, 
       assert.deepEqual(readdirSync(temporary), []);
     });
   }
+});
+
+test("a server refuses an address space in which a login could abort it", OPTIONS, () => {
+  const limited = ["-c", 'ulimit -v 6000000 && exec "$@"', "sh", ...COMMANDS.skein];
+  // Without the refusal, this URL fails the start in another way.
+  const flags = [`--data-dir=${dir}/limited`, `--listen-peer-urls=http://${endpoint}`];
+  const { status, stderr } = spawnSync("/bin/sh", [...limited, ...flags], { env: cleanEnv() });
+  assert.match(String(stderr), /less than 8 GiB.*Lift ulimit -v/);
+  assert.equal(status, 1);
 });
 
 test("a debugger that opened before a program's first line is closed", OPTIONS, () => {
