@@ -54,6 +54,7 @@ export class FlagSet {
   #values = new Map<string, FlagValue>();
   #changed = new Set<string>();
   #argsBeforeDash: number | null = null;
+  readonly #argsAfterSwitch = new Set<number>();
   readonly #mayBeEmpty: (name: string) => boolean;
 
   constructor(specs: readonly FlagSpec[], mayBeEmpty = emptyAllowedIn("")) {
@@ -140,17 +141,27 @@ export class FlagSet {
   parse(args: readonly string[]): string[] {
     const rest: string[] = [];
     const queue = [...args];
+    let isAfterSwitch = false;
     while (queue.length > 0) {
       const arg = queue.shift() as string;
       if (arg === "--") {
         this.#argsBeforeDash = rest.length;
         return [...rest, ...queue];
       }
-      if (arg.length < 2 || arg[0] !== "-") rest.push(arg);
+      const left = queue.length;
+      const isFlag = arg.length >= 2 && arg[0] === "-";
+      if (!isFlag && isAfterSwitch) this.#argsAfterSwitch.add(rest.length);
+      if (!isFlag) rest.push(arg);
       else if (arg[1] === "-") this.#long(arg, queue);
       else this.#short(arg, queue);
+      isAfterSwitch = isFlag && queue.length === left && !arg.includes("=");
     }
     return rest;
+  }
+
+  /** True if argument number `index` may have been meant as a flag's value, as in `--yes true`. */
+  followsSwitch(index: number): boolean {
+    return this.#argsAfterSwitch.has(index);
   }
 
   #long(arg: string, queue: string[]): void {

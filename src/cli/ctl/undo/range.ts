@@ -25,13 +25,20 @@ import {
 const NEEDS_GOAL =
   "give either --to-revision, or --from and --to-time, or --from and a snapshot file";
 
+const YES_OR_NO = /^(?:true|false|y|yes|no|on|off|0|1)$/iu;
+
 function rangeOf({ args, flags }: Invocation): KeyRange {
   const [start, end] = args;
   if (start === undefined || args.length > 2) {
     refuse("undo takes a key, a key and a range end, --prefix and a prefix, or --namespace");
   }
-  if (end !== undefined && /^(?:true|false|yes|no|on|off|1)$/iu.test(end)) {
-    refuse(`"${end}" would be the end of a range; give a flag its value as --flag=${end}`);
+  // `undo --yes a z` is a usual way to name a range, and `undo a --yes z` is not.
+  const stray = args.find((arg, at) => flags.followsSwitch(at) && (at > 0 || YES_OR_NO.test(arg)));
+  if (end !== undefined && stray !== undefined) {
+    refuse(
+      `"${stray}" would be one end of a range, because the flag before it takes no separate ` +
+        "value. Leave it out, or give the range before the flags",
+    );
   }
   checkRangeFlags(flags);
   const { key, range } = keyBytes(args, flags);

@@ -47,7 +47,9 @@ test("a file is a source at any of its revisions, and a foreign one needs consen
   await undo(`a --from ${file} --to-time 1m`, 128, /need a backup/);
   await undo(`a --from ${file}x`, 1, /cannot find/);
   await undo("a z --from /", 128, /give either/);
-  await undo(`a --from ${file} --yes true`, 128, /"true" would be the end of a range/);
+  await undo(`a --from ${file} --yes true`, 128, /"true" would be one end of a range/);
+  await undo(`a --from ${file} --yes z`, 128, /"z" would be one end of a range/);
+  await undo(`--from ${file} --yes y z`, 128, /"y" would be one end of a range/);
   await (await cluster(t)).undo(`a --from ${file}`, 1, /of another history/);
   const foreign = `z --from ${snapshotFile(t, ["z", "1"])}`;
   await undo(foreign, 1, /of another cluster.* add --other-cluster/);
