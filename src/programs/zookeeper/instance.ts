@@ -224,6 +224,7 @@ export class ZkInstance {
       this.#readFailure = error;
     });
     if (confirmation === undefined) return;
+    this.#appender.checkApplied(confirmation.startMs);
     const { lease } = this.#options;
     const own = confirmation.holders.find(({ id }) => id === this.id);
     this.#caughtUpMs = confirmation.startMs;

@@ -7,7 +7,7 @@
 import { Queue } from "../../../base/queue.ts";
 import { compare, EtcdError, ops, type TxnParts } from "../../../client/index.ts";
 import { RETRY_MS } from "../../../platform/sched/retry.ts";
-import { FollowError } from "../../common/follow/failure.ts";
+import { FollowError, HistoryError, RESTORED } from "../../common/follow/failure.ts";
 import { BACKGROUND_CALL_MS } from "../../common/follow/link.ts";
 import { Code } from "../protocol/codes.ts";
 import type { Answer } from "../protocol/replies.ts";
@@ -50,6 +50,8 @@ interface Flight {
   readonly value: Buffer;
   readonly proposals: readonly Proposal[];
   readonly startMs: number;
+  /** When the cluster has said that it has the batch; Infinity until then. */
+  storedMs: number;
 }
 
 /** Has one batch in flight. The proposals that arrive meanwhile form the next one. */
@@ -99,6 +101,15 @@ export class ZkAppender {
     return flight.proposals;
   }
 
+  /**
+   * Call it when all batches are applied that the log had at `confirmedMs`.
+   * @throws HistoryError if the cluster has lost a batch that it had stored, as in a fail-over.
+   */
+  checkApplied(confirmedMs: number): void {
+    if (this.#flight !== null && this.#flight.storedMs < confirmedMs)
+      throw new HistoryError(RESTORED);
+  }
+
   /** Writes batches until the link ends. @throws Error if the instance can write no more. */
   async run(): Promise<never> {
     // An instance without a key never waits, because it may be the one that has to trim the log.
@@ -112,6 +123,7 @@ export class ZkAppender {
       this.#flight = flight;
       this.refusal = await this.#send(flight);
       if (this.refusal === null) {
+        flight.storedMs = this.#link.clock.monotonicMs();
         this.#number++;
         continue;
       }
@@ -148,7 +160,13 @@ export class ZkAppender {
       if (queue.size > 0) this.#byHost.set(host, queue);
     }
     const name = batchName(this.#instance, this.#number);
-    return { name, value: encoder.finish(), proposals, startMs: clock.monotonicMs() };
+    return {
+      name,
+      value: encoder.finish(),
+      proposals,
+      startMs: clock.monotonicMs(),
+      storedMs: Infinity,
+    };
   }
 
   /** Returns null once the batch is in the log, or an error if it can never get there. */

@@ -138,9 +138,26 @@ test("data that is malformed or follows newer rules is refused with a remedy", (
 
 test("jumps of the revision leave zxids exact and rising, until those are used up", async () => {
   const { log, apply, capture } = setUp();
-  for (let jumps = 1; jumps < 2048; jumps++) apply(`b/${jumps}`, jumps * 2 ** 36, JOIN, JOIN);
-  assert.equal(log.machine.zxid, 4197 + 2047 * 2 ** 42);
+  const jump = 2 ** 30 + 2 ** 36;
+  apply("b/1", 1 + jump, JOIN, JOIN);
+  const first = log.machine.zxid;
+  for (let jumps = 2; jumps <= 1000; jumps++) apply(`b/${jumps}`, 1 + jumps * jump, JOIN, JOIN);
+  assert.equal(log.machine.zxid, first + 999 * 2 ** 43);
   const loaded = new ZkLog(log.machine, (await capture()).checkpoint);
-  assert.equal(loaded.zxidAt(2047 * 2 ** 36 + 1), log.machine.zxid + 4095);
-  assert.throws(() => apply("b/2048", 2 ** 50), /ZkDataError.*used up/);
+  assert.equal(loaded.zxidAt(2 + 1000 * jump), log.machine.zxid + 4095);
+  assert.throws(() => {
+    for (let jumps = 1001; jumps < 1100; jumps++) apply(`b/${jumps}`, jumps * jump, JOIN);
+  }, /ZkDataError.*used up/);
+});
+
+test("a restore with a higher bump begins with higher zxids, and no bump uses them up", () => {
+  const { log } = setUp();
+  const byClock = 22_132_542_244_101;
+  for (const [first, second] of [
+    [2e9, 3e9],
+    [byClock, byClock + 100_000],
+  ]) {
+    assert.ok(log.zxidAt(second) > log.zxidAt(first) + 1000 * 4096, `after a bump of ${first}`);
+  }
+  assert.ok(log.zxidAt(2 ** 53) < 0.51 * 2 ** 53);
 });

@@ -11,10 +11,15 @@ import { type Position, type RecordId, recordKey, ZkDataError } from "./formats.
 export const LOG_MAX = { bytes: 32 * 1024 * 1024, batches: 32_768 } as const;
 
 /**
- * A longer jump of the revision counts only this much, which is still more than a restore loses.
- * The promotion of a standby skips 2^36 revisions, so 32 of them would use up all zxids.
+ * A jump of the revision counts in full up to this length. The promotion of a standby skips 2^36
+ * revisions, so 32 of them would otherwise use up all zxids.
  */
 const JUMP_MAX = 2 ** 30;
+/**
+ * The rest of a jump is divided by this. A second restore of one backup has a higher bump, and must
+ * begin with higher zxids. A bump by the clock then gains 1,500 revisions for each second.
+ */
+const JUMP_DIVISOR = 64;
 
 /** A key of `log/`. */
 export interface StoredBatch {
@@ -86,7 +91,12 @@ export class ZkLog {
 
   /** The zxid of the first entry of a batch with this revision. */
   zxidAt(revision: number): number {
-    return this.#base + (Math.min(revision, this.#revisionMax) - this.#origin) * BATCH_ENTRIES_MAX;
+    const counted = Math.min(revision, this.#revisionMax);
+    const zxid = this.#base + (counted - this.#origin) * BATCH_ENTRIES_MAX;
+    // No jump takes more than half of the zxids that are left.
+    const room = Math.max(Number.MAX_SAFE_INTEGER - zxid, 0) / BATCH_ENTRIES_MAX / 2;
+    const rest = Math.min((revision - counted) / JUMP_DIVISOR, room);
+    return zxid + Math.floor(rest) * BATCH_ENTRIES_MAX;
   }
 
   /** Applies the next batch, one entry for each step. @throws FollowError after a missed batch. */

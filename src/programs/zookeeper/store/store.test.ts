@@ -1,8 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PREFIX, ZkWorld } from "../../../../test/sim/zookeeper/world.ts";
+import { stub } from "../../../base/testing/stub.ts";
 import { EtcdError, GrpcCode, withContext } from "../../../client/errors.ts";
 import type { TxnResult } from "../../../client/types.ts";
+import { HistoryError } from "../../common/follow/failure.ts";
 import { Code } from "../protocol/codes.ts";
 import type { Answer } from "../protocol/replies.ts";
 import { ZkAppender } from "./appender.ts";
@@ -94,6 +96,17 @@ async function writer(prefix = `${PREFIX}${links.length}/`, id = "a") {
     reload,
   };
 }
+
+scenario("a batch that a fail-over has lost after its reply ends the instance", async () => {
+  const a = await writer();
+  const beforeMs = world.clock.monotonicMs();
+  a.faults.push(async () => stub<TxnResult>({ succeeded: true }));
+  void a.open(2);
+  await world.sleep(100);
+  a.appender.checkApplied(beforeMs);
+  const { startMs } = await a.follower.confirm();
+  assert.throws(() => a.appender.checkApplied(startMs), HistoryError);
+});
 
 scenario("a batch enters the log once, and fails only if it can never get there", async () => {
   const cases: [Fault[], number][] = [
