@@ -122,6 +122,7 @@ export class ConsulAgent {
       this.#writer.problem ??
       this.#membership.problem ??
       local.problem ??
+      this.#permissions.problem ??
       this.#loginProblem
     );
   }
@@ -183,7 +184,7 @@ export class ConsulAgent {
       await this.#permissions.grant({ login, address: "" }, [], false);
       this.#loginProblem = null;
     } catch (error) {
-      if (error instanceof HttpError)
+      if (error instanceof HttpError && error.status === 403)
         this.#loginProblem = "callers without a token are refused; set a valid --default-user";
     }
   }

@@ -190,6 +190,51 @@ test("a tick each second notices authentication, and only a quorum undoes that",
   }
 });
 
+test("a wiped member lets no caller in, and is reported until it is gone", async () => {
+  for (const wipedOf3 of [1, 3]) {
+    for (const [caller, hasData] of [
+      [NOBODY, false],
+      [NOBODY, true],
+      [ANN, true],
+    ] as const) {
+      const cluster = new TestCluster();
+      const { permissions } = cluster;
+      cluster.allow("read kv/other");
+      await permissions.tick(0);
+      await permissions.grant(ANN, [], false);
+      if (hasData) cluster.putText("kv/secret", "1");
+      // Without more data, nothing tells a cluster that was wiped from `auth disable`.
+      else if (wipedOf3 === 3) continue;
+      let turn = 0;
+      cluster.isAtWipedMember = () => turn++ % 3 < wipedOf3;
+      const put = () => permissions.require(caller, [{ action: "put", key: "kv/secret" }]);
+      await assert.rejects(put(), { status: 500, message: /remove it from --endpoints/ });
+      turn = 0;
+      const stale = await permissions.grant(caller, ALL_KEYS, true).catch(() => null);
+      assert.notEqual(stale?.mayRead("kv/secret"), true);
+      await permissions.tick(5000);
+      assert.notEqual(permissions.problem, null);
+      cluster.isAtWipedMember = () => false;
+      await permissions.tick(6000);
+      assert.equal(permissions.problem, null);
+      await assert.rejects(put(), { status: 403 });
+    }
+  }
+});
+
+test("a cluster that was restored with its users still decides", async () => {
+  const cluster = new TestCluster();
+  cluster.allow("read kv/*");
+  await cluster.permissions.tick(0);
+  cluster.state.revision = 9;
+  await cluster.permissions.tick(1);
+  cluster.state.revision = 2;
+  assert.equal((await cluster.permissions.grant(ANN, ALL_KEYS, false)).revision, 2);
+  cluster.calls.length = 0;
+  await cluster.permissions.grant(ANN, ALL_KEYS, false);
+  assert.deepEqual(cluster.calls, ["quorum"]);
+});
+
 test("confirmOpen asks a quorum, unless the mirror is late", async () => {
   for (const isLate of [false, true]) {
     const cluster = await openCluster();

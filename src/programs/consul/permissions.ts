@@ -2,6 +2,10 @@
 //
 // The question is a transaction with the caller's token, whose operations are in the branch that
 // does not run. The cluster checks the permissions of both branches.
+//
+// A member that was wiped has no users, and allows everything. The agent would then act for the
+// caller at the other members. So once it has seen authentication, it believes no answer from
+// before the revision that it has seen, unless all endpoints still demand a login.
 
 import { compareBytes } from "../../base/text.ts";
 import {
@@ -25,6 +29,12 @@ const STALE_TIMEOUT_MS = 1000;
 const OPEN_INTERVAL_MS = 1000;
 /** A question for which only the validity of the token matters. */
 const ANY_READ: readonly Need[] = [{ action: "get", key: "kv/" }];
+
+/** So many questions at once reach every endpoint, because calls go round robin. */
+const SURVEY_QUESTIONS = 16;
+const LOST_USERS =
+  "a member has no authentication, although this cluster had it; if that member was wiped, stop " +
+  "it or remove it from --endpoints; if the whole cluster is new, restart skein consul";
 
 /** The sender of a request. `login` is its Consul token, `user:password`. */
 export interface ConsulCaller {
@@ -53,7 +63,10 @@ function allowsRead({ type, key, rangeEnd }: Permission, target: Uint8Array): bo
   return compareBytes(key, target) <= 0 && (isEndless || compareBytes(target, rangeEnd) < 0);
 }
 
-/** Every method throws HttpError 403 for a missing or wrong login, or EtcdError. */
+/**
+ * Every method throws HttpError 403 for a missing or wrong login, HttpError 500 with `problem`, or
+ * EtcdError.
+ */
 export class ConsulPermissions {
   readonly #client: Client;
   readonly #prefixes: Prefixes;
@@ -62,6 +75,9 @@ export class ConsulPermissions {
   /** See `isOpen`. Null before the cluster's first answer. */
   #isOpen: boolean | null = null;
   #nextAskMs = -Infinity;
+  /** The mirror's highest revision since authentication was seen; 0 while it is disabled. */
+  #closedRevision = 0;
+  #problem: string | null = null;
   /** By `isStale`: a question without a login that is not sent yet, which callers can share. */
   readonly #unsent = new Map<boolean, Promise<number>>();
 
@@ -76,6 +92,11 @@ export class ConsulPermissions {
   /** True if authentication was disabled when the cluster last answered. */
   get isOpen(): boolean {
     return this.#isOpen === true;
+  }
+
+  /** Why callers may be refused although they have the right; null if there is no such reason. */
+  get problem(): string | null {
+    return this.#problem;
   }
 
   /** Like `isOpen`, but first asks a cluster that still has a quorum. Never rejects. */
@@ -100,9 +121,27 @@ export class ConsulPermissions {
    * that when it cannot ask the cluster. Never rejects.
    */
   async tick(nowMs: number): Promise<void> {
-    if (this.#isOpen === false || nowMs < this.#nextAskMs) return;
+    this.#noteRevision();
+    if (nowMs < this.#nextAskMs || (this.#isOpen === false && this.#problem === null)) return;
     this.#nextAskMs = nowMs + OPEN_INTERVAL_MS;
-    await this.#learn(CALL_TIMEOUT_MS, true);
+    if (this.#problem !== null && (await this.#survey()) === "closed") this.#problem = null;
+    else await this.#learn(CALL_TIMEOUT_MS, true);
+  }
+
+  #noteRevision(): void {
+    const { revision } = this.#mirror.state;
+    this.#closedRevision = this.#isOpen === false ? Math.max(this.#closedRevision, revision) : 0;
+  }
+
+  /** Asks all endpoints whether they demand a login. Never rejects. */
+  async #survey(): Promise<"open" | "closed" | "unclear"> {
+    const options = { token: NO_LOGIN, timeoutMs: CALL_TIMEOUT_MS };
+    const answers = await Promise.allSettled(
+      Array.from({ length: SURVEY_QUESTIONS }, () => this.#askOnce(ANY_READ, options, true)),
+    );
+    if (answers.every(({ status }) => status === "fulfilled")) return "open";
+    const isClosed = answers.every((each) => each.status === "rejected" && isRefused(each.reason));
+    return isClosed ? "closed" : "unclear";
   }
 
   async #learn(timeoutMs: number, serializable: boolean): Promise<void> {
@@ -220,6 +259,28 @@ export class ConsulPermissions {
 
   /** Returns the revision at which the cluster has allowed `needs`. */
   async #ask(needs: readonly Need[], options: CallOptions, serializable: boolean): Promise<number> {
+    this.#noteRevision();
+    const seen = this.#closedRevision;
+    const isOpening = this.#isOpen === false && options.token === NO_LOGIN;
+    const revision = await this.#askOnce(needs, options, serializable);
+    if (this.#isOpen === true) this.#problem = null;
+    if (revision >= seen && !isOpening) return revision;
+    if (revision < seen && serializable) return this.#ask(needs, options, false);
+    const verdict = await this.#survey();
+    const isDisabled = verdict === "open" && revision >= seen;
+    this.#problem = isDisabled || verdict === "closed" ? null : LOST_USERS;
+    if (this.#problem !== null) throw new HttpError(500, this.#problem);
+    if (isDisabled) return revision;
+    // The cluster was restored with its users, or the member that has answered is gone.
+    this.#closedRevision = 0;
+    return this.#askOnce(needs, options, false);
+  }
+
+  async #askOnce(
+    needs: readonly Need[],
+    options: CallOptions,
+    serializable: boolean,
+  ): Promise<number> {
     const failure = needs.map(({ action, key, prefix = false }) => {
       const target = clusterKey(this.#prefixes, key);
       if (action === "put") return ops.put(target, "");

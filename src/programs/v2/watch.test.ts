@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as settle } from "node:timers/promises";
 import { stub } from "../../base/testing/stub.ts";
+import { ops } from "../../client/index.ts";
 import type { Exchange } from "../../edge/http/exchange.ts";
 import { V2KeyError } from "./errors.ts";
 import { EventHistory } from "./history.ts";
@@ -14,7 +15,7 @@ async function rig() {
   const { cluster, access } = await newTree("PUT /d/a");
   const history = new EventHistory(Infinity);
   const leaving = new AbortController();
-  const state = { freeBytes: 100_000, index: 1, observed: 0 };
+  const state = { freeBytes: 100_000, index: 1, observed: 0, isWiped: false };
   /** The status, each event's index with a star if it has no previous node, and the ending. */
   const output: string[] = [];
   const exchange = stub<Exchange>({
@@ -37,7 +38,11 @@ async function rig() {
     observe: (index) => (state.observed = index),
   };
   const add = async (...changes: string[]): Promise<string> => {
-    for (const text of changes) history.add(eventOf(++state.index, text), new Set(["/d/a"]));
+    for (const text of changes) {
+      history.add(eventOf(++state.index, text), new Set(["/d/a"]));
+      if (cluster.revision < state.index && !state.isWiped)
+        cluster.commit({ success: [ops.put("other", "")] });
+    }
     await settle();
     return output.join(" ");
   };
@@ -92,6 +97,14 @@ test("a stream sends and holds no more events once its right cannot be confirmed
     await add("set /d/a");
     assert.equal(state.freeBytes, freeBytes);
   }
+});
+
+test("a member that lacks an event does not decide who may see it", async () => {
+  const { cluster, state, add, watch } = await rig();
+  await watch("/d/a");
+  state.isWiped = true;
+  assert.equal(await add("set /d/a"), "200 end");
+  assert.deepEqual(cluster.calls.slice(0, 3), ["txn", "local", "txn"]);
 });
 
 test("a removed ancestor is shown only to a user who may read it", async () => {

@@ -55,7 +55,12 @@ export async function serveWatch(
     do {
       const events = await backlog.take();
       if (events.length === 0) break;
-      await checkRead(logins, exchange, path, { prefix: recursive, serializable: true });
+      const isAllowedBy = async (serializable: boolean): Promise<boolean> => {
+        const how = { prefix: recursive, serializable };
+        return (await checkRead(logins, exchange, path, how)).revision >= events.at(-1)!.index;
+      };
+      // A member that lacks the events may have been wiped, and then lacks the users too.
+      if (!(await isAllowedBy(true)) && !(await isAllowedBy(false))) break;
       for (const event of events) {
         const shown = isBelow(path, event.path)
           ? await ancestorEvent(logins, exchange, event)

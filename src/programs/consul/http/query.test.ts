@@ -101,6 +101,18 @@ test("a permission that is revoked during a wait shows nothing more", async () =
   assert.match(await answer, /^403/);
 });
 
+test("with users, a stale read waits while a restore replaces the state", async () => {
+  const { cluster, ask } = setUp();
+  cluster.allow("read kv/k");
+  await ask("GET kv/k");
+  for (const isSuperseded of [false, true]) {
+    cluster.mirror.isSuperseded = isSuperseded;
+    cluster.calls.length = 0;
+    await ask("GET kv/k?stale");
+    assert.equal(cluster.calls.includes("sync"), isSuperseded);
+  }
+});
+
 test("a row that is newer than the permission is checked again", async () => {
   for (const [path, expected] of [
     ["k", /^403/],

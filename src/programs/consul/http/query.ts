@@ -136,9 +136,12 @@ class QueryRun<Row> {
   }
 
   get #isStale(): boolean {
-    const { isLoaded, ageMs } = this.#request.parts.mirror;
+    const { mirror, permissions } = this.#request.parts;
     const { ageMsMax } = this.#options;
-    return this.#query.source === "local" || (isLoaded && ageMsMax > 0 && ageMs <= ageMsMax);
+    if (this.#query.source === "local") return true;
+    // After a restore, the users of the new history must not read the keys of the old one.
+    if (mirror.isSuperseded && !permissions.isOpen) return false;
+    return mirror.isLoaded && ageMsMax > 0 && mirror.ageMs <= ageMsMax;
   }
 
   async answer(): Promise<Reply> {

@@ -37,6 +37,8 @@ export class ConsulMirror {
   readonly listeners = new Set<(change: StateChange) => void>();
   /** The end of the last outage, by `nowMs`. Nobody could renew anything during the outage. */
   reachableSinceMs = 0;
+  /** True if the cluster has answered with other records, which will soon replace `state`. */
+  isSuperseded = false;
   readonly #options: FollowOptions;
   readonly #waiters = new Set<() => void>();
   readonly #loop: FollowLoop;
@@ -149,6 +151,7 @@ export class ConsulMirror {
     await follower.load(this.state);
     signal.throwIfAborted();
     const knowsIndexes = hasSameAnswers(this.state, state);
+    this.isSuperseded = !knowsIndexes;
     if (knowsIndexes) state.addRemovals(this.state.removals());
     const marked = await markHistory(this.#options);
     follower.watch((change) => {
@@ -222,6 +225,7 @@ export class ConsulMirror {
     );
     if (this.state !== state) {
       this.state = state;
+      this.isSuperseded = false;
       this.#tell(EVERYTHING);
     }
     this.#wake();

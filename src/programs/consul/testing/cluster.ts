@@ -53,6 +53,8 @@ export class TestCluster {
   onCall: (kind: string) => unknown = () => {};
   /** The revisions that a member lacks when it answers without a quorum. */
   localLag = 0;
+  /** Whether the next question reaches a member that has lost its keys and its users. */
+  isAtWipedMember: () => boolean = () => false;
   /** The user has one role for each. Null while authentication is disabled. */
   rights: v3.Permission[] | null = null;
   readonly mirror = {
@@ -60,6 +62,7 @@ export class TestCluster {
     listeners: new Set<(change: StateChange) => void>(),
     problem: null as string | null,
     isLate: false,
+    isSuperseded: false,
     isLoaded: true,
     ageMs: 0,
     reachableSinceMs: 0,
@@ -212,6 +215,7 @@ export class TestCluster {
     const kind = parts.success ? "write" : isLocal ? "local" : "quorum";
     this.lastOptions = options;
     await this.#begin(kind);
+    if (this.isAtWipedMember()) return stub({ succeeded: true, header: { revision: 1 } });
     if (this.rights !== null && options?.token !== undefined) {
       if (options.token !== "valid") throw BAD_TOKEN;
       for (const each of asked) {
