@@ -235,6 +235,17 @@ test("a cluster that was restored with its users still decides", async () => {
   assert.deepEqual(cluster.calls, ["quorum"]);
 });
 
+test("after a restore with a bump, a grant waits until the mirror has followed", async () => {
+  for (const right of ["read kv/*", "read kv/a"]) {
+    const cluster = new TestCluster();
+    cluster.allow(right);
+    await cluster.permissions.tick(0);
+    cluster.localLag = -1e9;
+    await cluster.permissions.grant(ANN, ALL_KEYS, true);
+    assert.equal(cluster.calls.at(-1), "sync", right);
+  }
+});
+
 test("confirmOpen asks a quorum, unless the mirror is late", async () => {
   for (const isLate of [false, true]) {
     const cluster = await openCluster();

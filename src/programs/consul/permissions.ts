@@ -32,6 +32,8 @@ const ANY_READ: readonly Need[] = [{ action: "get", key: "kv/" }];
 
 /** So many questions at once reach every endpoint, because calls go round robin. */
 const SURVEY_QUESTIONS = 16;
+/** A member that is so far ahead of the mirror was probably restored with a bump. */
+const JUMP_MIN = 2 ** 24;
 const LOST_USERS =
   "a member has no authentication, although this cluster had it; if that member was wiped, stop " +
   "it or remove it from --endpoints; if the whole cluster is new, restart skein consul";
@@ -239,7 +241,8 @@ export class ConsulPermissions {
 
   async #permissionsOf(user: string, options: CallOptions): Promise<Permission[]> {
     const { auth } = this.#client;
-    const { roles } = await auth.userGet(user, options);
+    const { header, roles } = await auth.userGet(user, options);
+    await this.#syncIfRestored(header.revision);
     const results = await Promise.all(roles.map((role) => auth.roleGet(role, options)));
     return results.flatMap(({ permissions }) => permissions);
   }
@@ -264,7 +267,10 @@ export class ConsulPermissions {
     const isOpening = this.#isOpen === false && options.token === NO_LOGIN;
     const revision = await this.#askOnce(needs, options, serializable);
     if (this.#isOpen === true) this.#problem = null;
-    if (revision >= seen && !isOpening) return revision;
+    if (revision >= seen && !isOpening) {
+      await this.#syncIfRestored(revision);
+      return revision;
+    }
     if (revision < seen && serializable) return this.#ask(needs, options, false);
     const verdict = await this.#survey();
     const isDisabled = verdict === "open" && revision >= seen;
@@ -272,8 +278,15 @@ export class ConsulPermissions {
     if (this.#problem !== null) throw new HttpError(500, this.#problem);
     if (isDisabled) return revision;
     // The cluster was restored with its users, or the member that has answered is gone.
+    await this.#mirror.sync();
     this.#closedRevision = 0;
     return this.#askOnce(needs, options, false);
+  }
+
+  /** The users of a restored cluster must not read the keys that the mirror still has. */
+  async #syncIfRestored(revision: number): Promise<void> {
+    const isJump = revision - this.#mirror.state.revision >= JUMP_MIN;
+    if (isJump && this.#isOpen === false) await this.#mirror.sync();
   }
 
   async #askOnce(

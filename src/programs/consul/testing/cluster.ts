@@ -81,7 +81,8 @@ export class TestCluster {
       userGet: async (name, options) => {
         assert.equal(name, "ann");
         assert.equal(options?.token, "valid");
-        return stub({ roles: Object.keys(this.rights!) });
+        const header = { revision: this.state.revision - this.localLag };
+        return stub({ header, roles: Object.keys(this.rights!) });
       },
       roleGet: async (role) => stub({ permissions: [this.rights![Number(role)]] }),
     },
