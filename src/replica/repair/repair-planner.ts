@@ -103,6 +103,8 @@ export interface RepairPlannerOptions {
   readonly isDisputed: () => boolean;
   /** True if this member uses up its quota while it waits. It then waits only for a majority. */
   readonly isUrgent: () => boolean;
+  /** How much data, without free pages, fits on the disk beside the damaged database. */
+  readonly roomBytes: () => number;
   /** Collects `RepairFacts.present`. */
   readonly askPresent: (routine: Routine) => Steps<readonly MemberHash[]>;
   /** Collects `RepairFacts.hashes` from this member and `peers`. */
@@ -161,7 +163,8 @@ export class RepairPlanner {
       else absentSinceMs ??= nowMs;
       const absentMs = nowMs - (absentSinceMs ?? nowMs);
       const waitsForAll = absentMs < ABSENCE_ELECTIONS * config.electionTimeoutMs && !isUrgent();
-      let obstacle = whyNeeded({ ownId, members: members(), present, waitsForAll });
+      let obstacle =
+        whyNeeded({ ownId, members: members(), present, waitsForAll }) ?? this.#lackOfRoom(present);
       if (obstacle === null) {
         obstacle = yield* this.#tryToLeave(found, present, waitsForAll);
         pauseMs *= 2 ** this.#hashedAttempts;
@@ -193,6 +196,13 @@ export class RepairPlanner {
     if (damagedPart(damage) === "log") throw new RecheckError(reasonOf(damage));
     const isCompared = losesNothing(ownId, { members: members(), hashes, countsCopies });
     throw isCompared ? new PlannedRepairError(reasonOf(damage)) : damage;
+  }
+
+  #lackOfRoom(present: readonly MemberHash[]): string | null {
+    const sizes = present.filter(isDonor).map(({ reporter }) => reporter!.databaseBytes);
+    return Math.min(...sizes) > this.#options.roomBytes()
+      ? "the disk of --data-dir has no room for a second database; free space there"
+      : null;
   }
 
   #log(reason: string): void {

@@ -91,6 +91,7 @@ export class Scrubber {
       .filter((name) => !oldSegments.includes(name));
     const next = names.find((name) => name > this.#segment) ?? names[0];
     if (next === undefined) return;
+    const previous = this.#segment;
     this.#segment = next;
     const work = checkingSegment(place, next);
     try {
@@ -99,6 +100,10 @@ export class Scrubber {
         if (next instanceof DiskWait) return next;
         return next.done === true ? "done" : "again";
       });
+    } catch (error) {
+      // The next round finds it again, so that the member reports it for as long as it exists.
+      if (damagedPart(error) !== null) this.#segment = previous;
+      throw error;
     } finally {
       work.return();
     }

@@ -65,6 +65,11 @@ const OWN_WRITES: Refusal = {
   servesWrites: true,
 };
 
+const DAMAGED_FILE_REMEDY =
+  "Keep this member running, because it may not start again. It repairs itself when the other " +
+  "voters are a healthy majority, and its disk has room for a second database. Otherwise run " +
+  "skeinctl snapshot save at this member now, and restore that snapshot if a restart fails";
+
 type AskedHash = Pick<HashQuery, "revision" | "own" | "gaps">;
 
 export interface SelfCheckOptions {
@@ -145,9 +150,12 @@ export class SelfCheck implements RepairHelper {
     this.#planner.check();
   }
 
-  /** This member's entry in `Dispatcher.refusals`, while it waits for an operator's choice. */
+  /** This member's entries in `Dispatcher.refusals`, while it waits for a choice or a repair. */
   refusals(): readonly Refusal[] {
-    return this.#isDisputed ? [OWN_WRITES] : NO_REFUSALS;
+    const disputed = this.#isDisputed ? [OWN_WRITES] : NO_REFUSALS;
+    if (this.#fileDamage === null) return disputed;
+    const message = `${reasonOf(this.#fileDamage)}. ${DAMAGED_FILE_REMEDY}`;
+    return [...disputed, { ...OWN_WRITES, name: "DAMAGED_FILE", message }];
   }
 
   reporter(): Reporter {
@@ -199,6 +207,12 @@ export class SelfCheck implements RepairHelper {
       damage: () => storage.backend.damage ?? this.#fileDamage,
       isDisputed: () => alarms.list(AlarmType.corrupt).length > 0,
       isUrgent: () => storage.damageReport.blocksCompaction,
+      roomBytes: () => {
+        const { backend } = storage;
+        // A Raft snapshot also has the sender's free pages, which are about as many as ours.
+        const freePagesBytes = backend.sizeBytes - backend.sizeInUseBytes;
+        return storage.snapshotRoomBytes - freePagesBytes;
+      },
       askPresent: (routine) => this.#askPeers(routine, { revision: -1 }, this.#connectedPeers()),
       askHashes: (routine, peers) => this.#allHashes(routine, peers),
       handOver: (done) => service.cluster.leader.handOver(done),
@@ -387,7 +401,7 @@ export class SelfCheck implements RepairHelper {
     if (this.#fileDamage === null) return;
     this.#options.platform.logger.log("error", "a file of this member is damaged", {
       error: reasonOf(this.#fileDamage),
-      remedy: "It is repaired when the other voters are a healthy majority.",
+      remedy: DAMAGED_FILE_REMEDY,
     });
     this.#planner.check();
   }

@@ -6,10 +6,11 @@ import type { BoltBackend } from "../../storage/bolt/tree/bolt-backend.ts";
 /** The remedies for a damaged page of a running member. The one that loses least comes first. */
 const REMEDY =
   "Keep this member running, because it may not start on that page. With self-repair and three " +
-  "voters, it repairs itself once the others are a healthy majority. Otherwise write each " +
-  "unreadable key again, and run skeinctl compaction at the current revision. That removes a " +
-  "page that has only values above 4 KiB. If the damage stays, replace this member. If it is the " +
-  "only one, stop it, run skeinutl recover, and restore the result";
+  "voters, it repairs itself once the others are a healthy majority, and its disk has room for " +
+  "a second database. Otherwise write each unreadable key again, and run skeinctl compaction at " +
+  "the current revision. That removes a page that has only values above 4 KiB. If the damage " +
+  "stays, replace this member. If it is the only one, stop it, run skeinutl recover, and restore " +
+  "the result";
 
 const DAMAGED_PAGE: Refusal = {
   name: "DAMAGED_PAGE",

@@ -82,6 +82,7 @@ export class ReplicaStorage {
   /** Directory of the database file and of snapshots. */
   readonly snapDir: string;
   readonly #platform: ProcessPlatform;
+  readonly #dataDir: string;
   readonly #walMemory: MemoryAccount;
   readonly #batchMemory: MemoryAccount;
   readonly #times: MaintenanceTimes;
@@ -111,6 +112,7 @@ export class ReplicaStorage {
     const { start, backend, schema, restored } = opened;
     const { disk, logger, random } = platform;
     this.#platform = platform;
+    this.#dataDir = config.dataDir;
     this.#walMemory = platform.memory.account("wal");
     this.#batchMemory = platform.memory.account("backendBatch");
     this.#times = maintenanceMetrics(platform);
@@ -222,6 +224,11 @@ export class ReplicaStorage {
       ...sizeFields(this.backend),
       "bootstrap-defrag-threshold-bytes": this.#startDefragBytes,
     });
+  }
+
+  /** The size of the largest Raft snapshot that this member could receive. */
+  get snapshotRoomBytes(): number {
+    return new DiskReserve(this.#platform.disk, [this.#dataDir]).availableBytes;
   }
 
   /** Call once per tick, before anything that writes. */

@@ -311,6 +311,27 @@ test(`a sample of repair-sim, with and without encryption (SEED=${SEED})`, FULL_
   assert.ok(tally.counts.has("database replaced"), String(tally));
 });
 
+test("a lone member is not healthy while its database file is deleted", () => {
+  const { world, hosts } = started({}, 1);
+  deleteDatabase(hosts[0]);
+  world.clock.runFor(10_000);
+  assert.match(healthOf(world, hosts[0]), /^503.*DAMAGED_FILE.*was deleted.*snapshot save/u);
+  assert.match(healthOf(world, hosts[0], "?serializable=true"), /^200/u, "no probe restarts it");
+});
+
+test("a damaged member goes on serving until its disk has room for the repair", (t) => {
+  const { world, wait, count, hosts } = started();
+  const [leader, damaged] = hosts;
+  const room = t.mock.getter(replicaOf(damaged)!.storage, "snapshotRoomBytes", () => 1);
+  deleteDatabase(damaged);
+  world.clock.runFor(LONG_MS);
+  assert.equal(count("database replaced"), 0);
+  assert.ok(world.put(damaged.machine, "k", "v").ok);
+  room.mock.restore();
+  assert.ok(wait(() => count("database replaced") > 0));
+  assert.ok(world.put(leader.machine, "k", "v").ok);
+});
+
 test("a lone member reports a damaged page for as long as it has one, and goes on serving", () => {
   const { world, wait, hosts } = started({}, 1);
   const { machine } = hosts[0];
