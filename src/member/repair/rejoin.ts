@@ -97,7 +97,7 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
     const limit = cluster.allowsOneLearner
       ? "the one learner that its version allows"
       : "--max-learners learners";
-    throw new RepairRefused(`the cluster has ${limit} already`);
+    throw new RepairRefused(`the cluster has ${limit} already; remove a learner to make room`);
   }
   const query = { clusterId, revision: -1, timeoutMs: config.electionTimeoutMs };
   const rival = yield* routine.request((scoped, done) => {

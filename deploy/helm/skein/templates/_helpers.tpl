@@ -144,7 +144,7 @@ auth.enabled: {{ .Values.auth.enabled }}
 {{- $name := include "skein.name" . }}
 {{- $pods := list (printf "*.%s" (include "skein.domain" .)) }}
 {{- if .Values.readReplicas }}
-  {{- $pods = append $pods (first $pods | replace "-peers." "-read-peers.") }}
+  {{- $pods = append $pods (printf "*.%s-read-peers.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain) }}
 {{- end }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
 {{- $hosts := concat $pods (list $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) "localhost") }}
