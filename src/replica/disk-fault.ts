@@ -33,7 +33,8 @@ const FAULTS: Readonly<Record<string, DiskFault>> = {
     kind: "read-only",
     remedy:
       "The file system is read-only, by its mount or after a fault that the kernel logged: " +
-      "repair and remount it, or choose another place with --data-dir.",
+      "repair and remount it, or choose another place with --data-dir. Under systemd, allow the " +
+      "directory with ReadWritePaths.",
   },
   EIO: {
     kind: "I/O error",

@@ -82,9 +82,7 @@ export class Monitor {
   }
 
   failed(operation: Operation, error: Error, endpoint?: string): void {
-    const isLogin = error instanceof EtcdError && LOGIN_ERRORS.includes(error.code);
-    const remedy = isLogin ? "Give --user a user with the root role." : undefined;
-    const fields = { operation, endpoint, error: error.message, remedy };
+    const fields = { operation, endpoint, error: error.message, remedy: remedyFor(error) };
     this.#failures.with(operation).add(1);
     if (operation === "store") this.storeFailures += 1;
     this.#lastFailure = `; the last failure was: ${error.message}`;
@@ -130,4 +128,11 @@ export class Monitor {
     }
     return `the last ${late[0]} is ${Math.round(late[1] / 1000)} s old${this.#lastFailure}`;
   }
+}
+
+function remedyFor(error: Error): string | undefined {
+  if (error instanceof EtcdError && LOGIN_ERRORS.includes(error.code))
+    return "Give --user a user with the root role.";
+  if (!error.message.includes("EROFS")) return undefined;
+  return "Make the target writable. Under systemd, allow its directory with ReadWritePaths.";
 }

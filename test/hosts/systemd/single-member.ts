@@ -58,6 +58,14 @@ export async function singleMemberScenarios(lan: Lan, guide: Guide): Promise<voi
     await backedUp(box, await keys.put("key", "third"));
   });
 
+  await scenario("neither unit can keep files in a /var/tmp that systemd deletes", async () => {
+    for (const unit of ["skein", "skein-backup"]) {
+      const pid = await propertyOf(box, unit, "MainPID");
+      const { output } = await box.outcomeOf(`touch /proc/${pid}/root/var/tmp/file`);
+      assert.match(output, /Read-only file system/, unit);
+    }
+  });
+
   await scenario("both units start at boot", async () => {
     await box.powerOff();
     await box.powerOn();
