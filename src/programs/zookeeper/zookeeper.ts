@@ -10,7 +10,7 @@ import { ZkPort } from "./server/port.ts";
 import type { ZkPlatform, ZkSettings } from "./server/settings.ts";
 import type { Command } from "./state/machine.ts";
 import { LostBatchesError } from "./store/follower.ts";
-import { ZkDataError } from "./store/formats.ts";
+import { type Position, ZkDataError } from "./store/formats.ts";
 import { ZkLease } from "./store/lease.ts";
 import { checkClusterLimits, checkWritable } from "./store/limits.ts";
 import { StoreLink } from "./store/link.ts";
@@ -47,8 +47,8 @@ export class ZooKeeperServer {
   #starts = 0;
   /** The zxid at the end of the last of them. */
   #servedZxid = 0;
-  /** True from finding that a restore has lost batches until an instance has logged that. */
-  #hasLostBatches = false;
+  /** The last batch that a restore has lost, until an instance has logged that; else null. */
+  #lostBatch: Position | null = null;
   #running: Promise<void> = Promise.resolve();
 
   constructor(options: ZooKeeperOptions) {
@@ -125,7 +125,7 @@ export class ZooKeeperServer {
 
   #onEnded(reason: unknown): void {
     if (this.#instance !== null) this.#servedZxid = this.#instance.log.machine.zxid;
-    this.#hasLostBatches ||= reason instanceof LostBatchesError;
+    if (reason instanceof LostBatchesError) this.#lostBatch ??= reason.position;
     this.#failure = isBug(reason)
       ? describeBug(reason)
       : `cannot follow the cluster: ${explain(reason as Error)}`;
@@ -144,7 +144,9 @@ export class ZooKeeperServer {
     const lease = new ZkLease(link);
     await lease.grant();
     const instance = new ZkInstance({ platform, settings, link, loaded, lease });
-    const isRestored = this.#hasLostBatches || loaded.log.machine.zxid < this.#servedZxid;
+    // A member that has run on a wrong directory for a while has lost nothing.
+    const isLost = this.#lostBatch !== null && !loaded.log.includes(this.#lostBatch);
+    const isRestored = isLost || loaded.log.machine.zxid < this.#servedZxid;
     const commands: Command[] = [{ type: "join", isRestored }];
     if (isFirst && treeBytesMax) commands.push({ type: "settings", treeBytesMax });
     if (isRestored)
@@ -153,7 +155,7 @@ export class ZooKeeperServer {
       await instance.start(commands);
       link.signal.throwIfAborted();
       this.#starts++;
-      this.#hasLostBatches = false;
+      this.#lostBatch = null;
       this.#instance = instance;
       this.port.serve(instance.service);
       const nodes = instance.log.machine.tree.size;

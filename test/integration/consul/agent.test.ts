@@ -124,6 +124,19 @@ test("a host with the same name gets the node neither at a restart nor later", a
   await until(async () => successor.agent.problem() === null);
 });
 
+test("a host that finds its node taken over gives it up too", async (t) => {
+  const member = await testMember(t);
+  const { kv, lease } = member.client;
+  const first = await startAgent(t, member.endpoints, { host: "first" });
+  const record = { ...JSON.parse((await kv.getText("consul/state/agents/a"))!), Process: "next" };
+  const { id } = await lease.grant(600);
+  await kv.put("consul/state/agents/a", JSON.stringify(record), { lease: id });
+  await until(async () => {
+    await first.advance(30_000);
+    return /in use by next.*restart this one/.test(first.agent.problem() ?? "");
+  });
+});
+
 test("a registration that the disk lacks is not acknowledged, and health says so", (t) =>
   withTempDir(async (dir) => {
     mkdirSync(`${dir}/a`);

@@ -34,7 +34,7 @@ export class AgentMembership {
   #running: Promise<void> | null = null;
   #hasEnded = false;
   #hasHadNode = false;
-  /** When this process first waited for another one, by `nowMs`, if it has never had the node. */
+  /** When this process began to wait for another one, by `nowMs`; Infinity if it does not. */
   #waitingSinceMs = Infinity;
   /** Set for good. The process would otherwise take another host's instances at its next reboot. */
   #givenUp: string | null = null;
@@ -153,7 +153,7 @@ export class AgentMembership {
       this.#mayReplace = true;
     }
     if (mirror.problem !== null) return;
-    if (this.hasRival && !this.#hasHadNode) return this.#waitForRival();
+    if (this.hasRival) return this.#waitForRival();
     const { id } = (this.#lease ??= await client.lease.keep(LEASE_TTL_S, {
       timeoutMs: CALL_TIMEOUT_MS,
     }));

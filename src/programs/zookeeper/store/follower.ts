@@ -27,7 +27,15 @@ const READS = [
 ];
 
 /** The cluster lacks batches that this instance has applied. */
-export class LostBatchesError extends HistoryError {}
+export class LostBatchesError extends HistoryError {
+  /** The last of them. */
+  readonly position: Position;
+
+  constructor(position: Position) {
+    super(RESTORED);
+    this.position = position;
+  }
+}
 
 /** What the cluster had at some time after `startMs`. The instance has applied all of it. */
 export interface Confirmation {
@@ -132,7 +140,7 @@ export class ZkFollower {
     const { head, revision: headRevision, batches } = this.#log.position;
     const expect = ([key]: readonly KeyValue[]): void => {
       const own: Position = { head, revision: headRevision, batches };
-      if (!isDeepStrictEqual(positionOf(key), own)) throw new LostBatchesError(RESTORED);
+      if (!isDeepStrictEqual(positionOf(key), own)) throw new LostBatchesError(own);
     };
     const current = await kv.range(Key.head, limits);
     if (positionOf(current.kvs[0]).batches <= batches) expect(current.kvs);
