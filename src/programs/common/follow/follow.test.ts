@@ -149,6 +149,21 @@ scenario(
 );
 
 scenario(
+  "a member that returns with fewer peers, as after a forced start, ends the copy",
+  { size: 3 },
+  async (world, program) => {
+    const { cluster } = world.admin;
+    const { members } = await cluster.memberList();
+    const { id } = members.find(({ name }) => name === world.members[2].name)!;
+    await world.until(() => cluster.memberRemove(id).then(Boolean, () => false));
+    world.members[0].crash("kill");
+    world.members[0].start();
+    await world.until(() => program.loads === 2);
+    assert.match(String(program.failures), /perhaps by a forced start/);
+  },
+);
+
+scenario(
   "a watch that hangs is replaced, and reported if that does not help",
   { hungWatches: 3 },
   async (world, program) => {

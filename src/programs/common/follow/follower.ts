@@ -87,6 +87,8 @@ export class PrefixFollower {
     const result = await read(link.limits(ATTEMPT_MS));
     // Behind a proxy, a restore closes no connection.
     if (result.header.revision < known) throw new HistoryError(RESTORED);
+    // An owner that can prove the history checks it with each read.
+    if (!link.canResume) await link.compareMembers(link.limits(ATTEMPT_MS));
     this.#confirmedRevision = result.header.revision;
     await this.#reach(neededOf(result));
     link.hasWorked = true;

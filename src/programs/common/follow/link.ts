@@ -24,6 +24,8 @@ export class FollowLink {
   hasWorked = false;
   /** How often all connections were lost. A proof counts only if this did not change meanwhile. */
   suspensions = 0;
+  /** Set by `FollowLoop`. @throws HistoryError if a member may have been forced; EtcdError. */
+  compareMembers: (limits: CallLimits) => Promise<void> = async () => {};
   readonly #timers: LinkTimers;
   readonly #end = new AbortController();
   #contact = new AbortController();

@@ -6,7 +6,7 @@ import { pause } from "../../../client/transport/pause.ts";
 import type { Logger } from "../../../platform/logger.ts";
 import { backoffMs } from "../../../platform/sched/retry.ts";
 import { CONNECTIONS_LOST, FollowError, HistoryError, isBug } from "./failure.ts";
-import type { FollowLink } from "./link.ts";
+import type { CallLimits, FollowLink } from "./link.ts";
 
 /** What a program does in each attempt. */
 export interface Attempts<Link extends FollowLink> {
@@ -23,6 +23,10 @@ export class FollowLoop {
   readonly #logger: Logger;
   readonly #stopping = new AbortController();
   #link: FollowLink | null = null;
+  /** The ids in the last list of members. */
+  #memberIds: readonly bigint[] = [];
+  /** True if a connection is newer than that list. */
+  #hasNewConnection = false;
 
   /** `client` must not have connected yet. */
   constructor(client: Client, logger: Logger) {
@@ -31,7 +35,10 @@ export class FollowLoop {
     // A restore restarts all members, so one connection that stays open rules it out. Without
     // such a connection, a revision may belong to another history, and no watch may just resume.
     const connected = new Set<string>();
-    client.on("connected", ({ endpoint }) => void connected.add(endpoint));
+    client.on("connected", ({ endpoint }) => {
+      connected.add(endpoint);
+      this.#hasNewConnection = true;
+    });
     client.on("disconnected", ({ endpoint }) => {
       if (!connected.delete(endpoint) || connected.size > 0) return;
       if (this.#link?.canResume) this.#link.suspend();
@@ -56,6 +63,7 @@ export class FollowLoop {
     for (let failures = 0; !signal.aborted; failures++) {
       const link = attempts.newLink();
       this.#link = link;
+      link.compareMembers = (limits) => this.#compareMembers(limits);
       await attempts.follow(link).catch(link.end);
       const reason: unknown = link.signal.reason;
       if (reason instanceof AssertionError) throw reason;
@@ -66,6 +74,25 @@ export class FollowLoop {
       const pauseMs = pauseAfter(reason, failures);
       if (pauseMs > 0) await pause(this.#client.platform, pauseMs, signal);
     }
+  }
+
+  /**
+   * A forced start restarts only one member, which may lack writes, while the connections to the
+   * others stay open. It always removes those members.
+   */
+  async #compareMembers(limits: CallLimits): Promise<void> {
+    if (!this.#hasNewConnection) return;
+    this.#hasNewConnection = false;
+    const list = await this.#client.cluster.memberList(limits).catch((error: unknown) => {
+      if (error instanceof EtcdError && error.code === "PermissionDenied") return null;
+      this.#hasNewConnection = true;
+      throw error;
+    });
+    if (list === null) return;
+    const before = this.#memberIds;
+    this.#memberIds = list.members.map(({ id }) => id);
+    if (before.some((id) => !this.#memberIds.includes(id)))
+      throw new HistoryError("a member was removed, perhaps by a forced start");
   }
 
   #logBug(reason: unknown): void {
