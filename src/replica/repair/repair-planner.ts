@@ -105,6 +105,8 @@ export interface RepairPlannerOptions {
   readonly isUrgent: () => boolean;
   /** How much data, without free pages, fits on the disk beside the damaged database. */
   readonly roomBytes: () => number;
+  /** Whether this member could rejoin as a learner, which the loss of its log requires. */
+  readonly hasLearnerPlace: () => boolean;
   /** Collects `RepairFacts.present`. */
   readonly askPresent: (routine: Routine) => Steps<readonly MemberHash[]>;
   /** Collects `RepairFacts.hashes` from this member and `peers`. */
@@ -164,7 +166,8 @@ export class RepairPlanner {
       const absentMs = nowMs - (absentSinceMs ?? nowMs);
       const waitsForAll = absentMs < ABSENCE_ELECTIONS * config.electionTimeoutMs && !isUrgent();
       let obstacle =
-        whyNeeded({ ownId, members: members(), present, waitsForAll }) ?? this.#lackOfRoom(present);
+        whyNeeded({ ownId, members: members(), present, waitsForAll }) ??
+        this.#lackOfRoom(found, present);
       if (obstacle === null) {
         obstacle = yield* this.#tryToLeave(found, present, waitsForAll);
         pauseMs *= 2 ** this.#hashedAttempts;
@@ -198,7 +201,9 @@ export class RepairPlanner {
     throw isCompared ? new PlannedRepairError(reasonOf(damage)) : damage;
   }
 
-  #lackOfRoom(present: readonly MemberHash[]): string | null {
+  #lackOfRoom(damage: Error, present: readonly MemberHash[]): string | null {
+    if (damagedPart(damage) === "log" && !this.#options.hasLearnerPlace())
+      return "the cluster takes no further learner; remove one, or raise --max-learners";
     const sizes = present.filter(isDonor).map(({ reporter }) => reporter!.databaseBytes);
     return Math.min(...sizes) > this.#options.roomBytes()
       ? "the disk of --data-dir has no room for a second database; free space there"

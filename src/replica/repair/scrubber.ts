@@ -52,7 +52,8 @@ export class Scrubber {
     const path = `${storage.snapDir}/db`;
     try {
       if (!platform.disk.existsSync(path)) {
-        return new DamageError("database", `${path} was deleted`, "Save a snapshot of the member.");
+        const remedy = "If it was moved, put it back. Otherwise start this member with --rejoin.";
+        return new DamageError("database", `${path} was deleted`, remedy);
       }
       yield* this.#database(routine);
       yield* this.#nextSegment(routine);

@@ -213,6 +213,10 @@ export class SelfCheck implements RepairHelper {
         const freePagesBytes = backend.sizeBytes - backend.sizeInUseBytes;
         return storage.snapshotRoomBytes - freePagesBytes;
       },
+      hasLearnerPlace: () => {
+        const learners = this.#peers().filter(({ isLearner }) => isLearner).length;
+        return learners < (membership.allowsOneLearner ? 1 : config.maxLearners);
+      },
       askPresent: (routine) => this.#askPeers(routine, { revision: -1 }, this.#connectedPeers()),
       askHashes: (routine, peers) => this.#allHashes(routine, peers),
       handOver: (done) => service.cluster.leader.handOver(done),

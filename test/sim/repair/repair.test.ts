@@ -332,6 +332,23 @@ test("a damaged member goes on serving until its disk has room for the repair", 
   assert.ok(world.put(leader.machine, "k", "v").ok);
 });
 
+test("a member with a damaged log goes on serving while it could not rejoin", () => {
+  const config = { walSegmentBytes: 32 * 1024, snapshotCount: 1000, strictReconfigCheck: false };
+  const { world, hosts } = started(config);
+  const [leader, damaged] = hosts;
+  const addition = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("new")], isLearner: true });
+  assert.ok(world.call(leader.machine, "Cluster/MemberAdd", addition).ok);
+  for (let at = 0; at < 20; at += 1) world.put(leader.machine, "k", "x".repeat(5000));
+  const { disk } = damaged.machine;
+  disk.flip(`data/member/wal/${disk.listSync("data/member/wal")[0]}`, 10_000, 1);
+  world.clock.runFor(LONG_MS);
+  for (let round = 0; round < 4; round += 1) {
+    assert.match(healthOf(world, damaged), /^503.*DAMAGED_FILE/u);
+    world.clock.runFor(2200);
+  }
+  assert.ok(world.put(damaged.machine, "k", "v").ok);
+});
+
 test("a lone member reports a damaged page for as long as it has one, and goes on serving", () => {
   const { world, wait, hosts } = started({}, 1);
   const { machine } = hosts[0];
