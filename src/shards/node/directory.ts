@@ -62,6 +62,12 @@ export function controlConfig(disk: Disk, config: MemberConfig): MemberConfig {
       "Start it without --shards. Shards can only be chosen for a new cluster.",
     );
   }
+  if (disk.existsSync(dir) && disk.existsSync(`${config.dataDir}/member/snap/db`)) {
+    throw new StartError(
+      `${config.dataDir} has two stores: one with shards in shards/, and one without in member/`,
+      "Move the one aside that you do not want. To keep shards, restore with --shards.",
+    );
+  }
   const isRejoining = new Marks(disk, `${dir}/control`).has("rejoining");
   if (hasWal ? stored === null : disk.existsSync(`${dir}/log`) && !isRejoining) {
     throw new StartError(

@@ -207,6 +207,11 @@ test("a directory keeps its layout, and one without shards gets none", () => {
   assert.throws(() => open({ shards: 3 }), /created with other values/u);
   assert.throws(() => open({ forceNewCluster: true }), /does not support --force-new-cluster/u);
   assert.throws(() => open({ leaderPriority: 1 }), /--leader-priority cannot be used with shards/u);
+  disk.renameSync("data/member", "data/marker");
+  for (const dir of ["data/member", "data/member/snap"]) disk.mkdirSync(dir);
+  disk.closeSync(disk.openSync("data/member/snap/db", { write: true, create: true }));
+  assert.throws(() => open({}), /has two stores/u);
+  disk.removeTreeSync("data/member");
   disk.removeTreeSync("data/shards/control");
   assert.throws(() => open({}), /control\/member\/wal is missing/u);
   disk.closeSync(disk.openSync("data/shards/db", { write: true, create: true }));
