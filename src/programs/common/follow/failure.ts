@@ -25,6 +25,11 @@ export function isBug(reason: unknown): boolean {
   return !isOutside && !(reason instanceof FollowError);
 }
 
+/** True if a cluster that serves reads refuses all writes, for another reason than space. */
+export function isWriteStop({ code, message }: EtcdError): boolean {
+  return code === "Corrupt" || message.includes("writes wait for the synchronous standby");
+}
+
 /** What a status says about a bug. It must not be combined with a cause or remedy of an outage. */
 export function describeBug(reason: unknown): string {
   return `a bug in Skein (${String(reason)}); please report it with the entry in the log`;

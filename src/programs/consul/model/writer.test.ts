@@ -73,6 +73,8 @@ test("a failed write is not repeated, and a lasting refusal of the agent is repo
     [DENIED, undefined, /denied; give/],
     [noSpace, undefined, /exceeded; compact/],
     [overQuota, undefined, /exceeded: .* doctor/],
+    [new EtcdError(15, "etcdserver: corrupt cluster"), CALLER, /corrupt cluster; .* doctor/],
+    [new EtcdError(14, "skein: writes wait for the synchronous standby b"), CALLER, /standby b/],
   ] as const) {
     const cluster = new TestCluster();
     cluster.onCall = (kind) => kind === "write" && Promise.reject(error);

@@ -2,6 +2,7 @@
 
 import { compare, EtcdError, ops } from "../../../client/index.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
+import { isWriteStop } from "../../common/follow/failure.ts";
 import { isRefused } from "../../common/tokens.ts";
 import { CALL_TIMEOUT_MS, type FollowOptions } from "../store/follower.ts";
 import { type ConsulMirror, RIGHTS_REMEDY } from "../store/mirror.ts";
@@ -20,10 +21,11 @@ export const RECORDS_FRACTION = 0.6;
  */
 const IN_FLIGHT_FRACTION = 1 / 64;
 const SMALL_WRITE_BYTES = 4096;
+const DOCTOR_REMEDY = "run `skeinctl doctor` for the next steps";
 /** Refusals that last until an operator acts, with their remedies. */
 const REMEDIES: Readonly<Record<string, string>> = {
   NoSpace: "compact and defragment the cluster, and disarm its alarm",
-  PrefixQuotaExceeded: "run `skeinctl doctor` for the next steps",
+  PrefixQuotaExceeded: DOCTOR_REMEDY,
   PermissionDenied: RIGHTS_REMEDY,
 };
 const NO_SPACE: ReadonlySet<string> = new Set(["NoSpace", "PrefixQuotaExceeded"]);
@@ -62,7 +64,7 @@ export class ConsulWriter {
   readonly #queues = new Map<string, Promise<unknown>>();
   #inFlightBytes = 0;
   #refusal = { reason: "", untilMs: -Infinity };
-  /** When `probeRenewal` last found the cluster full, by `nowMs`. */
+  /** When `probeRenewal` last found that the cluster takes no renewal, by `nowMs`. */
   #fullMs = -Infinity;
 
   constructor(options: FollowOptions, mirror: ConsulMirror) {
@@ -114,7 +116,7 @@ export class ConsulWriter {
     return client.kv.runTxn({ failure }, { timeoutMs }).then(() => true, isRefused);
   }
 
-  /** Restarts all sessions' TTLs if the cluster has no space for this renewal. Changes no key. */
+  /** Restarts all sessions' TTLs if the cluster would refuse this renewal. Changes no key. */
   async probeRenewal(renewalKey: string): Promise<void> {
     const { client, prefixes, nowMs } = this.#options;
     const key = clusterKey(prefixes, renewalKey);
@@ -122,7 +124,7 @@ export class ConsulWriter {
     await client.kv.runTxn(txn, { timeoutMs: CALL_TIMEOUT_MS }).catch((error: unknown) => {
       if (!(error instanceof EtcdError)) throw error;
       // The mirror reports an outage.
-      if (!NO_SPACE.has(error.code)) return;
+      if (!NO_SPACE.has(error.code) && !isWriteStop(error)) return;
       this.#fullMs = nowMs();
       this.#noteRefusal(error);
     });
@@ -147,7 +149,11 @@ export class ConsulWriter {
     };
     const { result, needs, rest, conflict, bytes, txn } = await (requester?.step(prepare) ??
       prepare());
-    await requester?.authorize(needs);
+    await requester?.authorize(needs).catch((error: unknown) => {
+      // The question about a permission to write is a write itself.
+      if (error instanceof EtcdError && isWriteStop(error)) this.#noteRefusal(error);
+      throw error;
+    });
     if (txn === null) return { result, revision: 0, rest };
     const isBusy = this.#inFlightBytes > IN_FLIGHT_FRACTION * bytesMax;
     if (requester && isBusy && bytes > SMALL_WRITE_BYTES) return { conflict: "" };
@@ -160,18 +166,19 @@ export class ConsulWriter {
       const { succeeded, header } = await client.kv.runTxn(txn, options);
       return succeeded ? { result, revision: header.revision, rest } : { conflict };
     } catch (error) {
-      // Only a full cluster refuses the writes of all callers.
-      if (error instanceof EtcdError && (!requester || error.code === "NoSpace"))
-        this.#noteRefusal(error);
+      if (!(error instanceof EtcdError)) throw error;
+      // Other refusals concern only this caller.
+      if (!requester || error.code === "NoSpace" || isWriteStop(error)) this.#noteRefusal(error);
       throw error;
     } finally {
       this.#inFlightBytes -= bytes;
     }
   }
 
-  #noteRefusal({ code, message }: EtcdError): void {
-    if (!(code in REMEDIES)) return;
-    const reason = `the catalog may be out of date: ${message}; ${REMEDIES[code]}`;
+  #noteRefusal(error: EtcdError): void {
+    const remedy = isWriteStop(error) ? DOCTOR_REMEDY : REMEDIES[error.code];
+    if (remedy === undefined) return;
+    const reason = `the catalog may be out of date: ${error.message}; ${remedy}`;
     this.#refusal = { reason, untilMs: this.#options.nowMs() + REFUSAL_MS };
   }
 

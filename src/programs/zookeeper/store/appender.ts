@@ -7,7 +7,7 @@
 import { Queue } from "../../../base/queue.ts";
 import { compare, EtcdError, ops, type TxnParts } from "../../../client/index.ts";
 import { RETRY_MS } from "../../../platform/sched/retry.ts";
-import { FollowError, HistoryError, RESTORED } from "../../common/follow/failure.ts";
+import { FollowError, HistoryError, isWriteStop, RESTORED } from "../../common/follow/failure.ts";
 import { BACKGROUND_CALL_MS } from "../../common/follow/link.ts";
 import { Code } from "../protocol/codes.ts";
 import type { Answer } from "../protocol/replies.ts";
@@ -142,7 +142,7 @@ export class ZkAppender {
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
       // An outage is reported by the confirmations, which also notice its end at once.
-      if (error.code in REFUSALS) this.refusal = error;
+      if (error.code in REFUSALS || isWriteStop(error)) this.refusal = error;
     }
   }
 

@@ -8,6 +8,7 @@ import { EtcdError, GrpcCode, type KeyValue } from "../../../client/index.ts";
 import { Code, CreateMode, Op } from "../protocol/codes.ts";
 import { create } from "../testing/peer.ts";
 import { StoreLink } from "./link.ts";
+import { load } from "./load.ts";
 import { repair } from "./repair.ts";
 
 const FIRST_SEED = Number(process.env["SEED"] ?? 1);
@@ -113,6 +114,19 @@ for (const [key, hasDelta, finding] of [
     });
   });
 }
+
+test("a repair to an old revision stays above the zxids of an earlier repair", () => {
+  const world = new ZkWorld(1, 1);
+  return world.run(async () => {
+    const link = new StoreLink(world.admin.namespace(PREFIX), world.clock);
+    const { kv } = link.store;
+    await world.until(() => load(link, true).then(Boolean, () => false));
+    const stored = (await kv.get("checkpoint"))!;
+    await kv.put("checkpoint", JSON.stringify({ ...JSON.parse(stored.text()), base: 2 ** 40 }));
+    await repair(link, { revision: stored.modRevision, onDamage: undefined });
+    assert.ok(JSON.parse((await kv.getText("checkpoint"))!).base > 2 ** 40);
+  });
+});
 
 for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
   test(`a repair after random damage serves, with all intact nodes (SEED=${seed})`, () => {

@@ -7,11 +7,12 @@ import { bufferText } from "../../../base/text.ts";
 import { compare, EtcdError, type Op, ops } from "../../../client/index.ts";
 import { asBuffer } from "../protocol/jute.ts";
 import type { ZkMachine } from "../state/machine.ts";
-import { type Checkpoint, encodeDelta, firstCheckpoint } from "./formats.ts";
+import { type Checkpoint, decodeCheckpoint, encodeDelta, firstCheckpoint } from "./formats.ts";
 import { Key, numberInKey, type RecordId, recordIdOf, recordKey } from "./formats.ts";
 import { storedValue, ZkDataError } from "./formats.ts";
 import type { StoreLink } from "./link.ts";
 import { readImage } from "./load.ts";
+import { ZkLog } from "./log.ts";
 
 const SERVING = "an instance is serving the prefix; stop all instances, and try again after 5 s";
 const COMPACTED =
@@ -63,6 +64,7 @@ export async function repair(link: StoreLink, options: RepairOptions) {
   const base = Math.max(
     log.zxidAt(Math.max(revision, log.position.revision) + 1),
     machine.zxid + 1,
+    await nextStoredZxid(link, machine, revision),
   );
   const checkpoint: Checkpoint = {
     ...firstCheckpoint(machine),
@@ -78,6 +80,17 @@ export async function repair(link: StoreLink, options: RepairOptions) {
     ops.put(Key.checkpoint, JSON.stringify(checkpoint)),
   );
   return { nodes: machine.tree.size, revision };
+}
+
+/** An earlier repair may have raised the zxids far beyond those of the state that is kept. */
+async function nextStoredZxid(link: StoreLink, machine: ZkMachine, revision: number) {
+  const [stored] = (await link.store.kv.range(Key.checkpoint, link.limits())).kvs;
+  try {
+    return stored ? new ZkLog(machine, decodeCheckpoint(stored.value)).zxidAt(revision + 1) : 0;
+  } catch (error) {
+    if (error instanceof ZkDataError) return 0;
+    throw error;
+  }
 }
 
 /** The writes that turn the keys at `revision` into those of `machine`. */

@@ -108,6 +108,16 @@ scenario("a batch that a fail-over has lost after its reply ends the instance", 
   assert.throws(() => a.appender.checkApplied(startMs), HistoryError);
 });
 
+scenario("an idle instance notices that an alarm stops all writes, and its end", async () => {
+  const a = await writer();
+  const corrupt = new EtcdError(GrpcCode.dataLoss, "etcdserver: corrupt cluster");
+  a.faults.push(before(corrupt));
+  await a.appender.probe();
+  assert.equal(a.appender.refusal, corrupt);
+  await a.appender.probe();
+  assert.equal(a.appender.refusal, null);
+});
+
 scenario("a batch enters the log once, and fails only if it can never get there", async () => {
   const cases: [Fault[], number][] = [
     [[before(LOST)], Code.ok],
