@@ -28,7 +28,9 @@ export function registerMemberMetrics(
     "The value of --leader-priority.",
     () => config.leaderPriority,
   );
-  gauge("skein_server_max_learners", "The value of --max-learners.", () => config.maxLearners);
+  gauge("skein_server_max_learners", "The most learners that this member accepts.", () =>
+    Math.min(config.maxLearners, replica.membership.allowsOneLearner ? 1 : Infinity),
+  );
   const keys = replica.keySpace.storage.registerMetrics(metrics);
   registerStore(replica, keys, gauge);
   registerOperations(replica, keys, gauge, counter);

@@ -30,9 +30,14 @@ const SAMPLE_SEEDS = 4;
 const VICTIM = "damaged-here";
 
 /** A cluster with the canary. Returns its leader first. */
-function started(config: Partial<MemberConfig> = {}, size = 3) {
+function started(
+  config: Partial<MemberConfig> = {},
+  size = 3,
+  tuning: ClusterWorld["tuning"] = {},
+) {
   const small = { snapshotCount: 5, snapshotCatchupEntries: 1, selfRepairIntervalMs: 2000 };
   const world = new ClusterWorld(7, size, { config: { ...small, ...config } });
+  world.tuning = tuning;
   const cluster = new RepairCluster(world);
   for (const host of cluster.machines) host.start();
   assert.ok(world.put(world.newLeader(), CANARY.key, CANARY.value).ok);
@@ -332,9 +337,9 @@ test("a damaged member goes on serving until its disk has room for the repair", 
   assert.ok(world.put(leader.machine, "k", "v").ok);
 });
 
-test("a member with a damaged log goes on serving while it could not rejoin", () => {
-  const config = { walSegmentBytes: 32 * 1024, snapshotCount: 1000, strictReconfigCheck: false };
-  const { world, hosts } = started(config);
+test("a member with a damaged log goes on serving while it could not rejoin", FULL_TIER, () => {
+  const config = { snapshotCount: 1000, strictReconfigCheck: false };
+  const { world, hosts } = started(config, 3, { walSegmentBytes: 32 * 1024 });
   const [leader, damaged] = hosts;
   const addition = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("new")], isLearner: true });
   assert.ok(world.call(leader.machine, "Cluster/MemberAdd", addition).ok);

@@ -98,7 +98,8 @@ async function requireRoom(known: readonly Member[]): Promise<void> {
   throw new Error(
     `${voters.join(", ")} must run with --max-learners=${LEARNERS_MAX} first. If an older chart ` +
       `has started the voters, use the image of this chart's version, and run: ` +
-      `${kubectl()} rollout restart statefulset/${settings().name}`,
+      `${kubectl()} rollout restart statefulset/${settings().name}. With data of etcd 3.5, ` +
+      "raise the cluster version to 3.6, because 3.5 allows only one learner",
   );
 }
 
