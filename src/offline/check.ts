@@ -163,7 +163,7 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
     const text = `a part of the value of revision ${revision} differs from its put in the WAL`;
     return { kind: "doubted value", text };
   }
-  const missing = inOneGo(findingMissingPut(keys, appliedEntries(schema, logged)));
+  const missing = inOneGo(findingMissingPut(keys, appliedEntries(schema, logged), schema));
   if (missing !== null) return { kind: "doubt", text: missing };
   // A reader takes a block of zeros for the end of the log.
   const lastIndex = log.entries.at(-1)?.index ?? start.index;

@@ -13,7 +13,6 @@ import { NEVER_COMPACTED } from "../../state/mvcc/types.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { Random } from "../../platform/random.ts";
-import type { Entry } from "../../raft/types.ts";
 import { reservePageCache } from "../../storage/bolt/pages/page-file.ts";
 import {
   type BoltBackend,
@@ -56,6 +55,7 @@ import {
   appliedEntries,
   comparingWithLog,
   findingMissingPut,
+  type LoggedEntries,
   type StoredKeys,
 } from "../../state/apply/lost-writes.ts";
 import { type FoundLog, openingLog, type StartState, termAt } from "./open-log.ts";
@@ -130,7 +130,7 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
       const keys = { ...restored, reader: file };
       yield* checkingContents(keys, schema, found);
       if (!(yield* checkingTree(platform, config, file, restored)))
-        yield* checkingPuts(platform, config, keys, appliedEntries(schema, found));
+        yield* checkingPuts(platform, config, keys, schema, found);
     });
     const end = { "last-term": termAt(start, start.lastIndex), "last-index": start.lastIndex };
     logger.log("info", "read the log", end);
@@ -197,9 +197,10 @@ function* checkingPuts(
   { disk, logger }: ProcessPlatform,
   config: MemberConfig,
   keys: StoredKeys,
-  applied: readonly Entry[],
+  schema: SchemaState,
+  log: LoggedEntries,
 ): Sliced<void> {
-  const evidence = yield* findingMissingPut(keys, applied);
+  const evidence = yield* findingMissingPut(keys, appliedEntries(schema, log), schema);
   if (evidence === null) return;
   const fields = { path: databasePath(config), copy: doubtedCopyOf(config.dataDir) };
   logger.log("warn", `the database has probably lost changes: ${evidence}`, fields);

@@ -177,10 +177,9 @@ for (const [name, each] of Object.entries(SOUND)) {
 }
 
 /** An etcd that has started on the damaged file has put `b` last, so the newest change fits. */
-function missingPutOf(each: Case): string | null {
-  return inOneGo(
-    findingMissingPut(...filesOf({ ...each, log: [...each.log, "new term", put("b")] })),
-  );
+function missingPutOf(each: Case, term = 3): string | null {
+  const files = filesOf({ ...each, log: [...each.log, "new term", put("b")] });
+  return inOneGo(findingMissingPut(...files, { term }));
 }
 
 test("a put is missed behind later writes, unless one of them may have replaced it", () => {
@@ -201,6 +200,7 @@ test("a put with a lease is missed only if that lease has existed ever since", (
   const prepare = (backend: Backend): void => writeLease(backend, { id: 1n, ttl: 5, remaining: 0 });
   const leased = put("c", { lease: 1n });
   assert.notEqual(missingPutOf({ log: [leased], prepare }), null);
+  assert.equal(missingPutOf({ log: [leased], prepare }, 0), null, "etcd 3.4 may hide a grant");
   const grant: LogRequest = { case: "leaseGrant", value: { id: 1n, ttl: 5 } };
   assert.equal(missingPutOf({ log: [leased, grant], prepare }), null, "granted later");
   assert.equal(missingPutOf({ log: [leased, REVOKE], prepare }), null, "revoked later");

@@ -102,12 +102,15 @@ export function appliedEntries(
 export function* findingMissingPut(
   stored: StoredKeys,
   applied: readonly Entry[],
+  { term }: Pick<SchemaState, "term">,
 ): Sliced<string | null> {
   const { reader } = stored;
   if (readSettings(reader).features.length > 0 || readAlarms(reader).length > 0) return null;
   const authRevision = isAuthEnabled(reader) ? readAuthRevision(reader) : null;
   const compacted = readCompactionMarks(reader).scheduled;
   const later = new LaterWrites();
+  // Only etcd before 3.5 stores no term. Its `applied` may also end before a grant.
+  later.hasUnknownGrants = term === 0;
   // etcd 3.4 stores no consistent index for a compaction, so `applied` may end before it.
   later.hasCompaction = compacted > 0 && !(yield* hasCompaction(applied, compacted));
   for (const entry of applied.slice(-COMPARED_ENTRIES_MAX).toReversed()) {
@@ -128,8 +131,8 @@ function lacksPutOf(stored: StoredKeys, request: LogRequest, later: LaterWrites)
   const put = request.case === "put" ? request.value : creationIn(request);
   if (put === null || put.ignoreLease || put.ignoreValue) return false;
   // A lease that exists now, and that no later entry has granted or revoked, existed then.
-  if (put.lease !== 0n && (later.leases.has(put.lease) || !hasLease(stored.reader, put.lease)))
-    return false;
+  const mayBeNew = later.hasUnknownGrants || later.leases.has(put.lease);
+  if (put.lease !== 0n && (mayBeNew || !hasLease(stored.reader, put.lease))) return false;
   if (request.case === "put") return !later.mayHaveChanged(put.key) && !hasPut(stored, put);
   // The key existed afterwards, whether or not the compare held. Only a compaction can erase that.
   const mayBeErased = later.hasCompaction && (later.hasRevocation || later.mayHaveChanged(put.key));
@@ -154,6 +157,7 @@ function creationIn(request: LogRequest): pb.PutRequest | null {
 class LaterWrites {
   /** The ids that were granted or revoked. */
   readonly leases = new Set<bigint>();
+  hasUnknownGrants = false;
   hasRevocation = false;
   hasCompaction = false;
   readonly #keys = new Set<string>();
