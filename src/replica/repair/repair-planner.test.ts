@@ -6,7 +6,7 @@ import { member } from "./testing/rig.ts";
 /** The obstacle for member 2. Each text has the words that describe one member, from id 1 on. */
 function obstacleAmong(
   states: readonly string[],
-  { countsCopies = true, waitsForAll = true } = {},
+  { countsCopies = true, waitsForAll = true, hasYielded = false } = {},
 ): string {
   const all = states.map((state, at) => {
     const is = (word: string): boolean => state.includes(word);
@@ -24,6 +24,7 @@ function obstacleAmong(
     hashes: up.filter(({ is }) => !is("no hash")),
     countsCopies,
     waitsForAll,
+    hasYielded,
   });
   return obstacle ?? "none";
 }
@@ -54,6 +55,10 @@ for (const [expected, ...states] of [
     assert.match(obstacleAmong(states), expected);
   });
 }
+
+test("a member that has long let another one go first goes itself", () => {
+  assert.equal(obstacleAmong(["damaged", "damaged", "well"], { hasYielded: true }), "none");
+});
 
 test("a copy does not count where no checksum proves the damage", () => {
   assert.match(obstacleAmong(["well", "well", "copy"], { countsCopies: false }), /one hash/u);

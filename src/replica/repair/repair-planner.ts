@@ -20,6 +20,10 @@ const RETRY_ELECTIONS = 2;
  */
 const ABSENCE_ELECTIONS = 10;
 
+/** So many times in a row, a member lets another one go first. That one may lack the room. */
+const YIELDS_MAX = 4;
+const GOES_FIRST = "is repaired first";
+
 /** What a damaged member has learned about its cluster. */
 export interface RepairFacts {
   readonly ownId: bigint;
@@ -35,6 +39,8 @@ export interface RepairFacts {
   readonly countsCopies: boolean;
   /** True if the repair waits for an absent voter even if the others are a majority. */
   readonly waitsForAll: boolean;
+  /** True if this member no longer lets a damaged member with a lower id go first. */
+  readonly hasYielded?: boolean;
 }
 
 type Presence = Pick<RepairFacts, "ownId" | "members" | "present">;
@@ -85,11 +91,12 @@ export function repairObstacle(facts: RepairFacts): string | null {
   const needed = whyNeeded(facts);
   if (needed !== null) return needed;
   if (!canRepair(facts.ownId, facts)) return "no healthy majority has one hash";
+  if (facts.hasYielded === true) return null;
   const first = facts.present.find(
     ({ member: { id }, reporter }) =>
       reporter?.isDamaged === true && id < facts.ownId && canRepair(id, facts),
   );
-  return first === undefined ? null : `member ${first.member.name} is repaired first`;
+  return first === undefined ? null : `member ${first.member.name} ${GOES_FIRST}`;
 }
 
 export interface RepairPlannerOptions {
@@ -130,6 +137,8 @@ export class RepairPlanner {
    * the next such attempt.
    */
   #hashedAttempts = 0;
+  /** The attempts in a row that have let another member go first. */
+  #yields = 0;
   #loggedObstacle = "";
 
   constructor(options: RepairPlannerOptions) {
@@ -142,6 +151,7 @@ export class RepairPlanner {
     if (this.#isRunning || this.#options.damage() === null) return;
     this.#isRunning = true;
     this.#hashedAttempts = 0;
+    this.#yields = 0;
     this.#loggedObstacle = "";
     this.#routine.run(this.#attempts(), (error) => {
       this.#isRunning = false;
@@ -173,6 +183,7 @@ export class RepairPlanner {
         pauseMs *= 2 ** this.#hashedAttempts;
         this.#hashedAttempts += 1;
       }
+      this.#yields = obstacle.endsWith(GOES_FIRST) ? this.#yields + 1 : 0;
       this.#log(obstacle);
       yield* this.#routine.sleep(Math.min(pauseMs, config.selfRepairIntervalMs));
     }
@@ -187,8 +198,10 @@ export class RepairPlanner {
     const peers = present.map(({ member }) => member);
     const hashes = yield* askHashes(this.#routine, peers);
     const countsCopies = isPageDamage(damage) && !isDisputed();
+    const facts = { ownId, hashes, countsCopies, waitsForAll };
+    const hasYielded = this.#yields >= YIELDS_MAX;
     const obstacleWith = (present: readonly MemberHash[]): string | null =>
-      repairObstacle({ ownId, members: members(), present, hashes, countsCopies, waitsForAll });
+      repairObstacle({ ...facts, members: members(), present, hasYielded });
     const early = obstacleWith(present);
     if (early !== null) return early;
     yield* this.#routine.request<unknown>((_platform, done) => handOver(done));

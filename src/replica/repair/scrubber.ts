@@ -92,7 +92,6 @@ export class Scrubber {
       .filter((name) => !oldSegments.includes(name));
     const next = names.find((name) => name > this.#segment) ?? names[0];
     if (next === undefined) return;
-    const previous = this.#segment;
     this.#segment = next;
     const work = checkingSegment(place, next);
     try {
@@ -103,7 +102,7 @@ export class Scrubber {
       });
     } catch (error) {
       // The next round finds it again, so that the member reports it for as long as it exists.
-      if (damagedPart(error) !== null) this.#segment = previous;
+      if (damagedPart(error) !== null) this.#segment = names[names.indexOf(next) - 1] ?? "";
       throw error;
     } finally {
       work.return();
