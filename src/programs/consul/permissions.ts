@@ -279,8 +279,11 @@ export class ConsulPermissions {
     if (isDisabled) return revision;
     // The cluster was restored with its users, or the member that has answered is gone.
     await this.#mirror.sync();
-    this.#closedRevision = 0;
-    return this.#askOnce(needs, options, false);
+    const known = this.#mirror.state.revision;
+    this.#closedRevision = known;
+    const again = await this.#askOnce(needs, options, false);
+    if (again < known || isOpening) throw new HttpError(500, LOST_USERS);
+    return again;
   }
 
   /** The users of a restored cluster must not read the keys that the mirror still has. */

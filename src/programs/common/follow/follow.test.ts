@@ -149,15 +149,19 @@ scenario(
 );
 
 scenario(
-  "a member that returns with fewer peers, as after a forced start, ends the copy",
+  "a member that has lost all its peers, as in a forced start, ends the copy",
   { size: 3 },
   async (world, program) => {
     const { cluster } = world.admin;
     const { members } = await cluster.memberList();
-    const { id } = members.find(({ name }) => name === world.members[2].name)!;
-    await world.until(() => cluster.memberRemove(id).then(Boolean, () => false));
-    world.members[0].crash("kill");
-    world.members[0].start();
+    const remove = async (at: number): Promise<void> => {
+      const { id } = members.find(({ name }) => name === world.members[at].name)!;
+      await world.until(() => cluster.memberRemove(id).then(Boolean, () => false));
+      await world.sleep(10_000);
+    };
+    await remove(2);
+    assert.equal(program.loads, 1, "an ordinary removal");
+    await remove(1);
     await world.until(() => program.loads === 2);
     assert.match(String(program.failures), /perhaps by a forced start/);
   },

@@ -25,8 +25,8 @@ export class FollowLoop {
   #link: FollowLink | null = null;
   /** The ids in the last list of members. */
   #memberIds: readonly bigint[] = [];
-  /** True if a connection is newer than that list. */
-  #hasNewConnection = false;
+  /** True if a connection has begun or ended since that list. */
+  #isListDue = false;
 
   /** `client` must not have connected yet. */
   constructor(client: Client, logger: Logger) {
@@ -37,9 +37,10 @@ export class FollowLoop {
     const connected = new Set<string>();
     client.on("connected", ({ endpoint }) => {
       connected.add(endpoint);
-      this.#hasNewConnection = true;
+      this.#isListDue = true;
     });
     client.on("disconnected", ({ endpoint }) => {
+      this.#isListDue = true;
       if (!connected.delete(endpoint) || connected.size > 0) return;
       if (this.#link?.canResume) this.#link.suspend();
       else this.#link?.end(new HistoryError(CONNECTIONS_LOST));
@@ -78,21 +79,22 @@ export class FollowLoop {
 
   /**
    * A forced start restarts only one member, which may lack writes, while the connections to the
-   * others stay open. It always removes those members.
+   * others stay open. It removes all other members.
    */
   async #compareMembers(limits: CallLimits): Promise<void> {
-    if (!this.#hasNewConnection) return;
-    this.#hasNewConnection = false;
+    if (!this.#isListDue) return;
+    this.#isListDue = false;
     const list = await this.#client.cluster.memberList(limits).catch((error: unknown) => {
       if (error instanceof EtcdError && error.code === "PermissionDenied") return null;
-      this.#hasNewConnection = true;
+      this.#isListDue = true;
       throw error;
     });
     if (list === null) return;
     const before = this.#memberIds;
     this.#memberIds = list.members.map(({ id }) => id);
-    if (before.some((id) => !this.#memberIds.includes(id)))
-      throw new HistoryError("a member was removed, perhaps by a forced start");
+    const kept = before.filter((id) => this.#memberIds.includes(id));
+    if (kept.length < Math.min(before.length, 2))
+      throw new HistoryError("members were removed, perhaps by a forced start");
   }
 
   #logBug(reason: unknown): void {

@@ -110,7 +110,7 @@ scenario("a batch that a fail-over has lost after its reply ends the instance", 
 
 scenario("an idle instance notices that an alarm stops all writes, and its end", async () => {
   const a = await writer();
-  const corrupt = new EtcdError(GrpcCode.dataLoss, "etcdserver: corrupt cluster");
+  const corrupt = new EtcdError(15, "etcdserver: corrupt cluster");
   a.faults.push(before(corrupt));
   await a.appender.probe();
   assert.equal(a.appender.refusal, corrupt);
