@@ -115,6 +115,16 @@ test("a zxid is foreign if it is in the future, or in the gap before a recent jo
   assert.equal(rig.apply(MOVE), 0);
 });
 
+test("a jump of the zxids leaves a gap, whichever entry follows it", () => {
+  const rig = new MachineRig();
+  const lost = rig.machine.zxid + 1;
+  rig.zxid = 2 ** 42;
+  for (let count = 0; count < 40; count++) rig.apply({ type: "settings" });
+  assert.equal(rig.code(create("/a")), Code.ok);
+  assert.equal(rig.machine.isForeign(lost), true);
+  assert.equal(rig.machine.isForeign(rig.machine.zxid), false);
+});
+
 test("after a reported restore, only newer sessions can be resumed", () => {
   const rig = new MachineRig();
   rig.apply({ type: "join", isRestored: true });

@@ -17,6 +17,11 @@ export const TREE_BYTES_DEFAULT = 512 * 1024 * 1024;
 export const SESSIONS_MAX = 100_000;
 /** A gap matters for one session timeout, in which far fewer instances start. */
 const GAPS_MAX = 32;
+/**
+ * Zxids that rise by this much, which is 2^24 revisions, leave a gap too. An instance can go on
+ * through the promotion of its standby, and then writes no `join`.
+ */
+const JUMP_MIN = 2 ** 36;
 
 /** The settings that affect results. Only a log entry changes them. */
 export interface Settings {
@@ -127,7 +132,7 @@ export class ZkMachine {
 
   /**
    * True if a client can have seen `zxid` only in another history. After a restore that raises the
-   * revision, the lost zxids lie between the last restored write and the next `join`.
+   * revision, the lost zxids lie between the last restored write and the next entry.
    */
   isForeign(zxid: number): boolean {
     return zxid > this.#zxid || this.#gaps.some(([from, to]) => from < zxid && zxid < to);
@@ -144,6 +149,10 @@ export class ZkMachine {
   /** Applies the next entry. An exception fails only this entry, or it would stop all instances. */
   apply(entry: Command | RequestEntry, stamp: Stamp): Outcome {
     assert(stamp.zxid > this.#zxid, "zxids must rise");
+    if (entry.type === "join" || stamp.zxid - this.#zxid >= JUMP_MIN) {
+      this.#gaps = [...this.#gaps, [this.#zxid, stamp.zxid] as const].slice(-GAPS_MAX);
+      this.#zxid = stamp.zxid;
+    }
     const txn = new ZkTransaction(this.tree, stamp.zxid, stamp.timeMs, this.#settings.treeBytesMax);
     const outcome: Outcome = { answer: Code.systemError, changes: txn.changes, session: 0 };
     try {
@@ -203,8 +212,6 @@ export class ZkMachine {
         return Code.ok;
       case "join":
         if (entry.isRestored) this.#restoredZxid = stamp.zxid;
-        this.#gaps = [...this.#gaps, [this.#zxid, stamp.zxid] as const].slice(-GAPS_MAX);
-        this.#zxid = stamp.zxid;
         return Code.ok;
     }
   }
