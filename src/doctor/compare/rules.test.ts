@@ -39,6 +39,7 @@ function summary(facts: Facts): string {
 
 test("a minority is named, and otherwise the doctor says that it cannot tell", () => {
   const alarm: Patch = { state: { errors: ["memberID:12 alarm:CORRUPT"] } };
+  const undecided: Patch = { state: { errors: ["alarm:CORRUPT"] } };
   const cases: [string, Facts][] = [
     ["", withHashes([1, 1, 1])],
     ["diverged c", withRevisions([875, 875, 855])],
@@ -52,6 +53,7 @@ test("a minority is named, and otherwise the doctor says that it cannot tell", (
     ["diverged-hash a", withHashes([2, 1, 1])],
     ["diverged-cluster", withHashes([1, 1, 2, 2])],
     ["diverged-cluster", withHashes([1, 1, 2], [{}, {}, {}, {}, {}])],
+    ["corrupt-cluster, diverged-cluster", withHashes([2, 1, 1], [undecided])],
     ["corrupt c, diverged c", withRevisions([9, 9, 8], [alarm])],
     ["corrupt-cluster, diverged a", withRevisions([8, 9, 9], [alarm])],
     ["corrupt-cluster, diverged-ahead c", withRevisions([8, 8, 9], [alarm])],

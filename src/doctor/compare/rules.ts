@@ -4,7 +4,7 @@
 // contradicts that member, and no member is known to have more than this majority. The command is
 // a comment, and follows one that saves the member's data.
 
-import type { ExaminedMember, Facts } from "../facts.ts";
+import { alarmed, type ExaminedMember, type Facts } from "../facts.ts";
 import { at, statusTable } from "../steps.ts";
 import { critical, type Finding, type Step, type Unchecked } from "../texts.ts";
 
@@ -46,7 +46,10 @@ export function divergence(facts: Facts): Finding[] {
     by.filter((each) => !each.isLearner && differ(facts, member, each)).length >= quorum;
   const minority = involved.filter((member) => isOutvoted(member, involved));
   const majority = involved.filter((member) => !minority.includes(member));
+  // The members themselves have found no majority, as when one has only copied another's database.
+  const isUndecided = alarmed(facts, "CORRUPT").includes("0");
   const isClear =
+    !isUndecided &&
     minority.every((member) => isOutvoted(member, majority)) &&
     majority.every((a) => majority.every((b) => !differ(facts, a, b)));
   if (!isClear) {
