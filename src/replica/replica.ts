@@ -563,7 +563,7 @@ export class Replica implements Stores {
     const logChanges = membershipLog(logger, membership, this.start);
     return {
       ...leaseEvents({ metrics, config: this.#config, membership, service }),
-      onCompaction: () => storage.compact(),
+      onCompaction: () => storage.compact(this.group),
       // Not during WAL replay: space may have been freed since.
       onOverQuota: () => {
         if (storage.isReplayed) noSpace.raise();

@@ -48,6 +48,9 @@ const EARLY_COMMITS = 20;
  */
 const ADMIT_ETCD_MS = 5000;
 
+/** The time for a compaction that writes have outpaced, and for the defragmentation after it. */
+const OUTPACED_MS = 60_000;
+
 /** A database snapshot: the bytes of the file at one moment. */
 export type OpenSnapshot = Pick<FileSnapshot, "totalBytes" | "prepare" | "read" | "close">;
 
@@ -345,8 +348,17 @@ export class ReplicaStorage {
     return this.#version.lastText;
   }
 
-  /** To be called when a compaction was accepted: carries it out in the background. */
-  compact(): void {
+  /**
+   * To be called when a compaction was accepted: carries it out in the background. A follower that
+   * catches up applies writes faster than it compacts, so its file grows beyond those of the others.
+   * For a while, it then leaves the quota to the leader.
+   */
+  compact(group: { readonly isLeader: boolean }): void {
+    if (this.isCompacting) {
+      const { clock } = this.#platform;
+      const endMs = clock.monotonicMs() + OUTPACED_MS;
+      this.quota.isExcused = () => !group.isLeader && clock.monotonicMs() < endMs;
+    }
     this.#compaction.wake();
   }
 

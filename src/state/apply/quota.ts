@@ -34,6 +34,8 @@ export class Quota {
    * give back soon. The quota then limits that part (ADR 0111).
    */
   neededBytes: (() => number) | null = null;
+  /** True while a file above the quota is no reason to refuse writes. It is still defragmented. */
+  isExcused = (): boolean => false;
 
   constructor(backend: SizedBackend, configuredBytes: number, disk: DiskSpace) {
     this.#backend = backend;
@@ -59,7 +61,7 @@ export class Quota {
   /** True if a request of this estimated cost (see kv/gate.ts) fits within the quota. */
   hasCapacity(costBytes: number): boolean {
     const { sizeBytes } = this.#backend;
-    if (costBytes === 0 || this.#fits(sizeBytes + costBytes)) return true;
+    if (costBytes === 0 || this.#fits(sizeBytes + costBytes) || this.isExcused()) return true;
     if (this.neededBytes === null || !this.#fits(sizeBytes / FILE_FACTOR_MAX)) return false;
     return this.#fits(this.neededBytes() + costBytes);
   }
