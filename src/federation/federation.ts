@@ -371,7 +371,7 @@ export class FederatedKeySpace implements KeySpace {
         const revision = store.currentRevision;
         store.bumpRevision(amount);
         host.watch().hub.bumped(revision);
-        storage.compact();
+        storage.compact(host.group);
       },
       applying: (data) => {
         this.#refusals.applying(data);

@@ -410,3 +410,21 @@ test("compaction and defragmentation bring a database back under a quota of 13 p
     assert.ok(world.call("Put", put("after", 64)).ok);
   }
 });
+
+test("a follower whose catch-up outruns its compactions raises no alarm", () => {
+  const config = { quotaBackendBytes: 4_000_000, compactionSleepIntervalMs: 200 };
+  const world = new ClusterWorld(1, 3, { config });
+  world.start();
+  const leader = world.newLeader();
+  const late = world.machines.find((machine) => machine !== leader)!;
+  world.kill(late, "kill");
+  for (let revision = 2; revision < 120; revision += 1) {
+    assert.ok(world.put(leader, "k", "x".repeat(100_000)).ok);
+    if (revision % 10 !== 0) continue;
+    const compaction = encodeCompactionRequestToBytes({ revision, physical: true });
+    assert.ok(world.call(leader, "KV/Compact", compaction).ok);
+  }
+  world.start([late]);
+  world.clock.runFor(10_000);
+  assert.ok(world.put(late, "k", "v").ok);
+});
