@@ -85,7 +85,7 @@ export interface Interceptor {
   admit?(call: Call, bytes: Uint8Array, start: number, end: number): WireError | null;
   /** Sees each message of a client stream, before the service does. */
   message?(call: Call, bytes: Uint8Array, start: number, end: number): void;
-  /** Like `admit`, for each watch creation on a stream. An error refuses only that watch. */
+  /** Like `admit`, for each watch creation on a stream. An error delays that watch. */
   admitWatch?(call: Call): WireError | null;
   /** A watch was created at `revision`, or refused if `reason` is not empty. */
   watchAnswered?(call: Call, request: WatchCreateRequest, reason: string, revision: number): void;

@@ -63,7 +63,7 @@ interface Limit {
   readonly refusals: Counter;
 }
 
-/** Refuses calls and watch creations above the configured rates with ResourceExhausted. */
+/** Refuses calls above the configured rates with ResourceExhausted, and delays watch creations. */
 export class RateLimiter implements Interceptor {
   readonly #clock: Clock;
   readonly #byAddress: Limit;
@@ -88,17 +88,25 @@ export class RateLimiter implements Interceptor {
 
   /** The address is checked before authentication, so that it also limits guessing. */
   received(call: Call): WireError | null {
+    return isWatch(call) ? null : this.#takeForAddress(call);
+  }
+
+  admit(call: Call): WireError | null {
+    return isWatch(call) ? null : this.#takeForUser(call);
+  }
+
+  admitWatch(call: Call): WireError | null {
+    return this.#takeForAddress(call) ?? this.#takeForUser(call);
+  }
+
+  #takeForAddress(call: Call): WireError | null {
     const limit = this.#byAddress;
     return applies(limit, call) ? this.#take(limit, hostOf(call.caller.address)) : null;
   }
 
-  admit(call: Call): WireError | null {
+  #takeForUser(call: Call): WireError | null {
     const { user } = call.caller;
     return user !== null && applies(this.#byUser, call) ? this.#take(this.#byUser, user) : null;
-  }
-
-  admitWatch(call: Call): WireError | null {
-    return this.received(call) ?? this.admit(call);
   }
 
   #take({ kind, perSecond, buckets, refusals }: Limit, key: string): WireError | null {
@@ -108,6 +116,11 @@ export class RateLimiter implements Interceptor {
     const message = `skein: ${cause}; retry with backoff, or raise --rate-limit-per-${kind}`;
     return { code: Code.resourceExhausted, message };
   }
+}
+
+/** Only its creations count. A client whose stream is refused gives all its watchers up. */
+function isWatch({ method }: Call): boolean {
+  return method.path === "etcdserverpb.Watch/Watch";
 }
 
 /** An in-process call is part of a call that was counted. Refusing it could leave a lock held. */

@@ -4,8 +4,9 @@ import { type CallId, Code, type ReplySink } from "./rpc.ts";
 
 /**
  * Returns the status that must end the whole Watch call in place of a refusal with `reason`, or
- * null if the refusal can be sent. python-etcd3 takes a refused watcher for a created one, and
- * would wait for events in silence. Refusals that etcd also makes stay as they are.
+ * null if the refusal can be sent. The clients of Python and Node, and those of the gateway, take a
+ * refused watcher for a created one, and would wait for events in silence. Refusals that etcd also
+ * makes stay as they are.
  */
 export function statusForRefusal(
   sink: Pick<ReplySink, "metadata">,
@@ -13,6 +14,7 @@ export function statusForRefusal(
   reason: string,
 ): WireError | null {
   if (!reason.startsWith("skein: ")) return null;
-  const isPython = sink.metadata(callId, "user-agent")?.includes("grpc-python") === true;
-  return isPython ? { code: Code.resourceExhausted, message: reason } : null;
+  const agent = sink.metadata(callId, "user-agent");
+  const noticesRefusal = agent === undefined || /grpc-go\/|grpc-java|skein-client/u.test(agent);
+  return noticesRefusal ? null : { code: Code.resourceExhausted, message: reason };
 }

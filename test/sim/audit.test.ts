@@ -86,8 +86,8 @@ test("a write that the prefix quota has refused is a failure, and not unknown", 
   expectRecords({ outcome: "failure", code: "ResourceExhausted" });
 });
 
-test("each watch creation is recorded and counts against the rate", () => {
-  const { member, expectRecords } = newRig(3);
+test("each watch creation is recorded, and one above the rate waits for its turn", () => {
+  const { member, world, expectRecords } = newRig(2);
   const stream = member.open("Watch/Watch", () => {});
   for (const end of ["l", "a", "m"]) {
     const value = { ...pb.createWatchCreateRequest(), key, rangeEnd: utf8(end) };
@@ -96,12 +96,14 @@ test("each watch creation is recorded and counts against the rate", () => {
       pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } }),
     );
   }
-  member.cancel(stream);
-  expectRecords(
+  const admitted = [
     { outcome: "success", revision: 1, request: { key: "k", range_end: "l" } },
     { outcome: "failure", error: "mvcc: watcher range is empty", request: { range_end: "a" } },
-    { outcome: "failure", request: { range_end: "m" } },
-  );
+  ];
+  expectRecords(...admitted);
+  world.clock.runFor(500);
+  expectRecords(...admitted, { outcome: "success", request: { range_end: "m" } });
+  member.cancel(stream);
 });
 
 test("a lock is one record and one request, and a renewal is none", () => {

@@ -276,7 +276,7 @@ export class GatewayCall implements HttpListener, RequestReceiver, FrontEnd, Tas
   }
 
   metadata(_callId: CallId, key: string): string | undefined {
-    return metadataOf(this.#request.headers, key);
+    return key === "user-agent" ? "grpc-gateway" : metadataOf(this.#request.headers, key);
   }
 
   /** Converts the next piece of a large message. */

@@ -1,4 +1,6 @@
 import type { ReplyBuffers } from "../reply-buffers.ts";
+import { AssertionError } from "../../base/assert.ts";
+import { copyOf } from "../../base/span.ts";
 import { IdMap } from "../../base/id-map.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
@@ -6,13 +8,18 @@ import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/
 import type { Clock } from "../../platform/clock.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
-import { decodeWatchRequest, type WatchCreateRequest } from "../../proto/gen/etcdserverpb.ts";
+import {
+  decodeWatchRequest,
+  type WatchCreateRequest,
+  type WatchRequest,
+} from "../../proto/gen/etcdserverpb.ts";
 import type { CallTable } from "../../rpc/call-table.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { sendError } from "../../rpc/parts.ts";
 import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { statusForRefusal } from "../../rpc/watch-refusal.ts";
 import type { CompactionNotices } from "./compaction-notices.ts";
+import { DelayedRequests } from "./delayed-requests.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { ResponseBatch, BatchOwner } from "./response-batch.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
@@ -101,6 +108,8 @@ export class WatchStream implements WatchOwner, BatchOwner {
   #refusal: Task | null = null;
   /** True after `resume`, until `#answers` is sent. Other output waits meanwhile. */
   #isSendingBacklog = false;
+  /** Null until a rate limit has delayed a creation. */
+  #delayed: DelayedRequests | null = null;
   #isClosed = false;
   #wantsProgress = false;
   /** The number of progress notifications for the whole stream, and the revision of the last. */
@@ -155,10 +164,34 @@ export class WatchStream implements WatchOwner, BatchOwner {
    */
   message(bytes: Uint8Array, start: number, end: number): "progress" | null {
     const { requestUnion: request } = decodeWatchRequest(bytes, start, end);
-    if (request?.case === "createRequest") this.#create(request.value);
-    else if (request?.case === "cancelRequest") this.#cancel(request.value.watchId);
-    else if (request?.case === "progressRequest") return "progress";
+    if (request?.case === "progressRequest") return "progress";
+    if (this.#delayed?.isEmpty !== false && this.#handle(request)) return null;
+    // The service starts the timer of progress reports only after a message.
+    if (request?.case === "createRequest") this.#wantsProgress ||= request.value.progressNotify;
+    this.#delayed ??= new DelayedRequests(this.#context, this.callId, (each) => this.#retry(each));
+    if (!this.#delayed.add(copyOf(bytes, start, end)))
+      this.#refuse({ code: Code.resourceExhausted, message: REASON_TOO_MANY });
     return null;
+  }
+
+  /** Returns false, and does nothing, if the request must wait for a rate limit. */
+  #handle(request: WatchRequest["requestUnion"]): boolean {
+    if (request?.case === "cancelRequest") this.#cancel(request.value.watchId);
+    if (request?.case !== "createRequest") return true;
+    if (this.#context.calls.admitWatch(this.callId) !== null) return false;
+    this.#create(request.value);
+    return true;
+  }
+
+  /** A timer calls it, so no dispatcher turns a fault into the end of this call. */
+  #retry(bytes: Uint8Array): boolean {
+    try {
+      return this.#handle(decodeWatchRequest(bytes, 0, bytes.length).requestUnion);
+    } catch (error) {
+      if (error instanceof AssertionError || !(error instanceof Error)) throw error;
+      this.fail(Code.internal, `skein: cannot create a watcher: ${error.message}`);
+      return true;
+    }
   }
 
   /**
@@ -233,6 +266,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const isBlocked = this.#large?.awaitsWritable ?? !this.#hasCapacity;
     const fragments = this.#large === null ? [] : this.#large.drain(reserve);
     if (fragments === null || this.#refusal !== null) return null;
+    if (this.#delayed?.isEmpty === false) return null;
     const watchers = Array.from(this.#watchers.values(), (watcher) => {
       const { id, spec, startRevision, fragment, progressNotify, isCompacted } = watcher;
       // The hub does not advance `from` while a watcher is in a group.
@@ -272,6 +306,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#large = null;
     if (this.#refusal !== null) this.#context.scheduler.drop(this.#refusal);
     this.#takeAnswers();
+    this.#delayed?.clear();
     this.#parked.clear();
     this.#future.clear();
     const { hub } = this.#context;
@@ -298,11 +333,9 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const { store, hub, memory, calls } = this.#context;
     const revision = store.currentRevision;
     const spec = readSpec(request);
-    const limited = calls.admitWatch(this.callId);
     const denial = this.#authorize(request);
     let reason = "";
-    if (limited !== null) reason = limited.message;
-    else if (request.startRevision < 0) reason = REASON_COMPACTED;
+    if (request.startRevision < 0) reason = REASON_COMPACTED;
     else if (denial !== null) reason = denial;
     else if (spec === null) reason = REASON_EMPTY_RANGE;
     else if (this.#watchers.has(request.watchId) && request.watchId !== 0n) {

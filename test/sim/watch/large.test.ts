@@ -1,5 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
+import { RateLimiter } from "../../../src/rpc/rate-limiter.ts";
 import { MemoryBudget } from "../../../src/platform/sched/memory-budget.ts";
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
@@ -334,8 +336,28 @@ test("many watchers of large values on one stream: none is looked for again and 
   }
 });
 
-test("a watcher without memory is cancelled, and ends the stream of a client in Python", () => {
-  for (const agent of ["grpc-go/1.70.0", "grpc-python/1.70.0"]) {
+test("requests behind a rate limit keep their order, and their memory ends with the call", () => {
+  const world = new WatchWorld({ seed: SEED });
+  const platform = { clock: world.clock, metrics: new MetricsRegistry() };
+  const limits = { rateLimitPerAddress: 1, rateLimitPerUser: 0 };
+  world.member.dispatcher.intercept(new RateLimiter(limits, platform));
+  const { memory } = world.member.replica.service.watch;
+  const idleBytes = memory.usedBytes;
+  const callId = world.open();
+  for (const watchId of [1n, 2n]) world.watch(callId, "k", { watchId });
+  world.say(callId, { case: "cancelRequest", value: { watchId: 2n } });
+  for (const watchId of [3n, 4n]) world.watch(callId, "k", { watchId });
+  world.clock.runFor(1500);
+  world.drain(callId);
+  const answers = world.responses(callId).map((each) => `${each.watchId} ${each.canceled}`);
+  assert.deepEqual(answers, ["1 false", "2 false", "2 true", "3 false"]);
+  world.member.cancel(callId);
+  world.clock.runFor(2000);
+  assert.equal(memory.usedBytes, idleBytes);
+});
+
+test("a watcher without memory is cancelled, or its stream ends if its client would miss that", () => {
+  for (const agent of ["grpc-go/1.70.0", "grpc-python/1.70.0", "grpc-node-js/1", "grpc-gateway"]) {
     const world = new WatchWorld({ seed: SEED });
     const { memory } = world.member.replica.service.watch;
     world.sink.metadata = (_callId?: CallId, key?: string) =>
@@ -345,7 +367,7 @@ test("a watcher without memory is cancelled, and ends the stream of a client in 
     world.watch(callId, "k".repeat(200_000));
     world.drain(callId);
     const { end } = world.reader(callId);
-    if (agent.includes("python")) {
+    if (!agent.includes("grpc-go")) {
       assert.match(end ?? "", /too many watchers/);
     } else {
       assert.equal(end, null);
