@@ -350,7 +350,7 @@ export class ReplicaStorage {
 
   /**
    * To be called when a compaction was accepted: carries it out in the background. A follower that
-   * catches up applies writes faster than it compacts, so its file grows beyond those of the others.
+   * catches up applies writes faster than it compacts, so its file outgrows those of the others.
    * For a while, it then leaves the quota to the leader.
    */
   compact(group: { readonly isLeader: boolean }): void {

@@ -356,7 +356,7 @@ test("requests behind a rate limit keep their order, and their memory ends with 
   assert.equal(memory.usedBytes, idleBytes);
 });
 
-test("a watcher without memory is cancelled, or its stream ends if its client would miss that", () => {
+test("a watcher without memory is cancelled, or ends its stream if its client misses that", () => {
   for (const agent of ["grpc-go/1.70.0", "grpc-python/1.70.0", "grpc-node-js/1", "grpc-gateway"]) {
     const world = new WatchWorld({ seed: SEED });
     const { memory } = world.member.replica.service.watch;
