@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { stub } from "../../base/testing/stub.ts";
 import { inOneGo } from "../../base/sliced.ts";
 import { newSpan } from "../../base/span.ts";
 import { utf8 } from "../../base/testing/bytes.ts";
@@ -17,6 +18,7 @@ import { writeLease } from "../../storage/schema/leases.ts";
 import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
 import {
+  appliedEntries,
   endsWithForeignChange,
   findingLostWrite,
   findingMissingPut,
@@ -239,6 +241,18 @@ test("no put is missed that something may have refused", () => {
   const refusable = Object.entries(SOUND).filter(([name]) => /^(a put|puts|a forced) /u.test(name));
   assert.equal(refusable.length, 9);
   for (const [name, each] of refusable) assert.equal(missingPutOf(each), null, name);
+});
+
+test("etcd 3.4 is not judged if an entry after its index may have ended an alarm", () => {
+  for (const [last, term, count] of [
+    [ALARM, 0, 0],
+    [DELETE, 0, 3],
+    [ALARM, 2, 3],
+  ] as const) {
+    const [, entries] = filesOf({ log: [put("c"), last] });
+    const log = { entries, hardState: { commit: 4 }, snapshotTerm: 0 };
+    assert.equal(appliedEntries(stub({ consistentIndex: 3, term }), log).length, count);
+  }
 });
 
 test("only the whole log shows that the newest change came from elsewhere", () => {

@@ -89,9 +89,15 @@ export function appliedEntries(
   const applied = log.entries.filter(({ index }) => index <= consistentIndex);
   const last = applied.at(-1);
   if (last?.index !== consistentIndex) return [];
-  // etcd before 3.5 did not store the term.
-  const isSame = term === 0 ? consistentIndex <= log.hardState.commit : term === last.term;
-  return isSame ? applied : [];
+  if (term !== 0) return term === last.term ? applied : [];
+  // etcd before 3.5 stores no term, and stores the index only with a change of keys. So its alarms
+  // and users may be those after a later entry, and may not show why it has refused a put.
+  const isNeutral = (entry: Entry): boolean => {
+    const request = requestOf(entry)?.request;
+    return request === undefined || NEUTRAL_REQUESTS.has(request.case);
+  };
+  const isKnown = log.entries.slice(applied.length).every(isNeutral);
+  return isKnown && consistentIndex <= log.hardState.commit ? applied : [];
 }
 
 /**
