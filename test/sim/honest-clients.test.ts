@@ -70,6 +70,16 @@ for (const valueBytes of [10_000, 1.5 * MIB - 100]) {
   });
 }
 
+test("a burst of 3,000 gets of 14 KB fails neither a get nor a later put", () => {
+  const { clock, ends, send, mustSucceed } = connected();
+  mustSucceed(PUT, pb.encodePutRequestToBytes(putOf("k", 14_000)));
+  const get = pb.encodeRangeRequestToBytes({ ...pb.createRangeRequest(), key: utf8("k") });
+  for (let part = 0; part < 10; part++) send(grpcBlock("/etcdserverpb.KV/Range"), get, 300);
+  send(PUT, pb.encodePutRequestToBytes(putOf("other", 1)), 1);
+  assert.ok(clock.runUntil(() => ends.length > 3000, LIMIT_MS));
+  assert.deepEqual([...new Set(ends)], ["grpc-status=0"]);
+});
+
 test("a transaction may write 128 keys of 10 KB, and read or return them all", () => {
   const { mustSucceed } = connected();
   const txnOf = (success: pb.RequestOp[]): Uint8Array =>

@@ -40,6 +40,8 @@ const SMALL_RANGE_STEP_KEYS = 2000;
  * Under memory pressure a larger value is pulled from the store, because a client may request
  * thousands at once. Otherwise it is copied, which takes half the time.
  */
+const COPIED_ENTRY_BYTES = 2 * 1024;
+/** A larger value waits for a time slice. */
 const SMALL_ENTRY_BYTES = 16 * 1024;
 /** Memory of a pulled single-entry reply: its position and its view. */
 const PULLED_ENTRY_BYTES = 2048;
@@ -282,7 +284,7 @@ export class RangeService {
     const wait = this.#attempt(callId, () => this.#reader.write(request, revision, out));
     if (wait instanceof DiskWait) return wait;
     const sink = this.#context.sink;
-    const isPulled = out.length > SMALL_ENTRY_BYTES && sink.isUnderMemoryPressure(callId);
+    const isPulled = out.length > COPIED_ENTRY_BYTES && sink.isUnderMemoryPressure(callId);
     if (isPulled) this.#pullOne(callId, request, revision);
     else sink.reply(callId, out.bytes, 0, out.length);
     return "done";

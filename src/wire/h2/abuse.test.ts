@@ -242,7 +242,7 @@ describe("readers that do not read", () => {
     rig.recorder.on.onHeaders = (id) =>
       rig.connection.sendReply(id, { ...parts, headerBlock: answer, trailerBlock: answer });
     let refused = 0;
-    for (let i = 0; i < 1000; i++) {
+    for (let i = 0; i < 1500; i++) {
       rig.connection.receive(headers(2 * i + 1, requestBlock(), true));
       const out = rig.frames();
       if (verdict(out) === `rst:${2 * i + 1}:${ErrorCode.refusedStream}`) refused++;

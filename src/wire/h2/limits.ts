@@ -50,9 +50,10 @@ export const QUEUED_ITEM_BYTES = 512;
 
 /**
  * With more bytes of replies waiting than this, further requests are refused; a client may safely
- * send those again. That is 256 replies of 64 KiB, as larger ones are read from sources.
+ * send those again. etcd's Go client does not do that for a write, so this is a last resort: it is
+ * twice the memory that the gRPC server allows a connection, whose replies then wait in the store.
  */
-export const SEND_QUEUE_REFUSE_BYTES = 16 * 1024 * 1024;
+export const SEND_QUEUE_REFUSE_BYTES = 64 * 1024 * 1024;
 
 /** With more bytes of replies waiting than this, the connection is closed. */
 export const SEND_QUEUE_MAX_BYTES = 256 * 1024 * 1024;
