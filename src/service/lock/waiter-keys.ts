@@ -27,8 +27,6 @@ export interface WaiterKey extends OwnedKey {
   calls: number;
   /** True once one of those calls was granted ownership. */
   isHeld: boolean;
-  /** True in an election, where Leader and Observe show the oldest key without a call of ours. */
-  isCandidate: boolean;
   /** Revision of the last put of the key by this member; 0: there was none. */
   modRevision: number;
   /** The last revision at which this key was known not to have ownership; 0 if none. */
@@ -103,7 +101,6 @@ export class WaiterKeys implements Task {
         freeRevision: 0,
         calls: 0,
         isHeld: false,
-        isCandidate: false,
         deletion: null,
       };
       this.#all.set(id, one);
@@ -232,9 +229,12 @@ export class WaiterKeys implements Task {
     this.#send(one, this.#mayWinUnnoticed(one) ? oldest : null);
   }
 
-  /** True if a client may learn that the key has ownership, although no member puts it again. */
-  #mayWinUnnoticed({ isCandidate, deletion }: WaiterKey): boolean {
-    if (deletion!.isLate && isCandidate) return true;
+  /**
+   * True if a client may learn that the key has ownership, although no member puts it again: from
+   * Leader or Observe, from its own recipe with the same lease, or from an etcd member.
+   */
+  #mayWinUnnoticed({ deletion }: WaiterKey): boolean {
+    if (deletion!.isLate) return true;
     return !deletion!.isResignation && this.#options.hasEtcdPeer();
   }
 

@@ -312,7 +312,6 @@ export class Waiters {
     const key = keys.join(waiter.caller, waiter.prefix, waiter.lease, createRevision);
     if (waiter.key !== null) keys.leave(waiter.key);
     waiter.key = key;
-    key.isCandidate ||= waiter.kind === "campaign";
     // Share the bytes to save memory.
     waiter.prefix = key.prefix;
     return key;

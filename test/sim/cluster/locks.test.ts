@@ -128,6 +128,23 @@ test("a campaign given up at a member that is cut off deposes no leader much lat
   assert.equal(other.member!.replica.service.locks.keys.size, 0);
 });
 
+test("a late deletion spares the key of a lock that a client may have adopted", () => {
+  const { world, leader, other } = worldOf(83);
+  const first = lock(leader, 1n);
+  assert.ok(world.clock.runUntil(() => first.outcome !== null, 5000));
+  const second = lock(other, 2n);
+  world.clock.runFor(1000);
+  cutOff(world, other);
+  other.member!.cancel(second.callId);
+  const unlock = encodeUnlockRequestToBytes({ key: utf8("l/1") });
+  assert.ok(world.call(leader, "v3lockpb.Lock/Unlock", unlock).ok);
+  // etcd's `concurrency.Mutex` now finds the key of its lease to be the oldest, and puts nothing.
+  world.clock.runFor(30_000);
+  world.network.heal();
+  world.clock.runFor(10_000);
+  assert.equal(world.get(leader, "l/2"), "");
+});
+
 test("a call at a follower is given up as the lock comes free: others go on", () => {
   for (let waitMs = 0; waitMs < 3; waitMs += 0.25) {
     const { world, leader, other } = worldOf(84);
