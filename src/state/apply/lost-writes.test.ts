@@ -59,7 +59,12 @@ function withDeletion(key: string, deletedKey: string): LogRequest {
 const DELETE = del("a");
 const REVOKE: LogRequest = { case: "leaseRevoke", value: { id: 1n } };
 const COMPACT: LogRequest = { case: "compaction", value: { revision: 9, physical: false } };
-const ALARM: LogRequest = { case: "alarm", value: pb.createAlarmRequest() };
+const LIST_ALARMS = { case: "alarm", value: pb.createAlarmRequest() } as const;
+const ALARM: LogRequest = {
+  case: "alarm",
+  value: { ...LIST_ALARMS.value, action: pb.AlarmRequestAlarmAction.DEACTIVATE },
+};
+const ADD_ROLE: LogRequest = { case: "authRoleAdd", value: { name: "r" } };
 const HEARTBEATS = Array.from({ length: 8 }, (_, at) => update("node", 10 + at));
 
 /** The store has the key `a` at revision 2, and `b` at 3. The log begins with their puts. */
@@ -79,6 +84,7 @@ const LOST: Readonly<Record<string, Case>> = {
   "a creation": { log: [update("c", 0), update("c", 4)] },
   "an update": { log: [update("a", 2)] },
   "a put, although a deletion follows": { log: [put("c"), DELETE, REVOKE] },
+  "a put before a health check and a new role": { log: [put("c"), LIST_ALARMS, ADD_ROLE] },
   "a put before a restart": { log: [put("c"), "new term"] },
   "a put of root": { log: [put("c")], prepare: withAuth, user: "root" },
   "a put after a deletion": { log: [DELETE, put("c")], prepare: deleted },
@@ -188,6 +194,7 @@ test("a put is missed behind later writes, unless one of them may have replaced 
   assert.equal(missingPutOf({ log: [put("c")] }), "it lacks the put of log entry 3");
   assert.notEqual(missingPutOf({ log: [put("a", { value: utf8("new") })] }), null, "an update");
   assert.notEqual(missingPutOf({ log: [put("c"), del("x"), del("d", "\0"), REVOKE] }), null);
+  assert.notEqual(missingPutOf({ log: [put("c"), LIST_ALARMS, ADD_ROLE] }), null);
   for (const later of [
     del("c"),
     del("b", "d"),

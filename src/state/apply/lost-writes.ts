@@ -29,11 +29,9 @@ import { readSettings } from "../../storage/schema/settings.ts";
 /** The term of the entries and of the Raft snapshot that a restore writes. */
 const RESTORE_TERM = 1;
 
-/** Requests that do not change whether a put without a lease is allowed. */
-const NEUTRAL_REQUESTS: ReadonlySet<LogRequest["case"]> = new Set([
-  ...(["put", "deleteRange", "txn", "compaction", "authenticate"] as const),
-  ...(["leaseGrant", "leaseRevoke", "leaseCheckpoint", "clusterMemberAttrSet"] as const),
-]);
+/** Requests of etcd that lift no refusal. A change of users raises the auth revision instead. */
+const NEUTRAL_REQUESTS =
+  /^(put|range|deleteRange|txn|compaction|lease|cluster|downgrade|auth(?!Disable))/u;
 
 /** The fields of a key that the index has, by their number in `Compare.target`. */
 const INDEXED_TARGETS = ["version", "createRevision", "modRevision"] as const;
@@ -92,11 +90,10 @@ export function appliedEntries(
   if (term !== 0) return term === last.term ? applied : [];
   // etcd before 3.5 stores no term, and stores the index only with a change of keys. So its alarms
   // and users may be those after a later entry, and may not show why it has refused a put.
-  const isNeutral = (entry: Entry): boolean => {
+  const isKnown = log.entries.slice(applied.length).every((entry) => {
     const request = requestOf(entry)?.request;
-    return request === undefined || NEUTRAL_REQUESTS.has(request.case);
-  };
-  const isKnown = log.entries.slice(applied.length).every(isNeutral);
+    return request === undefined || isNeutral(request);
+  });
   return isKnown && consistentIndex <= log.hardState.commit ? applied : [];
 }
 
@@ -125,7 +122,7 @@ export function* findingMissingPut(
     if (decoded === null) return null;
     const { header, request } = decoded;
     if (request === undefined) continue;
-    if (!NEUTRAL_REQUESTS.has(request.case)) return null;
+    if (!isNeutral(request)) return null;
     if (isAllowed(header, authRevision) && lacksPutOf(stored, request, later))
       return `it lacks the put of log entry ${entry.index}`;
     later.add(request);
@@ -212,6 +209,13 @@ function hasPut({ reader, index }: StoredKeys, { key, value }: pb.PutRequest): b
   return isFound;
 }
 
+/** False if the request may have removed the reason for which an earlier put was refused. */
+function isNeutral(request: LogRequest): boolean {
+  // `etcdctl endpoint health` lists the alarms through the log.
+  if (request.case !== "alarm") return NEUTRAL_REQUESTS.test(request.case);
+  return request.value.action !== pb.AlarmRequestAlarmAction.DEACTIVATE;
+}
+
 /** `authRevision` is null while authentication is off. */
 function isAllowed(header: pb.RequestHeader | undefined, authRevision: number | null): boolean {
   return (
@@ -278,7 +282,7 @@ function* findingCertainWrite(
     if (decoded === null) return null;
     const { header, request } = decoded;
     if (request === undefined) continue;
-    if (!NEUTRAL_REQUESTS.has(request.case)) return null;
+    if (!isNeutral(request)) return null;
     if (request.case === "compaction") isAfterRemoval = false;
     if (!isAfterRemoval && mayHaveMade(request, newest)) return null;
     // An etcd that has started on a short log may have replaced the entry of the newest change.
