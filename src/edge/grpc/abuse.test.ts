@@ -30,8 +30,8 @@ function setUp(limits: ConstructorParameters<typeof ServerRig>[0] = {}): ServerR
 }
 
 /** Asserted in every case: others are served, and memory is limited. */
-function assertAlive(rig: ServerRig): void {
-  assert.ok(rig.server.memoryUsedBytes <= heldMaxBytes, `${rig.server.memoryUsedBytes} bytes held`);
+function assertAlive(rig: ServerRig, bytesMax = heldMaxBytes): void {
+  assert.ok(rig.server.memoryUsedBytes <= bytesMax, `${rig.server.memoryUsedBytes} bytes held`);
   const other = rig.client();
   other.send(headers(1, range, false), data(1, grpcMessage("alive?"), true));
   rig.settle();
@@ -171,14 +171,15 @@ test("readers with a closed window: queued replies are bounded, then requests re
   for (let i = 0; i < 2800; i++) client.send(headers(id(i), range, false), data(id(i), body, true));
   rig.settle();
   assert.equal(client.outcome(1), "[] - open");
-  assertAlive(rig);
+  // The limit of one connection, and the reply that has crossed it.
+  assertAlive(rig, 32 * 1024 * 1024 + 17_000);
   // Once the client opens its window it gets everything that was not refused.
   client.send(settings([4, 100_000]), windowUpdate(0, 100_000_000));
   rig.settle();
   const outcomes = Array.from({ length: 2800 }, (_, i) => client.outcome(id(i)));
   const served = outcomes.filter((outcome) => outcome.endsWith("] 0")).length;
   assert.ok(served >= 500, `${served} served`);
-  assert.ok(outcomes.every((outcome) => /\] 0$|reset 7$/.test(outcome)));
+  assert.ok(outcomes.every((outcome) => /\] (0$|8 skein: server is out of memory)/.test(outcome)));
   rig.clock.runFor(1000);
   assert.equal(rig.server.memoryUsedBytes, 0);
 });
