@@ -13,11 +13,17 @@ import {
   type CheckStage,
   type SnapshotReport,
 } from "../storage/restore/snapshot-check.ts";
+import { hasStandingDoubt } from "../storage/member-dirs.ts";
 import { DamagedPages } from "../storage/salvage/damaged-pages.ts";
 import { findingLostTree, type LostTree } from "../storage/salvage/lost-tree.ts";
 import { findUnexplainedPuts, UNEXPLAINED_KEYS } from "../storage/salvage/restored-keys.ts";
 import { SnapDirectory } from "../storage/snap/snap-directory.ts";
-import { appliedEntries, comparingWithLog, findingMissingPut } from "../state/apply/lost-writes.ts";
+import {
+  appliedEntries,
+  COMPARED_ENTRIES_MAX,
+  comparingWithLog,
+  findingMissingPut,
+} from "../state/apply/lost-writes.ts";
 import { rebuildIndex } from "../state/mvcc/store/restore.ts";
 import { CountedPages } from "../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../storage/restore/read-only-backend.ts";
@@ -154,8 +160,14 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const reader = new ReadOnlyBackend(pages);
   const keys = { ...rebuildIndex(reader, hashSeed, readCompactionMarks(reader).scheduled), reader };
   const hardState = log.hardState ?? { commit: 0 };
-  const logged = { entries: log.entries, hardState, snapshotTerm: start.term };
   const schema = readSchema(reader);
+  // Like a start, it also compares the last entries before the newest Raft snapshot.
+  const lastIgnored = Math.min(start.index, schema.consistentIndex - COMPARED_ENTRIES_MAX);
+  const earlier = starts.findLast(({ index }) => index <= lastIgnored) ?? starts[0]!;
+  const longer = earlier === start ? log : orWalError(() => readWal(place, earlier));
+  const all = longer instanceof WalError ? log.entries : longer.entries;
+  const entries = all.filter(({ index }) => index > lastIgnored);
+  const logged = { entries, hardState, snapshotTerm: start.term };
   const problem = inOneGo(comparingWithLog(keys, schema, logged));
   if (problem !== null) return { kind: "problem", text: problem };
   const revision = damagedValueIn(reader, log.entries, schema.consistentIndex);
@@ -197,12 +209,31 @@ export function warnOfLoss(world: World, file: FileId, path: string): void {
  * the lost keys. @throws ToolError if a loss is likely.
  */
 export function refuseLoss(world: World, file: FileId, path: string): void {
-  const lost = lostTreeOf(world, file, path);
-  if (lost?.isLikely !== true) return;
+  const tree = lostTreeOf(world, file, path);
+  const lost = tree?.isLikely === true ? tree : lossBesideLog(world, file, path);
+  if (lost === null) return;
   const start = lost.isProven ? "" : " To go on without them, start Skein once: it keeps a copy.";
   throw new ToolError(
     lost.isProven ? Exit.error : Exit.inDoubt,
     `${path}: ${lost.text}. A write could destroy them.${start} ` +
       `To get them back, run: ${recoverCommandFor(dataDirOf(path) ?? path)}`,
   );
+}
+
+function lossBesideLog(
+  world: World,
+  file: FileId,
+  path: string,
+): Pick<LostTree, "text" | "isProven"> | null {
+  const dataDir = dataDirOf(path);
+  // A start has already made its copy.
+  if (dataDir === null || hasStandingDoubt(world.disk, dataDir)) return null;
+  if (!world.disk.existsSync(`${dataDir}/member/wal`)) return null;
+  // Checksums prove more than the log can. The tool reports other damage itself, if it meets it.
+  if (new CountedPages(world.disk, file, path).hasChecksums) return null;
+  if (judgeWithProgress(world, file, path).problems.length > 0) return null;
+  const found = findingBesideLog(world, file, dataDir);
+  if (found?.kind === "problem") return { text: found.text, isProven: true };
+  if (found?.kind !== "doubt") return null;
+  return { text: `the database has probably lost keys: ${found.text}`, isProven: false };
 }

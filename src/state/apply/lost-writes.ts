@@ -40,7 +40,7 @@ const INDEXED_TARGETS = ["version", "createRevision", "modRevision"] as const;
 const PAUSE_ENTRIES = 64;
 
 /** A start keeps about so many applied entries, and `skeinutl check` must judge as a start does. */
-const COMPARED_ENTRIES_MAX = 5000;
+export const COMPARED_ENTRIES_MAX = 5000;
 /** Each put is compared with all ranges that were deleted after it. With more, none is judged. */
 const RANGES_MAX = 500;
 

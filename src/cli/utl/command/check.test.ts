@@ -46,6 +46,23 @@ test("a command that writes refuses a database in doubt, and the others warn", P
   }
 });
 
+test("a put that only the WAL misses counts, also before the newest snapshot", POSIX, async () => {
+  const member = new Recording();
+  member.send(put("a", "1"), put("b", "1"), put("c", "1"));
+  const other = new Recording();
+  other.send(put("a", "1"), put("lost", "1"), put("c", "1"));
+  const snapshotAt = (index: number, term: number) =>
+    [RecordType.snapshot, encodeSnapshot({ index, term, confState: null })] as const;
+  const { index, term } = other.entries.at(-1)!;
+  const wal = segmentOf([snapshotAt(0, 0), ...other.entries, snapshotAt(index, term)]);
+  const db = member.commit();
+  for (const line of [`check ${PATHS.db}`, "defrag --data-dir /data"]) {
+    const { code, text } = await run(worldWith({ db, wal }), line);
+    assert.equal(code, 7, text);
+    assert.match(text, /lacks the put/u);
+  }
+});
+
 test("check does not call a database sound while it warns of a loss", POSIX, async () => {
   const member = fill(new Recording(), 28);
   let db = member.commit();
