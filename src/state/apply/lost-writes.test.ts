@@ -13,7 +13,12 @@ import { writeCompactionMarks } from "../mvcc/store/compaction.ts";
 import { rebuildIndex } from "../mvcc/store/restore.ts";
 import type { Backend } from "../../storage/backend/backend.ts";
 import { writeAlarm } from "../../storage/schema/alarms.ts";
-import { raiseAuthRevision, writeAuthEnabled } from "../../storage/schema/auth.ts";
+import {
+  raiseAuthRevision,
+  writeAuthEnabled,
+  writeRole,
+  writeUser,
+} from "../../storage/schema/auth.ts";
 import { writeLease } from "../../storage/schema/leases.ts";
 import { readSettings, writeSettings } from "../../storage/schema/settings.ts";
 import { openMemoryBackend } from "../../storage/testing/memory/memory-backend.ts";
@@ -235,6 +240,31 @@ test("a creation of Kubernetes is missed, unless a compaction may have erased it
     "a compaction that etcd 3.4 has not counted": { log: [creation, REVOKE], prepare: compacted },
   }))
     assert.equal(missingPutOf(each), null, name);
+});
+
+test("access that an entry took away is a doubt, unless a later one may have given it back", () => {
+  const range = { key: utf8("a"), rangeEnd: utf8("") };
+  const prepare = (backend: Backend): void => {
+    const user = { name: utf8("eve"), password: utf8("old"), roles: ["r"], options: undefined };
+    writeUser(backend, user);
+    writeRole(backend, { name: utf8("r"), keyPermission: [{ permType: 0, ...range }] });
+  };
+  const password = { name: "eve", password: "", hashedPassword: btoa("new") };
+  const addUser = { case: "authUserAdd", value: { ...password, options: undefined } } as const;
+  for (const [revocation, grant] of [
+    [{ case: "authUserDelete", value: { name: "eve" } }, addUser],
+    [{ case: "authUserRevokeRole", value: { name: "eve", role: "r" } }, addUser],
+    [{ case: "authUserChangePassword", value: password }, addUser],
+    [{ case: "authRoleDelete", value: { role: "r" } }, ADD_ROLE],
+    [{ case: "authRoleRevokePermission", value: { role: "r", ...range } }, ADD_ROLE],
+  ] as const) {
+    const log = [revocation];
+    assert.match(missingPutOf({ log, prepare }) ?? "", /still grants/u, revocation.case);
+    assert.equal(missingPutOf({ log }), null, "it was applied");
+    assert.equal(missingPutOf({ log: [revocation, grant], prepare }), null, "it was undone");
+    const withUsers = (backend: Backend): void => [prepare, withAuth].forEach((f) => f(backend));
+    assert.equal(missingPutOf({ log, prepare: withUsers, user: "eve" }), null, "it was refused");
+  }
 });
 
 test("no put is missed whose key a dropped entry has changed again", () => {

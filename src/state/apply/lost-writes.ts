@@ -15,6 +15,7 @@ import type { LogRequest } from "../../proto/log-request.ts";
 import { peekV2Method } from "../../proto/v2-request.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
+import { Revocations } from "./lost-revocations.ts";
 import type { KeyIndex } from "../mvcc/index/key-index.ts";
 import { readCompactionMarks } from "../mvcc/store/compaction.ts";
 import type { RestoredIndex } from "../mvcc/store/restore.ts";
@@ -112,6 +113,7 @@ export function* findingMissingPut(
   const authRevision = isAuthEnabled(reader) ? readAuthRevision(reader) : null;
   const compacted = readCompactionMarks(reader).scheduled;
   const later = new LaterWrites();
+  const revocations = new Revocations(reader);
   // Only etcd before 3.5 stores no term. Its `applied` may also end before a grant.
   later.hasUnknownGrants = term === 0;
   // etcd 3.4 stores no consistent index for a compaction, so `applied` may end before it.
@@ -125,7 +127,12 @@ export function* findingMissingPut(
     if (!isNeutral(request)) return null;
     if (isAllowed(header, authRevision) && lacksPutOf(stored, request, later))
       return `it lacks the put of log entry ${entry.index}`;
+    // An administrator's request is not refused for an old auth revision.
+    const isAdmin = authRevision === null || header?.username === "root";
+    if (isAdmin && term !== 0 && revocations.isIgnored(request))
+      return `it still grants the access that log entry ${entry.index} took away`;
     later.add(request);
+    revocations.add(request);
   }
   return null;
 }
