@@ -76,6 +76,20 @@ test("a user has one limit over all addresses, and anonymous callers have none",
   assert.match(call("b:1", "alice"), /^8 skein: user alice exceeds 1 /);
 });
 
+test("a watch stream above the limit is told to try again", () => {
+  const { call } = newRig(1, 0);
+  assert.equal(call("a:1"), "ok");
+  assert.match(call("a:1", null, "etcdserverpb.Watch/Watch"), /^14 skein: address a/);
+});
+
+test("the creations of watchers leave half of a bucket to other calls", () => {
+  const buckets = new TokenBuckets(10);
+  let taken = 0;
+  while (buckets.hasSpare("a", 0) && buckets.take("a", 0)) taken += 1;
+  assert.equal(taken, 5);
+  assert.ok(buckets.hasSpare("a", 100));
+});
+
 test("renewals and health checks are neither counted nor refused", () => {
   const { call } = newRig(1, 1);
   for (const expected of [/^ok/, /^8/]) {

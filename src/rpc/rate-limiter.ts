@@ -35,6 +35,13 @@ export class TokenBuckets {
     return this.#current.size + this.#previous.size;
   }
 
+  /** True if the bucket has a token above its lower half. Takes none. */
+  hasSpare(key: string, nowMs: number): boolean {
+    const now = (nowMs / SECOND_MS) * this.#perSecond;
+    const fullAt = Math.max(now, this.#current.get(key) ?? this.#previous.get(key) ?? now);
+    return fullAt - now + 1 <= Math.ceil(this.#perSecond / 2) + TOLERANCE;
+  }
+
   /** Takes a token, or returns false. `nowMs` is monotonic. */
   take(key: string, nowMs: number): boolean {
     if (nowMs - this.#generationStartMs >= SECOND_MS || this.#current.size >= BUCKETS_MAX) {
@@ -88,39 +95,43 @@ export class RateLimiter implements Interceptor {
 
   /** The address is checked before authentication, so that it also limits guessing. */
   received(call: Call): WireError | null {
-    return isWatch(call) ? null : this.#takeForAddress(call);
+    return this.#take(this.#byAddress, call);
   }
 
   admit(call: Call): WireError | null {
-    return isWatch(call) ? null : this.#takeForUser(call);
+    return this.#take(this.#byUser, call);
   }
 
+  /** A creation waits and asks again, so it leaves half of each bucket to calls that cannot wait. */
   admitWatch(call: Call): WireError | null {
-    return this.#takeForAddress(call) ?? this.#takeForUser(call);
+    const nowMs = this.#clock.monotonicMs();
+    for (const limit of [this.#byAddress, this.#byUser]) {
+      const key = keyOf(limit, call);
+      if (key !== null && !limit.buckets.hasSpare(key, nowMs)) return errorOf(limit, key, call);
+    }
+    return this.received(call) ?? this.admit(call);
   }
 
-  #takeForAddress(call: Call): WireError | null {
-    const limit = this.#byAddress;
-    return applies(limit, call) ? this.#take(limit, hostOf(call.caller.address)) : null;
-  }
-
-  #takeForUser(call: Call): WireError | null {
-    const { user } = call.caller;
-    return user !== null && applies(this.#byUser, call) ? this.#take(this.#byUser, user) : null;
-  }
-
-  #take({ kind, perSecond, buckets, refusals }: Limit, key: string): WireError | null {
-    if (buckets.take(key, this.#clock.monotonicMs())) return null;
-    refusals.add(1);
-    const cause = `${kind} ${key} exceeds ${perSecond} requests per second`;
-    const message = `skein: ${cause}; retry with backoff, or raise --rate-limit-per-${kind}`;
-    return { code: Code.resourceExhausted, message };
+  #take(limit: Limit, call: Call): WireError | null {
+    const key = keyOf(limit, call);
+    if (key === null || limit.buckets.take(key, this.#clock.monotonicMs())) return null;
+    limit.refusals.add(1);
+    return errorOf(limit, key, call);
   }
 }
 
-/** Only its creations count. A client whose stream is refused gives all its watchers up. */
-function isWatch({ method }: Call): boolean {
-  return method.path === "etcdserverpb.Watch/Watch";
+/** The bucket of a call; null if the limit does not apply to it. */
+function keyOf(limit: Limit, call: Call): string | null {
+  if (!applies(limit, call)) return null;
+  return limit.kind === "address" ? hostOf(call.caller.address) : call.caller.user;
+}
+
+function errorOf({ kind, perSecond }: Limit, key: string, { method }: Call): WireError {
+  const cause = `${kind} ${key} exceeds ${perSecond} requests per second`;
+  const message = `skein: ${cause}; retry with backoff, or raise --rate-limit-per-${kind}`;
+  // After any other code, clients give all watchers of the stream up.
+  const isWatch = method.path === "etcdserverpb.Watch/Watch";
+  return { code: isWatch ? Code.unavailable : Code.resourceExhausted, message };
 }
 
 /** An in-process call is part of a call that was counted. Refusing it could leave a lock held. */

@@ -87,7 +87,7 @@ test("a write that the prefix quota has refused is a failure, and not unknown", 
 });
 
 test("each watch creation is recorded, and one above the rate waits for its turn", () => {
-  const { member, world, expectRecords } = newRig(2);
+  const { member, world, expectRecords } = newRig(6);
   const stream = member.open("Watch/Watch", () => {});
   for (const end of ["l", "a", "m"]) {
     const value = { ...pb.createWatchCreateRequest(), key, rangeEnd: utf8(end) };

@@ -150,7 +150,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
    */
   isCaughtUp(revision: number): boolean {
     const { size } = this.#watchers;
-    if (size === 0 || this.liveWatchers !== size) return false;
+    if (size === 0 || this.liveWatchers !== size || this.#delayed?.isEmpty === false) return false;
     for (const watcher of this.#future) {
       if (watcher.startRevision > revision) return false;
       this.#future.delete(watcher);
@@ -178,7 +178,9 @@ export class WatchStream implements WatchOwner, BatchOwner {
   #handle(request: WatchRequest["requestUnion"]): boolean {
     if (request?.case === "cancelRequest") this.#cancel(request.value.watchId);
     if (request?.case !== "createRequest") return true;
-    if (this.#context.calls.admitWatch(this.callId) !== null) return false;
+    const isLimited = this.#context.calls.admitWatch(this.callId) !== null;
+    // A caller without the permission is refused at once, so that it holds no memory.
+    if (isLimited && this.#authorize(request.value) === null) return false;
     this.#create(request.value);
     return true;
   }
