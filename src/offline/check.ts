@@ -166,7 +166,11 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const earlier = starts.findLast(({ index }) => index <= lastIgnored) ?? starts[0]!;
   const longer = earlier === start ? log : orWalError(() => readWal(place, earlier));
   const all = longer instanceof WalError ? log.entries : longer.entries;
-  const entries = all.filter(({ index }) => index > lastIgnored);
+  // A snapshot that the member has received replaces the entries of another term before it.
+  const received = starts.findLast(({ index, term }) =>
+    all.some((entry) => entry.index === index && entry.term !== term),
+  );
+  const entries = all.filter(({ index }) => index > Math.max(lastIgnored, received?.index ?? 0));
   const logged = { entries, hardState, snapshotTerm: start.term };
   const problem = inOneGo(comparingWithLog(keys, schema, logged));
   if (problem !== null) return { kind: "problem", text: problem };

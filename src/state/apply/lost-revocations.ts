@@ -2,7 +2,6 @@
 // the users or roles leaves no other trace. See `findingMissingPut` in `lost-writes.ts`.
 
 import { compareBytes } from "../../base/text.ts";
-import { fromBase64 } from "../../proto/json/base64.ts";
 import type { LogRequest } from "../../proto/log-request.ts";
 import type { BackendReader } from "../../storage/backend/backend.ts";
 import { readRole, readUser } from "../../storage/schema/auth.ts";
@@ -30,8 +29,10 @@ export class Revocations {
         return value.name !== ROOT && this.#user(value.name)?.roles.includes(value.role) === true;
       case "authUserChangePassword": {
         const stored = this.#user(value.name)?.password;
-        const wanted = fromBase64(value.hashedPassword);
-        return !!stored?.length && !!wanted?.length && compareBytes(stored, wanted) !== 0;
+        const wanted = Buffer.from(value.hashedPassword, "base64");
+        // etcd keeps the old password if the text is not in the standard form.
+        if (wanted.length === 0 || wanted.toString("base64") !== value.hashedPassword) return false;
+        return stored !== undefined && stored.length > 0 && compareBytes(stored, wanted) !== 0;
       }
       case "authRoleDelete":
         return value.role !== ROOT && this.#role(value.role) !== null;

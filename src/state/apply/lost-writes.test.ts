@@ -265,6 +265,8 @@ test("access that an entry took away is a doubt, unless a later one may have giv
     const withUsers = (backend: Backend): void => [prepare, withAuth].forEach((f) => f(backend));
     assert.equal(missingPutOf({ log, prepare: withUsers, user: "eve" }), null, "it was refused");
   }
+  const value = { ...password, hashedPassword: "abc" };
+  assert.equal(missingPutOf({ log: [{ case: "authUserChangePassword", value }], prepare }), null);
 });
 
 test("no put is missed whose key a dropped entry has changed again", () => {

@@ -12,7 +12,7 @@ import { put } from "../../../offline/recover/testing/requests.ts";
 import type { World } from "../../../offline/world.ts";
 import { copyingAside } from "../../../replica/storage/doubt.ts";
 import { bytesOf } from "../../../storage/restore/testing/rig.ts";
-import { encodeSnapshot } from "../../../storage/wal/codec.ts";
+import { encodeSnapshot, encodeState } from "../../../storage/wal/codec.ts";
 import { RecordType } from "../../../storage/wal/format.ts";
 import { runUtl } from "../run.ts";
 
@@ -54,13 +54,25 @@ test("a put that only the WAL misses counts, also before the newest snapshot", P
   const snapshotAt = (index: number, term: number) =>
     [RecordType.snapshot, encodeSnapshot({ index, term, confState: null })] as const;
   const { index, term } = other.entries.at(-1)!;
-  const wal = segmentOf([snapshotAt(0, 0), ...other.entries, snapshotAt(index, term)]);
+  const commit = [RecordType.state, encodeState({ term, vote: 0n, commit: index })] as const;
+  const wal = segmentOf([snapshotAt(0, 0), ...other.entries, commit, snapshotAt(index, term)]);
   const db = member.commit();
   for (const line of [`check ${PATHS.db}`, "defrag --data-dir /data"]) {
     const { code, text } = await run(worldWith({ db, wal }), line);
     assert.equal(code, 7, text);
     assert.match(text, /lacks the put/u);
   }
+  const stale = other.entries.slice(0, -1).map((entry) => ({ ...entry, term: term - 1 }));
+  const last = other.entries.at(-1)!;
+  const replaced = segmentOf([
+    snapshotAt(0, 0),
+    ...stale,
+    snapshotAt(index - 1, term),
+    last,
+    commit,
+  ]);
+  const { code, text } = await run(worldWith({ db, wal: replaced }), `check ${PATHS.db}`);
+  assert.equal(code, 0, text);
 });
 
 test("check does not call a database sound while it warns of a loss", POSIX, async () => {
