@@ -6,7 +6,14 @@ import { needs } from "../../src/base/testing/needs.ts";
 import { withTempDir } from "../../test/integration/program.ts";
 import { type Run, RUNS } from "./long-runs.ts";
 import { SUITES } from "./suites.ts";
-import { assertUnchanged, atFullSize, cleanCommit, runLanes, selectRuns } from "./qualify.ts";
+import {
+  assertUnchanged,
+  atFullSize,
+  cleanCommit,
+  runLanes,
+  selectRuns,
+  shippedChanges,
+} from "./qualify.ts";
 
 const namesOf = (runs: readonly Run[]): string[] => runs.map(({ name }) => name).sort();
 
@@ -65,5 +72,27 @@ test("only the table may differ from the commit that a row names", needs("a POSI
     assert.throws(() => assertUnchanged(dir, commit), /code$/);
     shell(COMMIT);
     assert.throws(() => assertUnchanged(dir, commit), /code$/);
+  }),
+);
+
+test("tests and documents are no changes of the shipped code", needs("a POSIX shell"), () =>
+  withTempDir(async (dir) => {
+    const env = { PATH: process.env["PATH"], HOME: dir };
+    const shell = (line: string): string => execSync(line, { cwd: dir, env, encoding: "utf8" });
+    const commitFile = (file: string): string => {
+      shell(
+        `echo >>${file} && git add . && git -c user.name=a -c user.email=a@a.test commit -qm ${file}`,
+      );
+      return `${cleanCommit(dir)}: ${file}`;
+    };
+    shell("git init -qb main && mkdir -p src/a/testing deploy scripts/test");
+    commitFile("src/a/b.ts");
+    const frozen = cleanCommit(dir);
+    ["src/a/b.test.ts", "src/a/testing/b.ts", "src/a/README.md", "scripts/test/c.cjs"].forEach(
+      commitFile,
+    );
+    assert.deepEqual(shippedChanges(dir, frozen), []);
+    const changes = ["src/a/b.ts", "deploy/skein.service", "scripts/start.cjs"].map(commitFile);
+    assert.deepEqual(shippedChanges(dir, frozen), changes);
   }),
 );

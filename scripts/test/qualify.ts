@@ -12,7 +12,15 @@ import { ORACLE_MODULES } from "../../test/compat/oracles/oracles.ts";
 import { install, PACKAGES } from "../../test/compat/programs/install.ts";
 import { mapConcurrently, runJob } from "./job.ts";
 import { type Run, RUNS, SEED } from "./long-runs.ts";
-import { objections, readResults, RESULTS_FILE, rowsOf, withRow } from "./results.ts";
+import {
+  frozenCommitOf,
+  objections,
+  readResults,
+  RESULTS_FILE,
+  rowsOf,
+  withFreeze,
+  withRow,
+} from "./results.ts";
 import type { Lane } from "./suites.ts";
 import { sweep, SWEPT_SUITES } from "./sweep.ts";
 
@@ -30,6 +38,22 @@ const TIMEOUT_MINUTES: Readonly<Record<Lane, number>> = {
   shared: 45,
   alone: 90,
 };
+/** What users run, from a package or from a clone, as path patterns of Git. */
+const SHIPPED_CODE = [
+  "src",
+  "console",
+  "deploy",
+  "proto",
+  "package.json",
+  "package-lock.json",
+  "scripts/exports",
+  "scripts/package",
+  "scripts/run.sh",
+  ":(glob)scripts/*.cjs",
+  ":!*.test.ts",
+  ":!*/testing/*",
+  ":!*.md",
+];
 
 /** Without names, the runs that have no row. @throws Error for an unknown name. */
 export function selectRuns(names: readonly string[], table: string): Run[] {
@@ -88,6 +112,13 @@ export function cleanCommit(root: string): string {
   return git(root, "rev-parse", "--short=8", "HEAD");
 }
 
+/** The id and title of each commit after `frozen` that changes the shipped code, oldest first. */
+export function shippedChanges(root: string, frozen: string): string[] {
+  const format = ["--reverse", "--abbrev=8", "--format=%h: %s"];
+  const log = git(root, "log", ...format, `${frozen}..HEAD`, "--", ...SHIPPED_CODE);
+  return log === "" ? [] : log.split("\n");
+}
+
 async function qualify(run: Run, commit: string): Promise<void> {
   const { name, size, amount, lane } = run;
   const time = new Date().toISOString().slice(0, 19);
@@ -105,7 +136,10 @@ async function qualify(run: Run, commit: string): Promise<void> {
   });
   assertUnchanged(ROOT, commit);
   // Read again, because a person may have added a reason meanwhile.
-  const table = withRow(readResults(ROOT), run, commit, job);
+  const earlier = readResults(ROOT);
+  const frozen = frozenCommitOf(earlier) ?? commit;
+  const changes = shippedChanges(ROOT, frozen);
+  const table = withFreeze(withRow(earlier, run, commit, job), frozen, changes);
   const partial = path.join(ROOT, LOG_DIR, `results-${process.pid}`);
   writeFileSync(partial, table);
   renameSync(partial, path.join(ROOT, RESULTS_FILE));

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Run } from "./long-runs.ts";
-import { objections, rowsOf, withRow } from "./results.ts";
+import { frozenCommitOf, objections, rowsOf, withFreeze, withRow } from "./results.ts";
 
 const A: Run = {
   name: "a",
@@ -76,6 +76,19 @@ test("a reason stays with its run, and excuses no later failure", () => {
   assert.match(table, /Reason: x \| y/);
   assert.match(add(table, A, "0 passed, 3 failed"), /3 failed\. \| red on abc \|/);
   assert.doesNotMatch(add(table, A, GREEN), /Reason: x/);
+});
+
+test("the page begins with the frozen commit and the later changes of the shipped code", () => {
+  const table = add("", A, GREEN);
+  assert.equal(frozenCommitOf(table), undefined);
+  assert.match(
+    withFreeze(table, "c1", []),
+    /^# .*\n\n.* c1\. No later commit changes it\.\n\n`npm/,
+  );
+  const page = withFreeze(table, "c1", ["c2: Fix a", "c3: Fix b"]);
+  assert.match(page, /\n\n- c2: Fix a\n- c3: Fix b\n\n`npm/);
+  assert.equal(frozenCommitOf(page), "c1");
+  assert.deepEqual(rowsOf(page), rowsOf(table));
 });
 
 test("a release needs a row for each suite and variant, and a reason for each red row", () => {

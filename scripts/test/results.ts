@@ -7,9 +7,9 @@ import { type Run, SEED } from "./long-runs.ts";
 /** Path from the root. */
 export const RESULTS_FILE = "test/RESULTS.md";
 
-const HEAD = `# Test results
-
-\`npm run qualify\` writes this table. Each row is the latest run of a long suite, on the commit
+const TITLE = "# Test results\n\n";
+const FROZEN = "The shipped code was frozen at commit ";
+const HEAD = `${TITLE}\`npm run qualify\` writes this table. Each row is the latest run of a long suite, on the commit
 that it names. To repeat a run, use \`npm run long -- SUITE --seed ${SEED} --size SIZE\`.
 
 - **Size:** \`full\` is the whole suite, and \`ci\` is a small sample of it. Further arguments
@@ -99,6 +99,22 @@ export function withRow(text: string, run: Run, commit: string, job: JobResult):
   rows.set(run.name, `| ${cells.join(" | ")} |`);
   const names = [...rows.keys()].sort();
   return HEAD + names.map((name) => `${rows.get(name)}\n`).join("");
+}
+
+/** The commit at which the qualification began; undefined if the table names none. */
+export function frozenCommitOf(text: string): string | undefined {
+  return new RegExp(`^${FROZEN}(\\w+)\\.`, "m").exec(text)?.[1];
+}
+
+/**
+ * The table of `withRow`, with the frozen commit at its top.
+ * @param changes A line for each later commit that changes the shipped code, the oldest first.
+ */
+export function withFreeze(table: string, frozen: string, changes: readonly string[]): string {
+  const list = changes.map((change) => `- ${change}\n`).join("");
+  const since =
+    list === "" ? "No later commit changes it.\n" : `These commits change it:\n\n${list}`;
+  return `${TITLE}${FROZEN}${frozen}. ${since}\n${table.slice(TITLE.length)}`;
 }
 
 /** Why the table forbids a release: each run needs a green row, or a red one with a reason. */
