@@ -28,7 +28,14 @@ import { rebuildIndex } from "../state/mvcc/store/restore.ts";
 import { CountedPages } from "../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../storage/restore/read-only-backend.ts";
 import { readSchema } from "../storage/schema/open-schema.ts";
-import { readWal, validSnapshots, WalError } from "../storage/wal/wal.ts";
+import {
+  readWal,
+  validSnapshots,
+  type WalContent,
+  WalError,
+  type WalLocation,
+  type WalStart,
+} from "../storage/wal/wal.ts";
 import { damagedValueIn } from "./damaged-values.ts";
 import { newProgress, type World } from "./world.ts";
 
@@ -163,9 +170,11 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const schema = readSchema(reader);
   // Like a start, it also compares the last entries before the newest Raft snapshot.
   const lastIgnored = Math.min(start.index, schema.consistentIndex - COMPARED_ENTRIES_MAX);
-  const earlier = starts.findLast(({ index }) => index <= lastIgnored) ?? starts[0]!;
-  const longer = earlier === start ? log : orWalError(() => readWal(place, earlier));
-  const all = longer instanceof WalError ? log.entries : longer.entries;
+  const earliest = Math.max(
+    0,
+    starts.findLastIndex(({ index }) => index <= lastIgnored),
+  );
+  const all = entriesFromFirstOf(place, starts.slice(earliest, -1)) ?? log.entries;
   // A snapshot that the member has received replaces the entries of another term before it.
   const received = starts.findLast(({ index, term }) =>
     all.some((entry) => entry.index === index && entry.term !== term),
@@ -186,6 +195,21 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   if (lastIndex >= schema.consistentIndex) return null;
   const text = `its WAL can be read only to entry ${lastIndex} of ${schema.consistentIndex}`;
   return { kind: "warning", text };
+}
+
+/**
+ * The entries after the first of `starts` from which the WAL can be read, or null. A snapshot that
+ * the member has received leaves a gap before it.
+ */
+function entriesFromFirstOf(
+  place: WalLocation,
+  starts: readonly WalStart[],
+): WalContent["entries"] | null {
+  for (const start of starts) {
+    const log = orWalError(() => readWal(place, start));
+    if (!(log instanceof WalError)) return log.entries;
+  }
+  return null;
 }
 
 /** A WAL that is elsewhere is no sign of damage, and a start repairs a torn end. */

@@ -19,7 +19,8 @@ export { SEGMENT_BYTES, SLOW_SYNC_MS, WalError } from "./types.ts";
 export { encodeMetadata } from "./codec.ts";
 export { createWal, DAMAGED_DIRECTORY, openingWal, openWal } from "./open.ts";
 
-type WalLocation = Pick<WalOptions, "disk" | "dir">;
+/** The directory of a WAL. */
+export type WalLocation = Pick<WalOptions, "disk" | "dir">;
 
 /** True when `dir` holds a segment: the member restarts instead of bootstrapping. */
 export function walExists(place: WalLocation): boolean {

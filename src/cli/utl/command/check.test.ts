@@ -46,13 +46,14 @@ test("a command that writes refuses a database in doubt, and the others warn", P
   }
 });
 
+const snapshotAt = (index: number, term: number) =>
+  [RecordType.snapshot, encodeSnapshot({ index, term, confState: null })] as const;
+
 test("a put that only the WAL misses counts, also before the newest snapshot", POSIX, async () => {
   const member = new Recording();
   member.send(put("a", "1"), put("b", "1"), put("c", "1"));
   const other = new Recording();
   other.send(put("a", "1"), put("lost", "1"), put("c", "1"));
-  const snapshotAt = (index: number, term: number) =>
-    [RecordType.snapshot, encodeSnapshot({ index, term, confState: null })] as const;
   const { index, term } = other.entries.at(-1)!;
   const commit = [RecordType.state, encodeState({ term, vote: 0n, commit: index })] as const;
   const wal = segmentOf([snapshotAt(0, 0), ...other.entries, commit, snapshotAt(index, term)]);
@@ -73,6 +74,25 @@ test("a put that only the WAL misses counts, also before the newest snapshot", P
   ]);
   const { code, text } = await run(worldWith({ db, wal: replaced }), `check ${PATHS.db}`);
   assert.equal(code, 0, text);
+});
+
+test("a gap before a received snapshot hides no later put from check", POSIX, async () => {
+  const before = ["p", "q", "r", "s"].map((key) => put(key, "1"));
+  const member = new Recording();
+  member.send(...before, put("b", "1"), put("c", "1"));
+  const other = new Recording();
+  other.send(...before, put("lost", "1"), put("c", "1"));
+  const { index, term } = other.entries.at(-1)!;
+  const wal = segmentOf([
+    snapshotAt(0, 0),
+    ...other.entries.slice(0, -5),
+    snapshotAt(index - 3, term),
+    ...other.entries.slice(-3),
+    [RecordType.state, encodeState({ term, vote: 0n, commit: index })],
+    snapshotAt(index, term),
+  ]);
+  const { code, text } = await run(worldWith({ db: member.commit(), wal }), `check ${PATHS.db}`);
+  assert.equal(code, 7, text);
 });
 
 test("check does not call a database sound while it warns of a loss", POSIX, async () => {
