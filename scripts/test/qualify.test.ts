@@ -80,9 +80,8 @@ test("tests and documents are no changes of the shipped code", needs("a POSIX sh
     const env = { PATH: process.env["PATH"], HOME: dir };
     const shell = (line: string): string => execSync(line, { cwd: dir, env, encoding: "utf8" });
     const commitFile = (file: string): string => {
-      shell(
-        `echo >>${file} && git add . && git -c user.name=a -c user.email=a@a.test commit -qm ${file}`,
-      );
+      shell(`echo >>${file} && git add .`);
+      shell(`git -c user.name=a -c user.email=a@a.test commit -qm ${file}`);
       return `${cleanCommit(dir)}: ${file}`;
     };
     shell("git init -qb main && mkdir -p src/a/testing deploy scripts/test");

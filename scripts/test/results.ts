@@ -9,7 +9,8 @@ export const RESULTS_FILE = "test/RESULTS.md";
 
 const TITLE = "# Test results\n\n";
 const FROZEN = "The shipped code was frozen at commit ";
-const HEAD = `${TITLE}\`npm run qualify\` writes this table. Each row is the latest run of a long suite, on the commit
+const HEAD = `${TITLE}\
+\`npm run qualify\` writes this table. Each row is the latest run of a long suite, on the commit
 that it names. To repeat a run, use \`npm run long -- SUITE --seed ${SEED} --size SIZE\`.
 
 - **Size:** \`full\` is the whole suite, and \`ci\` is a small sample of it. Further arguments

@@ -10,7 +10,7 @@ import { readRole, readUser } from "../../storage/schema/auth.ts";
 const ROOT = "root";
 
 /** Judges the applied requests about users and roles, from the newest to the oldest. */
-export class Revocations {
+export class RevokedAccess {
   readonly #reader: BackendReader;
   /** The users and the roles to which a later request may have given access again. */
   readonly #users = new Set<string>();

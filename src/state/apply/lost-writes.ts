@@ -15,7 +15,7 @@ import type { LogRequest } from "../../proto/log-request.ts";
 import { peekV2Method } from "../../proto/v2-request.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
-import { Revocations } from "./lost-revocations.ts";
+import { RevokedAccess } from "./lost-revocations.ts";
 import type { KeyIndex } from "../mvcc/index/key-index.ts";
 import { readCompactionMarks } from "../mvcc/store/compaction.ts";
 import type { RestoredIndex } from "../mvcc/store/restore.ts";
@@ -113,7 +113,7 @@ export function* findingMissingPut(
   const authRevision = isAuthEnabled(reader) ? readAuthRevision(reader) : null;
   const compacted = readCompactionMarks(reader).scheduled;
   const later = new LaterWrites();
-  const revocations = new Revocations(reader);
+  const revocations = new RevokedAccess(reader);
   // Only etcd before 3.5 stores no term. Its `applied` may also end before a grant.
   later.hasUnknownGrants = term === 0;
   // etcd 3.4 stores no consistent index for a compaction, so `applied` may end before it.
