@@ -334,13 +334,18 @@ export function isAuthRefusal(message: string): boolean {
   return AUTH_REFUSALS.has(message);
 }
 
+const RATE_FLAG = /--rate-limit-per-\w+$/u;
+
 /**
  * Names the limit that has ended a call with this status, or returns null if none has. The name is
  * the error's text without its remedy, and without the sizes and names that differ between calls.
  */
 export function limitOf(code: Code, message: string): string | null {
-  if (code !== Code.resourceExhausted && !OTHER_LIMITS.has(message)) return null;
-  return /--rate-limit-per-\w+$/u.exec(message)?.[0] ?? message.split(/;| \(/u, 1)[0]!;
+  // A rate limit ends a Watch call with Unavailable.
+  const isFull = code === Code.resourceExhausted;
+  const rateFlag = isFull || code === Code.unavailable ? RATE_FLAG.exec(message) : null;
+  if (rateFlag !== null) return rateFlag[0];
+  return isFull || OTHER_LIMITS.has(message) ? message.split(/;| \(/u, 1)[0]! : null;
 }
 
 /**

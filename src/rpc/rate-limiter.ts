@@ -13,6 +13,8 @@ export const BUCKETS_MAX = 32_768;
 const SECOND_MS = 1000;
 /** Keeps floating-point rounding from refusing the last request of a burst, in tokens. */
 const TOLERANCE = 0.01;
+/** Without these, calls that keep a bucket low would keep a new watcher waiting for ever. */
+const RESERVED_CREATIONS_PER_SECOND = 1;
 
 /**
  * A token bucket for each key, which holds one second's requests. A full bucket needs no entry, so
@@ -67,6 +69,8 @@ interface Limit {
   readonly kind: "address" | "user";
   readonly perSecond: number;
   readonly buckets: TokenBuckets;
+  /** The creations of watchers that pass although `buckets` has no spare token. */
+  readonly reserved: TokenBuckets;
   readonly refusals: Counter;
 }
 
@@ -86,6 +90,7 @@ export class RateLimiter implements Interceptor {
       kind,
       perSecond,
       buckets: new TokenBuckets(perSecond),
+      reserved: new TokenBuckets(RESERVED_CREATIONS_PER_SECOND),
       refusals: refusals.with(kind),
     });
     this.#clock = clock;
@@ -102,14 +107,24 @@ export class RateLimiter implements Interceptor {
     return this.#take(this.#byUser, call);
   }
 
-  /** A creation waits and asks again, so it leaves half of each bucket to calls that cannot wait. */
+  /** A creation waits and asks again, so it leaves half of each bucket to the other calls. */
   admitWatch(call: Call): WireError | null {
     const nowMs = this.#clock.monotonicMs();
-    for (const limit of [this.#byAddress, this.#byUser]) {
+    const limits = [this.#byAddress, this.#byUser];
+    for (const limit of limits) {
       const key = keyOf(limit, call);
-      if (key !== null && !limit.buckets.hasSpare(key, nowMs)) return errorOf(limit, key, call);
+      if (key === null || limit.buckets.hasSpare(key, nowMs)) continue;
+      if (limit.reserved.hasSpare(key, nowMs)) continue;
+      limit.refusals.add(1);
+      return errorOf(limit, key, call);
     }
-    return this.received(call) ?? this.admit(call);
+    for (const limit of limits) {
+      const key = keyOf(limit, call);
+      if (key === null) continue;
+      if (!limit.buckets.hasSpare(key, nowMs)) limit.reserved.take(key, nowMs);
+      limit.buckets.take(key, nowMs);
+    }
+    return null;
   }
 
   #take(limit: Limit, call: Call): WireError | null {

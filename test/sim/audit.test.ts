@@ -5,7 +5,7 @@ import { FULL_TIER } from "../../src/base/testing/tier.ts";
 import * as pb from "../../src/proto/gen/etcdserverpb.ts";
 import { encodeLockRequestToBytes } from "../../src/proto/gen/v3lockpb.ts";
 import { AuditLog } from "../../src/rpc/audit/audit-log.ts";
-import { prefixQuotaExceeded } from "../../src/rpc/errors.ts";
+import { prefixQuotaExceeded, WIRE_ERRORS } from "../../src/rpc/errors.ts";
 import { RateLimiter } from "../../src/rpc/rate-limiter.ts";
 import { Code } from "../../src/rpc/rpc.ts";
 import { auditRig, parseLines } from "../../src/rpc/testing/audit-rig.ts";
@@ -14,6 +14,11 @@ import { LeaseWorld } from "./lease/world.ts";
 const key = utf8("k");
 const PUT = { ...pb.createPutRequest(), key };
 const RANGE = { ...pb.createRangeRequest(), key, rangeEnd: utf8("l") };
+
+function creationUpTo(end: string): Uint8Array {
+  const value = { ...pb.createWatchCreateRequest(), key, rangeEnd: utf8(end) };
+  return pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } });
+}
 
 function newRig(rateLimitPerAddress = 0) {
   const world = new LeaseWorld(1);
@@ -87,15 +92,9 @@ test("a write that the prefix quota has refused is a failure, and not unknown", 
 });
 
 test("each watch creation is recorded, and one above the rate waits for its turn", () => {
-  const { member, world, expectRecords } = newRig(6);
+  const { member, world, expectRecords } = newRig(4);
   const stream = member.open("Watch/Watch", () => {});
-  for (const end of ["l", "a", "m"]) {
-    const value = { ...pb.createWatchCreateRequest(), key, rangeEnd: utf8(end) };
-    member.send(
-      stream,
-      pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } }),
-    );
-  }
+  for (const end of ["l", "a", "m"]) member.send(stream, creationUpTo(end));
   const admitted = [
     { outcome: "success", revision: 1, request: { key: "k", range_end: "l" } },
     { outcome: "failure", error: "mvcc: watcher range is empty", request: { range_end: "a" } },
@@ -104,6 +103,37 @@ test("each watch creation is recorded, and one above the rate waits for its turn
   world.clock.runFor(500);
   expectRecords(...admitted, { outcome: "success", request: { range_end: "m" } });
   member.cancel(stream);
+});
+
+test("calls at the limit leave one watch creation a second", () => {
+  const { member, world } = newRig(10);
+  let created = 0;
+  const stream = member.open("Watch/Watch", () => (created += 1));
+  const read = () => member.call("Range", pb.encodeRangeRequestToBytes(RANGE), () => {});
+  for (let i = 0; i < 9; i++) read();
+  for (let i = 0; i < 9; i++) member.send(stream, creationUpTo("l"));
+  for (let ms = 0; ms < 3500; ms += 50) {
+    read();
+    world.clock.runFor(50);
+  }
+  assert.equal(created, 4);
+});
+
+test("a caller without the permission gets no more refusals than its rate allows", (t) => {
+  const { member, world } = newRig(10);
+  const { access } = member.replica.service.shared;
+  t.mock.method(access, "check", () => WIRE_ERRORS.permissionDenied);
+  let refusals = 0;
+  let end: Code | null = null;
+  const stream = member.open(
+    "Watch/Watch",
+    () => (refusals += 1),
+    (outcome) => (end = outcome.ok ? Code.ok : outcome.code),
+  );
+  for (let i = 0; i < 100; i++) member.send(stream, creationUpTo("l"));
+  world.clock.runFor(100);
+  assert.equal(refusals, 6);
+  assert.equal(end, Code.unavailable);
 });
 
 test("a lock is one record and one request, and a renewal is none", () => {

@@ -85,4 +85,5 @@ test("only the errors of limits are logged, without what the client has chosen",
   assert.equal(limitOf(compacted.code, compacted.message), null);
   const limited = "skein: user ann exceeds 5 requests per second; raise --rate-limit-per-user";
   assert.equal(limitOf(Code.resourceExhausted, limited), "--rate-limit-per-user");
+  assert.equal(limitOf(Code.unavailable, limited), "--rate-limit-per-user");
 });

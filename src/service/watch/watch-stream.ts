@@ -177,11 +177,13 @@ export class WatchStream implements WatchOwner, BatchOwner {
   /** Returns false, and does nothing, if the request must wait for a rate limit. */
   #handle(request: WatchRequest["requestUnion"]): boolean {
     if (request?.case === "cancelRequest") this.#cancel(request.value.watchId);
-    if (request?.case !== "createRequest") return true;
-    const isLimited = this.#context.calls.admitWatch(this.callId) !== null;
-    // A caller without the permission is refused at once, so that it holds no memory.
-    if (isLimited && this.#authorize(request.value) === null) return false;
-    this.#create(request.value);
+    if (request?.case !== "createRequest" || this.#refusal !== null) return true;
+    const excess = this.#context.calls.admitWatch(this.callId);
+    const denial = this.#authorize(request.value);
+    if (excess !== null && denial === null) return false;
+    this.#create(request.value, denial);
+    // A caller without the permission may neither hold memory by waiting nor exceed the limit.
+    if (excess !== null) this.#refuse(excess);
     return true;
   }
 
@@ -331,11 +333,10 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#watchers.clear();
   }
 
-  #create(request: WatchCreateRequest): void {
+  #create(request: WatchCreateRequest, denial: string | null): void {
     const { store, hub, memory, calls } = this.#context;
     const revision = store.currentRevision;
     const spec = readSpec(request);
-    const denial = this.#authorize(request);
     let reason = "";
     if (request.startRevision < 0) reason = REASON_COMPACTED;
     else if (denial !== null) reason = denial;

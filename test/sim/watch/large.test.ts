@@ -348,7 +348,7 @@ test("requests behind a rate limit keep their order, and their memory ends with 
   world.say(callId, { case: "cancelRequest", value: { watchId: 2n } });
   for (const watchId of [3n, 4n]) world.watch(callId, "k", { watchId });
   world.say(callId, { case: "progressRequest", value: {} });
-  world.clock.runFor(2500);
+  world.clock.runFor(500);
   world.drain(callId);
   const answers = world.responses(callId).map((each) => `${each.watchId} ${each.canceled}`);
   assert.deepEqual(answers, ["1 false", "2 false", "2 true", "3 false"]);
