@@ -300,6 +300,12 @@ export const RENDERING_CHECKS: Record<string, () => void | Promise<void>> = {
 
   "no selector takes read replicas for voters, or the reverse": checkReplicaSelectors,
 
+  "the certificates name the pods of read replicas, whatever the namespace is called"() {
+    const args = ["template", "skein", CHART, "--namespace=a-peers", `--set=${EVERYTHING}`];
+    const names = execFileSync("helm", args, { encoding: "utf8" }).match(/\*\.skein-read[\w.-]+/g);
+    assert.deepEqual([...new Set(names)], ["*.skein-read-peers.a-peers.svc.cluster.local"]);
+  },
+
   "without read replicas nothing shows them, and their number restarts no pod"() {
     for (const values of [OWN_SECRETS, EVERYTHING]) checkWithoutReplicas(values);
   },
