@@ -61,6 +61,10 @@ for (const [ver, learners] of [
       world.call(leader, "Cluster/MemberAdd", encodeMemberAddRequestToBytes(request));
     }
     assert.equal(membership.confState().learners.length, learners);
+    assert.match(
+      leader.member!.metricsText(),
+      RegExp(`^skein_server_max_learners ${learners}$`, "m"),
+    );
     assert.equal(group.lastIndex - lastIndex, learners, "a refused learner is not in the log");
 
     // etcd proposes a learner without a check, and so does a member that is behind.
