@@ -10,6 +10,7 @@ import {
   assertUnchanged,
   atFullSize,
   cleanCommit,
+  limitMinutesOf,
   runLanes,
   selectRuns,
   shippedChanges,
@@ -37,6 +38,10 @@ test("a run at full size has no smaller amount, and a simulation gets a longer t
   assert.equal(full("cluster-sim").amount, "");
   assert.equal(full("cluster-sim").lane, "deterministic");
   assert.equal(full("abuse").lane, "alone");
+});
+
+test("no run has a time limit near its usual duration", () => {
+  for (const run of RUNS) assert.ok(limitMinutesOf(run) > 1.5 * run.minutes, run.name);
 });
 
 test("a suite runs only beside those that its lane allows", async () => {

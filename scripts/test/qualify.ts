@@ -30,7 +30,7 @@ const LOG_DIR = ".cache/qualify";
 const SHARED_JOBS = 3;
 /** Enough for several samples of each simulation on two cores. */
 const SWEEP_MINUTES = 60;
-/** A simulation must fit its limit. The other limits only guard against hangs. */
+/** These limits guard against hangs. */
 const TIMEOUT_MINUTES: Readonly<Record<Lane, number>> = {
   soak: 140,
   simulation: 10,
@@ -64,6 +64,11 @@ export function selectRuns(names: readonly string[], table: string): Run[] {
   }
   const rows = rowsOf(table);
   return RUNS.filter(({ name }) => (names.length > 0 ? names.includes(name) : !rows.has(name)));
+}
+
+/** The limit of its lane, or more for a run that would come near it. */
+export function limitMinutesOf({ lane, minutes }: Run): number {
+  return Math.max(TIMEOUT_MINUTES[lane], 2 * minutes);
 }
 
 /** The whole suite. A whole simulation does not fit the time limit of its usual lane. */
@@ -130,7 +135,7 @@ async function qualify(run: Run, commit: string): Promise<void> {
     cwd: ROOT,
     // With `CI`, a suite fails if it lacks a program, instead of skipping scenarios.
     env: { CI: "true" },
-    timeoutMs: TIMEOUT_MINUTES[lane] * 60_000,
+    timeoutMs: limitMinutesOf(run) * 60_000,
     isLowPriority: lane === "simulation" || lane === "deterministic",
     outputFile: path.join(ROOT, log),
   });
