@@ -332,9 +332,8 @@ export class StartSequence {
   *#checkRestored(restored: Joining): Steps<void> {
     const { platform, config, peerPort } = this.#options;
     const isAlone = restored.members.length === 1;
-    const callers = isAlone
-      ? yield* listenForMembers(this.#routine, peerPort, 0, restored.memberId)
-      : [];
+    // The old cluster knows this member by another id if it has ever replaced it.
+    const callers = isAlone ? yield* listenForMembers(this.#routine, peerPort, 0, restored) : [];
     const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
       if (isAlone) checkRestoredAlone(scoped, restored, callers, done);
       else checkRestoredStart(scoped, restored, done);

@@ -6,6 +6,7 @@ import { callerOf } from "../../consensus/transport/raft-routes.ts";
 import { type PeerPort, UNAVAILABLE } from "../../edge/peer/peer-port.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { readPeerUrls } from "../../state/membership/peer-urls.ts";
+import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 
 /** Skein and etcd dial a lost peer ten times a second, so all that run are heard in this time. */
 const ROUND_MS = 500;
@@ -27,13 +28,13 @@ export interface CallingMember {
 /**
  * Listens on the peer port, which no replica may be using, and refuses all requests. Returns the
  * callers after half a second. If there are none, it goes on listening for up to `patienceMs`.
- * With `wantedId`, only the callers that dial that member count.
+ * With `own`, a caller counts only if it dials that member, or belongs to that cluster.
  */
 export function* listenForMembers(
   routine: Routine,
   peerPort: Pick<PeerPort, "attach" | "detach">,
   patienceMs: number,
-  wantedId?: bigint,
+  own?: { readonly memberId: bigint; readonly clusterId?: bigint },
 ): Steps<readonly CallingMember[]> {
   const callers = new Map<bigint, CallingMember>();
   peerPort.attach((exchange, connection) => {
@@ -41,7 +42,10 @@ export function* listenForMembers(
     const id = callerOf(exchange.request);
     const clusterId = headers.get("x-etcd-cluster-id") ?? "";
     const peerUrls = readPeerUrls((headers.get("x-peerurls") ?? "").split(","));
-    const isWanted = wantedId === undefined || headers.get("x-raft-to") === wantedId.toString(16);
+    const isWanted =
+      own === undefined ||
+      headers.get("x-raft-to") === own.memberId.toString(16) ||
+      (own.clusterId !== undefined && isRelatedCluster(clusterId, own.clusterId));
     if (isWanted && id !== null && peerUrls !== null && callers.size < CALLERS_MAX) {
       callers.set(id, { id, clusterId, peerUrls, voters: readVoters(headers) });
     }

@@ -134,7 +134,7 @@ export function checkRestoredStart(platform: PeerPlatform, restored: Joining, do
 
 /**
  * The same for a member that was restored as a cluster of one, and so has nobody to ask. The old
- * cluster still runs if `callers`, which dial this member's id, are a majority of it. Fewer are
+ * cluster still runs if `callers`, which dial this member, are a majority of it. Fewer are
  * what a disaster has left. etcd does not name its voters, so one such caller is asked whether it
  * has a quorum.
  */

@@ -120,7 +120,8 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
  * this shows that the URL in the membership leads here.
  */
 function* isDialled(context: RepairContext, id: bigint, patienceMs: number): Steps<boolean> {
-  return (yield* listenForMembers(context.routine, context.peerPort, patienceMs, id)).length > 0;
+  const { routine, peerPort } = context;
+  return (yield* listenForMembers(routine, peerPort, patienceMs, { memberId: id })).length > 0;
 }
 
 function readPlan(marks: Marks): Plan {

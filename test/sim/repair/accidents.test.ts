@@ -38,6 +38,13 @@ for (const [shape, kind, frozenStarts, exit] of [
   });
 }
 
+test("a restored member stops beside its cluster, although that knows it by a later id", () => {
+  const { accidents, hosts } = founded("grown");
+  accidents.rejoin(hosts[0]);
+  accidents.strike(hosts[0], "restore", 0);
+  assert.match(hosts[0].exit?.message ?? "runs", /was restored from a snapshot/u);
+});
+
 for (const shape of ["static", "sharded"] as const) {
   test(`a rollout that waits for /readyz may wipe all members of a ${shape} cluster`, () => {
     const { accidents, hosts } = founded(shape);
