@@ -221,6 +221,8 @@ export class Peers {
       hasLeftBehind: (id) => this.forks.hasLeftBehind(id),
       isMember: (id) => membership.get(id) !== undefined,
       knows: (id) => this.forks.knows(id),
+      isOwnUrl: (url) =>
+        membership.get(transport.identity.memberId)?.peerUrls.includes(url) === true,
       isConnectedTo: (url) =>
         membership.list().some((each) => each.peerUrls.includes(url) && isConnected(each)),
       read: (done) =>

@@ -9,6 +9,7 @@ import { noteFormerMembers, Rivals } from "./rivals.ts";
 
 const REMOVED = 8n;
 const CALLER = 9n;
+const OWN_URL = "http://own:2380";
 
 /** Member 1 was forced. One server stands for the caller's URL, and member 2 for this cluster. */
 function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
@@ -37,6 +38,7 @@ function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
     hasLeftBehind: () => false,
     isMember: (id) => id < REMOVED,
     knows: (id) => id < CALLER,
+    isOwnUrl: (url) => url === OWN_URL,
     isConnectedTo: () => false,
     read: (done) => rig.clock.defer(() => done(isCurrent)),
     onRival: (id) => found.push(id),
@@ -82,4 +84,17 @@ test("a cluster with a member that joined this one after the force is a copy of 
 
 test("a rival may have a member that this one had removed before the force", () => {
   assert.equal(forced([member(8), member(9)]).findsRival(CALLER, 2, true), true);
+});
+
+test("a quorum that lists this address under another id is a rival, unless it is a copy", () => {
+  const successor = member(11, { peerUrls: [OWN_URL] });
+  assert.equal(forced([member(9), member(10), successor]).findsRival(CALLER, 1, true), true);
+  assert.equal(forced([member(9), member(10), member(11)]).findsRival(CALLER, 1, true), false);
+  const copy = [member(4), member(9), member(10), member(12), successor];
+  assert.equal(forced(copy).findsRival(CALLER, 1, true), false);
+});
+
+test("only one listed member stands for this one", () => {
+  const theirs = [member(1), member(9), member(11, { peerUrls: [OWN_URL] })];
+  assert.equal(forced(theirs).findsRival(CALLER, 1, true), true);
 });

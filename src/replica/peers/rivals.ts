@@ -81,6 +81,8 @@ export interface RivalsOptions {
   readonly isMember: (id: bigint) => boolean;
   /** Whether `id` is or was a member of this cluster. */
   readonly knows: (id: bigint) => boolean;
+  /** Whether this cluster lists this member at this peer URL. Its flag may be missing or stale. */
+  readonly isOwnUrl: (url: string) => boolean;
   /** Whether this member is connected to a member of its cluster at this peer URL. */
   readonly isConnectedTo: (url: string) => boolean;
   /** A linearizable read at this member. `done` gets whether it has succeeded. */
@@ -219,16 +221,25 @@ export class Rivals {
 
   /** Whether the caller counts this member in, and has a quorum of members that nothing stops. */
   *#outlastsOurAnswer(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
-    const { identity, knows } = this.#options;
+    const { knows } = this.#options;
     const theirs = (yield* this.#membersAt(routine, peerUrls)) ?? [];
-    const others = theirs.filter((member) => member.id !== identity().memberId);
-    if (others.length === theirs.length) return false;
+    const us = this.#ownPlaceIn(theirs, { id, peerUrls });
+    if (us === undefined) return false;
+    const others = theirs.filter((member) => member !== us);
     // The caller's URL may lead to another member by now, even to one of this cluster.
     if (!theirs.some((member) => member.id === id)) return false;
     // Known members hear that they were removed, and their quorum may end with them. But a known
     // caller is examined only if its whole cluster was restored, and then none of them hears it.
     const staying = others.filter((each) => !each.isLearner && (knows(id) || !knows(each.id)));
     return staying.length >= quorumOf(theirs) && (yield* this.#hasQuorum(routine, peerUrls));
+  }
+
+  /** This member in the list of `peer`. A cluster that has replaced it has only its address. */
+  #ownPlaceIn(theirs: readonly ClusterMember[], peer: PeerMember): ClusterMember | undefined {
+    const { identity, isOwnUrl } = this.#options;
+    const listed = theirs.find(({ id }) => id === identity().memberId);
+    if (listed !== undefined || this.#isCopy(theirs, peer)) return listed;
+    return theirs.find(({ peerUrls }) => peerUrls.some(isOwnUrl));
   }
 
   /** The member list of the peer at `urls`; null if it is silent, or has another cluster id. */

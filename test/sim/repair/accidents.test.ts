@@ -38,12 +38,17 @@ for (const [shape, kind, frozenStarts, exit] of [
   });
 }
 
-test("a restored member stops beside its cluster, although that knows it by a later id", () => {
-  const { accidents, hosts } = founded("grown");
-  accidents.rejoin(hosts[0]);
-  accidents.strike(hosts[0], "restore", 0);
-  assert.match(hosts[0].exit?.message ?? "runs", /was restored from a snapshot/u);
-});
+for (const [frozenStarts, exit] of [
+  [0, /was restored from a snapshot/u],
+  [1, /another cluster with the same id/u],
+] as const) {
+  test(`a replaced member that is restored stops after ${frozenStarts} unheard starts`, () => {
+    const { accidents, hosts } = founded("grown");
+    accidents.rejoin(hosts[0]);
+    accidents.strike(hosts[0], "restore", frozenStarts);
+    assert.match(hosts[0].exit?.message ?? "runs", exit);
+  });
+}
 
 for (const shape of ["static", "sharded"] as const) {
   test(`a rollout that waits for /readyz may wipe all members of a ${shape} cluster`, () => {
