@@ -52,11 +52,8 @@ class Discovery {
     this.#relay = this.#cleanup.adopt(await Relay.start(), (each) => each.close());
     this.#use(await this.#launch(this.#site, await freePort()));
     for (const at of [0, 1, 2]) {
-      const flags = [
-        `--node=n${at}`,
-        "--dns-enable-truncate",
-        `--data-dir=${at < 2 ? `${this.#dir}/n${at}` : ""}`,
-      ];
+      const flags = [`--node=n${at}`, "--dns-enable-truncate"];
+      if (at < 2) flags.push(`--data-dir=${this.#dir}/n${at}`);
       this.#agents.push(this.#cleanup.use(await startConsul([this.#relay.endpoint], ...flags)));
     }
     const beat = (): void => {
