@@ -1,7 +1,9 @@
 // The contents of the leaves of a damaged file. etcd keeps no checksums of pages, so these checks
 // look for everything that none of its writers would have written.
 
+import { crc32c, crc32cUpdate } from "../../base/crc32c.ts";
 import { newSpan } from "../../base/span.ts";
+import { byteText } from "../../base/text.ts";
 import {
   createKeyValue,
   decodeKeyValue,
@@ -30,6 +32,12 @@ const SUB_END = 2 ** 31;
 const LEADING_ZEROS = 4;
 /** Each protobuf object of Kubernetes ends with this tag and a zero, for an empty last field. */
 const KUBERNETES_LAST_TAG = 0x22;
+/** The first bytes of a value that Kubernetes has compressed; see `kubernetes/compression.ts`. */
+const KUBERNETES_DEFLATE_FRAME = "\0k8s\x01";
+/** The CRC-32C of all other bytes of such a value follows them. */
+const FRAME_HEADER_BYTES = 9;
+/** A DEFLATE stream often ends in zeros: the code that ends a block, and its padding. */
+const DEFLATE_END_BYTES = 3;
 
 /** A well-formed leaf. It begins at byte `start` of page `id`: 0, unless it is inline. */
 export interface Leaf {
@@ -88,13 +96,24 @@ export function changesOf(leaf: Leaf): SalvagedChange[] | null {
 }
 
 /** True if a part of a leaf that decodes looks lost or overwritten. A value may look like that. */
-export function looksDamaged(leaf: Leaf, last: Pair, pageBytes: number): boolean {
+export function looksDamaged(leaf: Leaf, last: SalvagedChange, pageBytes: number): boolean {
   const usedBytes = last.value.byteOffset + last.value.length;
   const unused = leaf.page.subarray(usedBytes, Math.ceil(usedBytes / pageBytes) * pageBytes);
   if (leaf.start === 0 && !isZero(unused)) return true;
   // The change of `--bump-revision` has no value, and its key ends in zeros.
-  const valuesEnd = last.value.length === 0 ? last.key.byteOffset : usedBytes;
+  let valuesEnd = last.value.length === 0 ? last.key.byteOffset : usedBytes;
+  if (isIntactFrame(last.kv.value)) valuesEnd -= DEFLATE_END_BYTES;
   return hasLostSector(leaf, valuesEnd) || isOverwritten(leaf, usedBytes, pageBytes);
+}
+
+function isIntactFrame(value: Uint8Array): boolean {
+  const checksumAt = KUBERNETES_DEFLATE_FRAME.length;
+  if (value.length < FRAME_HEADER_BYTES) return false;
+  if (byteText(value.subarray(0, checksumAt)) !== KUBERNETES_DEFLATE_FRAME) return false;
+  const ofStart = crc32c(value, 0, checksumAt);
+  return (
+    readU32(value, checksumAt) === crc32cUpdate(ofStart, value, FRAME_HEADER_BYTES, value.length)
+  );
 }
 
 function changeOf({ key, value, isBucket }: Pair): SalvagedChange | null {

@@ -1,9 +1,11 @@
 // What is concluded from the pages of a damaged file: its trees, its commits and its changes.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { crc32c } from "../../base/crc32c.ts";
 import { Layout, PAGE_BYTES, zeroed } from "../../offline/recover/testing/pages.ts";
 import { fill, Recording } from "../../offline/recover/testing/recording.ts";
 import { put } from "../../offline/recover/testing/requests.ts";
+import { SECTOR_BYTES } from "../bolt/checksums/page-checksum.ts";
 import { checksumsPathOf } from "../member-dirs.ts";
 import { newRig, writeFile } from "../restore/testing/rig.ts";
 import { findLists } from "./bucket-lists.ts";
@@ -91,4 +93,28 @@ test("a page inside a client's value is not among the leaves", () => {
   const survey = surveyOf(bytes);
   assert.ok(survey.keyPage(planted), "the planted page is well-formed");
   assert.ok(survey.leaves.every(({ id }) => id !== planted));
+});
+
+/** Whether a leaf looks damaged if its last value has only `zeros` in its last sector. */
+function looksDamagedWith(head: string, zeros: number, checksumError = 0): boolean {
+  const leafWith = (body: string) => {
+    const value = Buffer.from(`${head}....${body}`);
+    const checked = Buffer.from(head + body);
+    value.writeUInt32LE((crc32c(checked, 0, checked.length) ^ checksumError) >>> 0, head.length);
+    const store = new Recording();
+    store.send(put("first", "x".repeat(2000)), put("key", value));
+    const bytes = Buffer.from(store.commit());
+    const leaf = surveyOf(bytes).leaves.find(({ last }) => last.main === 3)!;
+    return { leaf, end: bytes.indexOf(value, leaf.id * PAGE_BYTES) + value.length };
+  };
+  const start = "v".repeat(200);
+  const filler = "v".repeat(SECTOR_BYTES - (leafWith(start).end % SECTOR_BYTES));
+  return leafWith(start + filler + "\0".repeat(zeros)).leaf.looksDamaged;
+}
+
+test("the zeros that end an intact compressed value of Kubernetes are no lost sector", () => {
+  assert.equal(looksDamagedWith("\0k8s\x01", 3), false);
+  assert.equal(looksDamagedWith("\0k8s\x01", 3, 1), true);
+  assert.equal(looksDamagedWith("\0k8s\x01", 4), true);
+  assert.equal(looksDamagedWith("other", 1), true);
 });
