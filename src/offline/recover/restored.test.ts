@@ -489,3 +489,24 @@ test("the restored snapshot is neither advised as a base nor ignored in silence"
   await recover(world, { dataDir: "/data", output: "/out", base: PATHS.base });
   assert.match(warnings.join(), /which the WAL does not have.*adds no keys/);
 });
+
+test("a commit that has begun to overwrite the one before the last is no damage", async () => {
+  const member = fill(new Recording(), 30);
+  member.commit();
+  const { bytes, survey } = new Layout(fill(member, 5, "last").commit());
+  const db = zeroed(bytes, survey.pages.metas[1]!.rootPage);
+  const withoutLaterEntry = await recoveredLast(member, { db, wal: member.wal() });
+  assert.deepEqual(withoutLaterEntry.files, ["the database is damaged"]);
+  member.send(put("interrupted", "value"));
+  assert.deepEqual((await recoveredLast(member, { db, wal: member.wal() })).files, []);
+});
+
+test("a list in a free page does not show that a restored member has lost entries", async () => {
+  const member = fill(restore(fill(new Recording(), 30)), 10, "first");
+  const former = new Recording();
+  former.send(grant(1n));
+  former.state.committer.advance(99, member.entries.at(-1)!.term);
+  const files = { db: withListOf(former.commit(), member.commit()), wal: member.wal() };
+  const report = await recoveredLast(member, files);
+  assert.deepEqual([...report.files, ...report.damage], []);
+});

@@ -7,6 +7,7 @@ import { decodeMemberContext } from "../../../state/membership/membership.ts";
 import { readCompactionMarks } from "../../../state/mvcc/store/compaction.ts";
 import { checkSnapshot } from "../../../storage/restore/snapshot-check.ts";
 import type { BucketList } from "../../../storage/salvage/bucket-lists.ts";
+import type { Commit } from "../../../storage/salvage/commits.ts";
 import type { OpenFile } from "../../../storage/salvage/damaged-pages.ts";
 import { dataDirOf, findingBesideLog, snapshotIndexIn } from "../../check.ts";
 import type { Workplace } from "../attempt.ts";
@@ -43,13 +44,18 @@ export function describeMembers(
   return { member, otherMembers: [...members.values()] };
 }
 
+/** The index that the database had reached. After a restore, a free page may not be its own. */
+function reachedIndex({ wasRestored, committedLists, lists }: Evidence): number {
+  return (wasRestored ? committedLists : lists).at(-1)?.index ?? 0;
+}
+
 /** One line for each kind of damage that the files show by themselves. */
 export function describeDamage(evidence: Evidence): string[] {
-  const { log, lists } = evidence;
+  const { log } = evidence;
   const lines = [...log.damage];
   const first = log.runs[0];
   const last = log.runs.at(-1);
-  const index = lists.at(-1)?.index ?? 0;
+  const index = reachedIndex(evidence);
   if (first === undefined || last === undefined)
     lines.push("no WAL was found; if the member has a --wal-dir, run this again with that flag");
   else if (index > last.last)
@@ -95,7 +101,10 @@ export function describeFiles(
     );
   } else if (hasOtherDamage || databaseProblem(evidence) !== null)
     lines.push("the database is damaged");
-  const isShort = evidence.newestIndex > (log.runs.at(-1)?.last ?? 0);
+  const knownIndex = evidence.wasRestored
+    ? Math.max(log.commitIndex, reachedIndex(evidence))
+    : evidence.newestIndex;
+  const isShort = knownIndex > (log.runs.at(-1)?.last ?? 0);
   if (log.runs.length === 0) lines.push("no WAL was found");
   else if (log.isCutOff) lines.push("the WAL was cut short");
   else if (log.runs.length > 1) lines.push("the WAL has a hole");
@@ -154,6 +163,24 @@ function databaseProblem(evidence: Evidence): string | null {
   if (survey.pages.hasLostChecksums) return "member/db.sums lacks the checksums of the last commit";
   if (last.isVerified) return null;
   if (evidence.likelyLoss !== null) return evidence.likelyLoss;
-  const fits = previous && !showsLostWrite(evidence, last, previous);
+  const fits = previous
+    ? !showsLostWrite(evidence, last, previous)
+    : mayBeInterrupted(evidence, last);
   return fits ? null : "the database has pages that do not fit its last commit";
+}
+
+/**
+ * True if a kill during the commit after `last` explains that the one before it is overwritten. The
+ * log then has the entries of the interrupted commit.
+ */
+function mayBeInterrupted(evidence: Evidence, last: Commit): boolean {
+  const { log, lists, puts, hasRegressed, wasRestored, newestRevision } = evidence;
+  const logEnd = log.runs.at(-1)?.last ?? 0;
+  if (hasRegressed || logEnd <= last.list.index || logEnd < (lists.at(-1)?.index ?? 0))
+    return false;
+  // An entry makes at most one revision. A restored file can have those of the former cluster.
+  if (!wasRestored && newestRevision - last.revision > logEnd - last.list.index) return false;
+  return [...puts.anchors()].every(
+    ({ index, revision }) => index > last.list.index || revision <= last.revision,
+  );
 }
