@@ -12,6 +12,7 @@ const FROZEN = "The shipped code was frozen at commit ";
 const HEAD = `${TITLE}\
 \`npm run qualify\` writes this table. Each row is the latest run of a long suite, on the commit
 that it names. To repeat a run, use \`npm run long -- SUITE --seed ${SEED} --size SIZE\`.
+A suite without a row has not run since the freeze.
 
 - **Size:** \`full\` is the whole suite, and \`ci\` is a small sample of it. Further arguments
   change that amount.
@@ -19,9 +20,9 @@ that it names. To repeat a run, use \`npm run long -- SUITE --seed ${SEED} --siz
   the cause to a red result.
 - **After a failure:** \`no\` means that the run before this one was green, or that there was none.
   Otherwise the cell names the commit of each red run since the last green one. If that is the
-  row's own commit, the suite was repeated without a fix. \`not recorded\` marks a row that is
-  older than this column.
-- **Last full run:** the latest run at the size \`full\`, or \`never\`.
+  row's own commit, the suite was repeated without a fix.
+- **Last full run:** the latest run at the size \`full\`, or \`never\` if there was none since the
+  freeze.
 
 | suite | commit | size | time | result | after a failure | last full run |
 |---|---|---|---|---|---|---|
