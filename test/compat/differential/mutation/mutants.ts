@@ -66,8 +66,8 @@ export const MUTANTS: readonly DifferentialMutant[] = [
   mutant(
     "progress told though a watcher is behind or lost",
     "service/watch/watch-stream.ts",
-    "if (size === 0 || this.liveWatchers !== size) return false;",
-    "if (size === 0) return false;",
+    "if (size === 0 || this.liveWatchers !== size ||",
+    "if (size === 0 ||",
   ),
   mutant(
     "the revision at the end of a response lost when catching up",
