@@ -141,6 +141,7 @@ export function witnessSimulation(plan: Plan, prng: Prng, world: ClusterWorld) {
     const damages = Object.keys(DAMAGES) as Mishap["damage"][];
     const damage = damages[prng.below(damages.length)]!;
     // A database alone has no digest, and a wiped or restored majority uses its term again.
+    // That fault is open: test/open-faults/lone-database.ts has its cases.
     const isRollback = prng.chance(0.5) || damage === "a deleted log and --rejoin";
     const setback = isRollback ? "rolled back" : SETBACKS[prng.below(SETBACKS.length)]!;
     const rounds = { lostRounds: prng.between(1, 6), laterRounds: prng.between(1, 9) };
