@@ -116,7 +116,10 @@ async function judgeUnnoticed(
 ): Promise<void> {
   const report = await recovery(dataDir, { allowsRollback: false });
   assertKeys(report, record.keys);
-  if ((report.choice?.older.keys ?? Infinity) < record.keys) assert.equal(verdict, "inconclusive");
+  if ((report.choice?.older.keys ?? Infinity) >= record.keys) return;
+  assert.equal(verdict, "inconclusive");
+  const older = await recovery(dataDir, { allowsRollback: true });
+  assert.notEqual(older.verdict, "consistent", `${older.keys} of ${record.keys} keys`);
 }
 
 /** A partial result may have deleted keys too, or those of the former cluster. */
