@@ -4,6 +4,7 @@
 import { newSpan } from "../../base/span.ts";
 import { byteText } from "../../base/text.ts";
 import type { FileId } from "../../platform/disk.ts";
+import type { KeyValue } from "../../proto/gen/mvccpb.ts";
 import {
   KEY_BUCKET,
   readRevisionKey,
@@ -24,8 +25,8 @@ const COMPACTION_MARKS = ["finishedCompactRev", "scheduledCompactRev"];
 
 /** What to copy, and where to. */
 export interface Salvage {
-  /** Tells from the format of a client's value that it is damaged. Its change is then left out. */
-  readonly isDamagedValue: (value: Uint8Array) => boolean;
+  /** Tells from its format that a value is damaged, and is left out. It sees the oldest first. */
+  readonly isDamagedValue: (kv: KeyValue) => boolean;
   readonly onProgress: (stage: "searching" | "copying", done: number, total: number) => void;
   readonly source: OpenFile;
   /** An empty file on the source's disk. */
@@ -93,7 +94,7 @@ export function salvage({ source, target, isDamagedValue, onProgress }: Salvage)
   let lastRevision = 1;
   let shownPage = 0;
   const root = lostTreeProblem(survey) === null ? roots.get(KEY_BUCKET) : undefined;
-  const rejects = ({ change }: Copy): boolean => isDamagedValue(change.kv.value);
+  const rejects = ({ change }: Copy): boolean => isDamagedValue(change.kv);
   for (const { change } of findChanges({ survey, root, compactRevision, rejects })) {
     if (writer.endPage > shownPage) {
       shownPage = writer.endPage;

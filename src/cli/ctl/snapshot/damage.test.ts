@@ -10,7 +10,7 @@ import { machineWith, PATH, snapshotBytes } from "../../../offline/testing/machi
 import { ctl } from "../testing/ctl.ts";
 import { changeText, checkDamage, randomValue } from "../testing/damage.ts";
 import { snapshotFile } from "../testing/snapshot-file.ts";
-import { isDamagedObject } from "./damaged-value.ts";
+import { damagedObjectTest, isDamagedObject } from "./damaged-value.ts";
 
 const PAGE_BYTES = 4096;
 const WARNING = /keys may be missing, outdated or wrongly present\.\n$/;
@@ -181,4 +181,44 @@ test("a Kubernetes object that cannot be decoded is damaged", () => {
   assert.ok(isDamaged(custom.slice(0, -1)));
   assert.ok(isDamaged(custom.replace("text", "t\xffxt")));
   assert.ok(isDamaged(secret("password").slice(0, -8)));
+});
+
+/** Judges `value` after the intact value `first` of the key `/registry/things/first`. */
+function isLeftOut(first: string, key: string, value: string): boolean {
+  const isDamaged = damagedObjectTest();
+  isDamaged({ key: Buffer.from("/registry/things/first"), value: Buffer.from(first, "latin1") });
+  return isDamaged({ key: Buffer.from(key), value: Buffer.from(value, "latin1") });
+}
+
+test("an object is left out also if the damage begins in the bytes that identify it", () => {
+  const custom = '{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"uid":"1"}}';
+  const objects = [
+    ["/registry/example.com/widgets/shop/w", custom],
+    ["/registry/things/t", custom],
+    ["/registry/secrets/shop/s", secret("password")],
+  ] as const;
+  for (const [key, value] of objects) {
+    assert.ok(!isLeftOut(secret("first"), key, value), key);
+    for (let at = 0; at < 20; at++) {
+      // These three bytes and any other may be an encoding of a later release.
+      if (value.slice(0, at) === "k8s") continue;
+      const garbage = value.slice(0, at).padEnd(value.length, "\xff");
+      assert.ok(isLeftOut(secret("first"), key, garbage), `${key} from byte ${at}`);
+    }
+    for (let bit = 0; bit < 8 * (value === custom ? 14 : 4); bit++) {
+      const flipped = Buffer.from(value, "latin1");
+      flipped[bit >> 3]! ^= 1 << (bit & 7);
+      assert.ok(isLeftOut(secret("first"), key, flipped.toString("latin1")), `${key}, bit ${bit}`);
+    }
+  }
+});
+
+test("the key of an object condemns no deletion, ciphertext or value of another program", () => {
+  const key = "/registry/secrets/shop/s";
+  for (const value of ["", "k8s:enc:aescbc:v1:key:\xff", "\xd9\xd9\xf7\xa0", "a note"]) {
+    assert.ok(!isLeftOut(secret("first"), key, value), value);
+  }
+  assert.ok(!isLeftOut(secret("first"), "/app/blob", "\xff"));
+  assert.ok(!isLeftOut(secret("first"), "/registry/app/blob", "\xff"));
+  assert.ok(!isLeftOut("of another program", key, "\xff"));
 });

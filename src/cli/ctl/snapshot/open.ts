@@ -11,8 +11,8 @@ import { ALLOW_DAMAGED_FLAG, isFile } from "./flags.ts";
 async function readOptionsOf({ flags }: Invocation): Promise<ReadOptions> {
   const tempDir = flags.changed("temp-dir") ? fromByteString(flags.text("temp-dir")) : "";
   if (!flags.flag(ALLOW_DAMAGED_FLAG.name)) return { tempDir };
-  const { isDamagedObject } = await import("./damaged-value.ts");
-  return { tempDir, allowsDamage: true, isDamagedValue: isDamagedObject };
+  const { damagedObjectTest } = await import("./damaged-value.ts");
+  return { tempDir, allowsDamage: true, isDamagedValue: damagedObjectTest() };
 }
 
 /**

@@ -14,7 +14,7 @@ import { TreeCursor } from "../../../storage/bolt/tree/tree-cursor.ts";
 import { ToolError } from "../../../base/terminal/exit.ts";
 import { SnapshotFile, storedRange } from "../../../offline/snapshot-reader.ts";
 import { machineWith, PATH } from "../../../offline/testing/machine.ts";
-import { isDamagedObject } from "../snapshot/damaged-value.ts";
+import { damagedObjectTest } from "../snapshot/damaged-value.ts";
 
 const SECTOR_BYTES = 512;
 const ALL = { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) };
@@ -145,7 +145,7 @@ class Victim {
 /** The changes in the file. Its keys must be the result of these changes. */
 async function readDamaged(bytes: Uint8Array): Promise<string[]> {
   const { world } = machineWith(bytes);
-  const options = { allowsDamage: true, isDamagedValue: isDamagedObject };
+  const options = { allowsDamage: true, isDamagedValue: damagedObjectTest() };
   using file = await SnapshotFile.open(world, PATH, options).catch((error: unknown) => {
     if (error instanceof ToolError && /has no intact key/.test(error.message)) return null;
     throw error;
