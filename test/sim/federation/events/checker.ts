@@ -5,7 +5,8 @@
 import { type PromoteResponse, SynchronousState } from "../../../../src/proto/gen/skeinpb.ts";
 import type { Site } from "../../../../src/proto/gen/federationpb.ts";
 import type { Replica } from "../../../../src/replica/replica.ts";
-import { findSite } from "../../../../src/federation/shared.ts";
+import { formerLineages } from "../../../../src/federation/records.ts";
+import { findSite, nameOf } from "../../../../src/federation/shared.ts";
 import type { FederatedState } from "../../../../src/federation/state.ts";
 import { Violation } from "../../seeds/violation.ts";
 import { keysOf } from "../history-checker.ts";
@@ -117,6 +118,24 @@ export class Checker {
     );
     const isListed = records.some((shared) => findSite(shared, name) !== undefined);
     return isListed || !this.#offered.has(name);
+  }
+
+  /**
+   * True if this member's cluster was restored, and its new federation has the name of each cluster
+   * that remembers the original one, and of that cluster's primary. Such clusters fence nothing
+   * while they are standbys (ADR 0040).
+   */
+  hasReplacedAll(host: Host): boolean {
+    const { shared } = stateOf(host) ?? {};
+    const isRestored = formerLineages(host.member!.replica.storage.backend).includes(this.#lineage);
+    if (shared === undefined || !isRestored) return false;
+    return this.#faultTarget.clusters
+      .flatMap(({ hosts }) => hosts.flatMap((each) => stateOf(each) ?? []))
+      .filter((old) => old.shared?.lineage === this.#lineage)
+      .every((old) => {
+        const names = [old.stored!.name, nameOf(old.shared!, old.epoch!.primary)];
+        return !old.isPrimary && names.every((name) => findSite(shared, name) !== undefined);
+      });
   }
 
   /** Until the clusters have settled, only the copies that survive must be kept. */

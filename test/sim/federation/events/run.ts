@@ -231,6 +231,7 @@ class EventSimulation {
       if (!checker.hasLineage(host.cluster)) {
         // No hello goes to a standby that the operator has removed, so it is a cluster of its own.
         if (!checker.isExpected(host.cluster)) return tally.count("removed standby on its own");
+        if (checker.hasReplacedAll(host)) return tally.count("restored with new standbys");
         wrong(`${host.name} serves, although it has lost its state`);
       }
       const { epoch: own, shared } = stateOf(host)!;
