@@ -95,7 +95,7 @@ test("a result without the keys of the v2 API is partial, and says why", async (
   assert.match(text, /^Verdict: +partial.*no keys of the v2 API/s);
 });
 
-test("check compares a database with its WAL, as a start does", async () => {
+test("check compares a database with its WAL, as a start does", needs("POSIX paths"), async () => {
   const member = fill(new Recording(), 20);
   const other = fill(new Recording(), 20, "other");
   const start = [
@@ -119,17 +119,21 @@ test("a partial result does not ask for the --base that it was given", async () 
   assert.match(text, /no file was written. Even with --base, \w/);
 });
 
-test("check and recover call a database damaged that is behind its Raft snapshot", async () => {
-  const world = worldWith({ db: fill(new Recording(), 20).commit() });
-  const add = (name: string) => writeFile(world.disk, `/data/member/snap/${name}`, Buffer.of(1));
-  add(snapName(2, 20));
-  assert.equal((await run(world, `check ${PATHS.db}`)).code, 0);
-  add(snapName(2, 21));
-  assert.match((await run(world, `check ${PATHS.db}`)).text, /at entry 21.*skeinutl recover/s);
-  assert.match((await run(world, RECOVER)).text, /Files: +the database is damaged/);
-  add(snapDatabaseName(21));
-  assert.equal((await run(world, `check ${PATHS.db}`)).code, 0, "a start takes the received one");
-});
+test(
+  "check and recover call a database damaged that is behind its Raft snapshot",
+  needs("POSIX paths"),
+  async () => {
+    const world = worldWith({ db: fill(new Recording(), 20).commit() });
+    const add = (name: string) => writeFile(world.disk, `/data/member/snap/${name}`, Buffer.of(1));
+    add(snapName(2, 20));
+    assert.equal((await run(world, `check ${PATHS.db}`)).code, 0);
+    add(snapName(2, 21));
+    assert.match((await run(world, `check ${PATHS.db}`)).text, /at entry 21.*skeinutl recover/s);
+    assert.match((await run(world, RECOVER)).text, /Files: +the database is damaged/);
+    add(snapDatabaseName(21));
+    assert.equal((await run(world, `check ${PATHS.db}`)).code, 0, "a start takes the received one");
+  },
+);
 
 test("check does not call a snapshot sound that was copied over the database", async () => {
   const saved = fill(new Recording(), 5).commit();
