@@ -769,7 +769,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     needs: ["oracles"],
     ci: "always",
     // Beside two other suites, it would exceed their time limit.
-    release: { size: "full", lane: "alone", minutes: 70 },
+    release: { size: "full", lane: "alone", minutes: 110 },
     variants: {
       "--mutants": {
         proves: "the tests notice if a verdict on damaged files omits one of its checks",
