@@ -11,7 +11,7 @@ const ROOT = path.join(import.meta.dirname, "..", "..");
  */
 export function buildGenerator(source: string, client?: string): string {
   if (spawnSync("go", ["version"]).error !== undefined) {
-    throw new Error("this benchmark needs Go: install Go 1.26 or newer, and add it to PATH");
+    throw new Error("this benchmark needs Go: install Go 1.27 or newer, and add it to PATH");
   }
   const dir = path.join(ROOT, ".cache", `generator-${path.basename(source, ".go")}${client ?? ""}`);
   // Go builds a list of files only if they are in one folder.

@@ -29,16 +29,15 @@ const FLAGS = ["-trimpath", "-ldflags=-w"];
 
 /** Runs the Go tool in the oracle's module and returns its standard output. */
 function go(oracle: OracleModule, args: readonly string[]): string {
-  const toolchain = oracle.toolchain === undefined ? {} : { GOTOOLCHAIN: oracle.toolchain };
   const { error, status, stdout } = spawnSync("go", args, {
     cwd: oracleModuleDir(oracle),
     stdio: ["ignore", "pipe", "inherit"],
     encoding: "utf8",
     // With fewer garbage collections, the compiler and the linker need less CPU time.
-    env: { GOGC: "400", ...process.env, ...toolchain, GOFLAGS: "-mod=readonly -buildvcs=false" },
+    env: { GOGC: "400", ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false" },
   });
   if (error !== undefined)
-    throw new Error(`cannot run go (${error.message}); install Go 1.26 or newer`);
+    throw new Error(`cannot run go (${error.message}); install Go 1.27 or newer`);
   if (status !== 0) throw new Error(`go ${args[0]} failed in ${oracleModuleDir(oracle)}`);
   return stdout.trim();
 }

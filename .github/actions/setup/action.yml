@@ -9,7 +9,7 @@ runs:
         node-version: 26
     - uses: actions/setup-go@v6
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         cache-dependency-path: test/compat/**/go.sum
     - uses: actions/cache@v4
       with:

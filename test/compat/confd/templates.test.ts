@@ -23,7 +23,7 @@ const build = spawnSync("go", ["build", "-trimpath", "-buildvcs=false", "-o", PR
   env: { ...process.env, CGO_ENABLED: "0", GOTOOLCHAIN: "local" },
   encoding: "utf8",
 });
-const skip = build.status === 0 ? false : `needs Go 1.24: ${build.error?.message ?? build.stderr}`;
+const skip = build.status === 0 ? false : `needs Go 1.27: ${build.error?.message ?? build.stderr}`;
 
 const functions = {
   ...templateFunctions(new Map(), "confd"),

@@ -45,8 +45,6 @@ export interface OracleModule {
   readonly testsOf?: string;
   /** The folder of those packages, if it is not the root of their module. */
   readonly testsIn?: string;
-  /** The value of `GOTOOLCHAIN`, if the module needs a newer Go than the others. */
-  readonly toolchain?: string;
   /** Set when `npm run oracles` builds the programs only if it is given the name of the module. */
   readonly isOptional?: true;
 }
@@ -122,7 +120,6 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
     programs: { "etcd3.test": "etcd3.test", "cacher.test": "cacher.test" },
     testsOf: "k8s.io/apiserver",
     testsIn: "pkg/storage",
-    toolchain: "go1.27.3",
     isOptional: true,
   },
 ];

@@ -1,6 +1,6 @@
 module skein.test/clients/go
 
-go 1.26
+go 1.27.0
 
 require (
 	go.etcd.io/etcd/api/v3 v3.7.1

@@ -1,3 +1,3 @@
 module skein.test/compat/confd
 
-go 1.24
+go 1.27.0

@@ -1,7 +1,7 @@
 // Up to 3.5.7, etcd's client resumes a watch at the revision of a progress notification.
 module skein.test/consumers
 
-go 1.26
+go 1.27.0
 
 require (
 	go.etcd.io/etcd/api/v3 v3.5.7

@@ -1,6 +1,6 @@
 module skein.test/oracles/bbolt
 
-go 1.25.0
+go 1.27.0
 
 tool go.etcd.io/bbolt/cmd/bbolt
 

@@ -1,6 +1,6 @@
 module skein.test/oracles/etcd-3.5-early
 
-go 1.26.0
+go 1.27.0
 
 tool go.etcd.io/etcd/server/v3
 

@@ -1,6 +1,6 @@
 module skein.test/oracles/etcd-tests
 
-go 1.26.0
+go 1.27.0
 
 require go.etcd.io/etcd/tests/v3 v3.7.4
 

@@ -1,6 +1,6 @@
 module skein.test/oracles/h2spec
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/summerwind/h2spec/cmd/h2spec
 

@@ -1,6 +1,6 @@
 module skein.test/oracles/kubernetes
 
-go 1.26.0
+go 1.27.0
 
 require k8s.io/apiserver v0.37.2
 

@@ -1,6 +1,6 @@
 module skein.test/oracles/raft
 
-go 1.26
+go 1.27.0
 
 tool (
 	skein.test/oracles/raft/raft-bench

@@ -1,6 +1,6 @@
 module skein.test/oracles/readers
 
-go 1.26.0
+go 1.27.0
 
 tool skein.test/oracles/readers/readers
 
