@@ -92,7 +92,7 @@ function build(program: string, files: readonly string[], withTls: boolean): str
   mkdirSync(oracleCacheDir(), { recursive: true });
   const partial = `${target}.partial-${process.pid}`;
   const code = files.filter((file) => file.endsWith(".c"));
-  const flags = ["-O2", "-std=gnu11", "-Wall", "-Wextra", "-o", partial];
+  const flags = ["-O2", "-std=gnu23", "-Wall", "-Wextra", "-o", partial];
   compileC([...flags, ...code, ...extraFlags]);
   renameSync(partial, target);
   return target;

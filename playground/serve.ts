@@ -28,11 +28,12 @@ function docsPage(route: string): string | undefined {
   const file = path.join(import.meta.dirname, "../docs", `${name}.md`);
   if (name === undefined || !existsSync(file)) return undefined;
   const renderer = new Renderer();
-  renderer.heading = (text, level, raw) => `<h${level} id="${anchorOf(raw)}">${text}</h${level}>`;
+  renderer.heading = ({ tokens, depth, text }) =>
+    `<h${depth} id="${anchorOf(text)}">${renderer.parser.parseInline(tokens)}</h${depth}>`;
   const withoutDiagrams = readFileSync(file, "utf8").replaceAll(/^```mermaid\n[^]*?^```$/gm, "");
   return `<!doctype html><title>Skein</title><style>${DOCS_STYLE}</style>
 <p><i>This page lacks its diagrams. The site that <code>npm run docs</code> builds has them.</i></p>
-${marked(withoutDiagrams, { renderer })}`;
+${marked(withoutDiagrams, { renderer, async: false })}`;
 }
 
 /** Serves the files of `buildPlayground`. Port 0 stands for any free one. */

@@ -10,22 +10,23 @@ const path = require("node:path");
 const ROOT = path.join(__dirname, "..");
 /** Covers the time before the program has installed its own SIGUSR1 listener. */
 const NO_DEBUGGER = "--disable-sigusr1";
-/** The versions of V8 that CI runs, those of Node 24 and 26, and which of our options each lacks. */
-const TESTED_V8 = { 13.6: ["--external-memory-max-growing-factor"], 14.6: [] };
+/** The version of V8 that CI runs, that of Node 26. It knows all our options. */
+const TESTED_V8 = "14.6.";
+/** The oldest major version of Node that runs the programs, as in `engines` of package.json. */
+const OLDEST_NODE = 26;
 
 function fail(message) {
   process.stderr.write(`${message}\n`);
   process.exit(1);
 }
 
-/** Ends the process if Node is older than `oldest`, such as "24.12". */
-function requireNode(program, oldest) {
-  const [major, minor] = process.versions.node.split(".").map(Number);
-  const [oldestMajor, oldestMinor] = oldest.split(".").map(Number);
-  if (major > oldestMajor || (major === oldestMajor && minor >= oldestMinor)) return;
+/** Ends the process if Node is too old for `program`. */
+function requireNode(program) {
+  if (parseInt(process.versions.node, 10) >= OLDEST_NODE) return;
   fail(
-    `${program}: needs Node ${oldest} or newer, and this is ${process.versions.node}. Install a ` +
-      `newer Node, or use the single executable. In a clone, "npm start" brings its own Node.`,
+    `${program}: needs Node ${OLDEST_NODE} or newer, and this is ${process.versions.node}. ` +
+      "Install a newer Node, or use the single executable. " +
+      'In a clone, "npm start" brings its own Node.',
   );
 }
 
@@ -135,8 +136,7 @@ function heapOptions() {
  * that is not tested gets them on trial, which takes about 10 ms.
  */
 function knownToV8(options, argumentsFor) {
-  const lacking = TESTED_V8[process.versions.v8.split(".", 2).join(".")];
-  if (lacking) return options.filter((option) => !lacking.includes(option.split("=")[0]));
+  if (process.versions.v8.startsWith(TESTED_V8)) return options;
   const args = [...argumentsFor([...options, "--version"]), "--version"];
   const { stderr } = require("node:child_process").spawnSync(process.execPath, args);
   return options.filter((option) => !String(stderr).includes(option));
@@ -228,7 +228,7 @@ function keepDescriptors() {
  * @param argumentsFor Given Node's options, returns all that precedes the user's arguments.
  */
 function execServer(argumentsFor) {
-  requireNode("skein", "24.12");
+  requireNode("skein");
   const cache = hasCompiledCode() ? undefined : enableCompileCache();
   const env = {
     // glibc gives blocks of this size and more back when they are freed. By default it keeps what

@@ -14,15 +14,6 @@ function argumentsFor(part: "node" | "v8", version: string, before = ""): string
 }
 
 test(
-  "Node 24 is not given an option that it does not know, as it would not start",
-  needs("exec"),
-  () => {
-    assert.doesNotMatch(argumentsFor("v8", "13.6.233.17-node.37"), /max-growing-factor/);
-    assert.match(argumentsFor("v8", "14.6.202.34-node.34"), /max-growing-factor/);
-  },
-);
-
-test(
   "a tested V8 gets the options that a trial finds, without the time of a trial",
   needs("exec"),
   () => {
@@ -43,7 +34,7 @@ test("an untested V8 gets all options but those that it refuses", needs("exec"),
 test("an old Node is refused with a remedy", () => {
   assert.throws(
     () => argumentsFor("node", "20.20.2"),
-    /needs Node 24.12 .* this is 20.20.2.*npm start/,
+    /needs Node 26 .* this is 20.20.2.*npm start/,
   );
-  assert.throws(() => argumentsFor("node", "24.11.1"), /needs Node 24.12/);
+  assert.throws(() => argumentsFor("node", "25.9.0"), /needs Node 26/);
 });

@@ -15,8 +15,7 @@ import { sharedClasses } from "./shared-classes.ts";
 /** What the files in `bin` load. */
 const PROGRAMS = ["src/cli/server/main.ts", "src/cli/ctl/program.ts", "src/cli/utl/program.ts"];
 const BY_NAME = "./by-name.cjs";
-/** The fallback is for Node before 20.16. */
-const LOAD_BUILTIN = "(process.getBuiltinModule?.($1) ?? require($1))";
+const LOAD_BUILTIN = "process.getBuiltinModule($1)";
 /**
  * Jest's jsdom environment hides globals of Node, and no `Buffer` is an instance of its
  * `Uint8Array`.
@@ -122,7 +121,7 @@ function buildOptions(manifest: Manifest, dist: string) {
     external: [...external, BY_NAME],
     makeAbsoluteExternalsRelative: false,
     platform: "node",
-    transform: { target: "node20" },
+    transform: { target: "node26" },
     plugins: [{ name: "rewrite", generateBundle }],
     // A warning, such as an import that cannot be resolved, would be a failure at run time.
     onLog: (level, log, handle) => handle(level === "warn" ? "error" : level, log),

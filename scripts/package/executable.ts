@@ -26,9 +26,6 @@ export function writeExecutable(folder: string, target: string): void {
   if (process.platform === "win32") {
     throw new Error("there is no single executable for Windows; use `npm run package` instead");
   }
-  if (parseInt(process.versions.node, 10) < 26) {
-    throw new Error(`building the executable needs Node 26, and this is ${process.versions.node}`);
-  }
   run(process.execPath, [path.join(import.meta.dirname, "compile.cjs"), folder]);
   const files = globSync("**/*", { cwd: folder, withFileTypes: true })
     .filter((entry) => entry.isFile() && !/\.(mjs|d\.[cm]?ts)$/.test(entry.name))

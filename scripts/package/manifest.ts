@@ -13,6 +13,7 @@ export interface Manifest {
   readonly license?: string;
   readonly repository?: object;
   readonly files: readonly string[];
+  readonly engines: Table;
   readonly scripts?: Table;
   readonly bin?: Table;
   /** In a clone, `types` is the source file, and `default` loads it (scripts/exports). */
@@ -53,7 +54,7 @@ export function libraryManifests(server: Manifest): Manifest[] {
     ...(server.repository && { repository: server.repository }),
     files: ["dist", "NOTICE"],
     exports: { ".": server.exports[`./${part}`]! },
-    engines: { node: ">=20.16" },
+    engines: server.engines,
   }));
 }
 
@@ -100,8 +101,6 @@ export function packedManifest(manifest: Manifest): object {
     ...Object.fromEntries(Object.entries(manifest).filter(([key]) => !CLONE_FIELDS.includes(key))),
     ...(manifest.optionalDependencies && { optionalDependencies: nativeLibraries(manifest) }),
     type: "commonjs",
-    // Yarn would not install the server's package on Node 22, where `skeindb/testing` works.
-    ...(manifest.bin && { engines: { node: ">=22.12" } }),
     bin:
       manifest.bin &&
       Object.fromEntries(Object.keys(manifest.bin).map((name) => [name, `dist/${name}.cjs`])),

@@ -197,7 +197,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   nodes: {
-    proves: "TLS and hostile certificates on the oldest Nodes; full: the newest too",
+    proves: "TLS and hostile certificates on the oldest Node; full: the newest too",
     group: "Installation and guides",
     module: "test/nodes/suite.ts",
     options: "--node VERSION",

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { fc } from "./testing/fast-check.ts";
 import { appendBytes, ChunkQueue, SMALL_CHUNK_BYTES } from "./chunk-queue.ts";
 
-test("a queue returns the bytes in order, whatever the sizes of its chunks", () => {
+test("a queue returns the bytes in order, whatever the sizes of its chunks", async () => {
   const step = fc.oneof(fc.constant("shift"), fc.nat(3), fc.nat(2 * SMALL_CHUNK_BYTES));
   const property = fc.property(fc.array(step, { size: "medium" }), (steps) => {
     const queue = new ChunkQueue();
@@ -25,7 +25,7 @@ test("a queue returns the bytes in order, whatever the sizes of its chunks", () 
     assert.deepEqual(Buffer.concat(shifted), Buffer.concat(pushed));
     assert.equal(queue.peek(), undefined);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("single bytes take a few arrays, also if the queue is looked at in between", () => {

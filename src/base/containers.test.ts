@@ -8,8 +8,8 @@ import { Queue } from "./queue.ts";
 /** undefined pops, a number pushes. */
 const script = fc.array(fc.option(fc.nat(20), { nil: undefined }), { maxLength: 200, size: "max" });
 
-test("heap pops the least, like a sorted array", () => {
-  fc.assert(
+test("heap pops the least, like a sorted array", async () => {
+  await fc.assert(
     fc.property(script, (steps) => {
       const heap = new Heap<number>((a, b) => a - b);
       const twin: number[] = [];
@@ -26,8 +26,8 @@ test("heap pops the least, like a sorted array", () => {
   );
 });
 
-test("queue keeps the order, like an array", () => {
-  fc.assert(
+test("queue keeps the order, like an array", async () => {
+  await fc.assert(
     fc.property(script, (steps) => {
       const queue = new Queue<number>();
       const twin: number[] = [];

@@ -25,10 +25,10 @@ test("known values", () => {
   assert.equal(crc32c(Uint8Array.from({ length: 32 }, (_, i) => 31 - i)), 0x113fdb5c);
 });
 
-test("equals the definition for all lengths and cuts", () => {
+test("equals the definition for all lengths and cuts", async () => {
   // Unless told, lengths stay around ten.
   const bytes = fc.uint8Array({ maxLength: 100, size: "max" });
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, fc.nat(100), fc.nat(0xffffffff), (data, cut, seed) => {
       const at = Math.min(cut, data.length);
       const whole = slow(seed, data);

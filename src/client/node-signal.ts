@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 
 /**
- * A controller whose signal any number of operations may listen to. By default, Node 20 warns of a
+ * A controller whose signal any number of operations may listen to. No runtime then warns of a
  * leak at the eleventh listener.
  */
 export function sharedAbortController(): AbortController {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { createServer as createHttp2Server } from "node:http2";
-import type { Http2Server } from "node:http2";
+import type { Http2Server, ServerHttp2Stream } from "node:http2";
 import { createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
 import { test } from "node:test";
@@ -22,7 +22,7 @@ async function serve(t: TestContext): Promise<{ server: Http2Server; endpoint: s
     count: 1,
   });
   const server = createHttp2Server();
-  server.on("stream", (stream, headers) => {
+  server.on("stream", (stream: ServerHttp2Stream, headers) => {
     const chunks: Buffer[] = [];
     stream.on("data", (chunk: Buffer) => chunks.push(chunk));
     stream.on("end", () => {

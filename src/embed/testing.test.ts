@@ -37,13 +37,15 @@ test("the context of Deno.test is refused with the form for Deno", async () => {
   await assert.rejects(testCluster(context), /await using server = await testCluster\(\)/);
 });
 
-test("a member in memory needs Node 22.12, and one on disk 24.12", () => {
-  for (const version of ["22.12.0", "24.0.0"]) requireMemberNode("in memory", version);
-  for (const version of ["24.12.0", "26.0.0"]) requireMemberNode("on disk", version);
-  for (const version of ["20.19.0", "22.11.0"])
-    assert.throws(() => requireMemberNode("in memory", version), /needs Node 22\.12/);
-  for (const version of ["22.12.0", "24.11.0"])
-    assert.throws(() => requireMemberNode("on disk", version), /needs Node 24\.12/);
+test("a member needs Node 26, or Bun or Deno if it is in memory", () => {
+  for (const storage of ["in memory", "on disk"] as const) {
+    for (const node of ["26.0.0", "100.0.0"]) requireMemberNode(storage, { node });
+    for (const node of ["20.19.0", "25.9.0"])
+      assert.throws(() => requireMemberNode(storage, { node }), /needs Node 26 or newer/);
+  }
+  const bun = { node: "24.3.0", bun: "1.5.0" };
+  requireMemberNode("in memory", bun);
+  assert.throws(() => requireMemberNode("on disk", bun), /in Bun: run/);
 });
 
 test("only a browser that may open the console gets a link to it at /", async (t) => {

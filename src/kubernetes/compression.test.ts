@@ -36,7 +36,7 @@ test("a compressed value is read as the object in it", () => {
   assert.equal(isOpaque(compressed("\xd9\xd9\xf7")), true);
 });
 
-test("any content comes back, up to the limit of an API server", () => {
+test("any content comes back, up to the limit of an API server", async () => {
   const check = (part: Uint8Array, times: number): void => {
     const content = Buffer.concat(Array.from({ length: times }, () => part));
     assert.deepEqual(
@@ -45,7 +45,7 @@ test("any content comes back, up to the limit of an API server", () => {
     );
   };
   const part = fc.uint8Array({ minLength: 1, maxLength: 20_000, size: "max" });
-  fc.assert(fc.property(part, fc.integer({ min: 1, max: 5 }), check), { numRuns: 10 });
+  await fc.assert(fc.property(part, fc.integer({ min: 1, max: 5 }), check), { numRuns: 10 });
   check(new Uint8Array(INFLATED_BYTES_MAX), 1);
   assert.equal(unframe(bytes(compressed("a".repeat(INFLATED_BYTES_MAX + 1)))), "unreadable");
 });

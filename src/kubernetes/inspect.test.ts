@@ -145,12 +145,12 @@ test("a custom resource without its beginning is damaged only if it has a defini
   assert.equal(inspect(WIDGET, value, new Set(["example.com/widgets"])).state, "damaged");
 });
 
-test("no bytes make it throw, and none below another program's key are damaged", () => {
+test("no bytes make it throw, and none below another program's key are damaged", async () => {
   const damage = fc.uint8Array({ maxLength: 12 }).map((bytes) => String.fromCharCode(...bytes));
   const check = (at: number, bytes: string): void => {
     const value = WEB.slice(0, at) + bytes + WEB.slice(at + bytes.length);
     inspect(POD, value);
     assert.notEqual(inspect("/registry/mine/a", value).state, "damaged");
   };
-  fc.assert(fc.property(fc.nat(WEB.length), damage, check), { numRuns: 1000 });
+  await fc.assert(fc.property(fc.nat(WEB.length), damage, check), { numRuns: 1000 });
 });

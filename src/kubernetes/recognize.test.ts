@@ -23,12 +23,12 @@ test("fields without a schema are shown by number", () => {
   assert.equal(yamlOf(value), `apiVersion: v1\n${spec}kind: Future\nmetadata:\n  name: a\n`);
 });
 
-test("damaged protobuf throws nothing", () => {
+test("damaged protobuf throws nothing", async () => {
   const whole = pod("web", "web:1");
   const damage = fc.uint8Array({ maxLength: 12 }).map((bytes) => String.fromCharCode(...bytes));
   const check = (at: number, bytes: string): void =>
     void yamlOf(whole.slice(0, at) + bytes + whole.slice(at + bytes.length));
-  fc.assert(fc.property(fc.nat(whole.length), damage, check), { numRuns: 1000 });
+  await fc.assert(fc.property(fc.nat(whole.length), damage, check), { numRuns: 1000 });
 });
 
 test("a Secret is hidden wherever it is, and a reference to one is not", () => {
@@ -73,7 +73,7 @@ test("a Secret stays hidden if one bit of its type is flipped", () => {
   }
 });
 
-test("a Secret at its key stays hidden, whichever of its bytes are damaged", () => {
+test("a Secret at its key stays hidden, whichever of its bytes are damaged", async () => {
   const key = "/any/prefix/secrets/shop/db";
   const entry = field(1, "password") + field(2, "hunter");
   const inJson = JSON.stringify({ kind: "Secret", apiVersion: "v1", data: { a: "hunter" } });
@@ -96,7 +96,7 @@ test("a Secret at its key stays hidden, whichever of its bytes are damaged", () 
   const property = fc.property(fc.constantFrom(inProtobuf, inJson), damage, (whole, bytes) =>
     check(bytes.reduce((value, [at, byte]) => withByte(value, at, byte), whole)),
   );
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
   assert.equal(holdsSecret("k8s:enc:aescbc:v1:a:", key), false, "ciphertext is no secret");
   assert.equal(holdsSecret(pod("web", "1"), "/registry/pods/secrets/web"), false);
 });

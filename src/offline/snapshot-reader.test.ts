@@ -95,5 +95,5 @@ test("damage gives a clear error; without a digest, the file may stay readable",
   };
   const masks = fc.integer({ min: 1, max: 255 });
   const places = fc.noBias(fc.nat(used.length - 1));
-  await fc.assert(fc.asyncProperty(kinds, places, masks, check), { numRuns: 150 });
+  await fc.assert(fc.property(kinds, places, masks, check), { numRuns: 150 });
 });

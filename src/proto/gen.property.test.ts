@@ -29,10 +29,10 @@ function decode(codec: Codec, bytes: Uint8Array): Plain | undefined {
   }
 }
 
-test("every message: equal bytes and equal values with two libraries and the twin", () => {
+test("every message: equal bytes and equal values with two libraries and the twin", async () => {
   for (const codec of codecs) {
     const { model } = codec;
-    fc.assert(
+    await fc.assert(
       fc.property(messageOf(model), (message) => {
         const bytes = codec.encodeToBytes(message);
         assert.equal(bytes.length, codec.size(message));
@@ -52,10 +52,10 @@ test("every message: equal bytes and equal values with two libraries and the twi
   }
 });
 
-test("mutated bytes: accepted exactly when the twin accepts them, with its value", () => {
+test("mutated bytes: accepted exactly when the twin accepts them, with its value", async () => {
   for (const codec of codecs) {
     const cases = fc.tuple(messageOf(codec.model), fc.array(DAMAGE, { maxLength: 4 }));
-    fc.assert(
+    await fc.assert(
       fc.property(cases, ([message, damages]) => {
         const bytes = damages.reduce(damaged, codec.encodeToBytes(message));
         compareWithAll(codec, bytes);
@@ -65,9 +65,9 @@ test("mutated bytes: accepted exactly when the twin accepts them, with its value
   }
 });
 
-test("cut at every byte: as the twin", FULL_TIER, () => {
+test("cut at every byte: as the twin", FULL_TIER, async () => {
   for (const codec of codecs) {
-    for (const message of fc.sample(messageOf(codec.model), { numRuns: 2, seed: 7 })) {
+    for (const message of await fc.sample(messageOf(codec.model), { numRuns: 2, seed: 7 })) {
       const bytes = codec.encodeToBytes(message).subarray(0, 400);
       for (let end = 0; end <= bytes.length; end++) {
         const cut = bytes.slice(0, end);

@@ -19,13 +19,13 @@ import { SILENT_SINK } from "./testing/silent-sink.ts";
 const CALLER = anonymousCaller("client");
 const begin = (table: CallTable): number => table.begin(SILENT_SINK, METHODS[0]!, CALLER);
 
-test("deadlines: each fires once, not early and at most 16 ms late, unless removed", () => {
+test("deadlines: each fires once, not early and at most 16 ms late, unless removed", async () => {
   const delays = fc.array(fc.tuple(fc.double({ min: 0.01, max: 20_000, noNaN: true }), fc.nat(9)), {
     minLength: 1,
     maxLength: 60,
     size: "max",
   });
-  fc.assert(
+  await fc.assert(
     fc.property(delays, (rows) => {
       const clock = new VirtualClock();
       const firedMs = new Map<Call, number>();

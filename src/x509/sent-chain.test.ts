@@ -21,8 +21,8 @@ async function connect(port: number): Promise<tls.TLSSocket> {
 test("all certificates are read, but before Node 26.10 only those of one path", async () => {
   const cases = [
     [[LOOPBACK, UNUSED!, ROOT!], ["26.10.0", "27.0.0"], "leaf,unused,root"],
-    [[LOOPBACK, UNUSED!, ROOT!], ["26.9.0", "24.12.0"], "leaf,root"],
-    [[LOOPBACK], ["26.10.0", "24.12.0"], "leaf"],
+    [[LOOPBACK, UNUSED!, ROOT!], ["26.9.0", "26.0.0"], "leaf,root"],
+    [[LOOPBACK], ["26.10.0", "26.0.0"], "leaf"],
   ] as const;
   for (const [chain, versions, names] of cases) {
     await using server = await echoServer(presenting(chain));

@@ -13,15 +13,15 @@ const pieces = fc.oneof(
 );
 const bytes = fc.array(pieces).map((all) => all.join(""));
 
-test("any bytes survive being shown and typed in again", () => {
-  fc.assert(
+test("any bytes survive being shown and typed in again", async () => {
+  await fc.assert(
     fc.property(bytes, (any) => unescaped(escaped(any)) === any && fromHex(toHex(any)) === any),
   );
   assert.equal(escaped(`${fromText("键\u202e")}\xff\\`), String.raw`键\xe2\x80\xae\xff\\`);
 });
 
-test("JSON is indented like JSON.stringify, and keeps large numbers also as YAML", () => {
-  fc.assert(
+test("JSON is indented like JSON.stringify, and keeps large numbers also as YAML", async () => {
+  await fc.assert(
     fc.property(
       fc.jsonValue(),
       (value) => indentJson(JSON.stringify(value)) === JSON.stringify(value, null, 2),

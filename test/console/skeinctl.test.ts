@@ -64,7 +64,7 @@ async function noTransactionWrites(base: string): Promise<void> {
     ),
   }));
   await fc.assert(
-    fc.asyncProperty(txn, async (each) => {
+    fc.property(txn, async (each) => {
       const expected = /Put|delete/.test(JSON.stringify(each)) ? READ_ONLY : /^200/;
       assert.match(await post(`${base}/v3/kv/txn`, each), expected);
     }),

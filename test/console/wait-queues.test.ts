@@ -29,9 +29,8 @@ scenario(
   "the console names the holders that the recipes have chosen",
   async ({ world, connect }) => {
     const client = connect();
-    for (const [at, { recipe, turns, hasOlderKey }] of fc
-      .sample(CASE, { numRuns: 40, seed: 1 })
-      .entries()) {
+    const cases = await fc.sample(CASE, { numRuns: 40, seed: 1 });
+    for (const [at, { recipe, turns, hasOlderKey }] of cases.entries()) {
       const [kind, ...ways] = recipe;
       const name = `queue${at}`;
       if (hasOlderKey) await client.kv.put(`${name}/other`, "2");

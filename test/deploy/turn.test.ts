@@ -92,7 +92,7 @@ async function joinAlone(world: World, pod: string): Promise<void> {
 
 test("pods join one at a time and all get their turn, however their steps interleave", async () => {
   const pods = fc.shuffledSubarray(ORDER.slice(1), { minLength: 2 });
-  const property = fc.asyncProperty(fc.scheduler(), pods, async (scheduler, joining) => {
+  const property = fc.property(fc.scheduler(), pods, async (scheduler, joining) => {
     const world = new World();
     world.delay = () => scheduler.schedule(Promise.resolve());
     await scheduler.waitFor(Promise.all(joining.map((pod) => joinAlone(world, pod))));

@@ -5,7 +5,6 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import path from "node:path";
 import tls from "node:tls";
-import { build } from "rolldown";
 import { privateKeyPem } from "../../src/x509/openssl.ts";
 import { keyOf, pem } from "../../src/x509/testing/certificates.ts";
 import { echoServer, LOOPBACK, presenting } from "../../src/x509/testing/costly.ts";
@@ -71,9 +70,7 @@ export async function attackMember({ node, dir, presented }: Trial): Promise<voi
 
 /** @throws Error if the client ends early, or trusts a hostile server. */
 export async function attackClient({ node, dir, presented }: Trial): Promise<void> {
-  const input = path.join(import.meta.dirname, "redial.ts");
-  const file = path.join(dir, "redial.mjs");
-  await build({ input, platform: "node", output: { file } });
+  const file = path.join(import.meta.dirname, "redial.ts");
   writeFileSync(path.join(dir, "cert"), pem(LOOPBACK));
   const left = [...presented, presenting([LOOPBACK])];
   await using server = await echoServer({});

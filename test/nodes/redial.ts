@@ -1,5 +1,5 @@
 // `redial PORT COUNT CA_FILE`: connects COUNT times as the client library does, and prints the
-// outcome of each handshake. The suite bundles it, because Node 20 does not run TypeScript.
+// outcome of each handshake.
 
 import { once } from "node:events";
 import { connectVerified, socketErrorText } from "../../src/client/tls.ts";

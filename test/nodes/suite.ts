@@ -1,5 +1,5 @@
 // `npm run long -- nodes [--only REGEX] [--node VERSION] [--count N]`: what depends on the version
-// of Node or on its private interfaces. CI runs it on the oldest versions that we accept, and the
+// of Node or on its private interfaces. CI runs it on the oldest version that we accept, and the
 // full size also on the newest. The suite `package` runs the installed programs on the same ones.
 
 import { parseArgs } from "node:util";
@@ -10,7 +10,7 @@ import { output } from "../package/programs.ts";
 import { checkDialingProgram, DIALING_PROGRAMS } from "./dialing-programs.ts";
 import { hostileChains } from "./hostile-certificates.ts";
 import { attackClient, attackMember, presentable } from "./hostile-handshakes.ts";
-import { installNode, OLDEST_CLIENT_NODE, serverVersions } from "./versions.ts";
+import { installNode, serverVersions } from "./versions.ts";
 
 const CERTIFICATES = { ci: 40, full: 5000 } as const;
 const TEST_FILES = [
@@ -39,13 +39,10 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
   const count = Number(values.count ?? CERTIFICATES[size]);
   const presented = presentable(hostileChains(new Choices(seed), count));
   console.log(`${presented.length} hostile chains`);
-  const versions = values.node
-    ? [values.node]
-    : [OLDEST_CLIENT_NODE, ...(await serverVersions(size))];
+  const versions = values.node ? [values.node] : await serverVersions(size);
   for (const version of versions) {
     const node = await installNode(version);
     await check(`${version}: a client survives`, (dir) => attackClient({ node, dir, presented }));
-    if (version === OLDEST_CLIENT_NODE) continue;
     await check(`${version}: a member survives`, (dir) => attackMember({ node, dir, presented }));
     await check(`${version}: the tests pass`, () =>
       output(ROOT, [node, "--test", "--test-isolation=none", ...TEST_FILES]),

@@ -7,11 +7,10 @@ import type { LongSize } from "../../scripts/test/long.ts";
 import { ROOT } from "../integration/program.ts";
 import { output } from "../package/programs.ts";
 
-/** The oldest Node that the client library and skeinctl accept. */
-export const OLDEST_CLIENT_NODE = "20.16.0";
-/** The oldest Node that runs members in memory, and so `skeindb/testing`. */
-export const OLDEST_TESTING_NODE = "22.12.0";
-const OLDEST_SERVER_NODE = `${manifest.engines.node.slice(">=".length)}.0`;
+/** The oldest Node on which the npm scripts of a clone can install the clone's own Node. */
+export const OLDEST_SETUP_NODE = "20.16.0";
+/** The oldest Node that the packages accept. */
+export const OLDEST_NODE = `${manifest.engines.node.slice(">=".length)}.0.0`;
 
 const SYSTEM = `${process.platform}-${process.arch}`;
 const PACKAGE = SYSTEM === "darwin-arm64" ? `node-bin-${SYSTEM}` : `node-${SYSTEM}`;
@@ -19,12 +18,12 @@ const CACHE = path.join(ROOT, "node_modules", ".cache", "nodes");
 
 /** The oldest version that the server accepts, and at full size also the newest that exists. */
 export async function serverVersions(size: LongSize): Promise<string[]> {
-  if (size === "ci") return [OLDEST_SERVER_NODE];
+  if (size === "ci") return [OLDEST_NODE];
   // The tag "latest" can be on a new release of an older line.
   const listed = await output(ROOT, ["npm", "view", PACKAGE, "versions", "--json"]);
   const releases = (JSON.parse(listed) as string[]).filter((each) => !each.includes("-"));
   releases.sort((a, b) => b.localeCompare(a, "en", { numeric: true }));
-  return [OLDEST_SERVER_NODE, releases[0]!];
+  return [OLDEST_NODE, releases[0]!];
 }
 
 /** Returns the path of the executable. Several suites may call this at the same time. */

@@ -10,12 +10,7 @@ import { build } from "rolldown";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { readManifest } from "../../scripts/package/manifest.ts";
 import { cleanEnv, withTempDir } from "../integration/program.ts";
-import {
-  installNode,
-  OLDEST_CLIENT_NODE,
-  OLDEST_TESTING_NODE,
-  serverVersions,
-} from "../nodes/versions.ts";
+import { installNode, OLDEST_NODE, OLDEST_SETUP_NODE, serverVersions } from "../nodes/versions.ts";
 import { DENO_PACKAGE, useTlsInDeno } from "./deno.ts";
 import { lintTarball } from "./lint.ts";
 import { checkCompiledCode, checkProbeLoads } from "./loads.ts";
@@ -115,15 +110,15 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
       const dir = path.join(project, "..", LIBRARIES[at]!);
       mkdirSync(dir);
       await output(dir, ["tar", "-xzf", tarball, "--strip-components=1"]);
-      const script = `assert.equal(require("./package.json").engines.node, ">=20.16");
+      const script = `assert.equal(require("./package.json").engines.node, ">=26");
         import("${LIBRARIES[at]}").then((all) => assert.ok(all.Client ?? all.RawNode))`;
-      await output(dir, [await installNode(OLDEST_CLIENT_NODE), "-e", script]);
+      await output(dir, [await installNode(OLDEST_NODE), "-e", script]);
     }
   },
   "the first pages work, and their package has the files of the release": async (setting) => {
     const { clone, tarball } = setting;
     const namesIn = (file: string) => output(clone, ["tar", "-tzf", file]);
-    await walkFirstPages(clone, await installNode(OLDEST_CLIENT_NODE));
+    await walkFirstPages(clone, await installNode(OLDEST_SETUP_NODE));
     assert.equal(await namesIn(path.basename(tarball)), await namesIn(tarball));
     assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is unchanged");
   },
@@ -153,34 +148,19 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     await build({ input, platform: "node", output: form });
     assert.equal(await output(path.dirname(file), [process.execPath, file, "data"]), "done\n");
   },
-  "Node 20 runs the client, and the server asks for a newer one": async ({ project }) => {
-    const node = await installNode(OLDEST_CLIENT_NODE);
-    const run = (...args: string[]) => output(project, [node, ...args]);
-    await run("-e", loadExports(["client", "raft"]));
-    await assert.rejects(run("node_modules/.bin/skein"), /needs Node 24\.12 or newer/);
-    const embed = 'require("skeindb").startMember({ dataDir: "old" })';
-    await assert.rejects(run("-e", embed), /needs Node 24\.12 or newer/);
-    await assert.rejects(
-      run("-e", 'require("skeindb/testing").testCluster()'),
-      /needs Node 22\.12/,
-    );
-    const useOldCtl = `(async () => {
-      const server = await require("skeindb/testing").testMember();
-      const execFile = util.promisify(child_process.execFile);
-      const ctl = ["node_modules/.bin/skeinctl", "--command-timeout=60s", "--dial-timeout=60s"];
-      ctl.push("--endpoints", server.endpoints[0]);
-      await execFile(process.argv[1], [...ctl, "put", "a", "1"]);
-      assert.equal((await server.client.kv.range("a")).count, 1);
-      await server.close();
-    })()`;
-    await output(project, [process.execPath, "-e", useOldCtl, node]);
+  "on Node 20, the programs and a member ask for a newer one": async ({ project }) => {
+    const node = await installNode(OLDEST_SETUP_NODE);
+    const uses = [
+      ...["skein", "skeinctl", "skeinutl"].map((name) => [`node_modules/.bin/${name}`]),
+      ["-e", 'require("skeindb").startMember({ dataDir: "old" })'],
+      ["-e", 'require("skeindb/testing").testCluster()'],
+    ];
+    for (const args of uses) {
+      await assert.rejects(output(project, [node, ...args]), /needs Node 26 or newer/);
+    }
   },
-  "Node 22 runs node:test with members in memory, and refuses one on disk": async ({ project }) => {
-    const node = await installNode(OLDEST_TESTING_NODE);
-    await useRunner("node:test", node, project, "ci");
-    const embed = 'require("skeindb").startMember({ dataDir: "old" })';
-    await assert.rejects(output(project, [node, "-e", embed]), /on disk needs Node 24\.12/);
-  },
+  "the oldest Node runs node:test with members in memory": async ({ project }) =>
+    useRunner("node:test", await installNode(OLDEST_NODE), project, "ci"),
   "the executable works without any other program": async ({ project, release }) => {
     const name = `skein-${version}-${process.platform}-${process.arch}`;
     await output(project, ["tar", "-xzf", path.join(release, `${name}.tar.gz`)]);
@@ -211,7 +191,7 @@ async function useOtherTools({ project: first, tarball, release }: Setting): Pro
   writeFileSync(path.join(project, "package.json"), "{}");
   const packages = [tarball, ...librariesIn(release), ...RUNNER_PACKAGES, DENO_PACKAGE];
   await output(project, [...NPM_INSTALL, "--ignore-scripts", ...packages]);
-  for (const node of [await installNode(OLDEST_TESTING_NODE), process.execPath]) {
+  for (const node of [await installNode(OLDEST_NODE), process.execPath]) {
     await useRunner("node:test", node, project);
     await useRunner("Vitest", node, project);
     await useRunner("Jest", node, project);

@@ -2,7 +2,7 @@
 //
 //   FAKE_SYSTEM=macos NODE_OPTIONS="--require $PWD/test/platforms/fake-system.cjs" npm test
 //
-// FAKE_SYSTEM is "macos", "alpine" or "none". With ",no-ffi" after it, Node lacks `node:ffi`, as 24 does.
+// FAKE_SYSTEM is "macos", "alpine" or "none". With ",no-ffi" after it, Node lacks `node:ffi`.
 // A fake shows which way our code takes. The system calls are still those of Linux.
 "use strict";
 const childProcess = require("node:child_process");

@@ -9,7 +9,7 @@ import type { LockKind } from "../../src/platform/disk.ts";
 import { tryLock } from "../../src/platform/node/disk/lock.ts";
 import { cleanEnv, Program, ROOT } from "../integration/program.ts";
 import { ANY_PORT_URL, freePort } from "../integration/server-process.ts";
-import { installNode, serverVersions } from "../nodes/versions.ts";
+import { installNode, OLDEST_NODE } from "../nodes/versions.ts";
 import type { Scenario } from "./scenario.ts";
 
 /** Debian's BusyBox is built without `flock`. Like Alpine's, this one knows only short options. */
@@ -91,11 +91,6 @@ const AS_ON_MACOS = { db: "flock", wal: "flock" } as const;
 /** The package takes an flock on a real macOS. The fake loads its library for Linux. */
 const BY_THE_PACKAGE = { db: "record", wal: "record" } as const;
 
-async function oldestNode(): Promise<string> {
-  const [version] = await serverVersions("ci");
-  return installNode(version!);
-}
-
 export const UNIX_SCENARIOS: readonly Scenario[] = [
   {
     name: "faked macOS: a data directory is locked through node:ffi",
@@ -103,8 +98,9 @@ export const UNIX_SCENARIOS: readonly Scenario[] = [
     run: ({ dir }) => useDataDirectory(process.execPath, "macos", dir, AS_ON_MACOS),
   },
   {
-    name: "faked macOS, Node 24: a data directory is locked through the package",
-    run: async ({ dir }) => useDataDirectory(await oldestNode(), "macos", dir, BY_THE_PACKAGE),
+    name: "faked macOS, no node:ffi: a data directory is locked through the package",
+    run: async ({ dir }) =>
+      useDataDirectory(await installNode(OLDEST_NODE), "macos", dir, BY_THE_PACKAGE),
   },
   {
     name: "faked Alpine: a data directory has the locks of Linux",

@@ -9,7 +9,7 @@ import path from "node:path";
 import { cleanEnv, ROOT } from "../integration/program.ts";
 import { until } from "../until.ts";
 
-/** Older versions of Wine cannot start Node 24. */
+/** Older versions of Wine cannot start the packaged Node. */
 const WINE_MAJOR_MIN = 10;
 /** Wine's own variable for its program. */
 const WINE = process.env["WINELOADER"] ?? "wine";

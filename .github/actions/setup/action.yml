@@ -11,6 +11,13 @@ runs:
       with:
         go-version: "1.27"
         cache-dependency-path: test/compat/**/go.sum
+    - uses: actions/setup-python@v6
+      with:
+        python-version-file: .python-version
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: 25
     - uses: actions/cache@v4
       with:
         path: ~/.cache/skein-oracles
@@ -22,6 +29,8 @@ runs:
         sudo apt-get install --yes etcd-server etcd-client nghttp2-client tmux
         # The tests need etcd's ports.
         sudo systemctl stop etcd
+        # The runner's default compiler does not know C23.
+        echo CC=gcc-14 >>"$GITHUB_ENV"
     - name: Allow the user namespaces in which some suites run
       shell: bash
       run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0

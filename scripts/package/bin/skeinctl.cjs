@@ -20,5 +20,5 @@ function isProbe(args) {
   return args[at] === "endpoint" || args[at] === "get";
 }
 
-requireNode("skeinctl", "20.16");
+requireNode("skeinctl");
 loadProgram(isProbe(process.argv.slice(2)) ? "probe.cjs" : "cli-ctl-program.cjs").main();

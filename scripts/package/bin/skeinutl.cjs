@@ -2,5 +2,5 @@
 "use strict";
 const { loadProgram, requireNode } = require("./launch.cjs");
 
-requireNode("skeinutl", "24.12");
+requireNode("skeinutl");
 loadProgram("cli-utl-program.cjs").main();

@@ -1,6 +1,6 @@
 /** fast-check with a constant seed. By itself, it would take a new seed for each run. */
 // oxlint-disable-next-line no-restricted-imports
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 fc.configureGlobal({ seed: Number(process.env["SEED"] ?? 1) });
 

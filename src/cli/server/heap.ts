@@ -92,8 +92,7 @@ export function openHeap(): Heap {
 function sample(): MemorySample {
   const heap = v8.getHeapStatistics();
   const young = v8.getHeapSpaceStatistics().find((space) => space.space_name === "new_space");
-  // The tools also run on Node 20, which has only the CPU time of all threads together.
-  const { user, system } = process.threadCpuUsage?.() ?? process.cpuUsage();
+  const { user, system } = process.threadCpuUsage();
   return {
     nowMs: performance.now(),
     busyMs: busyMs(),

@@ -33,10 +33,10 @@ function historyOf(log: readonly Entry[], from = 0, stored = ""): TermHistory {
   return TermHistory.parse(String(history));
 }
 
-test("two views of one log never look forked, whatever their gaps", () => {
+test("two views of one log never look forked, whatever their gaps", async () => {
   const view = fc.tuple(fc.nat(), fc.nat(), fc.nat());
   const terms = fc.array(fc.nat(3), { maxLength: 50, size: "max" });
-  const property = fc.property(terms, view, view, (proposals, ...views) => {
+  const property = fc.property(terms, fc.tuple(view, view), (proposals, views) => {
     const log = extended([BOOTSTRAP], proposals, 0);
     const [a, b] = views.map(([saved, end, from]) => {
       const own = log.slice(0, 1 + (end % log.length));
@@ -45,10 +45,10 @@ test("two views of one log never look forked, whatever their gaps", () => {
     assert.ok(!a!.hasForkedFrom(b!) && !log.some((entry) => a!.rulesOut(entry)));
     assert.ok(historyOf(log).sharesPastWith(historyOf(log)));
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
-test("a log that goes back and takes other proposals has forked, and a gap proves nothing", () => {
+test("a log that goes back to other proposals has forked, and a gap proves nothing", async () => {
   const terms = fc.array(fc.integer({ min: 1, max: 4 }), { minLength: 1, maxLength: 10 });
   const property = fc.property(terms, terms, fc.nat(), (before, after, back) => {
     const log = extended([BOOTSTRAP], before, 0);
@@ -58,5 +58,5 @@ test("a log that goes back and takes other proposals has forked, and a gap prove
       assert.ok(!historyOf(log, from).sharesPastWith(fork));
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

@@ -4,7 +4,7 @@ import { fc } from "../../base/testing/fast-check.ts";
 import { FULL_TIER } from "../../base/testing/tier.ts";
 import { AWAITED_BYTES_MAX, PartReader } from "./frames.ts";
 
-test("parts are the same however their bytes arrive, and never change afterwards", () => {
+test("parts are the same however their bytes arrive, and never change afterwards", async () => {
   const sizes = fc.array(fc.integer({ min: 1, max: 200 }), { minLength: 1 });
   const check = (partSizes: number[], pushSizes: number[]): void => {
     const wanted = partSizes.map((length, n) => Uint8Array.from({ length }, (_, at) => n + at));
@@ -21,7 +21,7 @@ test("parts are the same however their bytes arrive, and never change afterwards
     }
     assert.deepEqual(parts, wanted);
   };
-  fc.assert(fc.property(sizes, sizes, check));
+  await fc.assert(fc.property(sizes, sizes, check));
 });
 
 test("a huge size that a peer claims gets no memory", () => {

@@ -8,7 +8,7 @@ import { KeySums } from "./key-sums.ts";
 const SAME_FNV = ["costarring", "liquid"].map((text) => Buffer.from(text));
 const SAME_CRC = ["0000000000", "f176ec0501"].map((text) => Buffer.from(text, "hex"));
 
-test("each key is reported once, at its last change, with all of its versions", () => {
+test("each key is reported once, at its last change, with all of its versions", async () => {
   assert.equal(crc32c(SAME_CRC[0]!), crc32c(SAME_CRC[1]!));
   const change = fc.record({
     key: fc.constantFrom(...SAME_FNV, ...SAME_CRC),
@@ -31,6 +31,6 @@ test("each key is reported once, at its last change, with all of its versions", 
       assert.deepEqual(sums.take(each.key, each.bytes, each.isDeletion), expected);
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
   assert.throws(() => new KeySums(0).add(SAME_CRC[0]!, 1), /keysMax/);
 });

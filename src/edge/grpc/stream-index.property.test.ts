@@ -5,8 +5,8 @@ import { sized } from "../../base/testing/tier.ts";
 import { GrpcCall } from "./call.ts";
 import { StreamIndex } from "./stream-index.ts";
 
-test("stream index: like a map, whatever lives how long", () => {
-  fc.assert(
+test("stream index: like a map, whatever lives how long", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.nat({ max: 60 }), { minLength: 1, maxLength: 400, size: "max" }),
       (picks) => {

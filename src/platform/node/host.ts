@@ -20,8 +20,7 @@ const NOTIFY_TIMEOUT_MS = 5000;
  */
 export function exitProcess(code: number): never {
   restoreStdio();
-  // Node 20, which can run skeinctl, has no compile cache.
-  modules.flushCompileCache?.();
+  modules.flushCompileCache();
   callLibc("_exit", code);
   process.exit(code);
 }

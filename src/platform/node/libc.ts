@@ -1,5 +1,5 @@
 // System calls that Node has no API for, made through `node:ffi`. That module is experimental and
-// older Nodes lack it, so every caller has a fallback.
+// early releases of Node 26 lack it, so every caller has a fallback.
 
 import { withoutWarnings } from "./warnings.ts";
 

@@ -41,29 +41,27 @@ export interface NodePlatform extends Platform {
   close(): void;
 }
 
-/** The oldest Node for a member, by where it keeps its data. CI runs both versions. */
-const OLDEST_NODE = {
-  "in memory": { major: 22, minor: 12 },
-  "on disk": { major: 24, minor: 12 },
-};
+/** The oldest major version of Node that runs a member, as in `engines` of package.json. */
+const OLDEST_NODE = 26;
 
 /**
- * Checks that this Node can run a member. The package also installs on older ones, for its client.
+ * Checks that this runtime can run a member. npm only warns of a Node that is too old.
  * @throws Error if it cannot.
  */
 export function requireMemberNode(
-  storage: keyof typeof OLDEST_NODE,
-  version = process.versions.node,
+  storage: "in memory" | "on disk",
+  versions: { readonly node: string } = process.versions,
 ): void {
-  if (storage === "on disk") requireNodeForDisk();
-  const oldest = OLDEST_NODE[storage];
-  // Not `localeCompare`, which loads megabytes of ICU's tables.
-  const [major = 0, minor = 0] = version.split(".").map(Number);
-  if (major > oldest.major || (major === oldest.major && minor >= oldest.minor)) return;
-  const needed = `Node ${oldest.major}.${oldest.minor} or newer`;
+  if (storage === "on disk") requireNodeForDisk(versions);
+  // Bun and Deno name a version of Node that says little about them.
+  if (otherRuntime(versions) !== undefined || parseInt(versions.node, 10) >= OLDEST_NODE) return;
   throw new Error(
-    `a Skein member with its data ${storage} needs ${needed}, and this is ${version}`,
+    `a Skein member needs Node ${OLDEST_NODE} or newer, and this is ${versions.node}`,
   );
+}
+
+function otherRuntime(versions: object): string | undefined {
+  return ["Bun", "Deno"].find((name) => name.toLowerCase() in versions);
 }
 
 /**
@@ -71,7 +69,7 @@ export function requireMemberNode(
  * @throws Error with the remedy, in those runtimes.
  */
 export function requireNodeForDisk(versions: object = process.versions): void {
-  const runtime = ["Bun", "Deno"].find((name) => name.toLowerCase() in versions);
+  const runtime = otherRuntime(versions);
   if (runtime === undefined) return;
   throw new Error(
     `Skein cannot keep a data directory in ${runtime}: run this program with Node, ` +

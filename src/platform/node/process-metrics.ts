@@ -34,7 +34,7 @@ export function registerProcessMetrics(metrics: Metrics, clock: NodeClock): void
   registerAddressSpace(gauge);
   registerTraffic(metrics);
   registerLoopDelay(gauge, clock);
-  // A member in memory also runs on Nodes before 22.19, which cannot measure a thread.
+  // A member in memory also runs in Bun and Deno, which may not measure a thread.
   if (process.threadCpuUsage === undefined) return;
   metrics.sampled(
     {

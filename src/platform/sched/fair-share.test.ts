@@ -45,9 +45,9 @@ test("callers without a user get little and lose it first", () => {
   assert.deepEqual(takenBy(parties.toReversed()), [LIMIT, 18]);
 });
 
-test("whatever others take, a light user keeps its part and a new connection gets in", () => {
+test("whatever others take, a light user keeps its part and a new connection gets in", async () => {
   const step = fc.tuple(fc.constantFrom(null, "ann", "bob"), fc.nat(2), fc.nat(50), fc.nat(LIMIT));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 20 }), (steps) => {
       const { held, take } = newLimit();
       for (const [at, [user, host, port, wanted]] of steps.entries()) {

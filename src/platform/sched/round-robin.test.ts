@@ -10,11 +10,11 @@ test("clients take turns, so do the connections of each, and a connection keeps 
   assert.equal(values.map(() => queue.take()).join(" "), "ax1 bx1 ay1 bx2 ax2 ax3");
 });
 
-test("any additions, deletions and takes agree with a list of turns", () => {
+test("any additions, deletions and takes agree with a list of turns", async () => {
   const names = ["", "a", "b"];
   const kinds = fc.constantFrom("add", "add", "take", "delete");
   const step = fc.tuple(kinds, fc.constantFrom(...names), fc.nat(5));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 40 }), (steps) => {
       const queue = new RoundRobin<number>();
       let turns: { name: string; values: number[] }[] = [];

@@ -5,7 +5,7 @@ import { parse } from "yaml";
 import { PIECE_CHARACTERS } from "../common/pieces.ts";
 import { type Document, render } from "./format.ts";
 
-test("a document in pieces is the same document, and a long text has short pieces", () => {
+test("a document in pieces is the same document, and a long text has short pieces", async () => {
   const long = `x${"😀".repeat(PIECE_CHARACTERS)}\x01\n`;
   const short = ["", "no", "1", "a: b", "a\nb", " a\nb\n\n", "#", "\x01", "k".repeat(1100)];
   const text = fc.oneof(fc.constantFrom(long, ...short), fc.stringMatching(/^[eny1.:/ #-]{1,6}$/));
@@ -18,7 +18,7 @@ test("a document in pieces is the same document, and a long text has short piece
       assert.deepEqual(parse(pieces.join(""), { mapAsMap: true, version: "1.1" }), document);
     }
   };
-  fc.assert(
+  await fc.assert(
     fc.property(
       mapOf(fc.oneof(text, mapOf(text), fc.array(mapOf(text), { maxLength: 2 }))),
       isSame,

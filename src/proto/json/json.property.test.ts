@@ -19,12 +19,12 @@ const apiMessages = [...schema.packages.values()]
   .flatMap((p) => p.messages)
   .filter((m) => messageDescriptors[m.fullName] !== undefined);
 
-test("every API message: JSON equal to another library's, and back", () => {
+test("every API message: JSON equal to another library's, and back", async () => {
   assert.ok(apiMessages.length > 110);
   for (const model of apiMessages) {
     const descriptor = messageDescriptors[model.fullName];
     assert.ok(descriptor !== undefined);
-    fc.assert(
+    await fc.assert(
       fc.property(messageOf(model), (message) => {
         const { fullName } = model;
         const bytes = encode(fullName, message);
@@ -61,7 +61,7 @@ function isOneValue(text: string): boolean {
   }
 }
 
-test("the reader and the scanner accept what JSON.parse accepts", () => {
+test("the reader and the scanner accept what JSON.parse accepts", async () => {
   /** As the reader keeps it: numbers as text, objects as lists of members. */
   const plain = (value: unknown): unknown => {
     if (typeof value !== "object" || value === null) return value;
@@ -71,12 +71,8 @@ test("the reader and the scanner accept what JSON.parse accepts", () => {
       (value as { members: [string, unknown][] }).members.map(([k, v]) => [k, plain(v)]),
     );
   };
-  const cut = fc.tuple(
-    fc.json({ noUnicodeString: false }),
-    fc.nat(),
-    fc.constantFrom("", '"', "}"),
-  );
-  fc.assert(
+  const cut = fc.tuple(fc.json({ stringUnit: "binary" }), fc.nat(), fc.constantFrom("", '"', "}"));
+  await fc.assert(
     fc.property(cut, ([whole, at, tail]) => {
       const text = at % 3 === 0 ? whole.slice(0, at % (whole.length + 1)) + tail : whole;
       // The cut may have split a pair of surrogates, which only we refuse.
@@ -103,8 +99,8 @@ test("the reader and the scanner accept what JSON.parse accepts", () => {
   );
 });
 
-test("base64 there and back, both alphabets", () => {
-  fc.assert(
+test("base64 there and back, both alphabets", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       const text = Buffer.from(bytes).toString("base64");
       assert.deepEqual(fromBase64(text), bytes);

@@ -3,13 +3,13 @@ import { test } from "node:test";
 import { fc } from "../../base/testing/fast-check.ts";
 import { Inflights } from "./inflights.ts";
 
-test("the window is a list with limits, however often it wraps around", () => {
+test("the window is a list with limits, however often it wraps around", async () => {
   const steps = fc.array(fc.tuple(fc.nat({ max: 9 }), fc.nat({ max: 30 })), {
     maxLength: 300,
     size: "max",
   });
   const limits = fc.tuple(fc.integer({ min: 1, max: 40 }), fc.constantFrom(0, 0, 50, 200));
-  fc.assert(
+  await fc.assert(
     fc.property(limits, steps, ([countMax, bytesMax], picks) => {
       const window = new Inflights(countMax, bytesMax);
       let twin: { index: number; bytes: number }[] = [];

@@ -97,7 +97,7 @@ test("range and put checks name the first thing wrong", () => {
   assert.equal(checkPut({ ...one, ignoreLease: true, ignoreValue: true }), null);
 });
 
-test("overlaps of flat lists agree with trying every pair", () => {
+test("overlaps of flat lists agree with trying every pair", async () => {
   const keys = fc.constantFrom("a", "ab", "b", "c", "ca", "d");
   const op = fc.oneof(
     keys.map(put),
@@ -108,7 +108,7 @@ test("overlaps of flat lists agree with trying every pair", () => {
     fc.array(op, { maxLength: 12 }),
     fc.array(many.map(put), { minLength: 2, maxLength: 12 }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(lists, (ops) => {
       assert.equal(hasOverlap(ops), pairsOverlap(ops));
     }),
@@ -171,7 +171,7 @@ function twinTouched(ops: readonly RequestOp[]): TwinTouched | null {
   return { puts, deletes };
 }
 
-test("overlaps of nested lists agree with searching all there is", () => {
+test("overlaps of nested lists agree with searching all there is", async () => {
   const letters = "abcdefghijkl".split("");
   const key = fc.constantFrom(...letters);
   const { ops } = fc.letrec<{ ops: RequestOp[] }>((tie) => ({
@@ -197,7 +197,7 @@ test("overlaps of nested lists agree with searching all there is", () => {
     ),
   }));
   let overlaps = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(ops, (list) => {
       const expected = twinTouched(list) === null;
       if (expected) overlaps += 1;

@@ -54,9 +54,9 @@ const { txn } = fc.letrec<{ txn: TxnRequest; ops: RequestOp[] }>((tie) => ({
   ),
 }));
 
-test("incremental and one-step validation of a transaction agree", () => {
+test("incremental and one-step validation of a transaction agree", async () => {
   const seen = new Map<string, number>();
-  fc.assert(
+  await fc.assert(
     fc.property(txn, fc.integer({ min: 3, max: 9 }), (request, opsMax) => {
       const bytes = encodeTxnRequestToBytes(request);
       const long = new LongTxn(bytes, 0, bytes.length);

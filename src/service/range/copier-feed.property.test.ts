@@ -61,7 +61,7 @@ function storeOf(...runs: [number, number][]) {
 test(
   "a list has the same bytes however the copier, the reader and writes take turns",
   FULL_TIER,
-  () => {
+  async () => {
     const { store, clock, copier, put, list } = storeOf(
       [100, 4000],
       [2, 70_000],
@@ -100,7 +100,7 @@ test(
       while (copier.jobs.length > 0) copier.runNext();
       for (const copy of Array.from({ length: JOBS_MAX }, () => store.newCopy())) copy!.release();
     });
-    fc.assert(property, { numRuns: 60 });
+    await fc.assert(property, { numRuns: 60 });
     assert.ok(copier.reads.own > 0);
   },
 );

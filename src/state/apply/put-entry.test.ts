@@ -18,7 +18,7 @@ function entryOf(key: Uint8Array, valueBytes: number): Uint8Array {
   return out.bytes.slice(0, out.length);
 }
 
-test(`the short key of a put is peeked without reading past the entry (seed ${SEED})`, () => {
+test(`the short key of a put is peeked without reading past the entry (seed ${SEED})`, async () => {
   const keys = fc.uint8Array({ minLength: 1, maxLength: 200, size: "max" });
   const property = fc.property(keys, fc.nat(20_000), fc.nat(210), (key, valueBytes, cut) => {
     const entry = entryOf(key, valueBytes);
@@ -27,5 +27,5 @@ test(`the short key of a put is peeked without reading past the entry (seed ${SE
     if (key.length < 128) assert.deepEqual(copyOfSpan(found), key);
     if (peekPutKey(entry.subarray(0, cut), found)) assert.ok(found.end <= cut);
   });
-  fc.assert(property, { seed: SEED });
+  await fc.assert(property, { seed: SEED });
 });

@@ -17,7 +17,7 @@ function encode([start, end]: [string, string]): KeyRange {
   return { key: Buffer.from(start), rangeEnd: Buffer.from(end) };
 }
 
-test("a range is covered exactly if each of its keys is in some permission", () => {
+test("a range is covered exactly if each of its keys is in some permission", async () => {
   // Inverted ranges are compared with a running etcd, in inverted-ranges.test.ts.
   const valid = RANGE.filter((range) => isValidRange(encode(range)));
   const permissions = fc.array(valid, { maxLength: 5 });
@@ -26,5 +26,5 @@ test("a range is covered exactly if each of its keys is in some permission", () 
     const expected = keysIn(wanted).every((key) => allowed.has(key));
     assert.equal(new KeySet(granted.map(encode)).covers(encode(wanted)), expected);
   });
-  fc.assert(property, { numRuns: 3000 });
+  await fc.assert(property, { numRuns: 3000 });
 });

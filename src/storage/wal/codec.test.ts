@@ -14,14 +14,14 @@ function indexOf(bytes: Uint8Array): number {
   }
 }
 
-test("plainEntryIndex reads the entries of every etcd version", () => {
+test("plainEntryIndex reads the entries of every etcd version", async () => {
   const entry = fc.record({
     type: fc.nat(2),
     term: fc.integer({ min: 1, max: 2 ** 40 }),
     index: fc.integer({ min: 1, max: 2 ** 48 }),
     data: fc.uint8Array({ maxLength: 200, size: "max" }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(entry, fc.nat(7), (fields, more) => {
       const short = encodeEntryToBytes(fields);
       const long = fields.type === 0 ? Uint8Array.of(8, 0, ...short) : short;

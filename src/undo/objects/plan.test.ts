@@ -328,7 +328,7 @@ test(
     const graphs = fc.array(fc.tuple(resources, fc.array(fc.nat(9), { maxLength: 3 })), {
       maxLength: 12,
     });
-    const property = fc.asyncProperty(graphs, fc.nat(6), fc.nat(3), async (graph, ops, failsAt) => {
+    const property = fc.property(graphs, fc.nat(6), fc.nat(3), async (graph, ops, failsAt) => {
       const paths = graph.map(([resource], at) => `${resource}/specs/${99 - at}`);
       const owners = graph.map(([, all], at) => all.filter((each) => each < at));
       const referenceTo = (at: number) =>

@@ -26,8 +26,8 @@ function encode(messages: readonly Uint8Array[]): Buffer {
   );
 }
 
-test("any cutting of the stream gives the same messages", () => {
-  fc.assert(
+test("any cutting of the stream gives the same messages", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: maxBytes, size: "max" }), { maxLength: 8 }),
       fc.array(fc.integer({ min: 0, max: 400 }), { maxLength: 30, size: "max" }),

@@ -193,8 +193,8 @@ class Asking extends Recorder {
   }
 }
 
-test("what one side sends arrives at the other, whatever the windows", () => {
-  fc.assert(
+test("what one side sends arrives at the other, whatever the windows", async () => {
+  await fc.assert(
     fc.property(
       fc.array(call, { minLength: 1, maxLength: 25, size: "max" }),
       options,
@@ -238,7 +238,7 @@ test("what one side sends arrives at the other, whatever the windows", () => {
   );
 });
 
-test("how the byte stream is cut makes no difference", () => {
+test("how the byte stream is cut makes no difference", async () => {
   const client = new H2Connection("client", {}, new Recorder());
   const pieces: Uint8Array[] = [];
   const long = "v".repeat(40_000);
@@ -280,7 +280,7 @@ test("how the byte stream is cut makes no difference", () => {
   }
 
   const whole = heard([stream.length]);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.oneof(fc.integer({ min: 1, max: 20 }), fc.integer({ min: 1, max: 20_000 })), {
         minLength: 1,
@@ -301,7 +301,7 @@ class Counting extends Recorder {
   }
 }
 
-test("no damage to a byte stream makes a connection throw", () => {
+test("no damage to a byte stream makes a connection throw", async () => {
   const client = new H2Connection("client", {}, new Recorder());
   const block = encodeConstantBlock([
     [":method", "POST"],
@@ -316,7 +316,7 @@ test("no damage to a byte stream makes a connection throw", () => {
   }
   const stream = takeAll(client);
   const damage = fc.array(fc.tuple(fc.nat(stream.length - 1), fc.nat(255)), { maxLength: 6 });
-  fc.assert(
+  await fc.assert(
     fc.property(damage, fc.integer({ min: 1, max: 5000 }), (changes, cut) => {
       const server = new H2Connection("server", {}, new Counting());
       const bytes = stream.slice();

@@ -33,7 +33,7 @@ const STEP = fc.record({
   bytes: fc.integer({ min: PADDING_BYTES + 1, max: 16_384 }),
 });
 
-test("credit never exceeds the bytes that arrived, and the connection loses none", () => {
+test("credit never exceeds the bytes that arrived, and the connection loses none", async () => {
   const property = fc.property(fc.array(STEP, { minLength: 40 }), (steps) => {
     const rig = newRig("server", { ...WINDOWS, autoCredit: false });
     const { connection } = rig;
@@ -62,5 +62,5 @@ test("credit never exceeds the bytes that arrived, and the connection loses none
       assert.ok(owedBytes.get(CONNECTION_ID)! < INITIAL_WINDOW_BYTES / 2, "credit is lost");
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });

@@ -1,7 +1,7 @@
 /** Our engine against nghttp2 (in node:http2), as client and as server, on real sockets. */
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import http2 from "node:http2";
+import http2, { type ServerHttp2Stream } from "node:http2";
 import net from "node:net";
 import { test } from "node:test";
 import { H2Connection } from "./connection.ts";
@@ -17,7 +17,7 @@ function attach(socket: net.Socket, connection: H2Connection): () => void {
       socket.write(out);
     }
   };
-  socket.on("data", (chunk) => {
+  socket.on("data", (chunk: Buffer) => {
     connection.receive(chunk);
     flush();
   });
@@ -81,7 +81,7 @@ test("a server of ours, a client of nghttp2", async () => {
 test("a client of ours, a server of nghttp2", async () => {
   // With a small table nghttp2 makes our encoder evict entries and announce the size.
   const server = http2.createServer({ settings: { headerTableSize: 300 } });
-  server.on("stream", (stream, headers) => {
+  server.on("stream", (stream: ServerHttp2Stream, headers) => {
     const pieces: Buffer[] = [];
     stream.on("data", (piece: Buffer) => pieces.push(piece));
     stream.on("end", () => {

@@ -62,11 +62,11 @@ class LateWire implements Wire {
   }
 }
 
-test("a body arrives as it was appended, however long the connection keeps the buffers", () => {
+test("a body arrives as appended, however long the connection keeps the buffers", async () => {
   const around = (size: number) => fc.integer({ min: size - 30, max: size + 30 });
   const size = fc.oneof(fc.nat(20), fc.nat(40_000), around(16 * 1024), around(COPIED_BYTES_MAX));
   const steps = fc.array(fc.record({ size, flushes: fc.boolean(), isBlocked: fc.boolean() }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.boolean(), steps, (copiesOnWrite, all) => {
       const wire = new LateWire(copiesOnWrite);
       const body = new ChunkedBody(wire);

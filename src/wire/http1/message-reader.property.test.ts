@@ -54,10 +54,10 @@ function streamed(chunks: readonly Uint8Array[]): Uint8Array {
   return Buffer.concat(sent);
 }
 
-test("a streamed body arrives whole, however the stream is cut", () => {
+test("a streamed body arrives whole, however the stream is cut", async () => {
   const chunks = fc.array(fc.uint8Array({ minLength: 1, maxLength: 300, size: "max" }));
   const cuts = fc.array(fc.integer({ min: 0, max: 40 }), { maxLength: 60, size: "max" });
-  fc.assert(
+  await fc.assert(
     fc.property(chunks, cuts, (bodies, at) => {
       const whole = Buffer.concat(bodies).toString("hex");
       assert.deepEqual(read(streamed(bodies), at, true), ["HTTP/1.1 200 OK", whole]);

@@ -10,11 +10,11 @@ const PYTHON_CLIENT = "cslab-etcd3==0.12.1";
 const PYTHON_SOURCE = "cslab_etcd3-0.12.1.tar.gz";
 /** Python packages to install: the client, and what its own tests need. */
 const PYTHON_PACKAGES = [
-  ...["grpcio==1.85.1", PYTHON_CLIENT, "etcd3gw==2.7.0"],
-  ...["pytest==9.2.0", "hypothesis==6.177.1", "mock==5.2.0", "tenacity==9.2.1"],
+  ...["grpcio==1.86.1", PYTHON_CLIENT, "etcd3gw==2.8.0"],
+  ...["pytest==9.2.0", "hypothesis==6.179.0", "mock==5.2.0", "tenacity==9.3.0"],
 ] as const;
 export const MAVEN_COPY =
-  "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies";
+  "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies";
 
 /** How to run a client's test program. The server's endpoint is added to its arguments. */
 export interface ClientProgram {
@@ -114,7 +114,7 @@ export function nodeClient(): ClientProgram {
 export function javaClient(): ClientProgram {
   const dir = build("java", [
     ["mvn", "-q", "-B", MAVEN_COPY, "-DincludeScope=runtime", "-DoutputDirectory=jars"],
-    ["javac", "-cp", "jars/*", "-sourcepath", ".", "-d", "classes", "Interop.java"],
+    ["javac", "--release=25", "-cp", "jars/*", "-sourcepath", ".", "-d", "classes", "Interop.java"],
   ]);
   const classes = `${path.join(dir, "jars")}/*:${path.join(dir, "classes")}`;
   return { command: "java", args: ["-XX:+UseSerialGC", "-cp", classes, "Interop"], env: {} };

@@ -233,7 +233,7 @@ async function spring(scene: Scene): Promise<void> {
   const { harness, http } = scene;
   const dir = build("../consul/spring", [
     ["mvn", "-q", "-B", MAVEN_COPY, "-DincludeScope=runtime", "-DoutputDirectory=jars"],
-    ["javac", "-cp", "jars/*", "-d", "classes", "App.java"],
+    ["javac", "--release=25", "-cp", "jars/*", "-d", "classes", "App.java"],
   ]);
   const java = [
     "java",

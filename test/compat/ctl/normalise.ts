@@ -125,22 +125,20 @@ function withoutLeases(text: string): string {
 
 function unnamed(text: string, identity: Identity): string {
   const { endpoint, peer, memberId, clusterId, directory, addedId = memberId } = identity;
-  return (
-    text
-      .replaceAll(memberId.toString(), "MEMBER")
-      .replaceAll(memberId.toString(16), "MEMBER")
-      .replaceAll(addedId.toString(), "ADDED")
-      .replaceAll(addedId.toString(16), "ADDED")
-      .replaceAll(clusterId.toString(), "CLUSTER")
-      .replaceAll(clusterId.toString(16), "CLUSTER")
-      .replaceAll(endpoint, "ENDPOINT")
-      .replaceAll(peer, "PEER")
-      .replaceAll(directory, "DIRECTORY")
-      // Ids are padded with blanks, and members are listed in the order of their ids.
-      .replace(/ +(MEMBER|ADDED|CLUSTER)\b/g, " $1")
-      .replace(/(\{"ID":ADDED[^}]*\}),(\{"ID":MEMBER[^}]*\})/, "$2,$1")
-      .replace(/"(m2=[^,"]*),(m1=[^"]*)"/, '"$2,$1"')
-  );
+  return text
+    .replaceAll(memberId.toString(), "MEMBER")
+    .replaceAll(memberId.toString(16), "MEMBER")
+    .replaceAll(addedId.toString(), "ADDED")
+    .replaceAll(addedId.toString(16), "ADDED")
+    .replaceAll(clusterId.toString(), "CLUSTER")
+    .replaceAll(clusterId.toString(16), "CLUSTER")
+    .replaceAll(endpoint, "ENDPOINT")
+    .replaceAll(peer, "PEER")
+    .replaceAll(directory, "DIRECTORY")
+    // Ids are padded with blanks, and members are listed in the order of their ids.
+    .replace(/ +(MEMBER|ADDED|CLUSTER)\b/g, " $1")
+    .replace(/(\{"ID":ADDED[^}]*\}),(\{"ID":MEMBER[^}]*\})/, "$2,$1")
+    .replace(/"(m2=[^,"]*),(m1=[^"]*)"/, '"$2,$1"');
 }
 
 /** The lines of standard error that are meant for the user, without log lines and usage texts. */

@@ -27,7 +27,7 @@ const proxy = net.createServer((client) => {
   const kept: Buffer[] = [];
   connections.push(kept);
   const upstream = net.connect(server.port, "127.0.0.1");
-  client.on("data", (chunk) => kept.push(chunk));
+  client.on("data", (chunk: Buffer) => kept.push(chunk));
   client.pipe(upstream).pipe(client);
   client.on("error", () => upstream.destroy());
   upstream.on("error", () => client.destroy());

@@ -20,12 +20,12 @@ export const PACKAGES = {
   consul: { conda: ["consul=1.7.3"] },
   traefik: { conda: ["traefik=3.7.1"] },
   python: {
-    conda: ["python=3.12", "pip", "postgresql=18.6"],
+    conda: ["python=3.15", "pip", "postgresql=18.6"],
     pip: [
-      "patroni[etcd3,consul]==4.1.5",
+      "patroni[etcd3,consul]==4.1.6",
       "psycopg2-binary==2.9.13",
-      "tooz==9.1.0",
-      "etcd3gw==2.7.0",
+      "tooz==9.2.0",
+      "etcd3gw==2.8.0",
     ],
   },
 } as const satisfies Record<string, Packages>;

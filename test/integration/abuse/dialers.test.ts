@@ -56,6 +56,6 @@ test("without a private member of Node, an endpoint does not open, and says why"
     const real: unknown = Reflect.get(owner, member);
     Reflect.set(owner, member, undefined);
     const opened = TlsRig.open(t, {}).finally(() => Reflect.set(owner, member, real));
-    await assert.rejects(opened, { message: new RegExp(`${member}$`, "u"), remedy: /Node 24/u });
+    await assert.rejects(opened, { message: new RegExp(`${member}$`, "u"), remedy: /Node 26/u });
   }
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { rmSync } from "node:fs";
-import { connect, createServer } from "node:http2";
+import { connect, createServer, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import type { Maker } from "../../compat/cluster/processes.ts";
 import { Clinic, doctor, eventually, shell } from "./clinic.ts";
@@ -66,7 +66,7 @@ export async function hungHash(maker: Maker): Promise<void> {
   await using clinic = await Clinic.start([maker, maker, maker]);
   const member = connect(`http://${clinic.member(0).endpoint}`).on("error", () => {});
   let hashes = 0;
-  const relay = createServer().on("stream", (stream, headers) => {
+  const relay = createServer().on("stream", (stream: ServerHttp2Stream, headers) => {
     stream.on("error", () => {});
     if (headers[":path"]!.endsWith("/HashKV")) {
       hashes += 1;

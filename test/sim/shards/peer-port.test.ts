@@ -14,9 +14,12 @@ const RUNS = Number(process.env["RUNS"] ?? 25);
 const CODECS = loadCodecs(parseSchema());
 
 /** Random messages of a type, and as many damaged ones. */
-function samples(name: string): Uint8Array[] {
+async function samples(name: string): Promise<Uint8Array[]> {
   const codec = CODECS.find(({ model }) => model.fullName === `shardpb.${name}`)!;
-  const pairs = fc.sample(fc.tuple(messageOf(codec.model), DAMAGE), { seed: SEED, numRuns: RUNS });
+  const pairs = await fc.sample(fc.tuple(messageOf(codec.model), DAMAGE), {
+    seed: SEED,
+    numRuns: RUNS,
+  });
   return pairs.flatMap(([message, damage]) => {
     const bytes = codec.encodeToBytes(message);
     return [bytes, damaged(bytes, damage)];
@@ -46,7 +49,7 @@ function isFreeze(bytes: Uint8Array): boolean {
   }
 }
 
-test(`no request, answer or forwarded command of a peer stops a member (SEED=${SEED})`, () => {
+test(`no request, answer or command of a peer stops a member (SEED=${SEED})`, async () => {
   const world = shardedWorld(SEED, { members: 2, config: { shards: 1 } });
   world.start();
   assert.ok(world.put(world.newLeader(), "k", "v").ok);
@@ -58,7 +61,7 @@ test(`no request, answer or forwarded command of a peer stops a member (SEED=${S
     peer!.send(leader!.id, message);
     world.clock.runFor(2);
   };
-  for (const message of samples("Message")) if (!isFreeze(message)) send(message);
+  for (const message of await samples("Message")) if (!isFreeze(message)) send(message);
   const kinds = {
     WriteBatch: 3,
     Read: 4,
@@ -71,11 +74,11 @@ test(`no request, answer or forwarded command of a peer stops a member (SEED=${S
     Flush: 31,
   };
   for (const [name, number] of Object.entries(kinds)) {
-    for (const bytes of samples(name)) send(requestWith(number, bytes));
+    for (const bytes of await samples(name)) send(requestWith(number, bytes));
   }
   // A freeze is valid, and would only hold the shard up.
   const [freeze] = pb.encodeCommandToBytes({ command: { case: "freeze", value: { fence: 0 } } });
-  for (const command of samples("Command").filter((bytes) => bytes[0] !== freeze)) {
+  for (const command of (await samples("Command")).filter((bytes) => bytes[0] !== freeze)) {
     peer!.propose(0, command, () => {});
     world.clock.runFor(2);
   }

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { createServer } from "node:http2";
+import { createServer, type ServerHttp2Stream } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import {
@@ -16,7 +16,7 @@ const DELAY_MS_MAX = 2 ** 31 - 1;
 test("lease keep-alive waits a third of the time, and never longer than a timer can", async (t) => {
   const ttls = [6, TTL_MAX_S, 0];
   const server = createServer();
-  server.on("stream", (stream) => {
+  server.on("stream", (stream: ServerHttp2Stream) => {
     const kept = { ...createLeaseKeepAliveResponse(), id: 5n, ttl: ttls.shift()! };
     const message = encodeLeaseKeepAliveResponseToBytes(kept);
     const prefix = Buffer.alloc(5);
@@ -51,7 +51,7 @@ test("lease keep-alive waits a third of the time, and never longer than a timer 
 
 test("lease keep-alive ends when the member wants a login that nobody gave", async (t) => {
   const server = createServer();
-  server.on("stream", (stream) => {
+  server.on("stream", (stream: ServerHttp2Stream) => {
     const status = { "grpc-status": "3", "grpc-message": "etcdserver: user name is empty" };
     stream.respond({ ":status": 200, "content-type": "application/grpc", ...status });
     stream.end();
@@ -80,7 +80,7 @@ test("lease keep-alive ends when the member wants a login that nobody gave", asy
 test("lease keep-alive ends when the last confirmed TTL has passed", async (t) => {
   let isUp = true;
   const server = createServer();
-  server.on("stream", (stream) => {
+  server.on("stream", (stream: ServerHttp2Stream) => {
     const head = { ":status": 200, "content-type": "application/grpc" };
     stream.on("error", () => {});
     if (!isUp) return stream.respond({ ...head, "grpc-status": "13" }, { endStream: true });

@@ -1,4 +1,4 @@
-// Record locks on Alpine with Node 24, which has no `node:ffi`, no Perl and no `flock --fcntl`.
+// Record locks on Alpine, which has no Perl and no `flock --fcntl`, if Node lacks `node:ffi`.
 //
 // The package fs-native-extensions has no library for musl. Its library for glibc needs only one
 // function that musl lacks, `fcntl64`. On 64-bit systems that is another name for `fcntl`, so we

@@ -73,7 +73,7 @@ export class IoThreads {
     this.#timer = clock.startTimer(CHECK_MS, this.#check);
     if (canMove || count === 1) return;
     logger.log("warn", "one I/O thread serves all clients, because this Node cannot move sockets", {
-      remedy: "Use the latest release of Node 24 or 26, or the single executable.",
+      remedy: "Use the latest release of Node 26, or the single executable.",
     });
   }
 

@@ -25,7 +25,7 @@ const ACTIONS: Record<string, (one: Connection, size: number, rig: RelayRig) => 
 };
 const SIZE_MAX = 100_000;
 
-test("in any schedule, bytes are counted and bounded, and each connection finishes alone", () => {
+test("in any schedule, bytes are counted and bounded, and connections finish alone", async () => {
   const step = fc.tuple(fc.constantFrom(...Object.keys(ACTIONS)), fc.nat(2), fc.nat(SIZE_MAX));
   const ringSize = fc.constantFrom(2 ** 18, 2 ** 21);
   const property = fc.property(fc.array(step, { size: "medium" }), ringSize, (steps, ringBytes) => {
@@ -58,7 +58,7 @@ test("in any schedule, bytes are counted and bounded, and each connection finish
     assert.equal(rig.context.readAheadBytes, 0);
     assert.equal(rig.outbox.writeAheadBytes, 0);
   });
-  fc.assert(property, { numRuns: sized({ quick: 30, full: 120 }) });
+  await fc.assert(property, { numRuns: sized({ quick: 30, full: 120 }) });
 });
 
 test("output counts above its allowance, and blocks the writer above the high-water mark", () => {

@@ -3,10 +3,10 @@ import { test } from "node:test";
 import { fc } from "../../../base/testing/fast-check.ts";
 import { ringMemory, RingReader, RingWriter } from "./ring.ts";
 
-test("records come out as they went in, and a refused writer learns of the space", () => {
+test("records come out as they went in, and a refused writer learns of the space", async () => {
   const record = fc.tuple(fc.nat(9), fc.integer(), fc.integer(), fc.nat(240));
   const steps = fc.array(fc.option(record, { freq: 4 }), { size: "medium" });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (all) => {
       const memory = ringMemory(512);
       const writer = new RingWriter(memory);

@@ -196,7 +196,7 @@ test("on an older Node, chains are read without the call that leaks them", async
   const pretend = (value: string) => Object.defineProperty(process.versions, "node", { value });
   const real = process.versions.node;
   t.after(() => pretend(real));
-  pretend("24.12.0");
+  pretend("26.0.0");
   const leaking = t.mock.method(tls.TLSSocket.prototype, "getPeerX509Certificate");
   const rig = await TlsRig.open(t, MUTUAL);
   assert.ok(await echoes(connect(rig, { ...chained, cert: chained.cert + ca.own.cert })));

@@ -88,7 +88,7 @@ export class NodeTls {
     if (missing !== "") {
       throw new TlsFileError(
         `cannot use TLS on Node ${process.versions.node}, whose TLS sockets have no ${missing}`,
-        "Run Skein on Node 24 or 26, or use the single executable, which contains its own Node.",
+        "Run Skein on Node 26, or use the single executable, which contains its own Node.",
       );
     }
     const { selfSigned, certFile = "", keyFile = "" } = options;

@@ -29,7 +29,7 @@ const TEXTS: Readonly<Record<string, string>> = {
   ERR_SSL_NO_SHARED_CIPHER:
     "tls: no cipher suite supported by both client and server " +
     `(one possible cause: ${ECDSA_USAGE_REMEDY})`,
-  // The OpenSSL of Node 24 reports a plaintext response in this way.
+  // Some versions of OpenSSL report a plaintext response in this way.
   ERR_SSL_PACKET_LENGTH_TOO_LONG: NOT_TLS,
   ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE: NO_CERTIFICATE,
   ERR_SSL_UNSUPPORTED_PROTOCOL: "tls: client offered only unsupported versions",

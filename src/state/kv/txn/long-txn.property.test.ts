@@ -99,8 +99,8 @@ function openedOp(op: RequestOp): RequestOp {
 
 const damages = fc.array(DAMAGE, { maxLength: 1 });
 
-test("read in steps, a transaction is what it is when decoded at once", () => {
-  fc.assert(
+test("read in steps, a transaction is what it is when decoded at once", async () => {
+  await fc.assert(
     fc.property(txn, damages, (made, list) => {
       const bytes = list.reduce(damaged, made);
       const whole = tried(() => decodeTxnRequest(bytes, 0, bytes.length));

@@ -24,8 +24,8 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.constantFrom(0, 31, 64, 100, 300, 4096, 10_000) },
 );
 
-test("whatever is encoded is decoded, over changing table sizes", () => {
-  fc.assert(
+test("whatever is encoded is decoded, over changing table sizes", async () => {
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), fc.nat(8192), (steps, capBytes) => {
       const encoder = new HpackEncoder(capBytes);
       const decoder = new HpackDecoder(1 << 24);
@@ -58,9 +58,9 @@ test("whatever is encoded is decoded, over changing table sizes", () => {
   );
 });
 
-test("no bytes make the decoder throw or read beyond the block", () => {
+test("no bytes make the decoder throw or read beyond the block", async () => {
   const decoder = new HpackDecoder(1 << 16);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(50), (bytes, cut) => {
       const end = Math.max(0, bytes.length - cut);
       const ok = new HpackDecoder(1 << 16).decode(bytes, 0, end);

@@ -20,15 +20,15 @@ test("every octet survives, alone and between others", () => {
   }
 });
 
-test("every string survives", () => {
+test("every string survives", async () => {
   const text = fc
     .uint8Array({ maxLength: 300, size: "max" })
     .map((b) => Buffer.from(b).toString("latin1"));
-  fc.assert(fc.property(text, (t) => roundTrip(t) === t));
+  await fc.assert(fc.property(text, (t) => roundTrip(t) === t));
 });
 
-test("whatever is decoded is encoded the same way again: there is one code for each string", () => {
-  fc.assert(
+test("whatever is decoded is encoded the same way again: each string has one code", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60, size: "max" }), (coded) => {
       const plain = new Uint8Array(huffmanDecodedMax(coded.length) + 1);
       const length = huffmanDecode(coded, 0, coded.length, plain);
