@@ -5,7 +5,7 @@ export function compileC(args: readonly string[]): void {
   const compiler = process.env["CC"] ?? "cc";
   const { error, status, stderr } = spawnSync(compiler, args, { encoding: "utf8" });
   if (error !== undefined) {
-    const remedy = "install one (apt-get install build-essential), or set CC";
+    const remedy = "install one for C23, such as GCC 16, or set CC";
     throw new Error(`cannot run the C compiler "${compiler}": ${remedy}`);
   }
   if (status === 0) return;

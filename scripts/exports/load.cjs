@@ -10,8 +10,9 @@ const ROOT = path.join(__dirname, "..", "..");
 /** Returns the exports of `source`, a path below the root. Ends the process if Node is too old. */
 function load(source) {
   const oldest = engines.node.slice(">=".length);
-  const { node } = process.versions;
-  if (node.localeCompare(oldest, "en", { numeric: true }) >= 0)
+  // Bun and Deno name a version of Node that says little about them.
+  const { node, bun, deno } = process.versions;
+  if (bun || deno || node.localeCompare(oldest, "en", { numeric: true }) >= 0)
     return require(path.join(ROOT, source));
   const ownNode = path.relative(".", path.join(ROOT, "node_modules/.bin/node"));
   const script = path.relative(".", process.argv[1] ?? "FILE");

@@ -121,7 +121,8 @@ function buildOptions(manifest: Manifest, dist: string) {
     external: [...external, BY_NAME],
     makeAbsoluteExternalsRelative: false,
     platform: "node",
-    transform: { target: "node26" },
+    // This has no `using`, so an old Node can parse the check that asks for a newer one.
+    transform: { target: "es2025" },
     plugins: [{ name: "rewrite", generateBundle }],
     // A warning, such as an import that cannot be resolved, would be a failure at run time.
     onLog: (level, log, handle) => handle(level === "warn" ? "error" : level, log),
