@@ -28,6 +28,7 @@ import type { Place } from "./restored-trials.ts";
 const LEAVES = { first: 0, middle: 0.5, last: 1 } as const;
 /** With fewer keys, a lost tree can look like the pages of one interrupted commit. */
 const LARGE_KEYS_MIN = 500;
+const WORLD = { ...realWorld(), isTerminal: false };
 
 /** Records the store of a seed, if its name matches `pattern`, and judges its directories. */
 export async function tryPlainStore(seed: number, pattern: RegExp, place: Place): Promise<void> {
@@ -138,8 +139,7 @@ async function check(
 function recovery(dataDir: string, choice: { allowsRollback: boolean }): Promise<RecoveryReport> {
   const output = path.join(dataDir, "..", "recovered.db");
   rmSync(output, { force: true });
-  const world = { ...realWorld(), isTerminal: false };
-  return recover(world, { dataDir, output, allowsPartial: true, ...choice });
+  return recover(WORLD, { dataDir, output, allowsPartial: true, ...choice });
 }
 
 async function start(dataDir: string): Promise<"serves" | "copies" | "refuses"> {

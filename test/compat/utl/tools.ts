@@ -24,6 +24,8 @@ export interface Outcome {
 
 /** A tool that takes longer than this hangs and is killed. */
 const TIMEOUT_MS = 30_000;
+/** All runs share it, because the threads of its disk last as long as the process. */
+const WORLD = realWorld();
 
 /** Runs a tool with these arguments. */
 export type Tool = (args: readonly string[]) => Promise<Outcome>;
@@ -39,12 +41,11 @@ function errorIn(stderr: string): string {
  * time.
  */
 export function skeinutl(): Tool {
-  const world = realWorld();
   return async (args) => {
     let stdout = "";
     let stderr = "";
     const captured = {
-      ...world,
+      ...WORLD,
       out: (text: string): void => void (stdout += text),
       err: (text: string): void => void (stderr += text),
     };
