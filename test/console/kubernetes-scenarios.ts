@@ -118,7 +118,8 @@ async function objects(world: World): Promise<void> {
   // Beside a binary value, a diff is otherwise one of hex digits.
   await put(secretKey, "\0\xff");
   await press(page, "Show newer versions");
-  await assertHidden("00 ff");
+  // Under the key of a Secret, a value that cannot be decoded is hidden too.
+  await assertHidden("value: (hidden)");
 }
 
 /** Its namespace has a name of its own, because objects under other prefixes can belong to it. */

@@ -36,7 +36,9 @@ async function idleCalls(page: Page): Promise<string[]> {
   await heartbeat();
   page.on("request", (request) => paths.add(request.url().replace(/.*\/v3\//, "")));
   for (let count = 0; count < 3; count++) await heartbeat();
-  return [...paths].filter((path) => !/maintenance\/status|lease\/leases/.test(path));
+  // Under skeinctl, each call is preceded by a check that the server is still the same.
+  const heartbeats = /maintenance\/status|lease\/leases|console\/server$/;
+  return [...paths].filter((path) => !heartbeats.test(path));
 }
 
 async function recipes(world: World): Promise<void> {
