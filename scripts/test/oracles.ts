@@ -16,6 +16,7 @@ import path from "node:path";
 import type { OracleModule, OracleName } from "../../test/compat/oracles/oracles.ts";
 import {
   DEBIAN_VERSION,
+  goEnvironment,
   isBuilt,
   ORACLE_MODULES,
   oracleCacheDir,
@@ -34,7 +35,12 @@ function go(oracle: OracleModule, args: readonly string[]): string {
     stdio: ["ignore", "pipe", "inherit"],
     encoding: "utf8",
     // With fewer garbage collections, the compiler and the linker need less CPU time.
-    env: { GOGC: "400", ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false" },
+    env: {
+      GOGC: "400",
+      ...process.env,
+      ...goEnvironment(oracle),
+      GOFLAGS: "-mod=readonly -buildvcs=false",
+    },
   });
   if (error !== undefined)
     throw new Error(`cannot run go (${error.message}); install Go 1.27 or newer`);

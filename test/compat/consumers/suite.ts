@@ -11,7 +11,7 @@ import { aligned } from "../../../bench/report.ts";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { runInNamespaces, whyNoNamespaces } from "../../namespaces.ts";
 import { buildSlowSync } from "../cluster/slow-disk.ts";
-import { missingOracle, oraclePath } from "../oracles/oracles.ts";
+import { AS_GO_1_26, missingOracle, oraclePath } from "../oracles/oracles.ts";
 import type { GoPrograms } from "./audience.ts";
 import { CONSUMER_FAULTS } from "./faults.ts";
 import { judge, wasServed } from "./judge.ts";
@@ -48,7 +48,8 @@ function buildConsumers(name: string, moduleDir: string): string {
   const program = path.join(BUILD_DIR, name);
   // With the oracles' flags, Go finds the newer client already compiled.
   const args = ["build", "-trimpath", "-ldflags=-w", "-o", program];
-  execFileSync("go", [...args, path.join(GO_DIR, "consumers.go")], { cwd: moduleDir });
+  const env = { ...process.env, ...AS_GO_1_26 };
+  execFileSync("go", [...args, path.join(GO_DIR, "consumers.go")], { cwd: moduleDir, env });
   return program;
 }
 

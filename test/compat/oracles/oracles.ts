@@ -47,7 +47,15 @@ export interface OracleModule {
   readonly testsIn?: string;
   /** Set when `npm run oracles` builds the programs only if it is given the name of the module. */
   readonly isOptional?: true;
+  /** Set when the project builds its own releases with Go 1.27. See `AS_GO_1_26`. */
+  readonly isOfGo127?: true;
 }
+
+/**
+ * The environment for `go build`. The releases of etcd are built with Go 1.26, whose JSON reader
+ * words its errors differently, and etcd's gateway passes those errors on to its clients.
+ */
+export const AS_GO_1_26 = { GOEXPERIMENT: "nojsonv2" } as const;
 
 /** Skein's own test programs around etcd's raft library. */
 const RAFT_PROGRAMS = { "raft-golden": "raft-golden", "raft-bench": "raft-bench" } as const;
@@ -117,6 +125,7 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
     module: "kubernetes-1.38",
     cacheName: "kubernetes-storage-0.38.0",
     version: "1.38",
+    isOfGo127: true,
     programs: { "etcd3.test": "etcd3.test", "cacher.test": "cacher.test" },
     testsOf: "k8s.io/apiserver",
     testsIn: "pkg/storage",
@@ -140,13 +149,18 @@ export function oracleModuleDir(oracle: OracleModule): string {
   return path.join(import.meta.dirname, oracle.module);
 }
 
+/** The variables with which the Go tool builds this set as its project does. */
+export function goEnvironment({ isOfGo127 }: OracleModule): object {
+  return isOfGo127 ? {} : AS_GO_1_26;
+}
+
 /**
  * A hash over the files of a module. When it differs from the one in the cache, the set is built
  * again.
  */
 export function oracleFingerprint(oracle: OracleModule): string {
   const dir = oracleModuleDir(oracle);
-  const hash = createHash("sha256");
+  const hash = createHash("sha256").update(JSON.stringify(goEnvironment(oracle)));
   const ours = globSync("*/**/*.go", { cwd: dir }).sort();
   for (const name of ["go.mod", "go.sum", ...ours]) hash.update(readFileSync(path.join(dir, name)));
   return hash.digest("hex");

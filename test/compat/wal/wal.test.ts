@@ -15,7 +15,7 @@ import { NodeDisk } from "../../../src/platform/node/disk.ts";
 import type { Entry } from "../../../src/raft/types.ts";
 import { createWal, encodeMetadata, openWal } from "../../../src/storage/wal/wal.ts";
 import type { OpenedWal, Wal, WalOptions } from "../../../src/storage/wal/wal.ts";
-import { oracleCacheDir } from "../oracles/oracles.ts";
+import { AS_GO_1_26, oracleCacheDir } from "../oracles/oracles.ts";
 
 const PROGRAM = path.join(oracleCacheDir(), "walcheck-3.7.4", "walcheck");
 const SEGMENT_BYTES = 20_000;
@@ -28,7 +28,12 @@ function build(): boolean {
   const result = spawnSync("go", ["build", "-trimpath", "-o", PROGRAM, source], {
     cwd: path.join(import.meta.dirname, "../oracles/etcd-3.7"),
     stdio: "ignore",
-    env: { ...process.env, GOFLAGS: "-mod=readonly -buildvcs=false", GOPROXY: "off" },
+    env: {
+      ...process.env,
+      ...AS_GO_1_26,
+      GOFLAGS: "-mod=readonly -buildvcs=false",
+      GOPROXY: "off",
+    },
   });
   return result.status === 0;
 }
