@@ -98,6 +98,19 @@ test("only a restart may end a watcher that is behind the compaction", () => {
   assert.deepEqual(surprises(busy, { effect: "restarts" }), ["ended"]);
 });
 
+test("etcd's proxy may end a watcher together with an older one on the same keys", () => {
+  const endsBeside = (route: Trace["route"], older: Partial<Trace>) => {
+    const fresh = traceOf([ended(COMPACTED)], { route, afterRevision: 9 });
+    const other = traceOf([ended(COMPACTED)], { route, ...older });
+    return surprises(fresh, { effect: "restarts" }, [other]);
+  };
+  const route = { proxy: "etcd", endpoints: "one" } as const;
+  assert.deepEqual(endsBeside(route, {}), []);
+  assert.deepEqual(endsBeside(route, { topic: "quiet" }), ["ended"]);
+  assert.deepEqual(endsBeside(route, { route: { ...route, endpoints: "all" } }), ["ended"]);
+  assert.deepEqual(endsBeside({ ...route, proxy: "skein" }, {}), ["ended"]);
+});
+
 test("only a consumer that requires a leader may end for the lack of one", () => {
   const strict = { requiresLeader: true };
   assert.deepEqual(surprises(traceOf([ended(NO_LEADER)], strict)), []);

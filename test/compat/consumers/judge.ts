@@ -103,8 +103,9 @@ function* judgeEnd(trace: Trace, round: Round): Found {
   const lacksLeader = trace.requiresLeader === true && saysNoLeader;
   if (round.effect === "restarts") {
     // A resumed stream can meet an election, or ask for a revision before the compaction.
-    const position = eventsOf(trace).at(-1) ?? trace.afterRevision;
-    const isCompacted = end.error.includes("compacted") && position < round.compactRevision;
+    const isBehind = (each: Trace) =>
+      (eventsOf(each).at(-1) ?? each.afterRevision) < round.compactRevision;
+    const isCompacted = end.error.includes("compacted") && sharersOf(trace, round).some(isBehind);
     if (!lacksLeader && !isCompacted && trace.kind !== "bare") yield ["ended", end.error];
     return;
   }
@@ -116,6 +117,18 @@ function* judgeEnd(trace: Trace, round: Round): Found {
   else if (outlivedByBareStreams(trace, round, end.atMs)) {
     yield ["ended early", "its member still kept an old stream"];
   }
+}
+
+/**
+ * The consumers that may share one watcher of the server with `trace`. etcd's proxy joins the
+ * watchers of the same keys, and resumes them all at the position of the oldest.
+ */
+function sharersOf(trace: Trace, { traces }: Round): Trace[] {
+  if (trace.route.proxy !== "etcd") return [trace];
+  return traces.filter(
+    ({ topic, route }) =>
+      topic === trace.topic && route.proxy === "etcd" && route.endpoints === trace.route.endpoints,
+  );
 }
 
 /**
