@@ -19,6 +19,7 @@ test(
   () => {
     const tested = argumentsFor("v8", process.versions.v8, "child_process.spawnSync = null;");
     assert.equal(tested, argumentsFor("v8", "99.0.0"));
+    assert.match(argumentsFor("v8", "14.6.202.34-node.34"), /max-growing-factor/);
   },
 );
 
