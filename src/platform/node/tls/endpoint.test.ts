@@ -300,6 +300,8 @@ both("invalid files keep the previous ones, and do not delay a revocation", asyn
   };
   const rig = await TlsRig.open(t, files);
   const established = connect(rig, good);
+  // Each handshake reads the files, so one that is under way could see a half-written file.
+  assert.ok(await echoes(established));
   const served = async (): Promise<unknown> => {
     const socket = connect(rig, good);
     assert.ok((await echoes(socket)) && (await echoes(established)));
