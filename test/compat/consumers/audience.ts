@@ -67,6 +67,7 @@ export class Audience implements Disposable {
       user: stage.hasUsers ? (client.user ?? "reader") : "",
       password: stage.hasUsers ? PASSWORD : "",
       memberId: String(route.proxy === undefined ? sickId : 0),
+      refusesFreshTokens: stage.refusesFreshTokens,
       requiresLeader,
       requestsProgress: client.requestsProgress,
       isSlow: client.isSlow,
@@ -96,7 +97,8 @@ export class Audience implements Disposable {
     return child;
   }
 
-  async #runEtcdctl({ name, route, topic }: Consumer, afterRevision: number): Promise<void> {
+  async #runEtcdctl(consumer: Consumer, afterRevision: number): Promise<void> {
+    const { name, route, topic } = consumer;
     const { stage } = this.#setting;
     const args = ["watch", "--prefix", this.#setting.prefixOf(topic!), "-w", "json"];
     // etcdctl does not say when its watch exists, so the first event has to show that.
@@ -116,6 +118,12 @@ export class Audience implements Disposable {
     this.#record(name, { kind: "started", atMs: Date.now() });
     const [log] = await Promise.all([text(etcdctl.stderr), once(jq, "close")]);
     const error = /watch was canceled \((.*)\)/.exec(log)?.[1] ?? log;
+    const { messages } = this.#traces.get(name)!;
+    const isTooSoon = messages.length === 1 && error.includes("invalid auth token");
+    if (isTooSoon && stage.refusesFreshTokens && !this.#stack.disposed) {
+      messages.length = 0;
+      return this.#runEtcdctl(consumer, afterRevision);
+    }
     this.#record(name, { kind: "ended", error, atMs: Date.now() });
   }
 

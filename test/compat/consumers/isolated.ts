@@ -22,7 +22,7 @@ const options: ClusterOptions = { name, baseDir: dir, flags: FLAGS, slowSync, is
 
 createNetwork();
 await withCluster(options, async (members) => {
-  using stage = new Stage(members);
+  using stage = new Stage(members, server);
   await stage.startProxies(path.join(dir, server));
   for (const fault of CONSUMER_FAULTS.filter((each) => faults.includes(each.name))) {
     const round = { server, ...(await runRound(stage, fault, goPrograms)) };

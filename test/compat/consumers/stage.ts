@@ -9,7 +9,7 @@ import { Client } from "../../../src/client/index.ts";
 import { until, waitFor } from "../../until.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { PROXY_ROUTES, titleOf, USERS } from "./plan.ts";
-import type { Route } from "./record.ts";
+import type { Round, Route } from "./record.ts";
 
 /** The password of every user. */
 export const PASSWORD = "secret";
@@ -26,13 +26,16 @@ export class Stage implements Disposable {
   /** The client that writes. It has the endpoints of the healthy members. */
   writer!: Client;
   hasUsers = false;
+  /** A member of etcd can refuse a token that another member has only just issued. */
+  readonly refusesFreshTokens: boolean;
   /** A client of each member, in their order. */
   #clients: Client[] = [];
   readonly #stack = new DisposableStack();
   #puts = 0;
 
-  constructor(members: readonly HostedMember[]) {
+  constructor(members: readonly HostedMember[], server: Round["server"]) {
     this.members = members;
+    this.refusesFreshTokens = server === "etcd";
     this.sick = members[0]!;
     this.#connect();
   }

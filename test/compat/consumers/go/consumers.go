@@ -55,6 +55,8 @@ type order struct {
 	IsSlow           bool
 	Turn             int
 	Watchers         []watcher
+	// A member of etcd can refuse a token that another member has only just issued.
+	RefusesFreshTokens bool
 }
 
 type fields map[string]any
@@ -127,8 +129,7 @@ func watch(ctx context.Context, o order) {
 	for attempt := 0; ; attempt++ {
 		stream, cancel := context.WithCancel(metadata.AppendToOutgoingContext(ctx, "attempt", fmt.Sprint(attempt)))
 		responses, created := create(stream, client, o.Watchers[0])
-		// A member of etcd can refuse a token that another member has only just issued.
-		isTooSoon := strings.Contains(fmt.Sprint(created.Err()), "invalid auth token")
+		isTooSoon := o.RefusesFreshTokens && strings.Contains(fmt.Sprint(created.Err()), "invalid auth token")
 		if isTooSoon || o.MemberID != 0 && must(created, created.Err()).Header.MemberId != o.MemberID {
 			cancel()
 			continue
