@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -65,8 +66,16 @@ func (w withElections) Inject(
 	return history, nil
 }
 
+// isReady also counts all keys, which needs the leader of every shard. A member passes /readyz with
+// one of them, and also until it has noticed that the fault has broken a connection.
 func isReady(ctx context.Context, member e2e.EtcdProcess) bool {
-	request, _ := http.NewRequestWithContext(ctx, "GET", member.EndpointsHTTP()[0]+"/readyz", nil)
+	const countAllKeys = `{"key": "AA==", "range_end": "AA==", "count_only": true}`
+	url := member.EndpointsHTTP()[0]
+	return succeeds(ctx, "POST", url+"/v3/kv/range", countAllKeys) && succeeds(ctx, "GET", url+"/readyz", "")
+}
+
+func succeeds(ctx context.Context, method, url, body string) bool {
+	request, _ := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return false
