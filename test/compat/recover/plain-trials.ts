@@ -2,14 +2,13 @@
 import assert from "node:assert/strict";
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { realWorld } from "../../../src/cli/utl/program.ts";
 import { recover } from "../../../src/offline/recover/recover.ts";
 import type { RecoveryReport } from "../../../src/offline/recover/report.ts";
 import { doubtedCopyOf } from "../../../src/storage/member-dirs.ts";
 import { buildDatabase } from "../../../src/storage/testing/build-database.ts";
 import { launchServer, skeinProgram } from "../ctl/servers.ts";
 import { databaseOf, QUICK_START } from "../handover/programs.ts";
-import { skeinutl } from "../utl/tools.ts";
+import { skeinutl, WORLD } from "../utl/tools.ts";
 import { withRootFrom } from "./damage.ts";
 import { bytesOf, DATABASE, writeFiles } from "./files.ts";
 import { readBuckets } from "./formats.ts";
@@ -28,7 +27,6 @@ import type { Place } from "./restored-trials.ts";
 const LEAVES = { first: 0, middle: 0.5, last: 1 } as const;
 /** With fewer keys, a lost tree can look like the pages of one interrupted commit. */
 const LARGE_KEYS_MIN = 500;
-const WORLD = { ...realWorld(), isTerminal: false };
 
 /** Records the store of a seed, if its name matches `pattern`, and judges its directories. */
 export async function tryPlainStore(seed: number, pattern: RegExp, place: Place): Promise<void> {

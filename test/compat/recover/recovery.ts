@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { realWorld } from "../../../src/cli/utl/program.ts";
 import { recover, type Recovery } from "../../../src/offline/recover/recover.ts";
 import { isMerelyUnchecked } from "../../../src/offline/recover/properties.ts";
 import { recovered } from "../../../src/offline/recover/testing/directory.ts";
 import { RandomHistory } from "../../../src/offline/recover/testing/random-cuts.ts";
+import { WORLD } from "../utl/tools.ts";
 import { changedFiles, readFiles } from "./files.ts";
 import type { History } from "./history.ts";
 import { differenceAt, readStore, type Store } from "./judge.ts";
@@ -16,7 +16,6 @@ import { CREATED_KEY, type Trial } from "./starts.ts";
 const CUTS_OF_HISTORY = 15;
 /** A result may leave out the revisions of one torn commit unasked. */
 export const TORN_REVISIONS_MAX = 20;
-const WORLD = { ...realWorld(), isTerminal: false };
 
 /**
  * "right" is consistent, and reaches the beginning of the lost seconds. "old" is consistent, and

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { readFileSync, rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Prng } from "../../../src/base/prng.ts";
-import { realWorld } from "../../../src/cli/utl/program.ts";
 import { Client, EtcdError } from "../../../src/client/index.ts";
 import { recover, type Recovery } from "../../../src/offline/recover/recover.ts";
 import { launchServer } from "../ctl/servers.ts";
 import { QUICK_START } from "../handover/programs.ts";
+import { WORLD } from "../utl/tools.ts";
 import { cut, withLostBlocks, withTornCommit } from "./damage.ts";
 import { type Files, readFiles, segmentsOf, writeFiles } from "./files.ts";
 import type { Change } from "./history.ts";
@@ -18,7 +18,6 @@ import { checkText } from "./report.ts";
 import { etcdOf } from "./starts.ts";
 import { ROOT_LOGIN } from "./workload.ts";
 
-const WORLD = { ...realWorld(), isTerminal: false };
 /** The keys of the restarted server. No workload writes them. */
 const PREFIX = "/after-the-first-cut/";
 const FRAMES = 12;

@@ -24,8 +24,11 @@ export interface Outcome {
 
 /** A tool that takes longer than this hangs and is killed. */
 const TIMEOUT_MS = 30_000;
-/** All runs share it, because the threads of its disk last as long as the process. */
-const WORLD = realWorld();
+/**
+ * The disk and clock for `skeinutl` in this process. All runs share them, because the threads of a
+ * disk last as long as the process.
+ */
+export const WORLD = { ...realWorld(), isTerminal: false };
 
 /** Runs a tool with these arguments. */
 export type Tool = (args: readonly string[]) => Promise<Outcome>;

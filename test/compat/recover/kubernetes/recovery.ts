@@ -1,13 +1,11 @@
 /** Runs `skeinutl recover` in this process, as an operator who follows its advice would. */
 import { readFileSync, rmSync } from "node:fs";
 import { ToolError } from "../../../../src/base/terminal/exit.ts";
-import { realWorld } from "../../../../src/cli/utl/program.ts";
 import { recover } from "../../../../src/offline/recover/recover.ts";
 import type { DanglingReference, RecoveryReport } from "../../../../src/offline/recover/report.ts";
+import { WORLD } from "../../utl/tools.ts";
 import { readStore, type Store } from "../judge.ts";
 import { checkText } from "../report.ts";
-
-const WORLD = { ...realWorld(), isTerminal: false };
 
 /** A result, and what its report tells the operator. */
 export interface Recovered {
