@@ -38,8 +38,8 @@ export const ARTIFACTS = {
   ],
   kafka: ["org.apache.kafka:kafka_2.13:3.9.1", "org.slf4j:slf4j-simple:1.7.36"],
   solr: ["org.apache.solr:solr-test-framework:9.10.1", "org.apache.solr:solr-core:9.10.1"],
-  hdfs: ["hdfs", "common", "hdfs-client"].map((name) => `org.apache.hadoop:hadoop-${name}:3.4.2`),
-  dubbo: ["org.apache.dubbo:dubbo:3.3.6", "org.apache.curator:curator-x-discovery:5.9.0"],
+  hdfs: ["hdfs", "common", "hdfs-client"].map((name) => `org.apache.hadoop:hadoop-${name}:3.5.0`),
+  dubbo: ["org.apache.dubbo:dubbo:3.3.7", "org.apache.curator:curator-x-discovery:5.9.0"],
 } as const;
 
 function elements(coordinates: string): string {
