@@ -146,7 +146,10 @@ async function secureAndRestore({ guide, reference }: Context, namespace: Namesp
   await namespace.run(guide.commands("encryption/1"));
   await namespace.run(reference.commands("users-without-tls/1"));
   const values = "replicas=1,encryption.keySecret=skein-key,auth.rootPasswordSecret=skein-root";
-  await namespace.run(`${INSTALL} --set ${values},image.tag=wrong --values -`, USERS);
+  await namespace.run("cat > users.yaml", USERS);
+  // With authentication, an installation waits for a job, which has the wrong image too.
+  const mistake = `${INSTALL} --set ${values},image.tag=wrong --values users.yaml --timeout 15s`;
+  await namespace.fails(mistake, /failed post-install/);
   await namespace.until("kubectl get pod skein-0 | grep -E 'ErrImagePull|ImagePullBackOff'");
   await namespace.run(guide.commands("correct-a-mistake/1"));
   await namespace.logged("skein-0", "the users are up to date");
