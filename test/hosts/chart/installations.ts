@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { Client } from "../../../src/client/index.ts";
 import { FEATURES, OWN_SECRETS, parentChart } from "../../deploy/rendering.ts";
+import { eventually } from "../../until.ts";
 import { SKEIN_IMAGE } from "../machines/skein-image.ts";
 import { type Context, INSTALL, inNamespace, type Namespace, UPGRADE } from "./namespace.ts";
 import { printedCommand } from "./namespace.ts";
@@ -135,7 +136,9 @@ async function validateFeatures(namespace: Namespace): Promise<void> {
 async function assertReadOnlyUser(namespace: Namespace): Promise<void> {
   const client = new Client(await namespace.tlsConnection("skein-user-app-tls"));
   try {
-    assert.equal((await client.kv.get("app/key"))?.value.toString(), "confidential");
+    // A Service leads to a pod only some time after the pod has become ready.
+    const stored = await eventually(() => client.kv.get("app/key"));
+    assert.equal(stored?.value.toString(), "confidential");
     await assert.rejects(client.kv.put("app/key", "changed"), /permission denied/);
   } finally {
     client.close();
