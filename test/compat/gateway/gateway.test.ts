@@ -14,6 +14,8 @@ const SMALL_CASES = CASES.filter(
   ({ body, headers }) => body.length > 12 && body.length < 1000 && !headers,
 );
 const FRAMING = ["date", "content-length", "transfer-encoding", "connection"];
+/** Over TLS, etcd's gateway passes this header of its gRPC server on in rare runs. */
+const STRAY_HEADER = "grpc-metadata-trailer";
 const VARYING = /"(cluster_id|member_id|leader|raft\w*Index|dbSize|dbSizeInUse)":"[^"]+"/g;
 
 async function start(t: TestContext, program: ServerProgram): Promise<string> {
@@ -85,6 +87,7 @@ test("over TLS and with little memory, the gateway answers like etcd's", async (
   t.after(() => sessions.forEach((session) => session.destroy()));
   for (const each of CASES) {
     const [expected, actual] = await Promise.all(sessions.map((session) => send(session, each)));
+    delete expected!.headers[STRAY_HEADER];
     const what = `${each.path} ${String(each.body).slice(0, 200)}`;
     assert.equal(normalized(actual!), normalized(expected!), what);
   }
