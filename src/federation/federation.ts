@@ -314,8 +314,8 @@ export class FederatedKeySpace implements KeySpace {
     this.#caughtUpMs ??= nowMs;
     this.#links.refresh();
     // The data may be from before the federation began, or before its present standbys joined.
-    const listens = !this.isStandby && !this.#links.hasReachedAny;
-    if (listens && nowMs - this.#caughtUpMs < LISTEN_MS) return;
+    // The answer of a known standby does not rule that out, because its data may be just as old.
+    if (!this.isStandby && nowMs - this.#caughtUpMs < LISTEN_MS) return;
     this.#hasAsked = this.#links.wereTried && !this.#fencing.isChecking;
   }
 

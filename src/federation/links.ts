@@ -168,11 +168,6 @@ export class Links {
     return [...this.#links.values()].every(({ askedMs }) => this.#context.now() >= askedMs);
   }
 
-  /** True if a cluster of this federation has answered since this member's start. */
-  get hasReachedAny(): boolean {
-    return [...this.#links.values()].some(({ wasReached }) => wasReached);
-  }
-
   /** For how long this standby has been trying to reach a state of the primary. */
   get behindMs(): number {
     return this.#goal === null ? 0 : this.#context.now() - this.#goal.atMs;

@@ -109,6 +109,29 @@ for (const moment of ["the federation began", "its standby joined"]) {
   });
 }
 
+for (const westWas of ["wiped", "rolled-back"]) {
+  test(`a rolled-back primary waits for a later standby, although a ${westWas} one answers`, () => {
+    const { world, calls, east, west, e } = started();
+    world.clock.runFor(500);
+    const eastCopy = copyOf(world, east);
+    const westCopy = copyOf(world, west);
+    const north = world.add("north", 1, east);
+    world.start(north.hosts);
+    world.until("the later standby", () => serves(north, "STANDBY"));
+    calls.put(north.hosts[0]!, "kept", "1");
+    // North's hellos come once a second, so the start must fall between two of them.
+    for (const downMs of [5000, 5300, 5600]) {
+      rollBack(world, east, eastCopy);
+      if (westWas === "wiped") wipe(world, west);
+      else rollBack(world, west, westCopy);
+      world.start(west.hosts);
+      world.clock.runFor(downMs);
+      world.start(east.hosts);
+      assert.match(putError(calls, e), /north remembers/u);
+    }
+  });
+}
+
 for (const flags of ["with", "without"]) {
   test(`a wiped cluster ${flags} flags keeps its fence while one of its members is down`, () => {
     const { world, calls, east, west, e, w } = started({ size: 3 });
