@@ -46,7 +46,7 @@ export interface Context {
 }
 
 /** True if the member has a leader, and has applied all that earlier leaders have committed. */
-export function hasAppliedTerm({ group }: KeySpaceHost): boolean {
+export function hasAppliedTerm({ group }: Pick<KeySpaceHost, "group">): boolean {
   return group.leader !== 0n && group.appliedTerm === group.term;
 }
 

@@ -513,7 +513,9 @@ export class FederatedKeySpace implements KeySpace {
     this.#refusals.tick();
     this.#obstacles.tick();
     this.#givenPromises.tick();
-    if (this.#hasAsked) this.#verification.tick();
+    // In a rolling restart, the last member that can vouch may not outlast the wait for a hello.
+    const isListening = this.#caughtUpMs !== null && this.state.isPrimary;
+    if (this.#hasAsked || isListening) this.#verification.tick();
     if (this.#hasAsked) this.#heldPromises.tick();
     if (this.#hasAsked) this.#duties.tick();
     this.leaseKeeper.tick();

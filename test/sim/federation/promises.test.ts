@@ -1,6 +1,7 @@
 /** A primary without its lease serves on the promises of its standbys; see ADR 0086. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { hasAppliedTerm } from "../../../src/federation/context.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { Calls, errorOf, modeRequest } from "./calls.ts";
 import { addNamesake, copyOf, rollBack } from "./directories.ts";
@@ -119,6 +120,23 @@ test("without the witness, the primary outlasts restarts of all members in turn,
   world.until("the end of the promises", () => !isEastServing());
   world.network.heal();
   world.until("new promises", () => serves(east, "PRIMARY", 1));
+});
+
+test("without the witness, the primary outlasts restarts that do not wait for /readyz", () => {
+  const { world, east, witness } = guarded({ eastSize: 3, ttlSeconds: 8 });
+  world.kill(witness.hosts);
+  world.clock.runFor(8000);
+  for (const host of east.hosts) {
+    world.kill([host]);
+    world.start([host]);
+    world.until(
+      "a leader",
+      () => host.member!.host.isServing && hasAppliedTerm(host.member!.replica),
+    );
+    // This is long enough to ask another member, and shorter than the wait for a hello.
+    world.clock.runFor(900);
+  }
+  world.until("all members serve", () => serves(east, "PRIMARY", 1));
 });
 
 test("the promises of a standby that has restarted count only until they have a gap", () => {
