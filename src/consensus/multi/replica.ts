@@ -2,7 +2,7 @@
 //
 // A sleeping replica is one that is not ticked. That is only a pause of its clock, so safety never
 // depends on it. It wakes on any request or packet, and whenever a link to one of its peers fails,
-// returns or loses a frame.
+// returns or loses a frame. A leader also wakes when it applies a change of the membership.
 
 import { assert } from "../../base/assert.ts";
 import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
@@ -482,6 +482,8 @@ export class GroupReplica implements Task {
     if (membership.version > this.newest.version) this.newest = membership;
     if (hasRemoved(membership, this.id)) return this.#events.onRemoved(this, this.newest);
     if (this.isLeader) {
+      // A leader can fall asleep before it has applied a new target, and only its ticks run a move.
+      if (this.#isAsleep) this.#wake();
       for (const id of before.nodes.keys()) {
         if (!membership.nodes.has(id)) this.send(id, this.notice());
       }

@@ -150,6 +150,24 @@ test("a move to a node that is down leaves the voters alone, and can be cancelle
   assert.equal(node.status(0)!.isMoving, false);
 });
 
+test("a leader that applies a new target while it sleeps wakes and finishes the move", () => {
+  const world = worldOf(1, { nodes: 4 });
+  const leader = world.node(1n);
+  const target = [1n, 2n, 4n];
+  // The target waits behind a command that the leader's state machine does not apply yet.
+  leader.stateMachine(0)!.canApply = () => false;
+  assert.equal(outcomeOf(world, proposal(world, 2n, 0, 1)), 0);
+  world.node(2n).setReplicas(0, target, () => {});
+  world.clock.runFor(3000);
+  assert.ok(leader.status(0)!.isAsleep, "the leader sleeps before it has applied the target");
+  assert.deepEqual(leader.status(0)!.target, THREE);
+  leader.stateMachine(0)!.canApply = () => true;
+  leader.resume(0);
+  world.clock.runFor(5000);
+  assert.deepEqual(leader.status(0)!.voters, target, "the move ends without a further request");
+  assert.ok(leader.status(0)!.isAsleep, "the leader sleeps again after the move");
+});
+
 test("a target of an earlier epoch does not undo a move", () => {
   const world = worldOf(1, { nodes: 4 });
   const later = { nodes: [2n, 3n, 4n], epoch: 2 };
