@@ -96,10 +96,14 @@ function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<
 }
 
 /**
- * The primary may have acknowledged what its synchronous standby has queued and not yet applied.
+ * The queued requests after `fork`, which another cluster may have acknowledged. A standby may have
+ * missed their release, and the successor of a switch-over acknowledges its whole queue. Only a
+ * primary that has named no successor knows that synchronous mode has not released its queue.
  */
 function* pendingRequests({ state }: Context, fork: Fork): Generator<object> {
-  if (state.shared?.waitsFor !== state.stored!.id) return;
+  const { shared, epoch, stored } = state;
+  if (shared === undefined) return;
+  if (epoch!.primary === stored!.id && shared.successor === 0) return;
   for (const { sequence, data } of state.queue.all()) {
     if (sequence <= fork.sequence) continue;
     const { request } = decodeInternalRaftRequest(data, 0, data.length);

@@ -1,10 +1,10 @@
-// A switch-over to a third cluster, while a write waits for the synchronous standby (ADR 0040).
+// The primary changes while a write waits for the synchronous standby (ADR 0040).
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { Calls, decoded, putRequest } from "./calls.ts";
-import { force } from "./directories.ts";
-import { FederationWorld, serves, stateOf, statusOf } from "./world.ts";
+import { copyOf, force, readFile, rollBack } from "./directories.ts";
+import { FederationWorld, type Host, serves, stateOf, statusOf } from "./world.ts";
 
 /** Cuts the synchronous standby off, and begins a put and a switch-over after `delayMs`. */
 function stuckSwitchover(hasWitness: boolean, delayMs: number, standbySize = 1) {
@@ -68,4 +68,80 @@ test("the advised promotion warns, and lets writes succeed until the standby is 
     assert.equal(calls.get(west.hosts[0]!, "queued"), "1");
     assert.equal(calls.get(west.hosts[0]!, "later"), "2");
   }
+});
+
+/** East is the primary, west its synchronous standby, and north a further standby. */
+function threeClusters() {
+  const world = new FederationWorld(1);
+  world.network.latencyMs = { min: 40, max: 60 };
+  const calls = new Calls(world);
+  const east = world.add("east", 1);
+  const west = world.add("west", 1, east);
+  const north = world.add("north", 1, east);
+  const e = east.hosts[0]!;
+  const w = west.hosts[0]!;
+  const n = north.hosts[0]!;
+  world.start([e, w, n]);
+  world.until("the standbys", () => serves(west, "STANDBY") && serves(north, "STANDBY"));
+  calls.useSynchronous(east, west);
+  world.clock.runFor(500);
+  const acknowledged: string[] = [];
+  const beginPut = (host: Host, key: string): void => {
+    host.member!.call("Put", putRequest(key, "1"), ({ ok }) => ok && acknowledged.push(key));
+  };
+  return { world, calls, east, west, north, e, w, n, acknowledged, beginPut };
+}
+
+function isReported(host: Host, key: string): boolean {
+  const { reports } = statusOf(host)!;
+  return reports.some(({ path }) => readFile(host.disk, path).includes(`"${btoa(key)}"`));
+}
+
+test("the old primary reports the queued writes that its lost successor has acknowledged", () => {
+  const { world, calls, east, e, w, n, acknowledged, beginPut } = threeClusters();
+  world.cut([n]);
+  const name = pb.encodeClusterNameToBytes({ name: "west" });
+  e.member!.call("skeinpb.Federation/Switchover", name, () => {});
+  let ticks = 0;
+  world.until("the switch-over", () => {
+    ticks += 1;
+    if (ticks % 4 === 0) beginPut(w, `key${ticks}`);
+    return stateOf(w)!.isPrimary;
+  });
+  world.kill([w]);
+  assert.ok(calls.promote(n).ok);
+  assert.ok(stateOf(e)!.queue.size > 0, "east has not heard of the new epoch");
+  world.network.heal();
+  world.until("the seed", () => serves(east, "STANDBY", 2));
+  assert.ok(acknowledged.length > 0);
+  for (const key of acknowledged) assert.ok(isReported(e, key), key);
+});
+
+test("a standby reports a queued write whose release it has missed", () => {
+  const { world, calls, west, north, e, w, n, acknowledged, beginPut } = threeClusters();
+  const copy = copyOf(world, west);
+  beginPut(e, "queued");
+  world.until("north's queue", () => stateOf(n)!.queue.size > 0);
+  world.cut([n]);
+  world.until("the acknowledgement", () => acknowledged.length > 0);
+  world.kill([e]);
+  rollBack(world, west, copy);
+  world.start([w]);
+  world.clock.runFor(3000);
+  assert.ok(calls.promote(w).ok);
+  assert.equal(stateOf(n)!.queue.size, 1, "north has not heard of the release");
+  world.network.heal();
+  world.until("the seed", () => serves(north, "STANDBY", 2));
+  assert.ok(isReported(n, "queued"));
+});
+
+test("after a fail-over, the old primary does not report the writes in its queue", () => {
+  const { world, calls, east, e, w, beginPut } = threeClusters();
+  world.cut([e]);
+  beginPut(e, "queued");
+  world.until("east's queue", () => stateOf(e)!.queue.size > 0);
+  assert.ok(calls.promote(w).ok);
+  world.network.heal();
+  world.until("the seed", () => serves(east, "STANDBY", 2));
+  assert.deepEqual(statusOf(e)!.reports, []);
 });
