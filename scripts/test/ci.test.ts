@@ -4,7 +4,7 @@ import path from "node:path";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { needs } from "../../src/base/testing/needs.ts";
-import { runSteps, stepsOf } from "./ci.ts";
+import { runSteps, stepsOf, timeoutMsOf } from "./ci.ts";
 import { RUNS } from "./long-runs.ts";
 import { EXIT_TIMED_OUT, exitCodeOf } from "./long.ts";
 
@@ -39,6 +39,11 @@ test("only simulations run beside the tests, and nothing runs beside abuse", asy
     "+test,+low crash,-test,-crash,+abuse,-abuse,+kill,+raft-sim,-kill,-raft-sim",
   );
   assert.deepEqual(results.map(({ name }) => name).sort(), names.toSorted());
+});
+
+test("a simulation that the tests have starved still has its whole time afterwards", () => {
+  const leftMs = timeoutMsOf("cluster-sim", true) - timeoutMsOf("test", false);
+  assert.ok(leftMs >= timeoutMsOf("cluster-sim", false));
 });
 
 test("every run has the checks once, and their failure counts", async () => {

@@ -19,9 +19,12 @@ import { RUNS, SEED, SIMULATIONS } from "./long-runs.ts";
 import { EXIT_TIMED_OUT } from "./long.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
-/** Guards against hangs, several times the usual durations. */
-const TEST_TIMEOUT_MS = 1_500_000;
-const SUITE_TIMEOUT_MS = 900_000;
+/**
+ * Guards against hangs, several times the usual durations. A shared machine can need two and a half
+ * times as long as usual for hours.
+ */
+const TEST_TIMEOUT_MS = 2_400_000;
+const SUITE_TIMEOUT_MS = 1_200_000;
 /** Suites at a time: two for each core, because most wait for servers for half of their time. */
 const JOBS = Math.min(8, 2 * availableParallelism());
 /** Lines shown from the end of a step that passed. A failed step is shown in full. */
@@ -63,11 +66,17 @@ function commandOf(step: string, seed: number): string[] {
   return commandOfRun(isSuite ? sampleOf(step, seed) : step);
 }
 
+/** The time limit of a step. One of low priority may get no CPU time until `test` has ended. */
+export function timeoutMsOf(name: string, isLowPriority: boolean): number {
+  if (name === "test") return TEST_TIMEOUT_MS;
+  return isLowPriority ? TEST_TIMEOUT_MS + SUITE_TIMEOUT_MS : SUITE_TIMEOUT_MS;
+}
+
 async function runStep(name: string, seed: number, isLowPriority: boolean): Promise<StepResult> {
   const result = await runJob({
     command: commandOf(name, seed),
     cwd: ROOT,
-    timeoutMs: name === "test" || isLowPriority ? TEST_TIMEOUT_MS : SUITE_TIMEOUT_MS,
+    timeoutMs: timeoutMsOf(name, isLowPriority),
     isLowPriority,
   });
   const { passed, failed: reported, output } = countResults(result);
