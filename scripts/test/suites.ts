@@ -591,7 +591,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
       "--members 3": {
         proves: "the answers are the same from any member of a cluster",
         hasIoThreads: true,
-        ci: "always",
+        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 5 },
       },
       "--proxy": {

@@ -12,6 +12,7 @@ import { availableParallelism } from "node:os";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { withSlashes } from "../../src/platform/node/system.ts";
+import { WORKER_FLAGS } from "../../test/sim/seeds/worker.ts";
 import { countResults, type JobResult, mapConcurrently, runJob } from "./job.ts";
 import { areaOf, findTests, groupByProcess, isInCi, isPropertyTest } from "./test-files.ts";
 
@@ -32,8 +33,11 @@ export function runTestFiles(
   files: readonly string[],
   timeoutMs = PROCESS_TIMEOUT_MS,
 ): Promise<JobResult> {
+  // The options save a fifth of the CPU time. A file that measures its heap never shares a process.
+  const areSimulations = files.length > 1 && areaOf(files[0]!) === "test/sim";
   const command = [
     process.execPath,
+    ...(areSimulations ? WORKER_FLAGS : []),
     `--test-reporter=${import.meta.resolve("./test-reporter.ts")}`,
     `--require=${path.join(ROOT, "scripts", "own-modules.cjs")}`,
     path.join(import.meta.dirname, "load-files.ts"),

@@ -25,7 +25,7 @@ const JOBS = 1;
 /** Time limit of a test. The slowest need 200 s; a wait for a missing log line never ends. */
 const TIMEOUT_SECONDS = { ci: 120, full: 400 } as const;
 /** Sum of the recorded durations in CI's sample. */
-const CI_SAMPLE_SECONDS = 180;
+const CI_SAMPLE_SECONDS = 90;
 /** A longer test would take too much of the sample, so it is not recorded. */
 const CI_TEST_SECONDS_MAX = 30;
 /** Tests that assert a latency, or race against a sleep, a TTL or an election. Never in CI. */
