@@ -250,7 +250,7 @@ groups:
         expr: max by (federation, job) (skein_federation_divergence_reports) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} had writes that a fail-over lost."
+          summary: "{{ $labels.job }} may have lost writes in a fail-over."
           description: Read them with skeinctl federation divergence. Then delete the report files.
   # A member that is cut off takes all shards for lost, so only members with a leader count.
   - name: skein-shards

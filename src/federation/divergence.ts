@@ -12,6 +12,7 @@ import type { BackendReader } from "../storage/backend/backend.ts";
 import { copyOfSpan } from "../base/span.ts";
 import type { Context } from "./context.ts";
 import type { Fork } from "./history.ts";
+import { readStored } from "./records.ts";
 
 const NAME = /^divergence-(\d+)-(\d+)-(\d+)\.jsonl$/u;
 /** Bytes that are written in one step, or sent in one response. */
@@ -32,7 +33,7 @@ export function* writingReport(context: Context, fork: Fork, seed: BackendReader
   const hasOwnRequests = state.shared === undefined || state.appliedSequence > fork.sequence;
   const others = [
     ...(hasOwnRequests ? differingAccounts(host.storage.backend, seed) : []),
-    ...pendingRequests(context, fork),
+    ...pendingRequests(context, fork, seed),
   ];
   if (lastRevision === afterRevision && others.length === 0) return;
   const epoch = state.epoch?.number ?? 0;
@@ -96,14 +97,17 @@ function* differingAccounts(own: BackendReader, seed: BackendReader): Generator<
 }
 
 /**
- * The queued requests after `fork`, which another cluster may have acknowledged. A standby may have
- * missed their release, and the successor of a switch-over acknowledges its whole queue. Only a
- * primary that has named no successor knows that synchronous mode has not released its queue.
+ * The queued requests after `fork`, which another cluster may have acknowledged: a standby may have
+ * missed their release, and a promoted cluster acknowledges its whole queue. Only a lossless
+ * fail-over at the fork shows that no cluster has. The synchronous standby and a cluster that knows
+ * of a switch-over do not rely on that, because the seed's cluster may have been rolled back.
  */
-function* pendingRequests({ state }: Context, fork: Fork): Generator<object> {
+function* pendingRequests({ state }: Context, fork: Fork, seed: BackendReader): Generator<object> {
   const { shared, epoch, stored } = state;
   if (shared === undefined) return;
-  if (epoch!.primary === stored!.id && shared.successor === 0) return;
+  const next = readStored(seed)!.shared!.epochs.find(({ previousId }) => previousId === epoch!.id);
+  const isLossless = next?.lossless === true && next.sequence === fork.sequence;
+  if (isLossless && shared.waitsFor !== stored!.id && shared.successor === 0) return;
   for (const { sequence, data } of state.queue.all()) {
     if (sequence <= fork.sequence) continue;
     const { request } = decodeInternalRaftRequest(data, 0, data.length);

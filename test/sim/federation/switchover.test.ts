@@ -71,7 +71,7 @@ test("the advised promotion warns, and lets writes succeed until the standby is 
 });
 
 /** East is the primary, west its synchronous standby, and north a further standby. */
-function threeClusters() {
+function threeClusters(hasWitness = false) {
   const world = new FederationWorld(1);
   world.network.latencyMs = { min: 40, max: 60 };
   const calls = new Calls(world);
@@ -83,8 +83,14 @@ function threeClusters() {
   const n = north.hosts[0]!;
   world.start([e, w, n]);
   world.until("the standbys", () => serves(west, "STANDBY") && serves(north, "STANDBY"));
+  if (hasWitness) {
+    const witness = world.add("witness", 1);
+    world.start(witness.hosts);
+    world.clock.runFor(3000);
+    calls.useWitness(east, witness);
+  }
   calls.useSynchronous(east, west);
-  world.clock.runFor(500);
+  world.clock.runFor(3000);
   const acknowledged: string[] = [];
   const beginPut = (host: Host, key: string): void => {
     host.member!.call("Put", putRequest(key, "1"), ({ ok }) => ok && acknowledged.push(key));
@@ -135,13 +141,32 @@ test("a standby reports a queued write whose release it has missed", () => {
   assert.ok(isReported(n, "queued"));
 });
 
-test("after a fail-over, the old primary does not report the writes in its queue", () => {
-  const { world, calls, east, e, w, beginPut } = threeClusters();
+test("the old primary reports a queued write that a lost, promoted standby has acknowledged", () => {
+  const { world, calls, east, e, w, n, acknowledged, beginPut } = threeClusters();
+  world.cut([n]);
+  beginPut(w, "queued");
+  world.until("west's queue", () => stateOf(w)!.queue.size > 0);
   world.cut([e]);
-  beginPut(e, "queued");
-  world.until("east's queue", () => stateOf(e)!.queue.size > 0);
   assert.ok(calls.promote(w).ok);
+  world.until("the acknowledgement", () => acknowledged.length > 0);
+  world.kill([w]);
+  assert.ok(calls.promote(n).ok);
+  assert.equal(stateOf(e)!.queue.size, 1, "east has not heard of the promotion");
   world.network.heal();
   world.until("the seed", () => serves(east, "STANDBY", 2));
-  assert.deepEqual(statusOf(e)!.reports, []);
+  assert.ok(isReported(e, "queued"));
+});
+
+test("after a lossless fail-over, no cluster reports the writes in its queue", () => {
+  const { world, east, west, north, e, w, n, beginPut } = threeClusters(true);
+  world.cut([w]);
+  beginPut(e, "queued");
+  world.until("north's queue", () => stateOf(n)!.queue.size > 0);
+  world.kill([e]);
+  world.network.heal();
+  world.until("the fail-over", () => serves(west, "PRIMARY", 2));
+  assert.ok(stateOf(w)!.epoch!.lossless);
+  world.start([e]);
+  world.until("the seeds", () => serves(east, "STANDBY", 2) && serves(north, "STANDBY", 2));
+  assert.deepEqual([statusOf(e)!.reports, statusOf(n)!.reports], [[], []]);
 });

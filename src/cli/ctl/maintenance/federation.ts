@@ -89,7 +89,7 @@ function describe(status: FederationStatus): string {
       (report) =>
         (report.lastRevision > report.afterRevision
           ? `Lost:    revisions ${report.afterRevision + 1} to ${report.lastRevision}; `
-          : `Lost:    changes after revision ${report.afterRevision}; `) +
+          : `Lost:    possibly changes after revision ${report.afterRevision}; `) +
         `run skeinctl federation divergence ${report.epoch}`,
     ),
     ...(rows.length === 0 ? [] : [trimAsciiEnd(renderTable({ header, rows }))]),
