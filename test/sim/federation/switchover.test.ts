@@ -141,7 +141,7 @@ test("a standby reports a queued write whose release it has missed", () => {
   assert.ok(isReported(n, "queued"));
 });
 
-test("the old primary reports a queued write that a lost, promoted standby has acknowledged", () => {
+test("the old primary reports a queued write that a promoted standby has acknowledged", () => {
   const { world, calls, east, e, w, n, acknowledged, beginPut } = threeClusters();
   world.cut([n]);
   beginPut(w, "queued");
@@ -168,5 +168,6 @@ test("after a lossless fail-over, no cluster reports the writes in its queue", (
   assert.ok(stateOf(w)!.epoch!.lossless);
   world.start([e]);
   world.until("the seeds", () => serves(east, "STANDBY", 2) && serves(north, "STANDBY", 2));
-  assert.deepEqual([statusOf(e)!.reports, statusOf(n)!.reports], [[], []]);
+  assert.deepEqual(statusOf(e)!.reports, []);
+  assert.deepEqual(statusOf(n)!.reports, []);
 });
