@@ -507,7 +507,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/handover/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 2 },
   },
   crash: {
@@ -554,7 +554,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/old-etcd/suite.ts",
     options: "--only REGEX",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "full", lane: "shared", minutes: 12 },
   },
   migration: {
@@ -562,7 +562,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/migration/suite.ts",
     needs: ["oracles"],
-    ci: "always",
+    ci: "never",
     release: { size: "full", lane: "shared", minutes: 5 },
   },
   ctl: {
@@ -784,7 +784,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         options:
           "--records DIR, --directories N, --starts N, --record REGEX, --only REGEX, " +
           "--keep DIR, --new-sample",
-        ci: "always",
+        ci: "never",
         release: { size: "full", lane: "alone", minutes: 30 },
       },
     },

@@ -36,15 +36,20 @@ export const QUICK_FILES: readonly string[] = [
 ].map((name) => `test/${name}.test.ts`);
 
 /**
- * CI leaves out the files whose paths begin like this, to stay within half an hour on two slow
+ * CI leaves out the files whose paths begin like this, to stay within 40 minutes on two slow
  * cores. It always runs the files of the quick tier. The nightly workflow runs all files.
  */
 const NIGHTLY_PREFIXES: readonly string[] = [
   // CI runs a sample of a suite that does the same.
   "test/integration/backup/backup",
   "test/sim/cluster/simulation/run",
+  "test/sim/federation/run",
   "test/sim/flip/structure",
   "test/sim/raft/run",
+  // These are costly. CI tests the same code beside it, or in the simulator.
+  "test/compat/cluster/forced",
+  "test/compat/recover/lost-tree",
+  "test/integration/written-files/",
   // Shards are experimental, and seldom change. CI runs their quick tier and `shard-sim`.
   "test/integration/backup/shards",
   "test/integration/proxies/shard-routing",
@@ -58,6 +63,7 @@ const NIGHTLY_PREFIXES: readonly string[] = [
   "test/compat/ctl/help-tree",
   "test/compat/discovery/",
   "test/compat/flags/",
+  "test/compat/gateway/gateway",
   "test/compat/v2/",
   "test/docs/recipes",
   "test/integration/confd/",
@@ -77,6 +83,9 @@ const NIGHTLY_PREFIXES: readonly string[] = [
   "test/sim/cluster/cold-reads",
   "test/sim/cluster/leader-priority",
   "test/sim/index-memory",
+  "test/sim/proxy/histories",
+  "test/sim/proxy/watches",
+  "test/sim/zookeeper/",
 ];
 
 /** Whether CI runs `file`. */
