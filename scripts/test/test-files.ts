@@ -49,6 +49,7 @@ const NIGHTLY_PREFIXES: readonly string[] = [
   // These are costly. CI tests the same code beside it, or in the simulator.
   "test/compat/cluster/forced",
   "test/compat/recover/lost-tree",
+  // This is the costliest file, and it tests only how the commands treat the paths they are given.
   "test/integration/written-files/",
   // Shards are experimental, and seldom change. CI runs their quick tier and `shard-sim`.
   "test/integration/backup/shards",
