@@ -99,6 +99,18 @@ function npmCommand(firstFolders) {
   return [node, caller.endsWith("npm-cli.js") ? caller : besideNode];
 }
 
+/** The Nodes of all systems share one link, which npm 10 removes when it skips one of them. */
+function linkPackagedNode() {
+  if (IS_WINDOWS || fs.existsSync(PACKAGED_NODE)) return;
+  for (const [folder, entry] of Object.entries(packages)) {
+    if (!entry.bin?.node || !isForThisSystem(entry) || !isPresent(folder)) continue;
+    const links = path.dirname(PACKAGED_NODE);
+    remove(PACKAGED_NODE);
+    fs.mkdirSync(links, { recursive: true });
+    fs.symlinkSync(path.relative(links, path.join(ROOT, folder, entry.bin.node)), PACKAGED_NODE);
+  }
+}
+
 /** Runs npm, also if pnpm, Yarn or Bun has called us: they do not follow our lock file. */
 async function runNpm(firstFolders) {
   const folders = process.env.PATH.split(path.delimiter).filter((each) => !hasPackagedNode(each));
@@ -119,6 +131,7 @@ async function runNpm(firstFolders) {
   if (status !== 0) {
     throw new Error("npm install failed; see the lines above, then run the command again");
   }
+  linkPackagedNode();
 }
 
 /** Keeps the folder itself, which may be a mount point. */

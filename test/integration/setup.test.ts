@@ -137,6 +137,14 @@ test("a user's settings and another package manager change nothing", OPTIONS, as
   await works(`rm -r node_modules; NODE_ENV=production npm_execpath=/pnpm.cjs ${RUN}`);
 });
 
+test("the packaged Node runs although npm has removed its link", OPTIONS, async (t) => {
+  const { works, write } = await newClone(t);
+  // This is what npm 10 does if it skips the Node of another system.
+  write("old/npm", '#!/bin/sh\nPATH=$NEW_PATH npm "$@" && rm node_modules/.bin/node\n');
+  await works(`chmod +x old/npm; export NEW_PATH="$PATH" PATH="$PWD/old:$PATH"; ${RUN}`);
+  assert.equal(await works(), "");
+});
+
 test("a new lock file, a lost library or a damaged Node installs again", OPTIONS, async (t) => {
   const { works } = await newClone(t);
   for (const change of [
