@@ -507,7 +507,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/handover/suite.ts",
     needs: ["oracles"],
-    ci: "never",
+    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 2 },
   },
   crash: {
@@ -554,7 +554,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/old-etcd/suite.ts",
     options: "--only REGEX",
     needs: ["oracles"],
-    ci: "never",
+    ci: "always",
     release: { size: "full", lane: "shared", minutes: 12 },
   },
   migration: {
@@ -562,7 +562,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/migration/suite.ts",
     needs: ["oracles"],
-    ci: "never",
+    ci: "always",
     release: { size: "full", lane: "shared", minutes: 5 },
   },
   ctl: {
@@ -991,7 +991,7 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     proves: "no space, I/O errors and read-only at every call of a disk; slow syncs",
     group: "Disk simulations",
     module: "test/sim/faults/suite.ts",
-    ci: "never",
+    ci: "always",
     release: { size: "ci", lane: "simulation", minutes: 1 },
   },
   "kubernetes-objects": {

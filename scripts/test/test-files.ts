@@ -36,62 +36,23 @@ export const QUICK_FILES: readonly string[] = [
 ].map((name) => `test/${name}.test.ts`);
 
 /**
- * CI leaves out the files whose paths begin like this, to stay within 40 minutes on two slow
- * cores. It always runs the files of the quick tier. The nightly workflow runs all files.
+ * CI runs every test file except these, which only the nightly workflow runs. A file may be listed
+ * only if it guards neither data nor access, and its entry must say why that is so.
  */
-const NIGHTLY_PREFIXES: readonly string[] = [
-  // CI runs a sample of a suite that does the same.
-  "test/integration/backup/backup",
-  "test/sim/cluster/simulation/run",
-  "test/sim/federation/run",
-  "test/sim/flip/structure",
-  "test/sim/raft/run",
-  // These are costly. CI tests the same code beside it, or in the simulator.
-  "test/compat/cluster/forced",
-  "test/compat/recover/lost-tree",
-  // This is the costliest file, and it tests only how the commands treat the paths they are given.
-  "test/integration/written-files/",
-  // Shards are experimental, and seldom change. CI runs their quick tier and `shard-sim`.
-  "test/integration/backup/shards",
-  "test/integration/proxies/shard-routing",
-  "test/integration/shard-",
-  "test/sim/shards/",
-  // These are costly, and look for no lost write of a member.
-  "test/compat/cluster/leader-priority",
-  "test/compat/cluster/recipes",
-  "test/compat/confd/",
-  "test/compat/ctl/extensions",
-  "test/compat/ctl/help-tree",
-  "test/compat/discovery/",
-  "test/compat/flags/",
-  "test/compat/gateway/gateway",
-  "test/compat/v2/",
-  "test/docs/recipes",
-  "test/integration/confd/",
-  "test/integration/consul/agent",
-  "test/integration/consul/process",
-  "test/integration/consul/queries",
-  "test/integration/consul/services",
-  "test/integration/diagnostics",
-  "test/integration/discovery",
-  "test/integration/examples",
-  "test/integration/local-cluster",
-  "test/integration/metad",
-  "test/integration/proxies/grpc-proxy.",
-  "test/integration/proxies/pages",
-  "test/integration/setup",
-  "test/integration/top",
-  "test/sim/cluster/cold-reads",
-  "test/sim/cluster/leader-priority",
-  "test/sim/index-memory",
-  "test/sim/proxy/histories",
-  "test/sim/proxy/watches",
-  "test/sim/zookeeper/",
-];
+export const SKIPPED_IN_CI: Readonly<Record<string, string>> = {
+  "test/compat/cluster/leader-priority.test.ts": "only tests which member leads",
+  "test/compat/confd/templates.test.ts": "only compares the text that templates render",
+  "test/compat/ctl/help-tree.test.ts": "only compares help texts",
+  "test/integration/local-cluster.test.ts": "only tests a demo on temporary directories",
+  "test/integration/top.test.ts": "only tests a display of metrics",
+  "test/sim/cluster/cold-reads.test.ts": "only tests that reads do not block the event loop",
+  "test/sim/cluster/leader-priority.test.ts": "only tests which member leads",
+  "test/sim/index-memory.test.ts": "only measures memory",
+};
 
 /** Whether CI runs `file`. */
 export function isInCi(file: string): boolean {
-  return isQuick(file) || !NIGHTLY_PREFIXES.some((prefix) => file.startsWith(prefix));
+  return !Object.hasOwn(SKIPPED_IN_CI, file);
 }
 
 /** A file runs alone if its text matches one of these. */
