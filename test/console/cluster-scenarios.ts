@@ -116,6 +116,7 @@ async function maintenance(world: World): Promise<void> {
   assert.deepEqual(snapshot.subarray(-SHA256_BYTES), digest);
   // A proxy that speaks HTTP/1.0 ends a broken stream like a whole one.
   const body = `${JSON.stringify({ result: { blob: base64("the first piece") } })}\n`;
+  // Behind nginx, a broken response ends like a complete one.
   await page.route("**/maintenance/snapshot", (route) => route.fulfill({ body }), { times: 1 });
   await press(page, "Download snapshot");
   await submit(page);

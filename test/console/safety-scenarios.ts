@@ -112,6 +112,7 @@ async function otherOrigin(world: World): Promise<void> {
   }
 }
 
+// An open page must not log in again by itself: another local user may have taken over the port.
 async function portTakenOver(world: World): Promise<void> {
   const page = await world.browser.newPage();
   const heard: string[] = [];

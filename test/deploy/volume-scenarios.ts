@@ -43,6 +43,7 @@ async function crashEtcd(pods: Pods, dataDir: string): Promise<void> {
 
 /** As the scenarios of scenarios.ts, each starts with three ready pods that hold one key. */
 export const VOLUME_SCENARIOS: Record<string, Scenario> = {
+  // The member list of the first ready pod proves nothing: its volume may be old or foreign.
   async "a foreign volume in the first pod makes no other pod give up its data"(pods) {
     await pods.exec(1, "skeinctl snapshot save ../backup.db");
     await pods.destroy(0);

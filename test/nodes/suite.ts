@@ -18,6 +18,7 @@ const TEST_FILES = [
   "src/cli/server/heap.test.ts",
   "src/platform/node/tls/endpoint.test.ts",
   "src/x509/handshake/dial.test.ts",
+  // Some versions of Node crash on a name that is not text, or on a very long key usage.
   "test/integration/abuse/certificates.test.ts",
   "test/integration/abuse/dialers.test.ts",
 ];

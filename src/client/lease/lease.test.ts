@@ -55,6 +55,8 @@ test("a lease that is kept is renewed three times per TTL, until it is released"
 });
 
 for (const validMs of [200, -1]) {
+  // With JWT, each change of roles ends the token. A pause before the next renewal could lose the
+  // lease.
   test(`a new token is used at once, and only once (it is valid for ${validMs} ms)`, async () => {
     const { cluster, client } = await rig(1, { auth: { username: "ann", password: "secret" } });
     const loginsMs: number[] = [];

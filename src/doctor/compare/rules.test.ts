@@ -53,6 +53,7 @@ test("a minority is named, and otherwise the doctor says that it cannot tell", (
     ["diverged-hash a", withHashes([2, 1, 1])],
     ["diverged-cluster", withHashes([1, 1, 2, 2])],
     ["diverged-cluster", withHashes([1, 1, 2], [{}, {}, {}, {}, {}])],
+    // The alarm names nobody, and the majority may only have copied a wrong database.
     ["corrupt-cluster, diverged-cluster", withHashes([2, 1, 1], [undecided])],
     ["corrupt c, diverged c", withRevisions([9, 9, 8], [alarm])],
     ["corrupt-cluster, diverged a", withRevisions([8, 9, 9], [alarm])],

@@ -47,6 +47,7 @@ test("a node and its subtree are deleted at the end of its TTL, and nothing else
 
 test("every write that sets a TTL makes its node expire", async () => {
   const plain = ["", "dir=true"];
+  // A refresh can turn a file into a directory, which must still expire.
   const all = [...plain, "refresh=true", "dir=true&refresh=true"];
   const writes: [setup: string[], condition: string, flags: string[]][] = [
     [[], "", plain],

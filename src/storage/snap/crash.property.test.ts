@@ -103,6 +103,7 @@ function runSeed(seed: number): void {
   }
 }
 
+// Saves may overlap. If two of them share a temporary file, one truncates the other.
 test("after any crash: whole snapshots only, and all that were acknowledged", () => {
   const one = process.env["SEED"];
   if (one !== undefined) return runSeed(Number(one));

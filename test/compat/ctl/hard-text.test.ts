@@ -209,6 +209,8 @@ async function typedPasswords(t: TestContext, { skeinctl: tool }: Tools): Promis
 test("hard text in skeinctl and in etcdctl", OPTIONS, async (t) => {
   const tools = await startTools(t);
   if (tools === null) return;
+  // UTF-8 text can contain the byte A0, which is a space in Latin-1 and would split the key into a
+  // range.
   await t.test("txn deletes one Chinese key, and stores whole values", () =>
     oneKeyIsDeleted(tools),
   );

@@ -82,6 +82,7 @@ async function killAfterDisable(cluster: ProcessCluster, member: Process): Promi
   await replace(cluster, member, "etcd-3.5");
 }
 
+// etcd does not serve Skein's v2 keys, so after a rollback a v2 lock could get a second holder.
 async function v2Keys(cluster: ProcessCluster, member: Process): Promise<void> {
   const flags = [`--endpoints=${member.endpoint}`, "--command-timeout=60s", "--back-to=3.5"];
   const plan = () => promisify(execFile)(process.execPath, [SKEINCTL, "migrate", "plan", ...flags]);

@@ -50,6 +50,8 @@ function certificate(values: Buffer[], version = 3, keyInfo = KEYS[0]!.keyInfo):
 const message = (der: Buffer, type = 11): Buffer =>
   withLength(3, withLength(3, withLength(3, der)), type);
 
+// OpenSSL copies the issuer's name for each CRL distribution point with a relative name, before any
+// check of ours. One untrusted certificate can thus cost seconds of CPU and 200 MB.
 test("no encoding hides a relative name or a slow curve", () => {
   checkCost([certificate([FULL])]);
   const odd = KEYS.find(

@@ -64,6 +64,8 @@ async function expectOutcome(
     assert.ok(performance.now() < endMs, `the connections were not ${outcome}, or not logged`);
 }
 
+// Records without plaintext, such as key updates, cost CPU too. Unless they are metered, they
+// silence the port, and the watchdog takes the busy I/O thread for a hung one.
 function flood(pattern: RecordPattern, name: string, connections: number, count: number): Attack {
   return {
     name,

@@ -30,7 +30,10 @@ export async function fillShards(fixture: Fixture): Promise<void> {
   await fixture.asRoot("Put", { key: btoa("a/large"), value: btoa("v".repeat(1_000_000)) });
 }
 
-/** Root makes the calls that need all groups: a long read, a commit and a revocation. */
+/**
+ * Root makes the calls that need all groups: a long read, a commit and a revocation. The read times
+ * out if a replica runs the long reads of all clients in one queue.
+ */
 export async function probeShards(fixture: Fixture): Promise<void> {
   const sorted = { key: btoa("a/"), range_end: btoa("a0"), limit: 1, sort_order: "DESCEND" };
   assert.equal((await fixture.asRoot("Range", sorted))["kvs"]!.length, 1);

@@ -69,6 +69,7 @@ async function withFault<T>(
 
 const isServed = ({ status }: { status: number }): boolean => status >= 200 && status < 300;
 
+// After DNS rebinding, a page's requests may lack an `Origin`, and can reach the peer port too.
 async function refusesPages({ listeners }: AllPrograms): Promise<void> {
   const unserved = new Set(DATA_REQUESTS);
   for (const [name, port] of listeners) {

@@ -86,6 +86,7 @@ const SHORT_RUNS: readonly (readonly [string, readonly string[], Wiring, number]
   ["cluster --help", [...CLUSTER, "--help"], "pipes", 0],
 ];
 
+// Node sets O_NONBLOCK on a pipe. If it stays set, the next command on that pipe loses output.
 describe("a program leaves its caller's descriptors as it found them", OPTIONS, () => {
   for (const [name, wiring, signal, status = STATUS[signal]] of SIGNALLED) {
     test(`${name}, with ${wiring}, ends only at ${signal}`, async () => {

@@ -205,6 +205,8 @@ for (const refused of ["reads", "watches"]) {
 }
 
 for (const lateMs of [35_000, 400_000]) {
+  // A write with an unknown outcome can be applied at any later time, so its cleanup has no
+  // deadline.
   scenario(`a key that comes back after ${lateMs} ms is deleted`, async ({ world, connect }) => {
     const client = connect();
     const delays = [lateMs];

@@ -295,6 +295,7 @@ test("a removal that was refused does not count for a forced start", () => {
   assert.equal(world.get(only, "c"), "1");
 });
 
+// A forced addition in term 1 must not pass for a bootstrap entry.
 test("an interrupted forced start is detected on a new member with an empty log", () => {
   const world = new ClusterWorld(49, 3);
   world.start();
@@ -316,6 +317,7 @@ test("an interrupted forced start is detected on a new member with an empty log"
   assert.ok(isAlone(world, fresh));
 });
 
+// The entries that a forced start appends must not make a leftover snapshot record valid.
 test("a forced start abandons an interrupted install at or near the end of the log", () => {
   for (const entryCount of [1, 2, 3]) {
     const world = new ClusterWorld(50, 3);

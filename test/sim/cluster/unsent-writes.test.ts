@@ -119,6 +119,8 @@ for (const [where, newRig] of Object.entries(RIGS)) {
     assert.ok(call(rig, "Put", putBytes("a", "new")).ok);
   });
 
+  // etcd's Go client repeats a write after some statuses, so a forwarded put that gets one is
+  // applied twice.
   test(`${where} that loses its peers asks for a repetition only of puts without effect`, () => {
     const rig = newRig();
     const { clock, network, called } = rig;

@@ -99,6 +99,7 @@ test("a standby whose majority was rolled back says so while the intact member r
   world.until("no problem", () => serves(majority, "STANDBY") && statusOf(e)!.problem === "");
 });
 
+// This happens if etcd 3.4 runs on a standby's directory, because it ignores the settings record.
 test("a standby with another revision says so, and reports its own writes at the seed", () => {
   const sites = synchronous();
   const { world, calls, west, w } = sites;

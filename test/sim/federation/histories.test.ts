@@ -22,6 +22,7 @@ function putError(calls: Calls, host: Host): string {
 
 for (const mode of ["synchronous", "asynchronous"]) {
   for (const keeper of ["north", "north, cut off from west", "east"]) {
+    // The number of released requests alone does not tell which history is the newer one.
     test(`${mode}: west's rolled-back history does not win against that of ${keeper}`, () => {
       const { world, calls, east, west, witness, e, w } = started();
       const kept = keeper === "east" ? east : world.add("north", 1, east);

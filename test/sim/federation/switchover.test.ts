@@ -31,6 +31,8 @@ function stuckSwitchover(hasWitness: boolean, delayMs: number, standbySize = 1) 
   return { world, calls, west, successor, put };
 }
 
+// The primary can step down while the successor reads the witness, so a check of the queue before
+// that read misses writes that the synchronous standby lacks.
 test("the successor waits, at whichever moment of its reads of the witness it is named", () => {
   for (let delayMs = 0; delayMs < 700; delayMs += 50) {
     const { successor, put } = stuckSwitchover(true, delayMs);

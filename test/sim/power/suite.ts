@@ -18,7 +18,8 @@ const MUTANT_ROUNDS_MAX = 20;
 
 /**
  * Crashes a member under load in simulated worlds. Then does the same without syncs, to prove that
- * lost writes are detected.
+ * lost writes are detected. This also covers the sync of each new directory in its parent, without
+ * which a power loss erases the whole WAL.
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const rounds = ROUNDS[size];

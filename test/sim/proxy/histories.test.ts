@@ -120,6 +120,8 @@ class Run {
 }
 
 for (let seed = 1; seed <= SEEDS; seed++) {
+  // The proxy's own progress requests can move a watcher beyond the revision that a restore returns
+  // to.
   test(`seed ${seed}: late watchers, restarts and restores lose no event silently`, () =>
     ProxyWorld.run(async (world) => {
       using client = world.direct("");

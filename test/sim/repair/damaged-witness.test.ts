@@ -19,6 +19,8 @@ test("the only member with 200 writes has a flipped byte in its log, and keeps t
 });
 
 for (const damage of Object.keys(DAMAGES) as Mishap["damage"][]) {
+  // `member/history` lacks the end of the last term, so comparing only that file would miss the
+  // fork.
   test(`a member with ${damage} is not repaired by a majority that has overtaken it`, () => {
     outlive({ damage, setback: "rolled back", lostRounds: 1, laterRounds: 3 }, 10);
   });

@@ -58,6 +58,7 @@ for (const [event, newKeys, config] of [
   ["restored", 30, {}],
 ] as const) {
   const log = config === SHORT_LOG ? "short" : "whole";
+  // Member and cluster ids come from the flags, so equal ids do not prove a common history.
   test(`a ${event} majority with ${newKeys} new keys and a ${log} log raises the alarm`, () => {
     const { world, cluster, operator, hosts, old, until, serve, write } = started(config);
     const [a, b, c] = hosts;

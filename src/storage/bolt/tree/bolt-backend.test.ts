@@ -94,6 +94,8 @@ for (const mode of ["kill", "power"] as const) {
   });
 }
 
+// Startup must not trust a meta page that is not durable: it would reuse pages of the previous
+// commit, which a power loss then brings back.
 /**
  * After a failed sync the kernel may count pages as written that are not; programs still read them.
  */
