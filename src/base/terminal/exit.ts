@@ -7,6 +7,8 @@ export const Exit = {
   badFeature: 4,
   /** Ours: `check` finds a loss likely, but cannot prove it. etcdctl uses the codes up to 6. */
   inDoubt: 7,
+  /** Ours: `check` has found no damage, but cannot rule a loss out. */
+  inconclusive: 8,
   badArgs: 128,
 } as const;
 export type Exit = (typeof Exit)[keyof typeof Exit];

@@ -225,7 +225,8 @@ async function check(dataDir: string): Promise<string> {
   const said = execFileSync(oraclePath("bbolt")!, ["check", copy], { encoding: "utf8" }).trim();
   const ours = await skeinutl()(["check", copy]);
   rmSync(copy);
-  if (ours.exitCode !== 0) throw new Error(`skeinutl check: ${ours.stdout}`);
+  if (!/: (sound|inconclusive): /u.test(ours.stdout))
+    throw new Error(`skeinutl check: ${ours.stdout}`);
   if (said !== "OK") throw new Error(`bbolt check: ${said}`);
   return "bbolt: OK";
 }

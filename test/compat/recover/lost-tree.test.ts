@@ -114,7 +114,7 @@ for (const [name, [updates, ...runs]] of Object.entries(AFTER_THE_LOSS)) {
     const [etcd, skein] = programs("3.7");
     const check = () => skeinutl()(["check", databaseOf(dataDir)]);
     await withClient(etcd, dataDir, filling(updates));
-    assert.equal((await check()).exitCode, 0);
+    assert.match((await check()).stdout, /: (sound|inconclusive): /);
     writeFiles(withLeafAsRoot(readFiles(dataDir), new Prng(1)), dataDir);
     for (const run of runs) await withClient(etcd, dataDir, run);
     const doubted = readFileSync(databaseOf(dataDir));

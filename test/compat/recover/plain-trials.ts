@@ -46,11 +46,11 @@ export async function tryPlainStore(seed: number, pattern: RegExp, place: Place)
       const leaf = shortLeaves[Math.floor(part * (shortLeaves.length - 1))];
       if (leaf === undefined) continue;
       writeFiles(withRootFrom(record.files, leaf), dataDir);
-      const { exitCode, verdict } = await check(dataDir);
+      const { findsLoss, verdict } = await check(dataDir);
       const group = mustShow(plan, which) ? "plain keys" : "few or deleted keys";
       tally.add(`${group}, the ${which} leaf as root, check`, verdict);
-      if (mustShow(plan, which)) assert.notEqual(exitCode, 0, `the ${which} leaf is ${verdict}`);
-      if (exitCode !== 0) await judgeLost(record, dataDir, hasStarts);
+      if (mustShow(plan, which)) assert.ok(findsLoss, `the ${which} leaf is ${verdict}`);
+      if (findsLoss) await judgeLost(record, dataDir, hasStarts);
       else if (plan.isBumped) await judgeUnnoticed(record, dataDir, verdict);
     }
     result.passed += 1;
@@ -72,8 +72,8 @@ async function judgeSound(
   hasStarts: boolean,
 ): Promise<string> {
   writeFiles(files, dataDir);
-  const { exitCode, verdict, stdout } = await check(dataDir);
-  assert.equal(exitCode, 0, stdout);
+  const { findsLoss, verdict, stdout } = await check(dataDir);
+  assert.ok(!findsLoss, stdout);
   const report = await recovery(dataDir, { allowsRollback: true });
   assert.deepEqual([...report.files, ...report.damage], []);
   assertKeys(report, keys);
@@ -128,10 +128,10 @@ function assertKeys({ verdict, keys }: RecoveryReport, expected: number): void {
 
 async function check(
   dataDir: string,
-): Promise<{ exitCode: number; verdict: string; stdout: string }> {
+): Promise<{ findsLoss: boolean; verdict: string; stdout: string }> {
   const { exitCode, stdout } = await skeinutl()(["check", databaseOf(dataDir)]);
   const verdict = /: (in doubt|inconclusive|sound)/.exec(stdout)?.[1] ?? "damaged";
-  return { exitCode, stdout, verdict };
+  return { findsLoss: exitCode !== (verdict === "inconclusive" ? 8 : 0), stdout, verdict };
 }
 
 function recovery(dataDir: string, choice: { allowsRollback: boolean }): Promise<RecoveryReport> {

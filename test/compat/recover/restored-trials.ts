@@ -106,7 +106,7 @@ async function judgeSound(
   const copy = path.join(trial.dataDir, "..", "copy.db");
   copyFileSync(databaseOf(trial.dataDir), copy);
   const check = await skeinutl()(["check", copy]);
-  assert.equal(check.exitCode, 0, check.stdout);
+  assert.equal(check.exitCode, check.stdout.includes(": inconclusive: ") ? 8 : 0, check.stdout);
   const outcome = await tryRecovery(trial, { isSound: true });
   tally.add(`${group}, recover`, outcome);
   assert.notEqual(outcome, "old");

@@ -104,7 +104,7 @@ test("check does not call a database sound while it warns of a loss", POSIX, asy
     db = Buffer.concat([db, later.page(later.leafAt(Infinity), db.length / PAGE_BYTES)]);
   }
   const { code, text } = await run(worldWith({ db }), `check ${PATHS.db}`);
-  assert.equal(code, 0);
+  assert.equal(code, 8);
   assert.match(text, /may lack changes.*db: inconclusive: /su);
   assert.doesNotMatch(text, /sound/u);
 });
@@ -124,7 +124,8 @@ test(
     const hole = await run(worldWith({ db, wal: zeroed(wal, 2) }), `check ${PATHS.db}`);
     assert.match(hole.text, /WAL can be read only to.*db: inconclusive: /su);
     wal[wal.indexOf("....", 2 * PAGE_BYTES)]! ^= 1;
-    const { text } = await run(worldWith({ db, wal }), `check ${PATHS.db}`);
+    const { code, text } = await run(worldWith({ db, wal }), `check ${PATHS.db}`);
+    assert.equal(code, 8);
     assert.match(text, /damaged WAL.*db: inconclusive: /su);
     assert.ok(text.includes(REMEDY), text);
   },

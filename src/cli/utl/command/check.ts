@@ -48,7 +48,9 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   }
   world.out(reportText(path, report, format));
   const count = report.problems.length;
-  if (count === 0 && report.doubt === null) return Exit.ok;
+  if (count === 0 && report.doubt === null) {
+    return report.warning === null ? Exit.ok : Exit.inconclusive;
+  }
   if (count === 0) {
     const command = recoverCommandFor(copy ?? dataDir ?? path, keyFlagsOf(flags));
     const advice = hasCopy

@@ -126,12 +126,12 @@ test(
     const world = worldWith({ db: fill(new Recording(), 20).commit() });
     const add = (name: string) => writeFile(world.disk, `/data/member/snap/${name}`, Buffer.of(1));
     add(snapName(2, 20));
-    assert.equal((await run(world, `check ${PATHS.db}`)).code, 0);
+    assert.equal((await run(world, `check ${PATHS.db}`)).code, 8, "inconclusive, not damaged");
     add(snapName(2, 21));
     assert.match((await run(world, `check ${PATHS.db}`)).text, /at entry 21.*skeinutl recover/s);
     assert.match((await run(world, RECOVER)).text, /Files: +the database is damaged/);
     add(snapDatabaseName(21));
-    assert.equal((await run(world, `check ${PATHS.db}`)).code, 0, "a start takes the received one");
+    assert.equal((await run(world, `check ${PATHS.db}`)).code, 8, "a start takes the received one");
   },
 );
 
@@ -268,7 +268,7 @@ test("check accepts the pages of a commit that a kill has interrupted", async ()
   for (let at = 0; at < 30; at++) member.send(put(`key${at}`, "v".repeat(400)));
   const db = member.commit();
   before.copy(db, 0, 0, 2 * 4096);
-  assert.equal((await run(worldWith({ db }), `check ${PATHS.db}`)).code, 0);
+  assert.match((await run(worldWith({ db }), `check ${PATHS.db}`)).text, /: inconclusive: /);
 });
 
 test("of two results, none is written until a flag chooses", async () => {
