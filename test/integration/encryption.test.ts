@@ -328,7 +328,7 @@ test("a conversion takes a linked folder only if all files in it are the member'
 });
 
 test(
-  "root does not convert a directory of another user",
+  "root neither converts nor defragments the files of another user",
   { skip: process.geteuid?.() !== 0 && "only root can give a file away" },
   () =>
     withTempDir(async (dir) => {
@@ -341,6 +341,7 @@ test(
         for (const command of ["encrypt", "decrypt"]) {
           assert.match(await utl(command, ...flags), /^1 .*sudo -u '#12345'/u, name);
         }
+        if (name.endsWith("db")) assert.match(await utl("defrag", flags[0]!), /^1 .*sudo -u/u);
         assert.ok(isDeepStrictEqual(filesIn(dir), before), name);
         fs.chownSync(`${dir}/${name}`, 0, 0);
       }

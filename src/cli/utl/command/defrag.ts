@@ -7,6 +7,7 @@ import { refuseLoss } from "../../../offline/check.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { toolErrorOf } from "../../../offline/failure.ts";
 import { logInfo } from "../log.ts";
+import { refuseRootForOtherOwner } from "../other-owner.ts";
 import { openLocked } from "../../../offline/open-database.ts";
 
 /** How the progress of each stage is shown. */
@@ -26,6 +27,7 @@ async function defragDirectory(world: World, dataDir: string, timeoutMs: number)
 
 async function defragFile(world: World, path: string, timeoutMs: number): Promise<void> {
   const { disk } = world;
+  refuseRootForOtherOwner(() => [path]);
   const file = await openLocked(world, { path, timeoutMs, write: true });
   const progress = newProgress(world);
   try {
