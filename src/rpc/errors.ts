@@ -264,6 +264,10 @@ export const WIRE_ERRORS = {
     Code.failedPrecondition,
     "etcdserver: cluster has a downgrade job in progress",
   ),
+  downgradeTooFar: failure(
+    Code.failedPrecondition,
+    "skein: cannot downgrade below 3.6; replace the members with etcd 3.6 and downgrade there",
+  ),
   downgradeWithFeatures: failure(
     Code.failedPrecondition,
     "skein: cannot downgrade while a Skein feature is enabled; run skeinctl feature disable first",

@@ -11,6 +11,7 @@ import type { CallId, ReplySink } from "../../rpc/rpc.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import {
   isPreviousMinor,
+  OWN_VERSION,
   parseVersion,
   type Version,
   versionText,
@@ -70,6 +71,8 @@ export class Downgrades {
     if (present === null) return "clusterVersionUnavailable";
     if (!isPreviousMinor(target, present)) return "downgradeTargetInvalid";
     if (downgradeTarget !== null) return "downgradeInProgress";
+    // etcd accepts this target, and its leader then never lowers the cluster version.
+    if (!isPreviousMinor(target, OWN_VERSION)) return "downgradeTooFar";
     return features.length > 0 ? "downgradeWithFeatures" : null;
   }
 

@@ -93,3 +93,13 @@ test("a downgrade and a Skein feature exclude each other", () => {
   assert.equal(downgrade(world, Action.ENABLE, "3.6"), "ok");
   assert.match(call(world, "skeinpb.Settings/FeatureEnable", feature), /downgrade job/u);
 });
+
+test("a downgrade that Skein members cannot carry out is refused", () => {
+  const world = new ClusterWorld(7, 3, { config: { maxClusterVersion: "3.6" } });
+  world.start();
+  assertSettles(world, "3.6.0", null);
+  for (const action of [Action.VALIDATE, Action.ENABLE]) {
+    assert.match(downgrade(world, action, "3.5"), /replace the members with etcd 3\.6/u);
+  }
+  assertSettles(world, "3.6.0", null);
+});
