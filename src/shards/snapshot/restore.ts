@@ -71,10 +71,12 @@ export function restoreSharded(work: Restore, { routing, replicas }: RestoredSha
   const disk = new BlockingDisk(work.disk);
   const dir = shardsDirOf(work);
   const members = work.cluster.members.map(({ id }) => id);
-  makeDurableDirectory(disk, `${dir}/control/member`);
+  disk.mkdirSync(`${dir}/control/member`);
   const control = replicaDirsOf(disk, work);
-  // Until `restore` removes this mark, no member starts on the directory.
+  // Until `restore` removes this mark, no member starts on the directory. It precedes all syncs,
+  // because a restore that is killed while it waits for one must leave the mark too.
   beginRestore(disk, control.dataDir);
+  makeDurableDirectory(disk, `${dir}/control/member`);
   writeLayout(disk, dir, { shards, replicas, members, isRestored: true });
   const source = `${dir}/control.tmp`;
   const file = work.sourceFile ?? disk.openSync(work.source, {});

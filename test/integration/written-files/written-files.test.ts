@@ -158,11 +158,7 @@ for (const tool of TOOLS) {
     const { code, err } = await run(line, box.dir, good);
     assert.deepEqual(code === 0 ? harm(tool, good, box.changes()) : box.changes(), []);
     // An interrupted restore stays, with its mark, so that no empty member starts in its place.
-    if (code !== 0)
-      assert.match(
-        err,
-        line.includes("--shards") ? /not empty/u : /unfinished restore|intact catalog/u,
-      );
+    if (code !== 0) assert.match(err, /unfinished restore|intact catalog/u);
   });
 }
 
