@@ -44,6 +44,11 @@ export class Copier {
     return scan.revision;
   }
 
+  /** Counts the destination's keys with the new prefix. Rejects with EtcdError. */
+  countDestination(): Promise<number> {
+    return this.#plan.to.kv.count(this.#plan.newPrefix);
+  }
+
   /** Copies all changes from `startRevision` on, in order. Only ends with an EtcdError. */
   async follow(startRevision: number): Promise<void> {
     const { from, prefix } = this.#plan;

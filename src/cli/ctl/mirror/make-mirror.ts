@@ -20,6 +20,12 @@ const FLAGS: readonly FlagSpec[] = [
   { name: "max-txn-ops", type: "int64", fallback: "128", usage: "operations per transaction" },
   { name: "dest-prefix", type: "string", fallback: "", usage: "key prefix at the destination" },
   { name: "no-dest-prefix", type: "bool", fallback: "false", usage: "copies without the prefix" },
+  {
+    name: "keep-extra-keys",
+    type: "bool",
+    fallback: "false",
+    usage: "continue if the destination has keys that the source lacks, as etcdctl does",
+  },
   ...DESTINATION_FLAGS,
 ];
 
@@ -38,6 +44,24 @@ async function report(copier: Copier, io: Io): Promise<never> {
     await io.sleep(REPORT_MS);
     io.out(`${copier.total}\n`);
   }
+}
+
+/**
+ * Makes the first copy, and returns its revision. Extra keys at the destination may have been
+ * deleted at the source since an earlier run, or belong to someone else. Only the user knows which.
+ * @throws ToolError if there are such keys, and the flags do not accept them.
+ */
+async function copyFirst(copier: Copier, flags: FlagSet): Promise<number> {
+  const revision = await copier.copyAll();
+  const extra = flags.flag("keep-extra-keys")
+    ? 0
+    : (await copier.countDestination()) - copier.total;
+  if (extra <= 0) return revision;
+  throw new ToolError(
+    Exit.error,
+    `the destination has keys that the source lacks: ${extra}. If an earlier mirror left them, ` +
+      "delete them and start again. To keep them, add --keep-extra-keys.",
+  );
 }
 
 function runMirror(invocation: Invocation): Promise<number> {
@@ -63,7 +87,7 @@ function runMirror(invocation: Invocation): Promise<number> {
     try {
       copier = new Copier({ ...prefixes, txnOpsMax, from: await client(), to, awaitDestination });
       void report(copier, io);
-      await copier.follow(startRevision > 0 ? startRevision : (await copier.copyAll()) + 1);
+      await copier.follow(startRevision > 0 ? startRevision : (await copyFirst(copier, flags)) + 1);
     } catch (error) {
       if (error instanceof ToolError) throw error;
       if (error instanceof EtcdError && error.mayHaveApplied && copier?.revision) {
