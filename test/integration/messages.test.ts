@@ -1,7 +1,8 @@
 /** What the programs say after an operator's usual mistakes. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync, symlinkSync } from "node:fs";
+import { closeSync, mkdirSync, openSync, symlinkSync } from "node:fs";
+import { devNull } from "node:os";
 import { test, type TestContext } from "node:test";
 import { cleanEnv, Program, ROOT, withTempDir } from "./program.ts";
 import { ANY_PORT_URL, freePorts } from "./server-process.ts";
@@ -165,3 +166,16 @@ test(
     }
   },
 );
+
+test("skeinctl explains a standard input that cannot be read, as under nohup", () => {
+  const writeOnly = openSync(devNull, "w");
+  const { status, stderr } = spawnSync(process.execPath, [PROGRAMS.skeinctl, "put", "key"], {
+    cwd: ROOT,
+    env: cleanEnv(),
+    stdio: [writeOnly, "ignore", "pipe"],
+    encoding: "utf8",
+  });
+  closeSync(writeOnly);
+  assert.match(stderr, /^Error: standard input cannot be read: [^\n]*\n$/);
+  assert.equal(status, 3);
+});

@@ -17,6 +17,7 @@ import {
   runAsChild,
 } from "../common/process-one.ts";
 import { startProgram } from "../common/start.ts";
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { bufferText, byteBuffer } from "../../base/text.ts";
 import type { Io } from "./io.ts";
 import { log } from "./log.ts";
@@ -53,7 +54,9 @@ class StandardInput {
   async #more(): Promise<boolean> {
     if (this.#ended) return false;
     this.#chunks ??= process.stdin[Symbol.asyncIterator]() as AsyncIterator<Buffer>;
-    const next = await this.#chunks.next();
+    const next = await this.#chunks.next().catch(({ message }: Error) => {
+      throw new ToolError(Exit.badInput, `standard input cannot be read: ${message}`);
+    });
     if (next.done === true) this.#ended = true;
     else this.#rest += bufferText(next.value);
     return !this.#ended;

@@ -199,6 +199,24 @@ function loadTests(rig: Rig): void {
     assert.equal(await rig.count("stop/"), 0);
   });
 
+  test("bench deletes its keys before an output that may end it", async () => {
+    const out = (): never => {
+      throw new Error("closed pipe");
+    };
+    await rig.run("bench put --prefix pipe/ --total 5", { out }).catch(() => {});
+    assert.equal(await rig.count("pipe/"), 0);
+  });
+
+  test("make-mirror stops if the destination has keys that the source has deleted", async () => {
+    await rig.put("from/kept", "1");
+    await rig.put("to/deleted", "2");
+    const mirror = `make-mirror ${rig.server.endpoint} --prefix=from/ --dest-prefix=to/`;
+    const { code, err } = await rig.run(mirror, { sleep: () => new Promise(() => {}) });
+    assert.equal(code, 1);
+    assert.match(err, /keys that the source lacks: 1\..*--keep-extra-keys/);
+    assert.equal(await rig.count("to/"), 2);
+  });
+
   test("check perf writes for a minute, then deletes, compacts and defragments", async () => {
     const fast = {
       nowMs: () => performance.now() * 120,

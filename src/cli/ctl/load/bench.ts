@@ -83,14 +83,15 @@ async function deleteKeys({ io, prefix, clientFor }: Bench): Promise<boolean> {
   }
 }
 
-/** Prints each phase, and stops after one with errors. Returns why the run failed, or null. */
-async function report(bench: Bench, workload: Workload, isJson: boolean): Promise<string | null> {
+/** Runs the phases, and stops after one with errors. `failure` says why the run failed. */
+async function measure(bench: Bench, workload: Workload) {
+  const phases: Measurement[] = [];
   for await (const measurement of workload(bench)) {
-    bench.io.out(isJson ? reportJson(measurement) : reportText(measurement));
-    if (measurement.errors.size > 0) return "some requests failed";
-    if (bench.signal.aborted) return "interrupted";
+    phases.push(measurement);
+    if (measurement.errors.size > 0) return { phases, failure: "some requests failed" };
+    if (bench.signal.aborted) return { phases, failure: "interrupted" };
   }
-  return null;
+  return { phases, failure: null };
 }
 
 function runBench(workload: Workload, invocation: Invocation): Promise<number> {
@@ -108,8 +109,10 @@ function runBench(workload: Workload, invocation: Invocation): Promise<number> {
     const clientFor = await withErrorTexts(() => connectAll(session, connections));
     const { timeoutMs } = session;
     const bench = { ...settings, flags, io, timeoutMs, clientFor, signal: io.interruption() };
-    const failure = await report(bench, workload, isJson);
+    const { phases, failure } = await measure(bench, workload);
+    // The keys go first, because a closed pipe ends the process.
     const isClean = await deleteKeys(bench);
+    io.out(phases.map(isJson ? reportJson : reportText).join(""));
     if (failure !== null) throw new ToolError(Exit.error, failure);
     return isClean ? Exit.ok : Exit.error;
   });
