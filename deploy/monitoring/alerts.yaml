@@ -86,6 +86,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has probably lost keys."
           description: Run skeinutl recover on the copy {{ $labels.copy }}. To dismiss the doubt, move that copy away.
+      - alert: SkeinKeyReloadFailed
+        expr: skein_encryption_reload_failed == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} could not reload its encryption keys, so its next start may fail."
+          description: Do not restart it. Put the earlier keys back, and send it SIGHUP. Its log has the cause.
       - alert: SkeinSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*skein.*"}[5m])) > 0.25
         for: 10m
