@@ -10,8 +10,6 @@ import type { ServerName } from "./servers.ts";
 
 /** The page in this folder that has the current figures. */
 export const RESULTS_PAGE = "RESULTS.md";
-/** The page in this folder that has the figures which were not measured again for this version. */
-export const EARLIER_PAGE = "EARLIER.md";
 
 const HEADINGS = [
   "workload",
@@ -162,18 +160,12 @@ export function readPage(page: string): string {
   return readFileSync(path.join(import.meta.dirname, page), "utf8");
 }
 
-/** Puts `section` in place of the section of `page` that has `title`, or else at the end. */
-function replaceSection(page: string, title: string, section: string): void {
-  const sections = readPage(page).split(/(?=\n## )/);
-  const at = sections.findIndex((each) => each.startsWith(`\n## ${title}\n`));
-  sections[at < 0 ? sections.length : at] = section;
-  writeFileSync(path.join(import.meta.dirname, page), sections.join(""));
-}
-
-/** Writes a section of the results, and removes any earlier result that has the same title. */
+/** Writes a section of the results, in place of the one that has `title`, or else at the end. */
 export function writeSection(title: string, body: string): void {
-  replaceSection(RESULTS_PAGE, title, `\n## ${title}\n\n${body}\n`);
-  replaceSection(EARLIER_PAGE, title, "");
+  const sections = readPage(RESULTS_PAGE).split(/(?=\n## )/);
+  const at = sections.findIndex((each) => each.startsWith(`\n## ${title}\n`));
+  sections[at < 0 ? sections.length : at] = `\n## ${title}\n\n${body}\n`;
+  writeFileSync(path.join(import.meta.dirname, RESULTS_PAGE), sections.join(""));
 }
 
 /** The command, the date, the commit and the machine of a run whose data was in `dir`. */

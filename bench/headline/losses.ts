@@ -1,6 +1,6 @@
 /** The section of bench/RESULTS.md that lists where etcd is better. */
 import { anchorOf } from "../../scripts/check/tidy/markdown.ts";
-import { EARLIER_PAGE, readPage, RESULTS_PAGE, writeSection } from "../report.ts";
+import { readPage, RESULTS_PAGE, writeSection } from "../report.ts";
 import { comparisonsOf, largestLosses, verdictOf } from "./comparisons.ts";
 
 const CALCULATED = "On eight cores, calculated";
@@ -8,18 +8,16 @@ const CALCULATED = "On eight cores, calculated";
 /** The text of the section, from the figures that are recorded now. */
 export function lossesText(): string {
   const page = readPage(RESULTS_PAGE);
-  const linkTo = (title: string) =>
-    `${page.includes(`\n## ${title}\n`) ? "" : EARLIER_PAGE}#${anchorOf(title)}`;
   const items = largestLosses(comparisonsOf(page)).map(
-    ({ label, section, ratio }) => `- [${label}](${linkTo(section)}): ${verdictOf(ratio)}.`,
+    ({ label, section, ratio }) => `- [${label}](#${anchorOf(section)}): ${verdictOf(ratio)}.`,
   );
   return `These are Skein's largest losses on this page, one of each kind:
 
 ${items.join("\n")}
 
 Skein does most of its work on one thread. So on eight cores, we
-[calculate](${linkTo(CALCULATED)}) that etcd has more capacity for most requests.
-The [earlier results](${EARLIER_PAGE}) have further losses, and further wins.`;
+[calculate](#${anchorOf(CALCULATED)}) that etcd has more capacity for most requests.
+It also turns some clients away when [thousands connect at once](#watches-and-leases).`;
 }
 
 /** Writes the section again. Every benchmark that records its figures ends with this. */

@@ -3,12 +3,11 @@ import { anchorOf } from "./markdown.ts";
 import type { Finding, Project } from "./project.ts";
 
 const RESULTS = "bench/RESULTS.md";
-const EARLIER = "bench/EARLIER.md";
 const USER_PAGE = /^(README|CHANGELOG|docs\/(?!decisions|internals)).*\.md$/;
 const CODE = /```[^]*?```|`[^`\n]*`/g;
 /** A paragraph, a list item or a table row. A table belongs to a paragraph that ends in a colon. */
 const PASSAGE = /^.+(?:\n(?![|-]).+)*(?:(?<=[:：])\n(?:\n\|.+)+)?/gm;
-const SOURCE = /(?:RESULTS|EARLIER)\.md#([\w-]+)/g;
+const SOURCE = /RESULTS\.md#([\w-]+)/g;
 const LINK_TARGET = /\]\([^)]*\)/g;
 const NUMBER = /(?<![\w.])\d+(?:[.,]\d+)*/g;
 /** The usual ways to state a measurement, or to compare costs. */
@@ -30,7 +29,7 @@ function numbersBySection(results: string): ReadonlyMap<string, readonly string[
 
 /** A claim about performance links to a section of the results that has all its numbers. */
 export function checkFigures({ texts }: Project): readonly Finding[] {
-  const recorded = numbersBySection([RESULTS, EARLIER].map((page) => texts.get(page)).join("\n"));
+  const recorded = numbersBySection(texts.get(RESULTS) ?? "");
   const faultOf = (passage: string): string | undefined => {
     const sections = Array.from(passage.matchAll(SOURCE), (match) => match[1]!);
     const words = passage.replaceAll(LINK_TARGET, "").replaceAll(/[\s*[]+/g, " ");
