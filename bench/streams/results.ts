@@ -16,10 +16,7 @@ export interface RecordedRow {
  */
 export interface RecordedStreams {
   readonly machine: string;
-  /**
-   * A remark about these figures for the reader of the report. Written by hand; the next recording
-   * drops it.
-   */
+  /** A remark for the reader, added after the run. The next recording drops it. */
   readonly note?: string;
   readonly versions: Readonly<Record<string, string>>;
   readonly rows: Readonly<Record<string, RecordedRow>>;

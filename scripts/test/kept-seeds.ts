@@ -24,7 +24,7 @@ export interface Failure {
 export interface KeptSeed extends Failure {
   /** CI runs a fixed seed, which must pass. It only prints an open seed. */
   readonly state: "open" | "fixed";
-  /** The cause, written by a person. The sweep leaves it empty. */
+  /** The cause. The sweep leaves it empty, to be filled in after the diagnosis. */
   readonly reason: string;
   /** For a fixed seed, the path of a test that guards the fix whatever the seed does later. */
   readonly test?: string;

@@ -301,7 +301,7 @@ test("encoders assert that the output fits", () => {
   assert.throws(() => api.encodePutRequest(put, new Uint8Array(4), 0), { name: "AssertionError" });
 });
 
-test("helpers for hand-written paths", () => {
+test("helpers for specialized paths", () => {
   const into = new Uint8Array(80);
   let at = writeTag(1302, 2, into, 0);
   assert.equal(toHex(into.slice(0, at)), "b251");

@@ -1,5 +1,5 @@
 /**
- * Protobuf wire-format primitives for the generated codecs and hand-written hot paths. No function
+ * Protobuf wire-format primitives for the generated codecs and specialized hot paths. No function
  * allocates unless it says so. All state is in the cursor.
  */
 export { Cursor, drain, enter, leave, malformed, mergeRecursive, ProtoError } from "./cursor.ts";

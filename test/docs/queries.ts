@@ -1,4 +1,4 @@
-/** What a beginner types into the site's search, each with the page that answers it. */
+/** Sample queries for the site's search, each model-labelled with the page that answers it. */
 export const QUERIES = {
   en: {
     "distributed lock": "concepts/leases",

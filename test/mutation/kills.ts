@@ -1,4 +1,4 @@
-// The rule for what kills a mutant. Every suite with hand-written mutants uses it.
+// The rule for what kills a mutant. Every suite with a fixed list of mutants uses it.
 //
 // A trial is one seed, one test file, or the like. A failed trial kills a mutant only if the same
 // trial passes with the harmless control, and the failure does not come from a malformed mutant.

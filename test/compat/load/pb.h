@@ -1,4 +1,4 @@
-/* The little protobuf this client needs: requests written by hand, replies walked as they
+/* The little protobuf this client needs: requests encoded directly, replies walked as they
  * stream in without being kept (unless `capture` asks for it). */
 #ifndef SKEIN_LOAD_PB_H
 #define SKEIN_LOAD_PB_H

@@ -1,4 +1,4 @@
-// ZooKeeper's files for the tests of the import: recorded ones, and hand-made ones.
+// ZooKeeper's files for the tests of the import: recorded ones, and synthetic ones.
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { adler32 } from "../import/files.ts";
