@@ -327,6 +327,7 @@ test("a conversion takes a linked folder only if all files in it are the member'
   }
 });
 
+// That user could swap a folder for a link during the run, and so make root rewrite any file.
 test(
   "root neither converts nor defragments the files of another user",
   { skip: process.geteuid?.() !== 0 && "only root can give a file away" },

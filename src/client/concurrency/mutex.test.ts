@@ -73,7 +73,7 @@ async function open(members: number): Promise<{
   return { cluster, client, session: await opening };
 }
 
-/** Deletions that were asked for, each of one life of its key: it may come late. */
+/** Counts guarded deletions. Without its guard, a late one would delete a later attempt's key. */
 function removals({ seen }: FakeCluster): number {
   const transactions = seen
     .filter(({ path }) => path.endsWith("/Txn"))
