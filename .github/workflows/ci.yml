@@ -1,4 +1,4 @@
-# What every submission must pass. `.ci/run` does the same on your machine.
+# What every change must pass. `.ci/run` does the same on your machine.
 name: ci
 
 on:
@@ -16,21 +16,24 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
+        # The suite `migration` builds the previous release.
+        with:
+          fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: .ci/run
 
-  # What a new contributor runs first: the quick tier, from an old Node and without oracles.
+  # What a new contributor runs first: the quick tier, without oracles.
   quick:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
       - run: npm test
 
   # The same on the systems that Skein supports for development.
@@ -42,8 +45,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: npm test
@@ -51,5 +54,5 @@ jobs:
   workflows:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: docker://rhysd/actionlint:1.7.12

@@ -16,7 +16,7 @@ jobs:
     outputs:
       suites: ${{ steps.list.outputs.suites }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       # This fills the cache of oracles for the suites.
       - uses: ./.github/actions/setup
       # A warning on the page of the run names the suites that this machine cannot run.
@@ -32,26 +32,33 @@ jobs:
       matrix:
         suite: ${{ fromJSON(needs.list.outputs.suites) }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         # The suite `migration` builds the previous release.
         with:
           fetch-depth: 0
       - uses: ./.github/actions/setup
       # The suites install Kubernetes and other third-party programs with it.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - if: matrix.suite == 'kubernetes-storage'
         run: npm run oracles -- kubernetes kubernetes-1.38
       - if: matrix.suite == 'old-etcd'
         run: npm run oracles -- etcd-3.5-early
+      - name: Install the programs that some suites drive
+        run: sudo apt-get install --yes bind9-dnsutils haproxy jq libssl-dev strace
+      - if: matrix.suite == 'zookeeper-programs'
+        run: |
+          sudo apt-get install --yes clickhouse-server libzookeeper-mt-dev
+          sudo systemctl stop clickhouse-server
       - run: npm run long -- ${{ matrix.suite }}
 
-  # CI leaves out a few slow test files.
+  # CI skips a few test files that guard neither data nor access.
   tests:
     needs: list
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
+      - run: sudo apt-get install --yes golang-cfssl nginx
       - run: npm test -- --all
 
   # The page of a failed run shows the new entries for test/seeds.json.
@@ -60,7 +67,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - run: npm run sweep -- --minutes 120
       - name: Report the seeds that failed

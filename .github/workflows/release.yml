@@ -19,7 +19,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - uses: ./.github/actions/setup
       - name: Compare the tag with the package, the chart and the changelog
         if: github.event_name == 'push'
@@ -45,17 +45,15 @@ jobs:
   build:
     strategy:
       matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+        # Node's --build-sea does not support Intel Macs, which use the npm package instead.
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
           check-latest: true
-      - name: Build with the runner's Node, because npm has no current one for Intel Macs
-        if: matrix.runner == 'macos-15-intel'
-        run: node scripts/setup.cjs && rm node_modules/.bin/node
       - name: Name the repository, which npm compares with the provenance
         run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
       - run: npm run release
@@ -66,7 +64,7 @@ jobs:
           ./skein &
           ./skeinctl --command-timeout=60s put greeting hello
           kill $!
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.runner }}
           # The other files do not depend on the platform.
@@ -82,10 +80,10 @@ jobs:
       contents: read
       packages: write
     steps:
-      - uses: actions/checkout@v5
-      - uses: docker/setup-qemu-action@v3
-      - uses: docker/setup-buildx-action@v3
-      - uses: docker/login-action@v3
+      - uses: actions/checkout@v7
+      - uses: docker/setup-qemu-action@v4
+      - uses: docker/setup-buildx-action@v4
+      - uses: docker/login-action@v4
         with:
           registry: ghcr.io
           username: ${{ github.actor }}
@@ -99,7 +97,8 @@ jobs:
           docker buildx build --push --platform linux/amd64,linux/arm64 -f deploy/Containerfile \
             --tag "$image:$version" --tag "$image/$version/etcd:$etcd" .
 
-  # A version on npm cannot be replaced, so this job follows all builds.
+  # A version on npm cannot be replaced, so this job follows all builds. It needs no token: npm
+  # trusts this workflow file and environment (trusted publishing), and records the provenance.
   package:
     needs: image
     runs-on: ubuntu-24.04
@@ -107,22 +106,19 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: ubuntu-24.04
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
+          package-manager-cache: false
       - run: |
-          registry=$(npm config get registry)
-          npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"
           for tarball in ./skeindb-*.tgz; do
-            # A repeated job leaves out the packages that it has published already.
+            # Skips what is already there, after a manual publish or when the job is repeated.
             npm view "$(basename "${tarball%-*}")@${GITHUB_REF_NAME#v}" version | grep . ||
-              npm publish "$tarball" --provenance --access public
+              npm publish "$tarball" --access public
           done
-        env:
-          NPM_TOKEN: ${{ secrets.NPM_TOKEN }}
 
   executables:
     needs: package
@@ -130,7 +126,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           merge-multiple: true
       - run: |
