@@ -6,7 +6,7 @@ import { oracleCacheDir } from "../oracles/oracles.ts";
 
 const ROOT = path.join(import.meta.dirname, "../../..");
 /** The commit or tag from which users upgrade. After each release, name its tag here. */
-export const PREVIOUS_RELEASE = "0c1e2fdf";
+export const PREVIOUS_RELEASE = "442d3597b";
 
 function run(cwd: string, command: string, ...args: string[]): void {
   execFileSync(command, args, { cwd, stdio: ["ignore", "ignore", "inherit"] });
@@ -27,12 +27,12 @@ function install(dir: string): void {
 }
 
 /**
- * The packaged server of `PREVIOUS_RELEASE`. The first call builds it into the cache of the
+ * A packaged program of `PREVIOUS_RELEASE`. The first call builds it into the cache of the
  * oracles. @throws Error if the clone lacks that commit, as a shallow one does.
  */
-export function previousSkein(): ServerProgram {
+export function previousSkein(name: "skein" | "skeinctl" | "skeinutl" = "skein"): ServerProgram {
   const dir = path.join(oracleCacheDir(), `skein-${PREVIOUS_RELEASE}`);
-  const main = path.join(dir, "node_modules/.bin/skein");
+  const main = path.join(dir, "node_modules/.bin", name);
   if (!existsSync(main)) install(dir);
-  return { label: `skein ${PREVIOUS_RELEASE}`, command: process.execPath, prefix: [main] };
+  return { label: `${name} ${PREVIOUS_RELEASE}`, command: process.execPath, prefix: [main] };
 }

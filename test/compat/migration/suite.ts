@@ -1,11 +1,12 @@
 /**
  * Follows docs/guides/migration.md under traffic, with mutual TLS and authentication: three etcd
  * members are replaced by Skein one by one, and then by etcd again. The route `upgrade` does the
- * same with the package of Skein's previous release in place of etcd.
+ * same with the package of Skein's previous release in place of etcd. The scenarios of
+ * stored-data.ts open the other kinds of files that this release has written.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempDisposableSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { promisify } from "node:util";
@@ -15,6 +16,7 @@ import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { waitFor } from "../../until.ts";
 import { type Maker, type Process, ProcessCluster } from "../cluster/processes.ts";
 import { agree, ask, CALL_MS } from "../cluster/raft-snapshots.ts";
+import { STORED_DATA } from "./stored-data.ts";
 import { Traffic } from "./traffic.ts";
 
 const SKEINCTL = path.join(import.meta.dirname, "../../../src/cli/ctl/main.ts");
@@ -29,19 +31,31 @@ const ROUTES = [
   { name: "upgrade", from: "previous-skein", to: "previous-skein", skeins: 3 },
 ] as const;
 
-/** Runs the routes named in `args`, or all of them. At CI size, the seed chooses one. */
+/**
+ * Runs the routes and the kinds of stored data named in `args`, or all of them. At CI size, the seed
+ * chooses one of the routes from etcd.
+ */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
-  const sample = size === "ci" ? [ROUTES[seed % ROUTES.length]] : ROUTES;
-  const routes = args.length === 0 ? sample : ROUTES.filter(({ name }) => args.includes(name));
-  assert.ok(routes.length > 0, `the routes are ${ROUTES.map(({ name }) => name).join(", ")}`);
-  for (const { name, from, to, skeins } of routes) {
-    const dir = mkdtempSync(path.join(tmpdir(), "skein-certificates-"));
-    const puts = await migrate(dir, from, to, skeins, seed).finally(() =>
-      rmSync(dir, { recursive: true }),
-    );
-    console.log(`${name}: ${puts} puts, linearizable, no event lost, equal hashes`);
+  const scenarios = new Map(Object.entries(STORED_DATA));
+  const fromEtcd = ROUTES.filter(({ from }) => from !== "previous-skein");
+  const isSample = size === "ci" && args.length === 0;
+  for (const route of ROUTES) {
+    const { name, from, to, skeins } = route;
+    if (isSample && name !== "upgrade" && route !== fromEtcd[seed % fromEtcd.length]) continue;
+    scenarios.set(name, async (dir) => {
+      const puts = await migrate(dir, from, to, skeins, seed);
+      console.log(`${puts} puts, linearizable, no event lost, equal hashes`);
+    });
   }
-  return { passed: routes.length, failed: 0 };
+  const names = args.length === 0 ? [...scenarios.keys()] : args;
+  for (const name of names) {
+    const scenario = scenarios.get(name);
+    assert.ok(scenario !== undefined, `the scenarios are ${[...scenarios.keys()].join(", ")}`);
+    using dir = mkdtempDisposableSync(path.join(tmpdir(), "skein-migration-"));
+    await scenario(dir.path);
+    console.log(`${name}: ok`);
+  }
+  return { passed: names.length, failed: 0 };
 }
 
 async function migrate(
