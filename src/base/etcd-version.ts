@@ -1,2 +1,2 @@
 /** The etcd release that Skein emulates, and reports to clients and peers. */
-export const EMULATED_VERSION = "3.7.4";
+export const EMULATED_VERSION = "3.7.5";

@@ -59,13 +59,15 @@ export const DEFAULT_FEDERATION: FederationConfig = {
   witnessCredentials: NO_CREDENTIALS,
 };
 
-/** The feature gates of etcd 3.7.1. One that is not set has etcd's default. */
+/** The feature gates of etcd 3.7. One that is not set has etcd's default. */
 export interface FeatureGates {
   readonly CompactHashCheck: boolean;
   readonly FastLeaseKeepAlive: boolean;
   readonly InitialCorruptCheck: boolean;
   readonly LeaseCheckpoint: boolean;
   readonly LeaseCheckpointPersist: boolean;
+  /** From etcd 3.8. */
+  readonly NonBlockingDefrag: boolean;
   readonly PriorityRequest: boolean;
   readonly SetMemberLocalAddr: boolean;
   readonly StopGRPCServiceOnDefrag: boolean;
@@ -253,6 +255,7 @@ export const DEFAULT_FEATURE_GATES: FeatureGates = {
   InitialCorruptCheck: false,
   LeaseCheckpoint: false,
   LeaseCheckpointPersist: false,
+  NonBlockingDefrag: true,
   PriorityRequest: false,
   SetMemberLocalAddr: false,
   StopGRPCServiceOnDefrag: false,

@@ -63,10 +63,10 @@ const ETCD_PROGRAMS = { etcd: "server", etcdctl: "etcdctl", etcdutl: "etcdutl" }
 
 /** All modules, in the order in which they are built: what most tests need comes first. */
 export const ORACLE_MODULES: readonly OracleModule[] = [
-  { module: "etcd-3.7", cacheName: "etcd-3.7.4", version: "3.7", programs: ETCD_PROGRAMS },
+  { module: "etcd-3.7", cacheName: "etcd-3.7.5", version: "3.7", programs: ETCD_PROGRAMS },
   {
     module: "readers",
-    cacheName: "readers-3.7.4",
+    cacheName: "readers-3.7.5",
     version: "3.7",
     programs: { readers: "readers" },
   },
@@ -85,14 +85,14 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
   },
   {
     module: "etcd-tests",
-    cacheName: "etcd-tests-3.7.4",
+    cacheName: "etcd-tests-3.7.5",
     version: "3.7",
     programs: { "e2e.test": "e2e.test", "common.test": "common.test" },
     testsOf: "go.etcd.io/etcd/tests/v3",
   },
   {
     module: "robustness",
-    cacheName: "robustness-3.7.4",
+    cacheName: "robustness-3.7.5",
     version: "3.7",
     programs: { "robustness.test": "robustness.test" },
     testsOf: "skein.test/oracles/robustness",
@@ -100,7 +100,7 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
   },
   {
     module: "antithesis",
-    cacheName: "antithesis-3.7.4",
+    cacheName: "antithesis-3.7.5",
     version: "3.7",
     programs: { "antithesis-traffic": "traffic", "antithesis-finally": "finally" },
     isOptional: true,

@@ -17,7 +17,7 @@ import { createWal, encodeMetadata, openWal } from "../../../src/storage/wal/wal
 import type { OpenedWal, Wal, WalOptions } from "../../../src/storage/wal/wal.ts";
 import { AS_GO_1_26, oracleCacheDir } from "../oracles/oracles.ts";
 
-const PROGRAM = path.join(oracleCacheDir(), "walcheck-3.7.4", "walcheck");
+const PROGRAM = path.join(oracleCacheDir(), "walcheck-3.7.5", "walcheck");
 const SEGMENT_BYTES = 20_000;
 
 function build(): boolean {

@@ -12,8 +12,8 @@ import { Load } from "../machines/load.ts";
 import { SKEIN_IMAGE } from "../machines/skein-image.ts";
 
 /** The two images of the guide. Here both have the same content. */
-export const FIRST_IMAGE = "registry.example.com/skein-0.1.0/etcd:3.7.4";
-export const NEXT_IMAGE = "registry.example.com/skein-0.2.0/etcd:3.7.4";
+export const FIRST_IMAGE = "registry.example.com/skein-0.1.0/etcd:3.7.5";
+export const NEXT_IMAGE = "registry.example.com/skein-0.2.0/etcd:3.7.5";
 const MANIFEST = "/etc/kubernetes/manifests/etcd.yaml";
 const PKI = "/etc/kubernetes/pki/etcd";
 /** Ends a call that hangs. No scenario asserts a duration. */

@@ -125,7 +125,7 @@ export const FROM_OLD_ETCD: Steps = {
 
   async "Skein runs with the flags of etcd 3.5"(plane) {
     // This is the manifest that kubeadm wrote for etcd 3.5, with only another image.
-    const image = FIRST_IMAGE.replace("3.7.4", OLD_ETCD_TAG);
+    const image = FIRST_IMAGE.replace("3.7.5", OLD_ETCD_TAG);
     await plane.run(
       plane.first,
       `ctr -n k8s.io images tag ${FIRST_IMAGE} ${image}

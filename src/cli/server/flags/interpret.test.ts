@@ -140,6 +140,13 @@ test("gates: stages and names, names win", () => {
   assert.equal(gates.featureGates.FastLeaseKeepAlive, false);
 });
 
+test("gates: NonBlockingDefrag is accepted with either value", () => {
+  for (const value of [true, false]) {
+    const { featureGates } = configOf([`--feature-gates=NonBlockingDefrag=${value}`]);
+    assert.equal(featureGates.NonBlockingDefrag, value);
+  }
+});
+
 test("environment: used, empty is unset, unknown is warned about, version is refused", () => {
   const env = {
     ETCD_MAX_TXN_OPS: "5",

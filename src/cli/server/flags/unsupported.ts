@@ -5,6 +5,7 @@ import { DEFAULT_FEATURE_GATES, isSecure } from "../../../replica/config.ts";
 import { isLoopback } from "../../../base/address.ts";
 
 const GATES_WITHOUT_EFFECT = [
+  ["NonBlockingDefrag", "Skein keeps serving while it defragments."],
   ["StopGRPCServiceOnDefrag", "Skein keeps serving while it defragments."],
   ["TxnModeWriteWithSharedBuffer", "Skein never copies a read buffer for a transaction."],
 ] as const;

@@ -36,6 +36,7 @@ const GATE_STAGES: Readonly<Record<keyof FeatureGates, "alpha" | "beta">> = {
   InitialCorruptCheck: "alpha",
   LeaseCheckpoint: "alpha",
   LeaseCheckpointPersist: "alpha",
+  NonBlockingDefrag: "beta",
   PriorityRequest: "alpha",
   SetMemberLocalAddr: "alpha",
   StopGRPCServiceOnDefrag: "alpha",
