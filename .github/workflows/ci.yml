@@ -23,6 +23,8 @@ jobs:
         with:
           fetch-depth: 0
       - uses: ./.github/actions/setup
+      # The chart's suites install Helm with it.
+      - uses: mamba-org/setup-micromamba@v3
       - run: .ci/run
 
   # What a new contributor runs first: the quick tier, without oracles.

@@ -7,6 +7,8 @@ import { needs } from "../../src/base/testing/needs.ts";
 import { runSteps, stepsOf, timeoutMsOf } from "./ci.ts";
 import { RUNS } from "./long-runs.ts";
 import { EXIT_TIMED_OUT, exitCodeOf } from "./long.ts";
+import { SKIPPED_FILES, SKIPPED_RUNS } from "./skipped-in-ci.ts";
+import { findTests } from "./test-files.ts";
 
 test("only a listed suite that has timed out is repeated, once, and counted", async () => {
   const runs: string[] = [];
@@ -64,12 +66,23 @@ test("every run has the checks once, and their failure counts", async () => {
   }
 });
 
+test("everything that CI skips exists", () => {
+  const known = [...findTests([], true), ...RUNS.map(({ name }) => name)];
+  for (const name of Object.keys({ ...SKIPPED_FILES, ...SKIPPED_RUNS })) {
+    assert.ok(known.includes(name), name);
+  }
+});
+
 test("CI runs each of its suites, and the fixed seeds but not the open ones", () => {
   const steps = stepsOf([
     { run: "kill --seed 7", state: "fixed", symptom: "", reason: "" },
     { run: "kill --seed 8", state: "open", symptom: "", reason: "" },
   ]);
-  for (const { name, ci } of RUNS) assert.equal(steps.includes(name), ci !== "never", name);
+  for (const name of ["handover", "migration", "old-etcd", "disk-error-sim"]) {
+    assert.ok(steps.includes(name), name);
+  }
+  assert.ok(!steps.includes("soak"));
+  assert.ok(!steps.includes("cluster-sim --mutants"));
   assert.ok(steps.includes("kill --seed 7"));
   assert.ok(!steps.includes("kill --seed 8"));
 });

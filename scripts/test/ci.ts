@@ -17,6 +17,7 @@ import {
 } from "./kept-seeds.ts";
 import { RUNS, SEED, SIMULATIONS } from "./long-runs.ts";
 import { EXIT_TIMED_OUT } from "./long.ts";
+import { isRunInCi } from "./skipped-in-ci.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 /**
@@ -54,7 +55,7 @@ export interface StepResult {
 
 /** The steps of a run that names none. They do not depend on the seed of the run. */
 export function stepsOf(seeds: readonly KeptSeed[]): string[] {
-  const suites = RUNS.filter(({ ci }) => ci === "always").map(({ name }) => name);
+  const suites = RUNS.map(({ name }) => name).filter(isRunInCi);
   const fixed = seeds.filter(({ state }) => state === "fixed").map(({ run }) => run);
   return ["check", "test", ...suites, ...fixed];
 }

@@ -6,7 +6,6 @@ export interface Run {
   /** The suite, and for a variant the option that selects it. */
   readonly name: string;
   readonly needs: readonly Need[];
-  readonly ci: Variant["ci"];
   /** The size in the qualification. */
   readonly size: LongSize;
   /** Arguments that set that size more exactly. */
@@ -20,10 +19,10 @@ export const SEED = 1;
 /** Every seed is below this number. */
 export const SEED_MAX = 2 ** 32;
 
-function runOf(name: string, { ci, release }: Variant, needs: readonly Need[] = []): Run {
+function runOf(name: string, { release }: Variant, needs: readonly Need[] = []): Run {
   const [size, ...amount] = release.size.split(" ") as [LongSize, ...string[]];
   const { lane, minutes } = release;
-  return { name, needs, ci, size, amount: amount.join(" "), lane, minutes };
+  return { name, needs, size, amount: amount.join(" "), lane, minutes };
 }
 
 /** Every suite, followed by its variants. */

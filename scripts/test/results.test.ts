@@ -6,7 +6,6 @@ import { frozenCommitOf, objections, rowsOf, withFreeze, withRow } from "./resul
 const A: Run = {
   name: "a",
   needs: [],
-  ci: "never",
   minutes: 1,
   size: "ci",
   amount: "",

@@ -49,8 +49,6 @@ export interface Variant {
   readonly options?: string;
   /** The servers get two I/O threads on any machine, unless `ETCD_IO_THREADS` is set. */
   readonly hasIoThreads?: true;
-  /** Whether CI runs it, at the size `ci`. The nightly workflow runs it in either case. */
-  readonly ci: "always" | "never";
   /** How `npm run qualify` runs it. */
   readonly release: {
     /** The size, and then any options that set it more exactly. */
@@ -79,7 +77,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/flags/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "etcd-suites": {
@@ -88,7 +85,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/etcd-suites/suite.ts",
     options: "--only REGEX, --jobs N, --etcd, --record",
     needs: ["oracles", "namespaces"],
-    ci: "always",
     release: { size: "full", lane: "alone", minutes: 50 },
   },
   package: {
@@ -96,7 +92,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Installation and guides",
     module: "test/package/suite.ts",
     needs: ["oracles", "namespaces"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 10 },
   },
   clients: {
@@ -104,7 +99,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Other projects' tests and clients",
     module: "test/compat/clients/suite.ts",
     needs: ["oracles", "Go", "Java"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 11 },
   },
   "cluster-sim": {
@@ -112,35 +106,30 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/cluster/simulation/suite.ts",
     options: "--from N --to M",
-    ci: "always",
     release: { size: "full --to 251", lane: "simulation", minutes: 5 },
     variants: {
       "--learners": {
         proves: "the guarantees hold with observers, automatic promotion and demotions",
         module: "test/sim/cluster/simulation/learner-suite.ts",
         options: "--from N --to M",
-        ci: "never",
         release: { size: "full --to 61", lane: "simulation", minutes: 2 },
       },
       "--read-replicas": {
         proves: "no read at a learner is stale while leaders and roles change",
         module: "test/sim/cluster/simulation/read-replica-suite.ts",
         options: "--from N --to M",
-        ci: "always",
         release: { size: "full", lane: "simulation", minutes: 12 },
       },
       "--priorities": {
         proves: "the guarantees hold with random leader priorities",
         module: "test/sim/cluster/simulation/priority-suite.ts",
         options: "--from N --to M",
-        ci: "never",
         release: { size: "full --to 61", lane: "simulation", minutes: 5 },
       },
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/sim/mutation/suite.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "full", lane: "deterministic", minutes: 8 },
       },
     },
@@ -150,12 +139,10 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/large-values/suite.ts",
     options: "--only",
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 11 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 2 },
       },
     },
@@ -166,7 +153,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/undo/suite.ts",
     options: "--only PATTERN",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "ci --only .", lane: "shared", minutes: 2 },
   },
   "kubernetes-storage": {
@@ -175,7 +161,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/kubernetes/suite.ts",
     options: "--release 1.38, --only REGEX, --shards N, --members N, --proxy skein|etcd",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 12 },
   },
   doctor: {
@@ -184,7 +169,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/doctor/suite.ts",
     options: "--only PATTERN",
     needs: ["oracles", "micromamba"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 19 },
   },
   readers: {
@@ -193,7 +177,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/readers/suite.ts",
     options: "--only NAME --count N",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   nodes: {
@@ -201,7 +184,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Installation and guides",
     module: "test/nodes/suite.ts",
     options: "--node VERSION",
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   platforms: {
@@ -209,7 +191,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Installation and guides",
     module: "test/platforms/suite.ts",
     options: "--only REGEX, --musl-node PATH",
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 3 },
   },
   "multiraft-sim": {
@@ -217,14 +198,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/multiraft/suite.ts",
     options: "--from N --to M",
-    ci: "never",
     release: { size: "full --to 81", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/sim/multiraft/mutation.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "full", lane: "deterministic", minutes: 3 },
       },
     },
@@ -234,14 +213,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/federation/suite.ts",
     options: "--from N --to M",
-    ci: "always",
     release: { size: "full --to 51", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/sim/federation/mutation.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "full", lane: "deterministic", minutes: 11 },
       },
     },
@@ -251,14 +228,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/federation/events/suite.ts",
     options: "--from N --to M",
-    ci: "always",
     release: { size: "full --to 101", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/sim/federation/events/mutation.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "full", lane: "deterministic", minutes: 6 },
       },
     },
@@ -268,14 +243,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/shards/suite.ts",
     options: "--from N --to M",
-    ci: "always",
     release: { size: "full --to 41", lane: "simulation", minutes: 3 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/sim/shards/mutation.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "ci", lane: "deterministic", minutes: 2 },
       },
     },
@@ -285,7 +258,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/shards/damage/suite.ts",
     options: "--from N --to M",
-    ci: "never",
     release: { size: "full --to 21", lane: "simulation", minutes: 5 },
   },
   "shard-events": {
@@ -293,7 +265,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/shards/events/suite.ts",
     options: "--from N --to M",
-    ci: "never",
     release: { size: "full --to 31", lane: "simulation", minutes: 3 },
   },
   "shard-policy-sim": {
@@ -301,12 +272,10 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/shards/policy/suite.ts",
     options: "--from N --to M",
-    ci: "never",
     release: { size: "full --to 21", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
-        ci: "never",
         release: { size: "ci", lane: "deterministic", minutes: 9 },
       },
     },
@@ -316,12 +285,10 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/zookeeper/suite.ts",
     options: "--from N --to M",
-    ci: "never",
     release: { size: "full --to 21", lane: "simulation", minutes: 2 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
-        ci: "never",
         release: { size: "ci", lane: "deterministic", minutes: 56 },
       },
     },
@@ -330,7 +297,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     proves: "skeinutl shard export on the disks of sharded clusters that crash under load",
     group: "Cluster simulations",
     module: "test/sim/shards/export/suite.ts",
-    ci: "never",
     release: { size: "full", lane: "simulation", minutes: 8 },
   },
   "shard-growth": {
@@ -338,7 +304,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/shards/growth.ts",
     options: "--shards N",
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 2 },
   },
   federation: {
@@ -347,7 +312,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/federation/suite.ts",
     options: "--only PATTERN",
     needs: ["micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 7 },
   },
   "repair-sim": {
@@ -355,14 +319,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Cluster simulations",
     module: "test/sim/repair/suite.ts",
     options: "--from N --to M",
-    ci: "always",
     release: { size: "full --to 81", lane: "simulation", minutes: 6 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/sim/repair/mutation.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "full", lane: "deterministic", minutes: 39 },
       },
     },
@@ -372,7 +334,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/repair/suite.ts",
     options: "--megabytes N times the repair of N MiB",
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 2 },
   },
   backup: {
@@ -381,14 +342,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/backup/suite.ts",
     options: "--only PATTERN",
     needs: ["oracles", "micromamba"],
-    ci: "always",
     release: { size: "ci --only .", lane: "shared", minutes: 8 },
     variants: {
       "--etcd": {
         proves: "skein backup of etcd with kills, compactions and restores",
         module: "test/integration/backup/etcd-suite.ts",
         options: "--only PATTERN, --events N",
-        ci: "always",
         release: { size: "full --events 4", lane: "shared", minutes: 4 },
       },
     },
@@ -399,7 +358,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/watch-cost/suite.ts",
     options: "--only PATTERN",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 25 },
   },
   campaign: {
@@ -407,14 +365,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/campaign/suite.ts",
     options: "--members N",
-    ci: "never",
     release: { size: "ci --replacements 1", lane: "shared", minutes: 3 },
   },
   fairness: {
     proves: "huge lists, stalled readers and compaction do not delay other clients",
     group: "Hostile callers",
     module: "test/integration/fairness/suite.ts",
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 2 },
   },
   abuse: {
@@ -422,12 +378,10 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Hostile callers",
     module: "test/integration/abuse/suite.ts",
     options: "--only REGEX, --program P",
-    ci: "always",
     release: { size: "full --program member", lane: "alone", minutes: 13 },
     variants: {
       "--program cluster-with-shards": {
         proves: "a sharded cluster withstands the attacks",
-        ci: "never",
         release: { size: "ci", lane: "alone", minutes: 1 },
       },
     },
@@ -438,7 +392,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/hosts/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "namespaces"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   docs: {
@@ -447,7 +400,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/docs/suite.ts",
     options: "--only REGEX, --package TARBALL",
     needs: ["oracles", "namespaces", "Chromium"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 15 },
   },
   chart: {
@@ -456,7 +408,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/deploy/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "micromamba", "namespaces"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 17 },
   },
   "chart-features": {
@@ -465,7 +416,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/deploy/tools-suite.ts",
     options: "--only REGEX",
     needs: ["micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 5 },
   },
   console: {
@@ -474,7 +424,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/console/suite.ts",
     options: "--on REGEX, --only REGEX, --screenshots DIR",
     needs: ["oracles", "Chromium", "micromamba"],
-    ci: "always",
     release: { size: "full", lane: "alone", minutes: 13 },
   },
   playground: {
@@ -483,7 +432,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/playground/suite.ts",
     options: "--only REGEX, --screenshots DIR",
     needs: ["oracles", "Chromium"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 12 },
   },
   compose: {
@@ -491,7 +439,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Installation and guides",
     module: "test/deploy/compose-suite.ts",
     needs: ["micromamba"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   rebinding: {
@@ -499,7 +446,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Hostile callers",
     module: "test/integration/programs/rebinding-suite.ts",
     needs: ["Chromium"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   handover: {
@@ -507,7 +453,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/handover/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 2 },
   },
   crash: {
@@ -516,7 +461,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Disk simulations",
     module: "test/sim/crash/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "simulation", minutes: 1 },
   },
   cluster: {
@@ -524,26 +468,22 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/cluster/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
     variants: {
       "--slow-wal": {
         proves: "etcd and Skein go on with a WAL that lacks writes which its member has answered",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 3 },
       },
       "--learner-reads": {
         proves: "Porcupine accepts the reads at six learners under kills and cuts, also with etcd",
         module: "test/compat/cluster/learner-reads.ts",
         options: "--only REGEX",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 6 },
       },
       "--consumers": {
         proves: "watchers and sessions of unchanged programs get through faults as on etcd",
         module: "test/compat/consumers/suite.ts",
         options: "--only REGEX, --keep",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 8 },
       },
     },
@@ -554,7 +494,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/old-etcd/suite.ts",
     options: "--only REGEX",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 12 },
   },
   migration: {
@@ -562,7 +501,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/migration/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 5 },
   },
   ctl: {
@@ -570,7 +508,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/ctl/suite.ts",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   differential: {
@@ -578,30 +515,25 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/differential/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     // Pauses do not count against leases, so a starved member reports longer TTLs than etcd.
     release: { size: "full --programs 100", lane: "alone", minutes: 2 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/compat/differential/mutation/suite.ts",
-        ci: "never",
         release: { size: "full", lane: "shared", minutes: 31 },
       },
       "--members 3": {
         proves: "the answers are the same from any member of a cluster",
         hasIoThreads: true,
-        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 5 },
       },
       "--proxy": {
         proves: "the answers are the same through skein grpc-proxy",
-        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 1 },
       },
       "--shards 4": {
         proves: "the answers are the same from a member with four shards",
-        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 1 },
       },
     },
@@ -611,12 +543,10 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/differential/auth-matrix.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 1 },
     variants: {
       "--shards 4": {
         proves: "a member with four shards checks the same permissions",
-        ci: "never",
         release: { size: "full", lane: "shared", minutes: 1 },
       },
     },
@@ -627,12 +557,10 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/etcd-suites/robustness.ts",
     options: "--only, --etcd, --shards N",
     needs: ["oracles", "namespaces"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 6 },
     variants: {
       "--shards 4": {
         proves: "members with four shards pass the validators",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 5 },
       },
     },
@@ -643,12 +571,10 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/antithesis/suite.ts",
     options: "--rounds N, --jobs N, --slow-disk",
     needs: ["oracles", "Go"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 11 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 1 },
       },
     },
@@ -659,7 +585,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/programs/suite.ts",
     options: "--only, --etcd, --shards N, --members N",
     needs: ["micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 10 },
   },
   "zookeeper-differential": {
@@ -668,7 +593,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/zookeeper/differential.ts",
     options: "--programs N, --imports N, --etcd",
     needs: ["Java"],
-    ci: "never",
     release: { size: "full --programs 10 --imports 2", lane: "shared", minutes: 2 },
   },
   "zookeeper-programs": {
@@ -677,7 +601,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/zookeeper/programs.ts",
     options: "--only REGEX",
     needs: ["Java", "micromamba", "namespaces"],
-    ci: "never",
     // Some of Curator's tests have races, which they lose on a busy machine.
     release: { size: "full", lane: "alone", minutes: 12 },
   },
@@ -687,7 +610,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/zookeeper/space.ts",
     options: "--minutes N",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 21 },
   },
   "consul-differential": {
@@ -696,7 +618,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/consul/differential.ts",
     options: "--etcd, --shards N",
     needs: ["micromamba"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 3 },
   },
   "consul-go": {
@@ -705,7 +626,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/consul/go-client.ts",
     options: "--only REGEX, --consul",
     needs: ["Go", "micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 7 },
   },
   "consul-programs": {
@@ -714,7 +634,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/consul/programs.ts",
     options: "--only REGEX",
     needs: ["Go", "Java", "micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 7 },
   },
   "consul-faults": {
@@ -722,7 +641,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Consul and ZooKeeper",
     module: "test/compat/consul/faults.ts",
     options: "--only REGEX",
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 5 },
   },
   v2: {
@@ -730,7 +648,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/v2/suite.ts",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "raft-sim": {
@@ -738,14 +655,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Raft core",
     module: "test/sim/raft/suite.ts",
     options: "--from N --to M: these seeds",
-    ci: "always",
     release: { size: "full --to 601", lane: "simulation", minutes: 6 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/raft/mutation/suite.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "full", lane: "deterministic", minutes: 11 },
       },
     },
@@ -755,7 +670,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/snapshot/suite.ts",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   recover: {
@@ -767,7 +681,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
       "--records DIR, --cuts N, --restarts N, --histories N, --restores N, --plain-stores N, " +
       "--starts-every N, --record REGEX, --only REGEX, --keep",
     needs: ["oracles"],
-    ci: "always",
     // Beside two other suites, it would exceed their time limit.
     release: { size: "full", lane: "alone", minutes: 110 },
     variants: {
@@ -775,7 +688,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         proves: "the tests notice if a verdict on damaged files omits one of its checks",
         module: "test/compat/recover/mutation.ts",
         options: "--only PATTERN",
-        ci: "never",
         release: { size: "full", lane: "shared", minutes: 5 },
       },
       "--kubernetes": {
@@ -784,7 +696,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
         options:
           "--records DIR, --directories N, --starts N, --record REGEX, --only REGEX, " +
           "--keep DIR, --new-sample",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 30 },
       },
     },
@@ -795,7 +706,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/snapshot/files-suite.ts",
     options: "--only PATTERN",
     needs: ["oracles", "Go", "namespaces"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 16 },
   },
   "kubeadm-node": {
@@ -803,7 +713,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Tools",
     module: "test/compat/kubernetes/node-suite.ts",
     needs: ["oracles", "micromamba", "root"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 4 },
   },
   bolt: {
@@ -811,7 +720,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/bolt/suite.ts",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "file-size": {
@@ -820,20 +728,17 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/bolt/file-size.ts",
     options: "--sizes N,MIN-MAX",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 27 },
   },
   "raft-model": {
     proves: "model check of the Raft core: every state of small, bounded clusters",
     group: "Raft core",
     module: "test/raft/model-suite.ts",
-    ci: "always",
     release: { size: "full", lane: "deterministic", minutes: 3 },
     variants: {
       "--mutants": {
         proves: "the suite finds bugs that were planted on purpose",
         module: "test/raft/mutation/model-suite.ts",
-        ci: "never",
         release: { size: "full", lane: "deterministic", minutes: 3 },
       },
     },
@@ -844,7 +749,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/raft/golden/suite.ts",
     options: "--dir D",
     needs: ["Go"],
-    ci: "always",
     release: { size: "full", lane: "deterministic", minutes: 1 },
   },
   raft: {
@@ -852,7 +756,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Raft core",
     module: "test/compat/raft/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     // etcd's library has a time limit for each batch, which it misses at low priority.
     release: { size: "full --scenarios 5000", lane: "shared", minutes: 3 },
   },
@@ -861,13 +764,11 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Hostile callers",
     module: "test/compat/fuzz/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
     variants: {
       "--mixed-cluster": {
         proves: "random requests to the Skein member of a mixed cluster: no member dies",
         module: "test/compat/fuzz/mixed-cluster.ts",
-        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 1 },
       },
     },
@@ -878,7 +779,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/h2spec/suite.ts",
     needs: ["oracles"],
     hasIoThreads: true,
-    ci: "always",
     release: { size: "full", lane: "alone", minutes: 1 },
   },
   errors: {
@@ -886,7 +786,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/errors/suite.ts",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   "early-ends": {
@@ -895,7 +794,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/errors/early-ends/suite.ts",
     options: "--only NAME",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 6 },
   },
   lease: {
@@ -903,7 +801,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/lease/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   lock: {
@@ -911,7 +808,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/lock/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   kill: {
@@ -920,14 +816,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/integration/kill/suite.ts",
     options: "--rounds N",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "full --rounds 20", lane: "shared", minutes: 5 },
   },
   "power-loss-sim": {
     proves: "a simulated member keeps its data when a power loss drops or tears writes",
     group: "Disk simulations",
     module: "test/sim/power/suite.ts",
-    ci: "always",
     release: { size: "full", lane: "simulation", minutes: 3 },
   },
   "raft-snapshot-files": {
@@ -935,7 +829,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Files and peers of etcd",
     module: "test/compat/snap/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "full", lane: "shared", minutes: 1 },
   },
   watch: {
@@ -943,7 +836,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/watch/suite.ts",
     needs: ["oracles"],
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
     variants: {
       "--own-client": {
@@ -951,14 +843,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
           "the watch of Skein's client at etcd 3.4 to 3.7: history, broken connections, restores",
         module: "test/compat/watch/own-client.ts",
         options: "--only REGEX",
-        ci: "never",
         release: { size: "ci", lane: "shared", minutes: 2 },
       },
       "--proxy": {
         proves: "skein grpc-proxy before etcd: restarts, restores, cancellations, greedy clients",
         module: "test/compat/proxy/suite.ts",
         options: "--only REGEX",
-        ci: "never",
         release: { size: "full", lane: "alone", minutes: 5 },
       },
     },
@@ -968,7 +858,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Processes under faults",
     module: "test/integration/watch-guarantees/suite.ts",
     hasIoThreads: true,
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   utl: {
@@ -977,21 +866,18 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Answers beside etcd",
     module: "test/compat/utl/suite.ts",
     needs: ["oracles"],
-    ci: "never",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
   "bit-flip-sim": {
     proves: "every byte of a small log and a small database changed, every length cut",
     group: "Disk simulations",
     module: "test/sim/flip/suite.ts",
-    ci: "always",
     release: { size: "ci", lane: "simulation", minutes: 1 },
   },
   "disk-error-sim": {
     proves: "no space, I/O errors and read-only at every call of a disk; slow syncs",
     group: "Disk simulations",
     module: "test/sim/faults/suite.ts",
-    ci: "always",
     release: { size: "ci", lane: "simulation", minutes: 1 },
   },
   "kubernetes-objects": {
@@ -999,7 +885,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Tools",
     module: "test/compat/kubernetes/objects-suite.ts",
     needs: ["Go"],
-    ci: "never",
     release: { size: "full", lane: "deterministic", minutes: 1 },
   },
   "undo-kubernetes": {
@@ -1008,7 +893,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/kubernetes/undo/suite.ts",
     options: "--rounds N, --skip-known",
     needs: ["oracles", "micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 20 },
   },
   "etcd-tools": {
@@ -1017,7 +901,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/compat/kubernetes/tools-suite.ts",
     options: "--hold MINUTES",
     needs: ["oracles", "micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 7 },
   },
   "kubernetes-changes": {
@@ -1025,7 +908,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Tools",
     module: "test/compat/kubernetes/changes-suite.ts",
     needs: ["oracles", "micromamba"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 4 },
   },
   docker: {
@@ -1034,7 +916,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/hosts/docker/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "root", "cgroup v1"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 9 },
   },
   systemd: {
@@ -1043,7 +924,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/hosts/systemd/suite.ts",
     options: "--only single, or --only cluster",
     needs: ["root", "cgroup v1"],
-    ci: "never",
     release: { size: "full", lane: "shared", minutes: 7 },
   },
   "kubelet-chart": {
@@ -1052,7 +932,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/hosts/chart/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "micromamba", "root", "cgroup v1"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 17 },
   },
   kubeadm: {
@@ -1061,7 +940,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/hosts/kubeadm/suite.ts",
     options: "--only REGEX",
     needs: ["oracles", "Go", "micromamba", "root", "cgroup v1"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 28 },
   },
   "power-cuts": {
@@ -1070,7 +948,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/hosts/power/suite.ts",
     options: "--only REGEX",
     needs: ["root"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 5 },
   },
   wine: {
@@ -1079,7 +956,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     module: "test/platforms/wine.ts",
     options: "--only PATTERN",
     needs: ["oracles", "Wine 10"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 15 },
   },
   arm64: {
@@ -1087,7 +963,6 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Installation and guides",
     module: "test/hosts/arm64.ts",
     needs: ["oracles", "root"],
-    ci: "never",
     release: { size: "full", lane: "alone", minutes: 2 },
   },
   soak: {
@@ -1095,14 +970,12 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     group: "Resources",
     module: "test/soak/suite.ts",
     options: "--minutes N",
-    ci: "never",
     release: { size: "full --minutes 120", lane: "soak", minutes: 122 },
   },
   bench: {
     proves: "short benchmark; at full size, fails when CPU per operation got worse than recorded",
     group: "Resources",
     module: "bench/suite.ts",
-    ci: "always",
     release: { size: "ci", lane: "shared", minutes: 1 },
   },
 };

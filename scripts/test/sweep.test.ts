@@ -16,7 +16,8 @@ import {
 } from "./kept-seeds.ts";
 import { SUITES } from "./suites.ts";
 import { sweep } from "./sweep.ts";
-import { findTests, isInCi } from "./test-files.ts";
+import { isFileInCi } from "./skipped-in-ci.ts";
+import { findTests } from "./test-files.ts";
 
 const STUCK = failureLine(7, { wrong: "liveness", atMs: 1500, message: "no leader in term 3" });
 const SUMMARY = "a-sim: 9 seeds from 1, 5 s: kill 3";
@@ -40,7 +41,7 @@ test("each kept seed has a suite and a reason, and each fixed one a directed tes
     if (kept.state === "open") continue;
     assert.equal(kept.state, "fixed", where);
     assert.ok(kept.test && existsSync(path.join(ROOT, kept.test)), `${where} needs a test`);
-    const isRun = testFiles.includes(kept.test) && isInCi(kept.test);
+    const isRun = testFiles.includes(kept.test) && isFileInCi(kept.test);
     assert.ok(isRun, `CI does not run ${kept.test}: move the test to a file that it runs`);
   }
 });

@@ -35,26 +35,6 @@ export const QUICK_FILES: readonly string[] = [
   "sim/watch/watch",
 ].map((name) => `test/${name}.test.ts`);
 
-/**
- * CI runs every test file except these, which only the nightly workflow runs. A file may be listed
- * only if it guards neither data nor access, and its entry must say why that is so.
- */
-export const SKIPPED_IN_CI: Readonly<Record<string, string>> = {
-  "test/compat/cluster/leader-priority.test.ts": "only tests which member leads",
-  "test/compat/confd/templates.test.ts": "only compares the text that templates render",
-  "test/compat/ctl/help-tree.test.ts": "only compares help texts",
-  "test/integration/local-cluster.test.ts": "only tests a demo on temporary directories",
-  "test/integration/top.test.ts": "only tests a display of metrics",
-  "test/sim/cluster/cold-reads.test.ts": "only tests that reads do not block the event loop",
-  "test/sim/cluster/leader-priority.test.ts": "only tests which member leads",
-  "test/sim/index-memory.test.ts": "only measures memory",
-};
-
-/** Whether CI runs `file`. */
-export function isInCi(file: string): boolean {
-  return !Object.hasOwn(SKIPPED_IN_CI, file);
-}
-
 /** A file runs alone if its text matches one of these. */
 const NEEDS_OWN_PROCESS = [
   // It waits for real sockets, threads or processes, and the loading of other files would delay it.

@@ -14,7 +14,8 @@ import { parseArgs } from "node:util";
 import { withSlashes } from "../../src/platform/node/system.ts";
 import { WORKER_FLAGS } from "../../test/sim/seeds/worker.ts";
 import { countResults, type JobResult, mapConcurrently, runJob } from "./job.ts";
-import { areaOf, findTests, groupByProcess, isInCi, isPropertyTest } from "./test-files.ts";
+import { isFileInCi } from "./skipped-in-ci.ts";
+import { areaOf, findTests, groupByProcess, isPropertyTest } from "./test-files.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 // The cache saves compiling the same modules in each process.
@@ -141,7 +142,7 @@ async function main(args: readonly string[]): Promise<number> {
   process.env["SKEIN_TEST_TIER"] = isQuick ? "quick" : "full";
   if (values.seed !== undefined) process.env["SEED"] = values.seed;
   const wanted = patterns.map(withSlashes);
-  const found = findTests(wanted, wantsAll).filter((file) => !values.ci || isInCi(file));
+  const found = findTests(wanted, wantsAll).filter((file) => !values.ci || isFileInCi(file));
   const files = values.properties ? found.filter(isPropertyTest) : found;
   console.log(
     `Running ${files.length} test files ${isQuick ? "in the quick tier" : "at full size"}.`,

@@ -288,7 +288,7 @@ export const CLUSTER_SCENARIOS: readonly Scenario[] = [
   { name: "the last backup, and a late one", run: lastBackup },
   { name: "role, epoch and lag in a federation", run: federation },
   { name: "the shard map, and shards without a leader", run: shardMap },
-  { name: "move leader, compact, defragment, snapshot, alarm", run: maintenance },
+  { name: "move leader, compact, defragment, snapshot, alarm", isInCi: true, run: maintenance },
   { name: "add, promote, update and remove a member", run: membership },
   { name: "the member comes back with an older revision", run: freshStart },
   { name: "lose the leader, the quorum and the connection", run: leaderLoss },

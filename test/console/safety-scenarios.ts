@@ -184,8 +184,8 @@ async function permissions(world: World): Promise<void> {
 
 export const SAFETY_SCENARIOS: readonly Scenario[] = [
   { name: "HTML, invalid UTF-8 and a megabyte", run: hostileData },
-  { name: "a page of another origin", run: otherOrigin },
+  { name: "a page of another origin", isInCi: true, run: otherOrigin },
   { name: "another site and a member without authentication", run: withoutAuthentication },
-  { name: "another user takes the port of skeinctl console", run: portTakenOver },
+  { name: "another user takes the port of skeinctl console", isInCi: true, run: portTakenOver },
   { name: "grant a permission; a read-only user is refused", run: permissions },
 ];

@@ -7,9 +7,11 @@ import { install } from "../compat/programs/install.ts";
 import { withTempDir } from "../integration/program.ts";
 import { linkClone } from "../linked-clone.ts";
 import { runInNamespaces, whyNoNamespaces } from "../namespaces.ts";
-import { variantsFor } from "../sample.ts";
 import { HELM, RENDERING_CHECKS } from "./rendering.ts";
 import { SCENARIOS } from "./scenarios.ts";
+
+/** The scenarios of the small size: those in which a pod could give up or hide data. */
+const CI_SCENARIOS = /foreign volume|another cluster|unknown files|restore that has succeeded/u;
 
 /** Runs one scenario. Those of feature-scenarios.ts need Helm on the PATH. */
 export async function runScenario(name: string): Promise<boolean> {
@@ -37,16 +39,17 @@ function installHelm(): string | undefined {
   return undefined;
 }
 
-/** `--only REGEX` selects by name. CI checks the rendering, and one scenario chosen by the seed. */
+/** `--only REGEX` selects by name, at either size. */
 export async function run(options: LongOptions): Promise<LongResult> {
   const { values } = parseArgs({ args: [...options.args], options: { only: { type: "string" } } });
   const selected = (all: object) =>
     Object.keys(all).filter((name) => name.match(values.only ?? ""));
   const scenarios = selected(SCENARIOS);
+  const isFull = options.size === "full" || values.only !== undefined;
   const parts = [
     { names: selected(RENDERING_CHECKS), prepare: installHelm, runOne: runRenderingCheck },
     {
-      names: scenarios.length > 0 ? variantsFor(scenarios, options) : [],
+      names: scenarios.filter((name) => isFull || CI_SCENARIOS.test(name)),
       prepare: whyNoNamespaces,
       runOne: runScenario,
     },

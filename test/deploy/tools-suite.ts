@@ -14,11 +14,15 @@ const CHECKS: Record<string, () => unknown> = Object.fromEntries(
   ]),
 );
 
+/** The checks of the small size: those in which a user could keep or gain access. */
+const CI_CHECKS = /upgrades take permissions away|with a bad password/u;
+
 /** `--only REGEX` selects checks by name. */
-export async function run({ args }: LongOptions): Promise<LongResult> {
+export async function run({ size, args }: LongOptions): Promise<LongResult> {
   const { only } = parseArgs({ args: [...args], options: { only: { type: "string" } } }).values;
   process.env["PATH"] = `${install(HELM)}:${process.env["PATH"]}`;
-  const names = Object.keys(CHECKS).filter((name) => RegExp(only ?? "").test(name));
+  const pattern = RegExp(only ?? (size === "ci" ? CI_CHECKS : ""));
+  const names = Object.keys(CHECKS).filter((name) => pattern.test(name));
   let failed = 0;
   for (const name of names) {
     try {

@@ -1,0 +1,14 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { ROOT } from "../integration/program.ts";
+
+// These settings give each run its own /tmp and /var/tmp, which systemd deletes at every stop.
+const PRIVATE_TMP = /^\s*(PrivateTmp|DynamicUser|TemporaryFileSystem)\s*=/mu;
+
+for (const unit of ["skein.service", "skein-backup.service"]) {
+  test(`${unit} keeps data that an operator stores below /var/tmp`, () => {
+    assert.doesNotMatch(readFileSync(path.join(ROOT, "deploy", unit), "utf8"), PRIVATE_TMP);
+  });
+}
