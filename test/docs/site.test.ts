@@ -29,9 +29,12 @@ const linksOf = (entry: Entry): string[] => entry.items?.flatMap(linksOf) ?? [en
 
 test("the site's navigation has every page once", () => {
   const links = Object.values(INDEXES).flatMap(sidebarOf).flatMap(linksOf);
-  const pages = globSync(["docs/!(decisions)/**/!(README|index).md", DECISIONS], { cwd: ROOT }).map(
-    routeOf,
-  );
+  const patterns = [
+    "docs/!(README|index).md",
+    "docs/!(decisions)/**/!(README|index).md",
+    DECISIONS,
+  ];
+  const pages = globSync(patterns, { cwd: ROOT }).map(routeOf);
   const isCopy = (link: string): boolean => lacksTranslation(link.replace(/^\/zh/, "docs"));
   const own = links.filter((link) => !link.startsWith("/repository/") && !isCopy(link));
   assert.deepEqual(own.sort(), pages.sort());
