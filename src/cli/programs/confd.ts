@@ -19,7 +19,7 @@ import { type FlagSet, UsageError } from "../common/flags.ts";
 import { writeOut } from "../common/output.ts";
 import type { ProgramCommand } from "./command.ts";
 import { completeFlags, CONFD_FLAGS, rewriteArgs } from "./confd-flags.ts";
-import { clientOptions, connect, warnOfPlainEndpoints } from "./connect.ts";
+import { clientOptions, connect, refusePlainEndpoints } from "./connect.ts";
 import { serveMetrics } from "./listen.ts";
 import { runUntilSignal, type ProgramContext } from "./run-program.ts";
 
@@ -96,7 +96,7 @@ async function openBackend(context: ProgramContext, flags: FlagSet): Promise<Bac
   const fallback = name === "metad" && !flags.changed("endpoints") ? ["127.0.0.1:80"] : undefined;
   const endpoints = (await fromDns(context, flags)) ?? fallback ?? flags.list("endpoints");
   if (name === "etcdv3") return new V3Backend(connect(context, { ...options, endpoints }));
-  if (options.tls !== undefined) warnOfPlainEndpoints(context, endpoints);
+  if (options.tls !== undefined) refusePlainEndpoints(endpoints);
   return httpBackend(name === "metad" ? METAD_API : V2_API, endpoints, options);
 }
 

@@ -84,7 +84,7 @@ export function readPassword(file: string, name = "--password-file"): string {
  */
 export function connect(context: ProgramContext, options: ClientOptions): Client {
   try {
-    if (options.tls !== undefined) warnOfPlainEndpoints(context, [options.endpoints ?? []].flat());
+    if (options.tls !== undefined) refusePlainEndpoints([options.endpoints ?? []].flat());
     const client = new Client(options);
     context.onStop(() => client.close());
     context.onStop(logOutages(client, (...line) => context.platform.logger.log(...line)));
@@ -95,13 +95,10 @@ export function connect(context: ProgramContext, options: ClientOptions): Client
   }
 }
 
-/** Call it if a TLS flag for the cluster is set. Logs each endpoint that ignores those flags. */
-export function warnOfPlainEndpoints(
-  { platform }: ProgramContext,
-  endpoints: readonly string[],
-): void {
-  for (const endpoint of endpoints.filter((each) => trimAscii(each).startsWith("http://"))) {
-    const remedy = `Use https for ${endpoint}.`;
-    platform.logger.log("warn", "TLS settings do not apply to a plaintext URL", { remedy });
-  }
+/** Call it if a TLS flag for the cluster is set. @throws ToolError if an endpoint ignores it. */
+export function refusePlainEndpoints(endpoints: readonly string[]): void {
+  const plain = endpoints.find((each) => /^http:\/\//i.test(trimAscii(each)));
+  if (plain === undefined) return;
+  const remedy = "Use https, or remove the TLS flags and their ETCDCTL_ variables.";
+  throw new ToolError(Exit.error, `TLS settings do not apply to ${plain}. ${remedy}`);
 }

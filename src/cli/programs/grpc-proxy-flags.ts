@@ -1,12 +1,13 @@
 // The flags of `skein grpc-proxy start`: those of etcd's proxy, and a few for the cache.
 
+import { isLoopback } from "../../base/address.ts";
 import { WATCHES_MAX_DEFAULT } from "../../programs/grpc-proxy/watch-limit.ts";
 import { type FlagSet, type FlagSpec } from "../common/flags.ts";
 import { checkTlsVersions } from "../server/flags/tls-versions.ts";
 import { flag } from "./command.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { DISCOVERY_FLAGS } from "./discover.ts";
-import { CORS_FLAG, LISTENER_TLS_FLAGS, METRICS_FLAG } from "./listen.ts";
+import { CORS_FLAG, LISTENER_TLS_FLAGS, METRICS_FLAG, parseAddress } from "./listen.ts";
 import { PROCESS_FLAGS } from "./run-program.ts";
 
 /** All flags of the proxy. */
@@ -35,6 +36,7 @@ export const GRPC_PROXY_FLAGS: readonly FlagSpec[] = [
   flag("grpc-keepalive-interval", "duration", "2h", "idle time before a client is pinged"),
   flag("grpc-keepalive-timeout", "duration", "20s", "how long a client may take to answer a ping"),
   flag("max-concurrent-streams", "int", "4294967295", "most calls at once on a client connection"),
+  flag("allow-clients-without-cert", "bool", "false", "let any host use the proxy's --cert"),
   flag("auto-tls", "bool", "false", "serve TLS with a self-signed certificate"),
   flag("data-dir", "string", "default.proxy", "directory for the certificate of --auto-tls"),
   flag("self-signed-cert-validity", "int", "1", "years for which that certificate is valid"),
@@ -80,6 +82,15 @@ export function problemOf(flags: FlagSet): string | null {
   const isStale = flags.durationMs("cache-max-staleness") > 0;
   if (isStale && flags.flag("experimental-serializable-ordering")) {
     return "--cache-max-staleness cannot be combined with --experimental-serializable-ordering";
+  }
+  // A certificate may be all that protects the cluster, so the proxy must ask for one too.
+  const lendsCertificate = flags.text("cert") !== "" && flags.text("trusted-ca-file") === "";
+  const isPublic = !isLoopback(parseAddress(flags.text("listen-addr")));
+  if (lendsCertificate && isPublic && !flags.flag("allow-clients-without-cert")) {
+    return (
+      "any host could reach the cluster with the proxy's --cert. Set --trusted-ca-file, or " +
+      "--allow-clients-without-cert if the cluster requires users to log in"
+    );
   }
   const min = flags.text("tls-min-version");
   const max = flags.text("tls-max-version");

@@ -29,7 +29,7 @@ import {
   clientTls,
   commonNameOf,
   PING_INTERVAL_MIN_MS,
-  warnOfPlainEndpoints,
+  refusePlainEndpoints,
 } from "./connect.ts";
 import { discover } from "./discover.ts";
 import { GRPC_PROXY_FLAGS, problemOf } from "./grpc-proxy-flags.ts";
@@ -129,14 +129,16 @@ async function openPool(
 ): Promise<{ pool: Pool; tls: TlsOptions; useEndpoints: (urls: readonly string[]) => void }> {
   const { logger } = context.platform;
   const given = clientTls(flags).tls;
-  const parse = (text: string) => parseEndpoint(trimAscii(text), given !== undefined);
+  const parse = (text: string) => {
+    if (given !== undefined) refusePlainEndpoints([text]);
+    return parseEndpoint(trimAscii(text), given !== undefined);
+  };
   try {
     refuseCommonName(given ?? {});
     const found = await discover(context, flags, given ?? {});
     const discovered = found.map(({ scheme, host, port }) => `${scheme}://${host}:${port}`);
     let urls = found.length > 0 ? discovered : flags.list("endpoints");
     if (urls.length === 0) throw new RangeError("no endpoints found");
-    if (given !== undefined) warnOfPlainEndpoints(context, urls);
     const isVerified = found.length > 0 && !flags.flag("insecure-discovery");
     const tls = { ...given, ...(isVerified ? { serverName: flags.text("discovery-srv") } : {}) };
     // etcd's proxy has names and defaults of its own for these two flags.
@@ -211,7 +213,6 @@ async function serve(
 ): Promise<string> {
   const { platform } = context;
   const tls = await openListenerTls(context, flags);
-  checkClientCertificates(context, flags);
   const plain = defended(context, flags.flag("enable-pprof") ? await withProfiles(routes) : routes);
   const streams = Number(flags.number("max-concurrent-streams"));
   const limits = grpcLimits({
@@ -241,22 +242,10 @@ async function serve(
   const address = await listen(context, flags.text("listen-addr"), (s) => port.accept(s), options);
   platform.logger.log("info", "listening for gRPC proxy client requests", { address });
   const metricsAddress = flags.text("metrics-addr");
-  if (metricsAddress !== "") await serveHttp(context, metricsAddress, routes, tls);
+  // As in etcd, the scheme turns TLS off for the metrics, which contain no keys.
+  const metricsTls = /^(http|unix):/.test(metricsAddress) ? undefined : tls;
+  if (metricsAddress !== "") await serveHttp(context, metricsAddress, routes, metricsTls);
   return address;
-}
-
-/** Where a certificate is the cluster's only lock, the proxy must ask its own clients for one. */
-function checkClientCertificates({ platform }: ProgramContext, flags: FlagSet): void {
-  const { scheme, text } = parseAddress(flags.text("listen-addr"), true);
-  const requiresCertificates = flags.text("trusted-ca-file") !== "";
-  if (requiresCertificates && scheme !== "https" && scheme !== "unixs") {
-    const problem = `--listen-addr ${text} would serve keys without TLS and client certificates`;
-    throw new ToolError(Exit.error, `${problem}. Use https or unixs, or omit --trusted-ca-file.`);
-  }
-  if (requiresCertificates || flags.text("cert") === "") return;
-  platform.logger.log("warn", "clients without a certificate reach the cluster through the proxy", {
-    remedy: "Set --trusted-ca-file, unless the cluster requires users to log in.",
-  });
 }
 
 function openListenerTls(

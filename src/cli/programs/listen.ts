@@ -45,7 +45,7 @@ export const LISTENER_TLS_FLAGS: readonly FlagSpec[] = [
 export type HealthCheck = () => Promise<string | null> | string | null;
 
 export interface ListenOptions {
-  /** Secures the listener, unless its address is an `http://` or `unix://` URL. */
+  /** Secures the listener. An `http://` or `unix://` URL is then refused. */
   readonly tls?: TlsEndpoint | undefined;
   readonly offersHttp2?: boolean;
 }
@@ -72,8 +72,9 @@ export async function listenerTls(
     ...overrides,
   } as const;
   if (!(options.certFile || options.keyFile || options.trustedCaFile || options.crlFile)) return;
-  if (!options.trustedCaFile)
-    warnOfIdleTls(context, flags, ["client-crl-file"], "Set --trusted-ca-file.");
+  if (options.crlFile && !options.trustedCaFile) {
+    throw new ToolError(Exit.error, "--client-crl-file needs --trusted-ca-file");
+  }
   if (!options.certFile || !options.keyFile) {
     throw new ToolError(Exit.error, "TLS for clients needs both --cert-file and --key-file");
   }
@@ -122,8 +123,8 @@ export async function listen(
     throw new ToolError(Exit.error, `${address} needs a certificate and its key`);
   }
   if (!isSecure && tls !== undefined) {
-    const remedy = `Use https or unixs for ${url.text}.`;
-    context.platform.logger.log("warn", "TLS settings do not apply to a plaintext URL", { remedy });
+    const remedy = "Use https or unixs, or remove the TLS flags.";
+    throw new ToolError(Exit.error, `TLS settings do not apply to ${url.text}. ${remedy}`);
   }
   const secure = (socket: ByteSocket): void => tls!.accept(socket, { offersHttp2 }, accept);
   const { network, clientNetwork = network } = context.platform;

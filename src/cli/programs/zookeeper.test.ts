@@ -55,13 +55,14 @@ test("each listener gets its TLS, and one that admits strangers gives a warning"
     [`${first} ${TLS}`, "tls warning"],
     [`${first} ${MUTUAL}`, "certificates tls"],
     [`${first} ${second} ${MUTUAL}`, "certificates plain warning tls"],
-    [`--listen-addr=http://0.0.0.0:1 ${MUTUAL}`, "certificates plain warning"],
   ])
     assert.equal((await listenWith(line)).events, events, line);
   const { addresses, numbers } = await listenWith(`${second} ${TLS}`);
   assert.deepEqual(addresses, { address: "127.0.0.1:2181", secureAddress: "0.0.0.0:2" });
   assert.deepEqual(numbers, { plain: 2181, secure: 2 });
   await assert.rejects(listenWith(second), /needs --cert-file/);
+  await assert.rejects(listenWith(`--listen-addr=http://0.0.0.0:1 ${MUTUAL}`), /do not apply/);
+  await assert.rejects(listenWith(`${TLS} --client-crl-file=crl`), /needs --trusted-ca-file/);
 });
 
 /** The two commands, in front of a simulated member. */

@@ -78,12 +78,10 @@ export async function listenForClients(
   const clientCertAuth = flags.text("trusted-ca-file") !== "";
   const open = async (address: string, tls?: TlsEndpoint): Promise<string> => {
     const bound = await listen(context, address, port.accept, { tls });
-    // The scheme of a URL can turn TLS off.
-    const url = parseAddress(address, tls !== undefined);
-    const isSecure = url.scheme === "https" || url.scheme === "unixs";
+    const isSecure = tls !== undefined;
     port.numbers[isSecure ? "secure" : "plain"] = Number(splitHostPort(bound)?.[1] ?? -1);
     const needsLogin = port.settings.requiresAuth || (isSecure && clientCertAuth);
-    if (!needsLogin && !isLoopback(url)) {
+    if (!needsLogin && !isLoopback(parseAddress(address))) {
       context.platform.logger.log("warn", "other hosts can open sessions without a login", {
         address: bound,
         remedy: "Set --require-auth, unless the network is trusted.",
