@@ -8,7 +8,7 @@ import { Client } from "../../../client/index.ts";
 import type { Logger } from "../../../platform/logger.ts";
 import { ConsulMirror } from "./mirror.ts";
 import { ConsulState } from "./state.ts";
-import { VALUES } from "./tables.ts";
+import { RENEWALS, SESSIONS, VALUES } from "./tables.ts";
 
 /** A mirror of one member, in virtual time. */
 async function mirrorOf(world: ZkWorld) {
@@ -28,7 +28,7 @@ async function mirrorOf(world: ZkWorld) {
   mirror.run((reason) => reloads.push(reason)).catch(world.fail);
   await world.until(() => mirror.problem === null);
   const has = (key: string): boolean => mirror.state.get(VALUES.dir + key) !== undefined;
-  return { mirror, bugs, reloads, has };
+  return { mirror, bugs, reloads, has, cut: () => world.net.reset("agent", "m0") };
 }
 
 test("an outage is reported as one, and a restore removes the lost keys", FULL_TIER, () => {
@@ -64,6 +64,32 @@ test("a restore without a noticed outage starts the TTLs again", () => {
       return !has("lost");
     });
     assert.ok(mirror.reachableSinceMs > restoredMs);
+  });
+});
+
+test("a cut connection restarts the TTLs only if a renewal is lost", () => {
+  const world = new ZkWorld(1, 1);
+  return world.run(async () => {
+    const { mirror, cut } = await mirrorOf(world);
+    const session = { ID: "s", Node: "a", TTL: "10s", Behavior: "release", LifetimeMs: 20_000 };
+    await world.admin.kv.put(`consul/${SESSIONS.dir}s`, JSON.stringify(session));
+    await world.admin.kv.put(`consul/${RENEWALS.dir}s`, '""');
+    await mirror.sync();
+    const clocks = () => [mirror.reachableSinceMs, mirror.state.get(`${RENEWALS.dir}s`)!.seenMs];
+    const before = clocks();
+    for (let cuts = 0; cuts < 5; cuts++) {
+      const { state } = mirror;
+      cut();
+      await world.until(() => mirror.state !== state);
+    }
+    assert.deepEqual(clocks(), before);
+
+    // A restore with a bump looks like this: a higher revision, and the session without its renewal.
+    const { state } = mirror;
+    cut();
+    await world.admin.kv.delete(`consul/${RENEWALS.dir}s`);
+    await world.until(() => mirror.state !== state);
+    assert.ok(mirror.reachableSinceMs > before[0]);
   });
 });
 

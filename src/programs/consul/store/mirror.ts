@@ -12,7 +12,15 @@ import { CALL_TIMEOUT_MS, type FollowOptions, markHistory } from "./follower.ts"
 import { raiseFloor, type StateChange, StateFollower } from "./follower.ts";
 import { handoverPages, hasSameAnswers, isHandedOver, runningAgents } from "./handover.ts";
 import { ConsulState } from "./state.ts";
-import { clusterKey, HISTORY_MARK, HANDOVER, nodeKey } from "./tables.ts";
+import {
+  clusterKey,
+  HISTORY_MARK,
+  HANDOVER,
+  keyIn,
+  nodeKey,
+  RENEWALS,
+  SESSIONS,
+} from "./tables.ts";
 
 /** An idle mirror confirms its state this often. */
 const HEARTBEAT_MS = 1000;
@@ -48,6 +56,7 @@ export class ConsulMirror {
   #cutOffTimer = 0;
   #isHandingOver = false;
   #isStarting = true;
+  #mayLackRenewals = false;
   #failure = outage("it has not answered yet");
   #hasFailed = false;
 
@@ -150,6 +159,7 @@ export class ConsulMirror {
     if (!this.isLoaded && (this.#hasFailed || !(await this.#hasQuorum()))) await this.#loadStale();
     await follower.load(this.state);
     signal.throwIfAborted();
+    this.#mayLackRenewals ||= mayLackRenewals(this.state, state);
     const knowsIndexes = hasSameAnswers(this.state, state);
     this.isSuperseded = !knowsIndexes;
     if (knowsIndexes) state.addRemovals(this.state.removals());
@@ -215,8 +225,8 @@ export class ConsulMirror {
 
   #publish(state: ConsulState, confirmedMs: number): void {
     const { client, nowMs } = this.#options;
-    // A state that was loaded again may come from a restore, and lack renewals.
-    if (this.ageMs >= CUT_OFF_MS || this.state !== state) this.reachableSinceMs = nowMs();
+    if (this.ageMs >= CUT_OFF_MS || this.#mayLackRenewals) this.reachableSinceMs = nowMs();
+    this.#mayLackRenewals = false;
     this.#confirmedMs = confirmedMs;
     this.#failure = outage("it does not answer in time");
     client.platform.cancelTimer(this.#cutOffTimer);
@@ -256,6 +266,19 @@ export class ConsulMirror {
     platform.cancelTimer(timer);
     return condition();
   }
+}
+
+/**
+ * True if a restore may have left a session older than it is. A renewal that has only changed counts
+ * as new by itself. Without a restore the TTLs must continue, because a load balancer may cut the
+ * connections more often than a session expires.
+ */
+function mayLackRenewals(previous: ConsulState, loaded: ConsulState): boolean {
+  if (loaded.revision < previous.revision) return true;
+  return loaded.under(SESSIONS.dir).some(({ key }) => {
+    const renewal = keyIn(RENEWALS, key.slice(SESSIONS.dir.length));
+    return previous.get(renewal) !== undefined && loaded.get(renewal) === undefined;
+  });
 }
 
 /** Consul's clients know the first words, and try again. */
