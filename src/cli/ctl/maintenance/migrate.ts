@@ -1,4 +1,4 @@
-import { EtcdError, GrpcCode, type Member } from "../../../client/index.ts";
+import { type Client, EtcdError, GrpcCode, type Member } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { lossyText, toByteString } from "../../../base/text.ts";
 import { decodedEnvironment } from "../command/environment.ts";
@@ -95,6 +95,17 @@ function backToOf({ flags }: Invocation): string | null {
   throw new ToolError(Exit.badArgs, `--back-to needs ${wanted}, not "${text}"`);
 }
 
+/** etcd 3.5 and 3.6 store and list any bytes as a name. Our decoder then refuses the list. */
+async function hasInvalidNames({ auth }: Client, timeoutMs: number): Promise<boolean> {
+  try {
+    await Promise.all([auth.userList({ timeoutMs }), auth.roleList({ timeoutMs })]);
+    return false;
+  } catch (error) {
+    if (errorText(error).includes("invalid UTF-8")) return true;
+    throw error;
+  }
+}
+
 /** Returns the facts about a member, or why it could not be inspected. */
 async function inspect(session: Session, member: Member): Promise<MemberFacts | string> {
   const { name, clientURLs } = member;
@@ -113,6 +124,10 @@ async function inspect(session: Session, member: Member): Promise<MemberFacts | 
         if (error instanceof EtcdError && error.grpcCode === GrpcCode.unimplemented) return null;
         throw error;
       });
+    const canListNames = settings === null && status.errors.length === 0;
+    if (canListNames && (await hasInvalidNames(client, timeoutMs))) {
+      return "The cluster has a user or a role whose name is not UTF-8. Delete it with etcdctl.";
+    }
     // etcd 3.4 has no such call, and later ones need a leader for it.
     const hasAuthStatus = !isBefore(status.version, "3.5") && status.errors.length === 0;
     const auth = hasAuthStatus ? await client.auth.status({ timeoutMs }) : null;

@@ -91,14 +91,16 @@ function runAdd(invocation: Invocation): Promise<number> {
     ({ header, member, members }) => {
       const how = isLearner ? "added as learner to" : "added to";
       const cluster = members.flatMap(({ id, name: known, peerURLs }) =>
-        peerURLs.map((url) => `${id === member.id ? name : toByteString(known)}=${url}`),
+        peerURLs.map(
+          (url) => `${id === member.id ? name : toByteString(known)}=${toByteString(url)}`,
+        ),
       );
       return [
         `Member ${paddedId(member.id)} ${how} cluster ${paddedId(header.clusterId)}`,
         "",
         `ETCD_NAME=${goQuote(name)}`,
         `ETCD_INITIAL_CLUSTER="${cluster.join(",")}"`,
-        `ETCD_INITIAL_ADVERTISE_PEER_URLS="${peerUrls.join(",")}"`,
+        `ETCD_INITIAL_ADVERTISE_PEER_URLS="${toByteString(peerUrls.join(","))}"`,
         'ETCD_INITIAL_CLUSTER_STATE="existing"',
         "",
       ].join("\n");
