@@ -20,7 +20,6 @@ import { DEBIAN_VERSION, oraclePath } from "../test/compat/oracles/oracles.ts";
 import { freePorts } from "../test/integration/server-process.ts";
 
 const ROOT = path.join(import.meta.dirname, "..");
-const NODE = path.join(ROOT, "node_modules", ".bin", "node");
 /** The script that `npm start` runs. */
 const START = path.join("scripts", "start.cjs");
 const ETCD_NEW = "3.7";
@@ -141,7 +140,7 @@ function program(
 ): readonly string[] | undefined {
   if (name === "skein" || name === RECORDED_SKEIN) {
     const start = path.join(name === "skein" ? sourceDir : RECORDED_ROOT, START);
-    return existsSync(start) ? [NODE, ...nodeArgs, start] : undefined;
+    return existsSync(start) ? [process.execPath, ...nodeArgs, start] : undefined;
   }
   const found = oraclePath("etcd", name === "etcd-3.4" ? DEBIAN_VERSION : ETCD_NEW);
   return found === undefined ? undefined : [found];
@@ -153,7 +152,7 @@ export function commandOf(options: StartOptions): readonly string[] {
   const command =
     packageDir === undefined || name !== "skein"
       ? program(name, nodeArgs, options.sourceDir)
-      : [NODE, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
+      : [process.execPath, ...nodeArgs, path.resolve(packageDir, "dist", "skein.cjs")];
   if (command === undefined) throw notInstalled(name);
   return command;
 }

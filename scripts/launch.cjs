@@ -12,8 +12,8 @@ const ROOT = path.join(__dirname, "..");
 const NO_DEBUGGER = "--disable-sigusr1";
 /** The version of V8 that CI runs, that of Node 26. It knows all our options. */
 const TESTED_V8 = "14.6.";
-/** The oldest major version of Node that runs the programs, as in `engines` of package.json. */
-const OLDEST_NODE = 26;
+/** The oldest Node that runs the programs, as in `engines` of package.json. */
+const OLDEST_NODE = "26.10";
 
 function fail(message) {
   process.stderr.write(`${message}\n`);
@@ -22,11 +22,12 @@ function fail(message) {
 
 /** Ends the process if Node is too old for `program`. */
 function requireNode(program) {
-  if (parseInt(process.versions.node, 10) >= OLDEST_NODE) return;
+  const { node } = process.versions;
+  const [major, minor] = node.split(".");
+  const [oldestMajor, oldestMinor] = OLDEST_NODE.split(".");
+  if ((major - oldestMajor || minor - oldestMinor) >= 0) return;
   fail(
-    `${program}: needs Node ${OLDEST_NODE} or newer, and this is ${process.versions.node}. ` +
-      "Install a newer Node, or use the single executable. " +
-      'In a clone, "npm start" brings its own Node.',
+    `${program}: needs Node ${OLDEST_NODE} or newer, and this is ${node}. Install a newer Node.`,
   );
 }
 
@@ -61,7 +62,7 @@ function privateFolder(dir) {
  * program anyway.
  */
 function enableCompileCache() {
-  const enable = (dir) => dir && require("node:module").enableCompileCache?.(dir).directory && dir;
+  const enable = (dir) => dir && require("node:module").enableCompileCache(dir).directory && dir;
   const { XDG_CACHE_HOME, LOCALAPPDATA, HOME } = process.env;
   const userCache = XDG_CACHE_HOME || LOCALAPPDATA || (HOME && path.join(HOME, ".cache"));
   return (
@@ -218,8 +219,16 @@ function keepDescriptors() {
     });
     for (const fd of descriptors) functions.fcntl(fd, F_SETFD, 0);
   } catch {
-    // This system has no /proc, or this Node has no `node:ffi`.
+    // This system has no /proc, or this Node was built without `node:ffi`.
   }
+}
+
+/** Replaces this process with Node. The first of `args` is the name of the new process. */
+function execNode(args, env = process.env) {
+  endIfSignalled();
+  if (process.platform === "win32") runInPlace(process.execPath, args.slice(1), env);
+  keepDescriptors();
+  process.execve(process.execPath, args, env);
 }
 
 /**
@@ -243,15 +252,14 @@ function execServer(argumentsFor) {
   // The server answers to the name `etcd` if it was started under it.
   const asEtcd = [process.argv0, process.argv[1]].find((file) => /(^|\/)etcd$/.test(file));
   const args = [asEtcd ?? process.execPath, ...argumentsFor(options), ...process.argv.slice(2)];
-  endIfSignalled();
-  if (process.platform === "win32") runInPlace(process.execPath, args.slice(1), env);
-  keepDescriptors();
-  process.execve(process.execPath, args, env);
+  execNode(args, env);
 }
 
 module.exports = {
   enableCompileCache,
+  execNode,
   execServer,
+  fail,
   hasServerOptions,
   loadProgram,
   requireNode,

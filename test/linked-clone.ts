@@ -7,6 +7,8 @@ export function envOfProject(dir: string): NodeJS.ProcessEnv {
   const bin = path.join(dir, "node_modules/.bin");
   return cleanEnv({
     PATH: [bin, path.dirname(process.execPath), process.env["PATH"]].join(":"),
+    // A linked clone then needs no build. The tarballs of `npm run package` lack this condition.
+    NODE_OPTIONS: "--conditions=skein-source",
     NODE_COMPILE_CACHE: path.join(ROOT, "node_modules/.cache/skein"),
   });
 }

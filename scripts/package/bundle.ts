@@ -9,7 +9,8 @@ import path from "node:path";
 import { build, type BuildOptions, type OutputBundle, type OutputChunk } from "rolldown";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 import { withSlashes } from "../../src/platform/node/system.ts";
-import { exportedSources, type Manifest, nativeLibraries, stemOf } from "./manifest.ts";
+import { distManifest, exportedSources, type Manifest, nativeLibraries } from "./manifest.ts";
+import { stemOf, writeManifest } from "./manifest.ts";
 import { sharedClasses } from "./shared-classes.ts";
 
 /** What the files in `bin` load. */
@@ -92,6 +93,7 @@ export async function writeBundle(manifest: Manifest, dist: string): Promise<str
   );
   cpSync(path.join(import.meta.dirname, "bin"), dist, { recursive: true });
   cpSync(path.join(import.meta.dirname, "../launch.cjs"), path.join(dist, "launch.cjs"));
+  writeManifest(dist, distManifest(manifest));
   await writeProbe(manifest, dist);
   const named = [...namesPassedTo("loadModule"), ...namesPassedTo("startWorker")];
   return writeEntries(manifest, [...PROGRAMS, ...named], dist);

@@ -1,10 +1,15 @@
-/** The package.json of the tarball, derived from the clone's, whose exports name source files. */
+/** The package.json of each published tarball, derived from that of the clone. */
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { bundleFileOf, PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
 
 type Table = Readonly<Record<string, string>>;
+
+/** Only the source file matters to the build. The export of package.json itself has none. */
+interface Export {
+  readonly "skein-source"?: string;
+}
 
 /** The fields of a package.json that the build reads. */
 export interface Manifest {
@@ -16,26 +21,15 @@ export interface Manifest {
   readonly engines: Table;
   readonly scripts?: Table;
   readonly bin?: Table;
-  /** In a clone, `types` is the source file, and `default` loads it (scripts/exports). */
-  readonly exports: Readonly<Record<string, { readonly types: string }>>;
+  readonly exports: Readonly<Record<string, Export>>;
   readonly dependencies?: Table;
   readonly optionalDependencies?: Table;
   readonly peerDependencies?: Table;
   readonly peerDependenciesMeta?: object;
 }
 
-/** The packages that bring a clone its Node, and that no user of the tarball gets (ADR 0001). */
-export const NODE_PACKAGE = /^node-(bin|darwin|linux|win)-/;
-
-/** What only a clone needs. The libraries under `dependencies` are in the bundle. */
-const CLONE_FIELDS = [
-  "private",
-  "scripts",
-  "dependencies",
-  "devDependencies",
-  "devEngines",
-  "overrides",
-];
+/** What only a clone needs. The build bundles the libraries, so they are `devDependencies`. */
+const CLONE_FIELDS = ["private", "scripts", "devDependencies", "devEngines", "overrides"];
 
 /** The exports that are also packages of their own. */
 const LIBRARIES = {
@@ -60,8 +54,7 @@ export function libraryManifests(server: Manifest): Manifest[] {
 
 /** The optional libraries that are not bundled, because they have native code. */
 export function nativeLibraries({ optionalDependencies = {} }: Manifest): Table {
-  const all = Object.entries(optionalDependencies);
-  return Object.fromEntries(all.filter(([name]) => !NODE_PACKAGE.test(name)));
+  return optionalDependencies;
 }
 
 /** Writes the package.json in `folder`. */
@@ -76,7 +69,19 @@ export function readManifest(folder = PACKAGE_ROOT): Manifest {
 
 /** The source files of the exports, as paths from the root. */
 export function exportedSources(manifest: Manifest): string[] {
-  return Object.values(manifest.exports).map(({ types }) => path.posix.normalize(types));
+  return sourcesByExport(manifest).map(([, source]) => path.posix.normalize(source));
+}
+
+function sourcesByExport({ exports }: Manifest): (readonly [name: string, source: string])[] {
+  return Object.entries(exports).flatMap(([name, { "skein-source": source }]) =>
+    source === undefined ? [] : [[name, source] as const],
+  );
+}
+
+/** The package.json in `dist`. It makes the declarations CommonJS, and names the build's commit. */
+export function distManifest({ version }: Manifest): object {
+  const git = spawnSync("git", ["rev-parse", "HEAD"], { cwd: PACKAGE_ROOT, encoding: "utf8" });
+  return { type: "commonjs", version, gitHead: git.status === 0 ? git.stdout.trim() : "unknown" };
 }
 
 /** The name in `dist` of an export's files, without the extension. */
@@ -86,7 +91,7 @@ export function stemOf(source: string): string {
 
 /** The package.json that users get. */
 export function packedManifest(manifest: Manifest): object {
-  const exports = Object.entries(manifest.exports).map(([name, { types: source }]) => {
+  const exports = sourcesByExport(manifest).map(([name, source]) => {
     const stem = `./dist/${stemOf(source)}`;
     const forms = {
       import: { types: `${stem}.d.mts`, default: `${stem}.mjs` },
@@ -96,11 +101,10 @@ export function packedManifest(manifest: Manifest): object {
   });
   const subpaths = exports.filter(([name]) => name !== ".");
   const main = new Map(exports).get(".")!.require;
-  const git = spawnSync("git", ["rev-parse", "HEAD"], { cwd: PACKAGE_ROOT, encoding: "utf8" });
   return {
     ...Object.fromEntries(Object.entries(manifest).filter(([key]) => !CLONE_FIELDS.includes(key))),
-    ...(manifest.optionalDependencies && { optionalDependencies: nativeLibraries(manifest) }),
-    type: "commonjs",
+    ...distManifest(manifest),
+    files: manifest.files.filter((name) => name !== "bin"),
     bin:
       manifest.bin &&
       Object.fromEntries(Object.keys(manifest.bin).map((name) => [name, `dist/${name}.cjs`])),
@@ -115,6 +119,5 @@ export function packedManifest(manifest: Manifest): object {
     },
     peerDependencies: { "@types/node": "*", ...manifest.peerDependencies },
     peerDependenciesMeta: { "@types/node": { optional: true }, ...manifest.peerDependenciesMeta },
-    gitHead: git.status === 0 ? git.stdout.trim() : "unknown",
   };
 }

@@ -10,8 +10,8 @@ import { packedManifest, readManifest, writeManifest } from "./manifest.ts";
 import { bundledComponents, type Component, LEGAL_FILES, noticesText } from "./notices.ts";
 import { copyTypes, emitDeclarations } from "./types.ts";
 
-/** Only the command that has the clone's lock uses this folder; see scripts/setup.cjs. */
-const STAGE = path.join(PACKAGE_ROOT, ".cache/packages");
+/** Each process has its own folder, so that several can build at once. */
+const STAGE = path.join(PACKAGE_ROOT, `.cache/packages-${process.pid}`);
 const DECLARATIONS = path.join(STAGE, "declarations");
 
 /** The files of the server's package, and the libraries that are bundled into it. */
@@ -25,7 +25,9 @@ export async function stageServer(): Promise<ServerPackage> {
   const manifest = readManifest();
   const folder = path.join(STAGE, "server");
   const dist = path.join(folder, "dist");
-  rmSync(STAGE, { recursive: true, force: true });
+  const removeStage = (): void => rmSync(STAGE, { recursive: true, force: true });
+  removeStage();
+  process.once("exit", removeStage);
   mkdirSync(dist, { recursive: true });
   await buildConsole();
   const components = bundledComponents(await writeBundle(manifest, dist));

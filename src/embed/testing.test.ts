@@ -37,11 +37,11 @@ test("the context of Deno.test is refused with the form for Deno", async () => {
   await assert.rejects(testCluster(context), /await using server = await testCluster\(\)/);
 });
 
-test("a member needs Node 26, or Bun or Deno if it is in memory", () => {
+test("a member needs Node 26.10, or Bun or Deno if it is in memory", () => {
   for (const storage of ["in memory", "on disk"] as const) {
-    for (const node of ["26.0.0", "100.0.0"]) requireMemberNode(storage, { node });
-    for (const node of ["20.19.0", "25.9.0"])
-      assert.throws(() => requireMemberNode(storage, { node }), /needs Node 26 or newer/);
+    for (const node of ["26.10.0", "100.0.0"]) requireMemberNode(storage, { node });
+    for (const node of ["20.19.0", "25.11.0", "26.9.0"])
+      assert.throws(() => requireMemberNode(storage, { node }), /needs Node 26.10 or newer/);
   }
   const bun = { node: "24.3.0", bun: "1.5.0" };
   requireMemberNode("in memory", bun);

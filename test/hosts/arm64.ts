@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import path from "node:path";
-import { readManifest } from "../../scripts/package/manifest.ts";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { oraclePath } from "../compat/oracles/oracles.ts";
 import { cleanEnv, Program, ROOT } from "../integration/program.ts";
@@ -52,8 +51,7 @@ async function prepare(): Promise<Share> {
     const platform = ["--cpu=arm64", "--os=linux", "--libc=glibc"];
     execute(["npm", "install", "--prefix", target, ...platform, files[0]!]);
     for (const file of files) rmSync(file);
-    const runtime = readManifest();
-    const node = `${NODE_PACKAGE}@${runtime.optionalDependencies![NODE_PACKAGE]}`;
+    const node = `${NODE_PACKAGE}@${process.versions.node}`;
     const archive = execute(["npm", "pack", "--silent", node], { cwd: scratch }).trim();
     mkdirSync(path.join(target, "node"));
     execute(["tar", "-xf", path.join(scratch, archive), "-C", `${target}/node`, "--strip=1"]);

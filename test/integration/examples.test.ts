@@ -53,7 +53,7 @@ async function runExamples(t: TestContext, program: ServerProgram): Promise<void
     const source = read(`examples/${name}`);
     assert.ok(source.includes("new Client()"), `${name} must use the default endpoint`);
     const own = source.replace("new Client()", `new Client({ endpoints: "${server.endpoint}" })`);
-    const args = ["--input-type=module-typescript", "--eval", own];
+    const args = ["--conditions=skein-source", "--input-type=module-typescript", "--eval", own];
     const child = spawn(process.execPath, args, { cwd: ROOT, env: cleanEnv() });
     t.after(() => child.kill("SIGKILL"));
     let output = "";

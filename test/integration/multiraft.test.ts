@@ -14,7 +14,8 @@ const EXAMPLE = path.join(ROOT, "examples/multiraft/cache.ts");
 test("the sharded cache is the one in the docs, and prints what its comments say", async () => {
   const source = readFileSync(EXAMPLE, "utf8");
   assert.ok(readFileSync(path.join(ROOT, "docs/reference/multiraft.md"), "utf8").includes(source));
-  const { stdout } = await promisify(execFile)(process.execPath, [EXAMPLE], { timeout: 120_000 });
+  const args = ["--conditions=skein-source", EXAMPLE];
+  const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 120_000 });
   const expected = [...source.matchAll(/^console\.log.* \/\/ (.*\n)/gm)].map(([, line]) => line);
   assert.equal(expected.length, 5);
   assert.equal(stdout, expected.join(""));

@@ -71,16 +71,15 @@ test("the example of raft-library.md catches a member up, though a snapshot is l
 test("another project that links the clone can import all three libraries", async () => {
   await withTempDir(async (cwd) => {
     writeFileSync(path.join(cwd, "package.json"), "{}");
-    execFileSync("npm", ["install", "--offline", "--no-audit", "--no-bin-links", ROOT], {
-      cwd,
-      stdio: "pipe",
-    });
+    const flags = ["--offline", "--no-audit", "--no-bin-links", "--ignore-scripts"];
+    execFileSync("npm", ["install", ...flags, ROOT], { cwd, stdio: "pipe" });
     const program = `
       import { startMember } from "skeindb";
       import { Client } from "skeindb/client";
       import { RawNode } from "skeindb/raft";
       console.log(startMember.name, Client.name, RawNode.name);`;
-    const output = execFileSync(process.execPath, ["-e", program], { cwd, encoding: "utf8" });
+    const args = ["--conditions=skein-source", "-e", program];
+    const output = execFileSync(process.execPath, args, { cwd, encoding: "utf8" });
     assert.equal(output, "startMember Client RawNode\n");
   });
 });

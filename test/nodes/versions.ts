@@ -7,10 +7,10 @@ import type { LongSize } from "../../scripts/test/long.ts";
 import { ROOT } from "../integration/program.ts";
 import { output } from "../package/programs.ts";
 
-/** The oldest Node on which the npm scripts of a clone can install the clone's own Node. */
-export const OLDEST_SETUP_NODE = "20.16.0";
+/** A Node that many distributions ship, and that the programs must refuse in one line. */
+export const REFUSED_NODE = "20.16.0";
 /** The oldest Node that the packages accept. */
-export const OLDEST_NODE = `${manifest.engines.node.slice(">=".length)}.0.0`;
+export const OLDEST_NODE = `${manifest.engines.node.slice(">=".length)}.0`;
 
 const SYSTEM = `${process.platform}-${process.arch}`;
 const PACKAGE = SYSTEM === "darwin-arm64" ? `node-bin-${SYSTEM}` : `node-${SYSTEM}`;

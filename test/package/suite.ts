@@ -10,9 +10,9 @@ import { build } from "rolldown";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { readManifest } from "../../scripts/package/manifest.ts";
 import { cleanEnv, withTempDir } from "../integration/program.ts";
-import { installNode, OLDEST_NODE, OLDEST_SETUP_NODE, serverVersions } from "../nodes/versions.ts";
+import { installNode, OLDEST_NODE, REFUSED_NODE, serverVersions } from "../nodes/versions.ts";
 import { DENO_PACKAGE, useTlsInDeno } from "./deno.ts";
-import { lintTarball } from "./lint.ts";
+import { lintTarballs } from "./lint.ts";
 import { checkCompiledCode, checkProbeLoads } from "./loads.ts";
 import { output, usePrograms } from "./programs.ts";
 import { RUNNER_PACKAGES, useRunner } from "./runners.ts";
@@ -20,6 +20,7 @@ import { walkFirstPages } from "./walk.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
 const { version, exports } = readManifest();
+const MODULES = Object.keys(exports).filter((name) => name !== "./package.json");
 export const NPM_INSTALL = ["npm", "install", "--prefer-offline", "--no-audit", "--no-fund"];
 const LIBRARIES = ["skeindb-client", "skeindb-raft"];
 const librariesIn = (release: string): string[] =>
@@ -103,14 +104,14 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
       }
     }
   },
-  "publint and attw find nothing": ({ tarball, release }) =>
-    Promise.all([tarball, ...librariesIn(release)].map(lintTarball)),
+  "publint and attw find nothing": ({ tarball, release, project }) =>
+    lintTarballs([tarball, ...librariesIn(release)], `${project}-linters`),
   "each library works alone, on the Node that it declares": async ({ project, release }) => {
     for (const [at, tarball] of librariesIn(release).entries()) {
       const dir = path.join(project, "..", LIBRARIES[at]!);
       mkdirSync(dir);
       await output(dir, ["tar", "-xzf", tarball, "--strip-components=1"]);
-      const script = `assert.equal(require("./package.json").engines.node, ">=26");
+      const script = `assert.equal(require("./package.json").engines.node, ">=26.10");
         import("${LIBRARIES[at]}").then((all) => assert.ok(all.Client ?? all.RawNode))`;
       await output(dir, [await installNode(OLDEST_NODE), "-e", script]);
     }
@@ -118,7 +119,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
   "the first pages work, and their package has the files of the release": async (setting) => {
     const { clone, tarball } = setting;
     const namesIn = (file: string) => output(clone, ["tar", "-tzf", file]);
-    await walkFirstPages(clone, await installNode(OLDEST_SETUP_NODE));
+    await walkFirstPages(clone, await installNode(OLDEST_NODE));
     assert.equal(await namesIn(path.basename(tarball)), await namesIn(tarball));
     assert.deepEqual(readManifest(clone), readManifest(ROOT), "package.json is unchanged");
   },
@@ -126,7 +127,7 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     usePrograms(path.join(project, "node_modules/.bin"), path.join(project, "run"), cleanEnv()),
   "a probe loads only what it needs": ({ project }) => checkProbeLoads(project),
   "import and require give the same objects": ({ project }) =>
-    output(project, [process.execPath, "-e", loadExports(Object.keys(exports))]),
+    output(project, [process.execPath, "-e", loadExports(MODULES)]),
   "a program compiles under strict tsc, and embeds a member": async ({ project }) => {
     for (const file of ["esm.mts", "cjs.cts"]) {
       cpSync(path.join(import.meta.dirname, "consumer.ts"), path.join(project, file));
@@ -149,14 +150,14 @@ const CHECKS: Readonly<Record<string, (setting: Setting) => Promise<unknown>>> =
     assert.equal(await output(path.dirname(file), [process.execPath, file, "data"]), "done\n");
   },
   "on Node 20, the programs and a member ask for a newer one": async ({ project }) => {
-    const node = await installNode(OLDEST_SETUP_NODE);
+    const node = await installNode(REFUSED_NODE);
     const uses = [
       ...["skein", "skeinctl", "skeinutl"].map((name) => [`node_modules/.bin/${name}`]),
       ["-e", 'require("skeindb").startMember({ dataDir: "old" })'],
       ["-e", 'require("skeindb/testing").testCluster()'],
     ];
     for (const args of uses) {
-      await assert.rejects(output(project, [node, ...args]), /needs Node 26 or newer/);
+      await assert.rejects(output(project, [node, ...args]), /needs Node 26.10 or newer/);
     }
   },
   "the oldest Node runs node:test with members in memory": async ({ project }) =>

@@ -15,7 +15,7 @@ const PAGES = [
 /** A command by which a page installs a package from the registry. */
 const DOWNLOAD = /(?<=^npm install )\w[\w-]*$/gm;
 
-/** The user's machine has only the old `node`. Writes into folders beside `clone`. */
+/** The user's machine has only this `node`. Writes into folders beside `clone`. */
 export async function walkFirstPages(clone: string, node: string): Promise<void> {
   const pages = PAGES.map((page) => path.join(clone, page));
   const text = pages.map((page) => readFileSync(page, "utf8")).join("");

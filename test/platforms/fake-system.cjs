@@ -66,8 +66,7 @@ function fakeAlpine() {
       : readFileSync(file, ...rest);
 }
 
-// Node 20 lacks `getCallSites`. It only runs npm and the setup, which must install for Linux.
-if (system === "macos" && getCallSites !== undefined) fakeMacOs();
+if (system === "macos") fakeMacOs();
 if (system === "alpine") fakeAlpine();
 if (option === "no-ffi") {
   changeArguments(process, "getBuiltinModule", (id) => [id === "node:ffi" ? "node:none" : id]);

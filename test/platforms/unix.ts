@@ -9,7 +9,6 @@ import type { LockKind } from "../../src/platform/disk.ts";
 import { tryLock } from "../../src/platform/node/disk/lock.ts";
 import { cleanEnv, Program, ROOT } from "../integration/program.ts";
 import { ANY_PORT_URL, freePort } from "../integration/server-process.ts";
-import { installNode, OLDEST_NODE } from "../nodes/versions.ts";
 import type { Scenario } from "./scenario.ts";
 
 /** Debian's BusyBox is built without `flock`. Like Alpine's, this one knows only short options. */
@@ -99,8 +98,7 @@ export const UNIX_SCENARIOS: readonly Scenario[] = [
   },
   {
     name: "faked macOS, no node:ffi: a data directory is locked through the package",
-    run: async ({ dir }) =>
-      useDataDirectory(await installNode(OLDEST_NODE), "macos", dir, BY_THE_PACKAGE),
+    run: ({ dir }) => useDataDirectory(process.execPath, "macos,no-ffi", dir, BY_THE_PACKAGE),
   },
   {
     name: "faked Alpine: a data directory has the locks of Linux",

@@ -79,10 +79,7 @@ const SCENARIOS: Readonly<Record<string, (machine: WineMachine) => Promise<void>
     const given = ["a&echo", "b|c", "d>e", "h i&j", "(k)"];
     writeFileSync(`${machine.clone}/args.cjs`, 'console.log(process.argv.slice(2).join(";"))');
     const words = `run -s node -- args.cjs ${given.map((arg) => `"${arg}"`).join(" ")}`;
-    const early = machine.npm(words, "docs");
-    assert.equal(await early.exitCode, 1);
-    assert.match(early.output(), /skein: run your first npm command in the top folder.*\s*$/);
-    for (const folder of [".", "docs"]) {
+    for (const folder of ["docs", "."]) {
       const lines = (await machine.succeeds(words, folder)).trim().split(/\r?\n/);
       assert.equal(lines.at(-1), given.join(";"), folder);
     }

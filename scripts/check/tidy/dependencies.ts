@@ -1,4 +1,3 @@
-import { NODE_PACKAGE } from "../../package/manifest.ts";
 import type { Finding, Project, SourceFile } from "./project.ts";
 import { isTest } from "./project.ts";
 
@@ -25,7 +24,7 @@ export function checkDependencies(project: Project): readonly Finding[] {
   const namesIn = (section: string): string[] => Object.keys(manifest[section] ?? {});
   const runtime = [...namesIn("dependencies"), ...namesIn("optionalDependencies")];
   const unused = [
-    ...runtime.filter((name) => !NODE_PACKAGE.test(name) && !isNamedIn(product, name)),
+    ...runtime.filter((name) => !isNamedIn(product, name)),
     ...namesIn("devDependencies").filter(
       (name) =>
         !imported.has(name) &&

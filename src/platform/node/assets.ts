@@ -48,7 +48,9 @@ export function readAsset(name: string): Buffer | undefined {
 
 /** Skein's version. A package or executable also knows the commit that it was built from. */
 export function ownManifest(): { readonly version: string; readonly gitHead?: string } {
-  return JSON.parse(String(readAsset("package.json"))) as { version: string };
+  return JSON.parse(String(readAsset(IS_BUNDLE ? "dist/package.json" : "package.json"))) as {
+    version: string;
+  };
 }
 
 /** The file in `dist` of a source file or library: `src/a/b.ts` is in `a-b.cjs`. */

@@ -1,5 +1,5 @@
-// System calls that Node has no API for, made through `node:ffi`. That module is experimental and
-// early releases of Node 26 lack it, so every caller has a fallback.
+// System calls that Node has no API for, made through `node:ffi`. That module is experimental, and
+// we use it only on some systems, so every caller must handle its absence.
 
 import { withoutWarnings } from "./warnings.ts";
 
@@ -26,6 +26,7 @@ const SIGNATURES = {
   mincore: { arguments: ["u64", "u64", "pointer"], return: "i32" },
   mmap: { arguments: ["u64", "u64", "i32", "i32", "i32", "i64"], return: "i64" },
   munmap: { arguments: ["u64", "u64"], return: "i32" },
+  prctl: { arguments: ["i32", "u64"], return: "i32" },
   signal: { arguments: ["i32", "u64"], return: "i64" },
   socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
   sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },

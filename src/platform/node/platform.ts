@@ -41,8 +41,8 @@ export interface NodePlatform extends Platform {
   close(): void;
 }
 
-/** The oldest major version of Node that runs a member, as in `engines` of package.json. */
-const OLDEST_NODE = 26;
+/** The oldest Node that runs a member, as in `engines` of package.json. */
+const OLDEST_NODE = { major: 26, minor: 10 };
 
 /**
  * Checks that this runtime can run a member. npm only warns of a Node that is too old.
@@ -54,10 +54,11 @@ export function requireMemberNode(
 ): void {
   if (storage === "on disk") requireNodeForDisk(versions);
   // Bun and Deno name a version of Node that says little about them.
-  if (otherRuntime(versions) !== undefined || parseInt(versions.node, 10) >= OLDEST_NODE) return;
-  throw new Error(
-    `a Skein member needs Node ${OLDEST_NODE} or newer, and this is ${versions.node}`,
-  );
+  if (otherRuntime(versions) !== undefined) return;
+  const [major = 0, minor = 0] = versions.node.split(".").map(Number);
+  if ((major - OLDEST_NODE.major || minor - OLDEST_NODE.minor) >= 0) return;
+  const oldest = `${OLDEST_NODE.major}.${OLDEST_NODE.minor}`;
+  throw new Error(`a Skein member needs Node ${oldest} or newer, and this is ${versions.node}`);
 }
 
 function otherRuntime(versions: object): string | undefined {

@@ -1,3 +1,0 @@
-import { load } from "./load.cjs";
-
-export const { testCluster, testMember } = load("src/embed/testing.ts");
