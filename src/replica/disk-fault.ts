@@ -56,8 +56,8 @@ const FAULTS: Readonly<Record<string, DiskFault>> = {
     kind: "other",
     remedy:
       "The file cannot be locked against a second server. Choose a local file system with " +
-      "--data-dir, or start the lock service of NFS. On a local one, install the npm package " +
-      "fs-native-extensions, or on Linux either util-linux or perl.",
+      "--data-dir, or start the lock service of NFS. On a local one, use a Node that has " +
+      "node:ffi, or on macOS and Windows install the npm package fs-native-extensions.",
   },
   ENOTSUP: {
     kind: "other",

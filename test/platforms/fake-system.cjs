@@ -58,12 +58,6 @@ function fakeMacOs() {
 function fakeAlpine() {
   // By this file, fs-native-extensions decides that none of its libraries fits.
   changeArguments(fs, "existsSync", (file) => [file === "/etc/alpine-release" ? "/" : file]);
-  // By the libraries of its process, Skein decides that it runs on musl.
-  const { readFileSync } = fs;
-  fs.readFileSync = (file, ...rest) =>
-    file === "/proc/self/maps"
-      ? Buffer.from("/lib/ld-musl-x86_64.so.1\n")
-      : readFileSync(file, ...rest);
 }
 
 if (system === "macos") fakeMacOs();

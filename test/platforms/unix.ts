@@ -1,8 +1,7 @@
 // A member with a data directory on a faked macOS, on a faked Alpine, and on a real Node for musl.
-// None of them finds Perl, and macOS finds no `flock`. Elsewhere it acts as that of BusyBox.
 
 import assert from "node:assert/strict";
-import { closeSync, globSync, mkdirSync, openSync, writeFileSync } from "node:fs";
+import { closeSync, globSync, openSync } from "node:fs";
 import path from "node:path";
 import { Client } from "../../src/client/index.ts";
 import type { LockKind } from "../../src/platform/disk.ts";
@@ -11,12 +10,6 @@ import { cleanEnv, Program, ROOT } from "../integration/program.ts";
 import { ANY_PORT_URL, freePort } from "../integration/server-process.ts";
 import type { Scenario } from "./scenario.ts";
 
-/** Debian's BusyBox is built without `flock`. Like Alpine's, this one knows only short options. */
-const BUSYBOX_FLOCK = `#!/bin/sh
-[ "$*" = "-x -n 3" ] && exec /usr/bin/flock "$@"
-echo "flock: unrecognized option: $1" >&2
-exit 1
-`;
 /** A busy machine must not fail a request. */
 const REQUEST_TIMEOUT_MS = 60_000;
 
@@ -33,14 +26,9 @@ function isHeld(file: string, kind: LockKind): boolean {
   }
 }
 
-function environmentOf(fake: Fake, dir: string): NodeJS.ProcessEnv {
-  const bin = path.join(dir, "bin");
-  mkdirSync(bin);
-  if (!fake.startsWith("macos")) {
-    writeFileSync(path.join(bin, "flock"), BUSYBOX_FLOCK, { mode: 0o755 });
-  }
+function environmentOf(fake: Fake): NodeJS.ProcessEnv {
   const preload = path.join(import.meta.dirname, "fake-system.cjs");
-  return cleanEnv({ PATH: bin, FAKE_SYSTEM: fake, NODE_OPTIONS: `--require "${preload}"` });
+  return cleanEnv({ PATH: "/nowhere", FAKE_SYSTEM: fake, NODE_OPTIONS: `--require "${preload}"` });
 }
 
 /**
@@ -53,7 +41,7 @@ async function useDataDirectory(
   dir: string,
   locks: { readonly db: LockKind; readonly wal: LockKind },
 ): Promise<void> {
-  const env = environmentOf(fake, dir);
+  const env = environmentOf(fake);
   const dataDir = path.join(dir, "data");
   const url = `http://127.0.0.1:${await freePort()}`;
   const programs: Program[] = [];
@@ -105,13 +93,12 @@ export const UNIX_SCENARIOS: readonly Scenario[] = [
     run: ({ dir }) => useDataDirectory(process.execPath, "alpine", dir, AS_ON_LINUX),
   },
   {
-    // The fake has glibc, which does not load the library that a member prepares for musl.
     name: "faked Alpine with no way to lock: a member says so, and takes no weaker lock",
     isInCi: true,
     run: ({ dir }) =>
       assert.rejects(
         useDataDirectory(process.execPath, "alpine,no-ffi", dir, AS_ON_LINUX),
-        /the program ended.*no way to lock a file/s,
+        /the program ended.*use a Node that has node:ffi/s,
       ),
   },
   {

@@ -10,8 +10,6 @@ import { HAS_SIGNALS } from "./system.ts";
 
 const AF_UNIX = 1;
 const SOCK_DGRAM = 2;
-/** `systemd-notify` itself waits this long for systemd. */
-const NOTIFY_TIMEOUT_MS = 5000;
 
 /**
  * Ends the process at once; the caller must have flushed its output. `process.exit` first joins all
@@ -63,26 +61,21 @@ export function notifyReady(logger: Logger): void {
   if (!path) return;
   logger.log("info", "notifying init daemon", {});
   try {
-    // By default systemd accepts the message only from the main process.
-    if (!sendDatagram(path, Buffer.from("READY=1"))) {
-      const { execFileSync } = process.getBuiltinModule("node:child_process");
-      execFileSync("systemd-notify", ["--ready"], { stdio: "ignore", timeout: NOTIFY_TIMEOUT_MS });
-    }
+    sendDatagram(path, Buffer.from("READY=1"));
     logger.log("info", "successfully notified init daemon", {});
   } catch (error) {
     logger.log("error", "failed to notify systemd for readiness", { error: String(error) });
   }
 }
 
-/** Returns false if this Node cannot use unix datagram sockets. "@" starts an abstract name. */
-function sendDatagram(path: string, message: Uint8Array): boolean {
+/** Node has no unix datagram sockets. "@" starts an abstract name. */
+function sendDatagram(path: string, message: Uint8Array): void {
   const fd = callLibc("socket", AF_UNIX, SOCK_DGRAM, 0);
-  if (fd === null) return false;
+  if (fd === null) throw new Error("this needs node:ffi on Linux");
   try {
     const address = Buffer.from(`\0\0${path.replace(/^@/u, "\0")}`);
     address.writeUInt16LE(AF_UNIX);
     callLibc("sendto", fd, message, BigInt(message.length), 0, address, address.length);
-    return true;
   } finally {
     closeSync(fd);
   }

@@ -81,7 +81,7 @@ export function lockSegment(disk: Disk, file: FileId, path: string): void {
     file: path,
     offset: -1,
     remedy:
-      "Use a file system that supports locks. If this one does, install perl, util-linux or " +
-      "the package fs-native-extensions.",
+      "Use a file system that supports locks. If this one does, use a Node that has node:ffi, " +
+      "or install the npm package fs-native-extensions.",
   });
 }
