@@ -19,6 +19,8 @@ export interface World {
   readonly hashSeed: number;
   /** Resolves after `delayMs`. */
   sleep(delayMs: number): Promise<void>;
+  /** The words that run this tool, if `skeinutl` may not be on the PATH. */
+  readonly ownCommand?: readonly string[];
   /** The place that a path names, without links and `..`. A simulated disk has neither. */
   readonly resolvePath?: (path: string) => string;
   /** Has a temporary directory removed if the process dies before the result is disposed. */

@@ -122,8 +122,8 @@ const SCENARIOS: Readonly<Record<string, (machine: WineMachine) => Promise<void>
     await inside.saw(/is inside/);
     const report = await machine.succeeds(`${recover} "${result}"`);
     assert.match(report, /file modes.*consistent/is);
-    const [, printed] = /^ {2}npm (run -s skeinutl -- snapshot restore .*?)\r?$/m.exec(report)!;
-    await machine.succeeds(printed!);
+    const [, printed] = /^ {2}node .*bin.skeinutl"? (snapshot restore .*?)\r?$/m.exec(report)!;
+    await machine.succeeds(`run skeinutl -- ${printed}`);
     await damaged.withEtcd(() => assert.equal(damaged.get("key-19"), "value-19"));
   },
 

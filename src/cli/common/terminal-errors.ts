@@ -13,23 +13,13 @@ export function isReadByPerson(own: "skein" | "skeinctl" | "skeinutl"): boolean 
 }
 
 /**
- * The npm command that runs each program in a git clone, where the programs are not on the PATH.
- */
-const NPM_COMMANDS: Readonly<Record<string, string>> = {
-  skein: "npm start",
-  skeinctl: "npm run skeinctl",
-  skeinutl: "npm run skeinutl",
-};
-
-/**
  * Returns `command` in quotes, as the user should type it. If one of our npm scripts has started
- * this process, that is the npm form, such as `npm run skeinctl -- get`.
+ * this process, the programs are not on the PATH but in the clone's `bin`.
  */
 export function typed(command: string, env = process.env): string {
   const isScript = /^(start|skeinctl|skeinutl)$/.test(env["npm_lifecycle_event"] ?? "");
-  if (!isScript || env["npm_package_name"] !== "skeindb") return `'${command}'`;
-  const [program, ...args] = command.split(" ");
-  return `'${[NPM_COMMANDS[program!], ...(args.length > 0 ? ["--", ...args] : [])].join(" ")}'`;
+  const isInClone = isScript && env["npm_package_name"] === "skeindb";
+  return isInClone ? `'node bin/${command}'` : `'${command}'`;
 }
 
 /** The line that refers to the help of `command`, such as `skeinctl member add`. */

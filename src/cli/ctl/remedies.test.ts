@@ -67,9 +67,9 @@ test("a time-out after a redirect ends with the member's cause, and refers to th
   assert.match(remedyLine(text, "skeinctl put", REMEDIES), /doctor/);
 });
 
-test("under an npm script of a clone, remedies name the scripts", () => {
+test("under an npm script of a clone, remedies name its programs", () => {
   const env = { npm_lifecycle_event: "start", npm_package_name: "skeindb" };
-  assert.equal(typed("skein", env), "'npm start'");
-  assert.equal(typed("skeinctl get --help", env), "'npm run skeinctl -- get --help'");
+  assert.equal(typed("skein", env), "'node bin/skein'");
+  assert.equal(typed("skeinctl get --help", env), "'node bin/skeinctl get --help'");
   assert.equal(typed("skein", { ...env, npm_package_name: "app" }), "'skein'");
 });

@@ -1,6 +1,7 @@
 import { createHash, randomBytes } from "node:crypto";
+import path from "node:path";
 import type { World } from "../../offline/world.ts";
-import { ownManifest } from "../../platform/node/assets.ts";
+import { ownManifest, PACKAGE_ROOT } from "../../platform/node/assets.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { NodeClock } from "../../platform/node/clock.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
@@ -17,6 +18,8 @@ import { isReadByPerson } from "../common/terminal-errors.ts";
 
 const STDOUT = 1;
 const STDERR = 2;
+/** The program in a clone. Advice never runs it through npm, whose cache is unsafe for root. */
+const IN_CLONE = path.join(PACKAGE_ROOT, "bin", "skeinutl");
 
 function newDigest(): Digest {
   const hash = createHash("sha256");
@@ -38,6 +41,7 @@ export function realWorld(disk = new NodeDisk()): World {
     sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
     resolvePath,
     removeAfterExit,
+    ...(process.argv[1] === IN_CLONE && { ownCommand: ["node", withSlashes(IN_CLONE)] }),
   };
 }
 

@@ -141,7 +141,7 @@ class Rescue {
       return execute(["bash", "-ec", `dir=${dir}\n${moved}`], { cwd: ROOT });
     };
     const recover = (flags: string): string => {
-      const tool = { "skeinutl recover": `npm run -s skeinutl -- recover${flags}` };
+      const tool = { "skeinutl recover": `bin/skeinutl recover${flags}` };
       return inClone(this.#guide.commands(STEPS.recover, tool));
     };
     assert.doesNotMatch(recover(""), /snapshot restore/, "a partial result is not written unasked");

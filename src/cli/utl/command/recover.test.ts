@@ -161,17 +161,10 @@ test("the printed flags recover the state of a server that ran on a short WAL", 
   assert.match((await run(worldWith(files), `${RECOVER} ${flags}`)).text, /keys: 30,.*Written/s);
 });
 
-test("in a clone, the printed command goes through npm", async () => {
+test("in a clone, the printed command runs the program directly", async () => {
   const world = worldWith({ db: fill(new Recording(), 5).commit() });
-  const { text } = await run({ ...world, env: { npm_lifecycle_event: "skeinutl" } }, RECOVER);
-  assert.match(text, /^ {2}npm run -s skeinutl -- snapshot restore /m);
-});
-
-test("the printed command keeps npm's cache switched off", needs("a POSIX shell"), async () => {
-  const world = worldWith({ db: fill(new Recording(), 5).commit() });
-  const env = { npm_lifecycle_event: "skeinutl", NODE_DISABLE_COMPILE_CACHE: "1" };
-  const { text } = await run({ ...world, env }, RECOVER);
-  assert.match(text, /^ {2}env NODE_DISABLE_COMPILE_CACHE=1 npm run -s skeinutl -- snapshot /m);
+  const { text } = await run({ ...world, ownCommand: ["node", "/clone/bin/skeinutl"] }, RECOVER);
+  assert.match(text, /^ {2}node \/clone\/bin\/skeinutl snapshot restore /m);
 });
 
 test("a wrong path is answered with the flag to correct", async () => {

@@ -100,15 +100,9 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const suffix = world.hashSeed.toString(16).padStart(8, "0");
   const isBare = isBareDatabase(world, dataDir);
   const hasMember = isBare || world.disk.existsSync(`${dataDir}/member`);
-  // A clone has no `skeinutl` on the PATH.
-  const isFromNpm = world.env["npm_lifecycle_event"] === "skeinutl";
-  // Root switches npm's cache off, because another user can plant code in it.
-  const avoidsCache = USER_SHELL === "sh" && world.env["NODE_DISABLE_COMPILE_CACHE"] !== undefined;
-  const npm = avoidsCache ? ["env", "NODE_DISABLE_COMPILE_CACHE=1", "npm"] : ["npm"];
-  const tool = isFromNpm ? [...npm, "run", "-s", "skeinutl", "--"] : ["skeinutl"];
   const commands = restoreCommands(report, {
     shell: USER_SHELL,
-    tool,
+    tool: world.ownCommand ?? ["skeinutl"],
     dataDir: isBare ? null : originalOf(dataDir),
     walDir: walDir || originalWalOf(world.disk, dataDir),
     keyFlags,
