@@ -34,7 +34,8 @@ test("an untested V8 gets all options but those that it refuses", needs("exec"),
 
 test("an old Node is refused with a remedy", () => {
   for (const version of ["20.20.2", "25.11.0", "26.9.0"]) {
-    const line = `skein: needs Node 26.10 or newer, and this is ${version}. Install a newer Node.\n`;
-    assert.throws(() => argumentsFor("node", version), { stderr: line });
+    const cause = `skein: needs Node 26.10 or newer, and this is ${version}.`;
+    const stderr = `${cause} Install a newer Node.\n`;
+    assert.throws(() => argumentsFor("node", version), { stderr });
   }
 });

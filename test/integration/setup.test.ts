@@ -77,7 +77,7 @@ test("a failed install says so, and the next command repairs it", OPTIONS, async
 });
 
 test("SIGTERM to npm reaches the program", OPTIONS, async (t) => {
-  const program = `process.on("SIGTERM", () => process.stdout.write("stopped", () => process.exit()));
+  const program = `process.on("SIGTERM", () => process.exit(console.log("stopped")));
     setTimeout(() => {}, 60_000);
     console.log("running");`;
   const npm = newClone(t, program).start("exec npm test -s");

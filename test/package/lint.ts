@@ -6,7 +6,7 @@ const PUBLINT = path.join(import.meta.dirname, "../../node_modules", "publint", 
 /** This tool brings a second TypeScript, so only the suite installs it, and no clone does. */
 const ATTW = "@arethetypeswrong/cli@0.18.6";
 
-/** Rejects, with the tool's output, if publint or attw has any finding. Creates the folder `dir`. */
+/** Rejects, with the tool's output, if publint or attw has any finding. Creates `dir`. */
 export async function lintTarballs(tarballs: readonly string[], dir: string): Promise<void> {
   mkdirSync(dir);
   await output(dir, ["npm", "install", "--prefer-offline", "--ignore-scripts", "--prefix=.", ATTW]);
