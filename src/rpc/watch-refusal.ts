@@ -1,6 +1,13 @@
-// How a member and the gRPC proxy refuse a watcher for their load, which etcd never does.
+// How a member and the gRPC proxy refuse or revoke a watcher where etcd never does.
+import { CODE_NAMES } from "../wire/grpc/status.ts";
 import type { WireError } from "./errors.ts";
+import { repeatingClientOf } from "./redirect-status.ts";
 import { type CallId, Code, type ReplySink } from "./rpc.ts";
+
+const NO_LONGER_PERMITTED: WireError = {
+  code: Code.unavailable,
+  message: "skein: the watch is no longer permitted",
+};
 
 /**
  * Returns the status that must end the whole Watch call in place of a refusal with `reason`, or
@@ -17,4 +24,28 @@ export function statusForRefusal(
   const agent = sink.metadata(callId, "user-agent");
   const noticesRefusal = agent === undefined || /grpc-go\/|grpc-java|skein-client/u.test(agent);
   return noticesRefusal ? null : { code: Code.resourceExhausted, message: reason };
+}
+
+/**
+ * Returns the status that must end a Watch call whose watchers have all lost their permission.
+ * `cancelAll` sends their cancellations first. That alone is not enough: Python's client ignores them.
+ *
+ * etcd's Go client would close the channels without an error, so it gets no cancellations. After
+ * Unavailable it logs in if it can, watches again, and reports a refusal as an error.
+ */
+export function revokeWatchCall(
+  sink: Pick<ReplySink, "metadata">,
+  callId: CallId,
+  denial: WireError,
+  cancelAll: () => void,
+): WireError {
+  const client = repeatingClientOf(sink, callId);
+  if (client === "go" || client === "old-go") return NO_LONGER_PERMITTED;
+  cancelAll();
+  return denial;
+}
+
+/** The `cancel_reason` for an error, in etcd's form. Clients parse this text. */
+export function cancelReasonOf({ code, message }: WireError): string {
+  return `rpc error: code = ${CODE_NAMES[code]} desc = ${message}`;
 }

@@ -35,7 +35,7 @@ const ALL_KEYS: ReadAccess = {
   verdict: () => null,
   loginOf: () => null,
   mayWatchAgain: () => true,
-  checkUser: () => null,
+  recheck: () => null,
 };
 
 /**

@@ -4,6 +4,7 @@ import { pollPeers } from "./cluster/peer-poll.ts";
 import type { SomeHandlers } from "./key-space.ts";
 import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import type { Call, Handler, RpcService, Wait } from "../rpc/call.ts";
+import { REVOKING_ENTRIES } from "./auth/access-control.ts";
 import { AuthService } from "./auth/auth-service.ts";
 import { ChangeStreams } from "./changes/change-streams.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
@@ -141,6 +142,11 @@ export class Service implements RpcService {
   /** See `ApplyResults.auth`. */
   authApplied(requestId: number, request: AuthRequest, index: number): void {
     if (request.case === "authDisable") this.shared.access.waiveAll();
+    // This runs before the next entry is applied, so a revoked reader gets no later event.
+    if (REVOKING_ENTRIES.has(request.case)) {
+      this.watch.cancelDenied();
+      this.locks.elections.endDeniedObservers();
+    }
     this.#parts.auth.applied(requestId, request, index);
   }
 

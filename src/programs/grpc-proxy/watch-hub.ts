@@ -2,8 +2,8 @@
 //
 // Every subscription begins with a feed of its own, created with its own token. So the member, not
 // the proxy, decides who may watch what. Once that feed has caught up, it merges with the shared
-// feed of the same range: the one that is further behind takes all subscriptions, and each of them
-// skips the revisions that it has had.
+// feed of the same range and user: the one that is further behind takes all subscriptions, and each
+// of them skips the revisions that it has had.
 //
 // A feed leaves a slow member through a successor, which is a feed at another member. The
 // subscriptions change over only when the successor delivers. If that member refuses the token, or
@@ -11,6 +11,7 @@
 // no redirects, and requires a leader only if its clients do.
 //
 // Invariant: a subscription joins a shared feed only after a member accepted its own token.
+// Invariant: a feed serves one user, so a member that cancels it ends exactly the revoked watches.
 // Invariant: no subscription outlives a restart of all members without a new check of its token.
 // Invariant: a subscription gets each event from its start revision on exactly once, in order.
 // Invariant: no subscription moves back to a feed that a slow client has held back.
@@ -68,7 +69,7 @@ export interface Subscriber {
   onEvents(events: Events, first: number): void;
   /** The feed has had all events up to the header's revision. */
   onProgress(header: pb.ResponseHeader, isPeriodic: boolean): void;
-  /** The member refused the watch (`created` is set), or has compacted its revisions. */
+  /** The member refused the watch (`created` is set), has revoked it, or has compacted its revisions. */
   onCanceled(response: pb.WatchResponse): void;
   /** The call to the member has ended. */
   onLost(error: WireError): void;
@@ -217,7 +218,7 @@ interface Move {
 class Feed implements UpstreamHandler {
   readonly subscriptions = new Set<FeedSubscription>();
   readonly call: UpstreamCall;
-  /** Names what the feed watches. Only feeds with equal keys merge. */
+  /** Names what the feed watches, and for whom. Only feeds with equal keys merge. */
   readonly key: string;
   /** The first revision that the member has not reported on. */
   next: number;
@@ -251,7 +252,10 @@ class Feed implements UpstreamHandler {
     // NOPUT and NODELETE. Members ignore other numbers.
     const filters = [0, 1].filter((filter) => spec.filters.includes(filter));
     const range = byteText(key) + byteText(rangeEnd);
-    this.key = `${caller.needsLeader} ${prevKv} ${filters.join()} ${key.length} ${range}`;
+    // The proxy knows the user only if the token comes from a login through it.
+    const user = caller.caller?.user ?? null;
+    const identity = JSON.stringify(user === null ? { token: caller.token } : { user });
+    this.key = `${identity} ${caller.needsLeader} ${prevKv} ${filters.join()} ${key.length} ${range}`;
     this.#hub = hub;
     this.#spec = { key, rangeEnd, prevKv, filters };
     this.#startRevision = this.next = startRevision;
@@ -349,7 +353,7 @@ class Feed implements UpstreamHandler {
 
   /**
    * The callers as which a successor may act, the latest first. A member has accepted each of them
-   * for this watch. But a token may have expired since, and a user may have lost its permission.
+   * for this watch. But a token may have expired since.
    */
   #callersFor(subscriptions: readonly FeedSubscription[]): Metadata[] {
     const byToken = new Map<string | undefined, Metadata>();

@@ -9,7 +9,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
-import { statusForRefusal } from "../../rpc/watch-refusal.ts";
+import { cancelReasonOf, revokeWatchCall, statusForRefusal } from "../../rpc/watch-refusal.ts";
 import { type Stream, TOO_MANY_REQUESTS } from "./handlers.ts";
 import { ResponseQueue, type ResponseQueues } from "./response-queue.ts";
 import { headerOf } from "./range-cache.ts";
@@ -42,6 +42,8 @@ const TRANSIENT: readonly Code[] = [
   Code.deadlineExceeded,
   Code.resourceExhausted,
 ];
+/** The errors with which a member cancels a running watcher. */
+const DENIALS = [WIRE_ERRORS.permissionDenied, WIRE_ERRORS.userEmpty, WIRE_ERRORS.invalidAuthToken];
 /** Begins the `cancel_reason` of a limit. Our client then takes the end for no compaction. */
 const LIMIT_STATUS = "rpc error: code = ResourceExhausted desc = ";
 const REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream";
@@ -92,7 +94,8 @@ export class ProxyWatchStream implements Stream {
     const request = pb.decodeWatchRequest(message, 0, message.length);
     const { requestUnion: union } = request;
     const filters = union?.case === "createRequest" ? union.value.filters.length : 0;
-    const bytes = WATCHER_BYTES + KEY_COPIES * message.length + FILTER_BYTES * filters;
+    const copiedBytes = KEY_COPIES * message.length + (this.metadata.token?.length ?? 0);
+    const bytes = WATCHER_BYTES + copiedBytes + FILTER_BYTES * filters;
     if (!this.context.memory.tryTakeFor(this.#callId, bytes)) {
       return this.responses.abort(TOO_MANY_REQUESTS);
     }
@@ -152,6 +155,14 @@ export class ProxyWatchStream implements Stream {
       this.send({ header, watchId: NO_WATCH_ID, created: true, canceled: true, cancelReason });
     }
     this.#advance();
+  }
+
+  /** A member has cancelled the watcher, because it has lost its permission. */
+  revoked({ id }: Watcher, denial: WireError): void {
+    const cancel = (): void => this.#cancel(id, cancelReasonOf(denial));
+    if (this.#watchers.size > 1 || this.#creating !== null) return cancel();
+    const { calls } = this.context.responseQueues;
+    this.responses.finish(revokeWatchCall(calls, this.#callId, denial, cancel));
   }
 
   /** Answers the client's progress request, once the feeds of all watchers have answered. */
@@ -214,14 +225,14 @@ export class ProxyWatchStream implements Stream {
     this.context.responseQueues.calls.holdInput(this.#callId, this.#isInputHeld);
   }
 
-  #cancel(watchId: bigint): void {
+  #cancel(watchId: bigint, cancelReason = ""): void {
     const watcher = this.#watchers.get(watchId);
     if (watcher === undefined) return;
     this.#watchers.delete(watchId);
     this.#awaitingProgress.clear();
     watcher.stop();
     this.#release(watcher.bytes);
-    this.send({ header: watcher.header, watchId, canceled: true });
+    this.send({ header: watcher.header, watchId, canceled: true, cancelReason });
   }
 
   /** Visits the watchers at most once per event-loop iteration. */
@@ -414,7 +425,9 @@ class Watcher implements Subscriber, LimitedWatcher {
     }
     if (response.created) return this.#stream.giveUp(this.#request.key, response.cancelReason);
     this.stop();
-    this.#stream.send({ ...response, watchId: this.id });
+    const denial = DENIALS.find((error) => cancelReasonOf(error) === response.cancelReason);
+    if (denial === undefined) this.#stream.send({ ...response, watchId: this.id });
+    else this.#stream.revoked(this, denial);
   }
 
   onLost(error: WireError): void {

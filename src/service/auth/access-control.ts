@@ -44,6 +44,16 @@ const REFUSALS: ReadonlyMap<RequestError, string> = new Map([
   ["permissionDenied", "permission_denied"],
 ]);
 
+/** The entries that can take a read permission away. A grant replaces the one on the same range. */
+export const REVOKING_ENTRIES: ReadonlySet<AuthorizedRequest["case"]> = new Set([
+  "authEnable",
+  "authUserDelete",
+  "authUserRevokeRole",
+  "authRoleDelete",
+  "authRoleGrantPermission",
+  "authRoleRevokePermission",
+]);
+
 /** True if repeating the call with the same credential cannot help. */
 export function isRefusal({ message }: WireError): boolean {
   return isAuthRefusal(message);
@@ -57,14 +67,7 @@ export interface AccessControlOptions extends AuthenticatorOptions {
 /** What handlers that read keys need. */
 export type ReadAccess = Pick<
   AccessControl,
-  | "isEnabled"
-  | "check"
-  | "checkGet"
-  | "waive"
-  | "verdict"
-  | "loginOf"
-  | "mayWatchAgain"
-  | "checkUser"
+  "isEnabled" | "check" | "checkGet" | "waive" | "verdict" | "loginOf" | "mayWatchAgain" | "recheck"
 >;
 
 /** A user, with the password that it had at some time. */
@@ -203,10 +206,7 @@ export class AccessControl {
     return account && { name: account.name, passwordHash: account.passwordHash };
   }
 
-  /**
-   * True if the client of an earlier `login` could log in now, and create a watcher of `range`. As
-   * in etcd, a watcher outlives its user's permissions, so it must not be created again otherwise.
-   */
+  /** True if the client of an earlier `login` could log in now, and create a watcher of `range`. */
   mayWatchAgain(login: Login | null, range: KeyRange): boolean {
     if (!this.isEnabled) return true;
     const { authStore, authorizer } = this.#options;
@@ -217,9 +217,12 @@ export class AccessControl {
     return authorizer.check(info, { case: "read", value: range }) === null;
   }
 
-  /** Checks the present permissions of a user that has logged in earlier, whatever its token. */
-  checkUser(username: string, request: AuthorizedRequest): WireError | null {
-    if (!this.isEnabled) return null;
+  /**
+   * Checks a long call against its user's current permissions, even if its token has expired.
+   * `username` is null for a call that began while authentication was disabled.
+   */
+  recheck(callId: CallId, username: string | null, request: AuthorizedRequest): WireError | null {
+    if (username === null) return this.check(callId, request);
     const { authStore, authorizer } = this.#options;
     return this.refuse(authorizer.check({ username, authRevision: authStore.revision }, request));
   }

@@ -21,6 +21,8 @@ import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
 
 /** Memory of a caller of Observe or Leader, besides the name. */
 const OBSERVER_BYTES = 1024;
+/** As in etcd, an Observe call without permission ends without an error. */
+const DENIED_END: WireError = { code: Code.ok, message: "" };
 
 export interface ElectionServiceOptions extends Omit<
   WaitersOptions,
@@ -55,7 +57,6 @@ export class ElectionService {
       hub: options.hub,
       queues: options.queues,
       responses: this.#responses,
-      authorize: (callId, prefix) => this.#mayObserve(callId, prefix),
       onLost: (callId) => this.#end(callId, LOCK_ERRORS.observeEnded),
     };
   }
@@ -100,15 +101,30 @@ export class ElectionService {
   observe(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const prefix = prefixOf(decodeLeaderRequest(bytes, start, end).name);
     if (!this.#hold(callId, prefix)) return;
-    const { consensus, reads } = this.#options;
+    const { access, consensus, reads } = this.#options;
     const begin = (): void => {
-      if (!this.#observers.has(callId) || !this.#mayObserve(callId, prefix)) return;
-      this.#observers.set(callId, new Observer(this.#observerContext, callId, prefix));
+      if (!this.#observers.has(callId)) return;
+      if (access.check(callId, readBelow(prefix)) !== null) return this.#end(callId, DENIED_END);
+      const user = access.loginOf(callId)?.name ?? null;
+      this.#observers.set(callId, new Observer(this.#observerContext, callId, prefix, user));
     };
     this.#observers.set(callId, null);
     // Only the first response needs a read index. Later ones come from a watch.
     if (consensus.readNow()) begin();
     else reads.add(begin, () => this.#end(callId, LOCK_ERRORS.observeEnded), callId);
+  }
+
+  /** Ends the Observe calls whose users may no longer read the keys of their elections. */
+  endDeniedObservers(): void {
+    for (const [callId, observer] of this.#observers) {
+      if (observer === null) continue;
+      const denial = this.#options.access.recheck(
+        callId,
+        observer.user,
+        readBelow(observer.prefix),
+      );
+      if (denial !== null) this.#end(callId, DENIED_END);
+    }
   }
 
   /** The client has caught up, so sending can continue. */
@@ -168,13 +184,6 @@ export class ElectionService {
   #mayRead(callId: CallId, prefix: Uint8Array): boolean {
     const refusal = this.#options.access.check(callId, readBelow(prefix));
     if (refusal !== null) this.#end(callId, withoutCode(refusal));
-    return refusal === null;
-  }
-
-  /** The same for Observe. As in etcd, the stream ends without an error. */
-  #mayObserve(callId: CallId, prefix: Uint8Array): boolean {
-    const refusal = this.#options.access.check(callId, readBelow(prefix));
-    if (refusal !== null) this.#end(callId, { code: Code.ok, message: "" });
     return refusal === null;
   }
 

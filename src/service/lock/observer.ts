@@ -28,8 +28,6 @@ export interface ObserverContext {
   readonly hub: WatcherHub;
   readonly queues: WaitQueues;
   readonly responses: LeaderResponses;
-  /** Returns false, and ends the call, if the caller may not read the keys of the election. */
-  readonly authorize: (callId: CallId, prefix: Uint8Array) => boolean;
   /** The call has missed events and must be ended. */
   readonly onLost: (callId: CallId) => void;
 }
@@ -42,6 +40,8 @@ export class Observer implements OldestKeyQuery, WatchOwner {
   liveWatchers = 0;
   readonly callId: CallId;
   readonly prefix: Uint8Array;
+  /** The user that began the call; null if authentication was disabled then. */
+  readonly user: string | null;
   readonly #context: ObserverContext;
   /** Watches the leader's key; or all keys, while there is no leader. */
   #watcher: Watcher | null = null;
@@ -53,16 +53,16 @@ export class Observer implements OldestKeyQuery, WatchOwner {
   /** True if the leader query must be repeated once the stream is writable. */
   #isQueryDeferred = false;
 
-  constructor(context: ObserverContext, callId: CallId, prefix: Uint8Array) {
+  constructor(context: ObserverContext, callId: CallId, prefix: Uint8Array, user: string | null) {
     this.#context = context;
     this.callId = callId;
     this.prefix = prefix;
+    this.user = user;
     this.#queryOldest();
   }
 
   oldest(key: OldestKey | null, revision: number): void {
     this.#queriedQueue = null;
-    if (!this.#context.authorize(this.callId, this.prefix)) return;
     if (!this.#hasCapacity) {
       this.#isQueryDeferred = true;
       return;
@@ -78,9 +78,6 @@ export class Observer implements OldestKeyQuery, WatchOwner {
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (watcher !== this.#watcher) return true;
-    // A watcher of the whole prefix reports a new leader, and each new leader is authorized.
-    if (watcher.spec.end !== null && !this.#context.authorize(this.callId, this.prefix))
-      return true;
     if (!this.#hasCapacity) {
       this.#isParked = true;
       return false;

@@ -428,9 +428,7 @@ export class Waiters {
     const { header, sink, access } = this.#options;
     const { prefix, lease, from, callId, revision, user } = waiter;
     // The token may expire during the wait, but the user must still have its permission.
-    // A call that has no user began before authentication was enabled, if it is on now.
-    const read = readBelow(prefix);
-    const refusal = user === null ? access.check(callId, read) : access.checkUser(user, read);
+    const refusal = access.recheck(callId, user, readBelow(prefix));
     if (refusal !== null) return this.#fail(waiter, refusal);
     waiter.key!.isHeld = true;
     const { key } = waiter.key!;

@@ -144,7 +144,14 @@ export class WatchService implements Handler {
     this.open(callId);
     const stream = this.#streams.get(callId)!;
     stream.resume(state);
-    if (stream.wantsProgress) this.#timers.get(callId)!.start();
+    if (stream.wantsProgress) this.#timers.get(callId)?.start();
+    // The new database may have other permissions.
+    stream.cancelDenied();
+  }
+
+  /** Cancels the watchers that are no longer permitted. Call it before a later revision exists. */
+  cancelDenied(): void {
+    for (const stream of this.#streams.values()) stream.cancelDenied();
   }
 
   /**

@@ -17,17 +17,16 @@ import type { CallTable } from "../../rpc/call-table.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { sendError } from "../../rpc/parts.ts";
 import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
-import { statusForRefusal } from "../../rpc/watch-refusal.ts";
+import { cancelReasonOf, revokeWatchCall, statusForRefusal } from "../../rpc/watch-refusal.ts";
 import type { CompactionNotices } from "./compaction-notices.ts";
 import { DelayedRequests } from "./delayed-requests.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { ResponseBatch, BatchOwner } from "./response-batch.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
-import { readSpec, watchedKey } from "./range.ts";
+import { rangeOf, readSpec, watchedKey } from "./range.ts";
 import { type ControlAnswer, NO_WATCH_ID, type WatchId, type WatchResponses } from "./responses.ts";
 import { type LastResponse, StreamWatcher, type WatcherOptions } from "./stream-watcher.ts";
 import type { Login, ReadAccess } from "../auth/access-control.ts";
-import { CODE_NAMES } from "../../wire/grpc/status.ts";
 
 /** etcd's reason when the history that a watcher needs was compacted. */
 const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted";
@@ -252,6 +251,30 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (!this.#isClosed) this.#cancel((watcher as StreamWatcher).id, reason);
   }
 
+  /** Cancels the watchers whose ranges the stream's user may no longer read. */
+  cancelDenied(): void {
+    const { access, sink } = this.#context;
+    const user = this.login?.name ?? null;
+    const denied: StreamWatcher[] = [];
+    let denial: WireError | null = null;
+    for (const watcher of this.#watchers.values()) {
+      const error = access.recheck(this.callId, user, {
+        case: "read",
+        value: rangeOf(watcher.spec),
+      });
+      if (error !== null) denied.push(watcher);
+      denial ??= error;
+    }
+    // A stream from before authentication was enabled has a user once its credential has passed.
+    if (denied.length < this.#watchers.size) this.login ??= access.loginOf(this.callId);
+    if (denial === null) return;
+    const reason = cancelReasonOf(denial);
+    const cancelAll = (): void => denied.forEach(({ id }) => this.#cancel(id, reason));
+    if (denied.length < this.#watchers.size) return cancelAll();
+    const { code, message } = revokeWatchCall(sink, this.callId, denial, cancelAll);
+    this.fail(code, message);
+  }
+
   /** The client has caught up, so sending can continue. */
   writable(): void {
     if (this.#isClosed || this.#refusal !== null) return;
@@ -364,11 +387,11 @@ export class WatchStream implements WatchOwner, BatchOwner {
     hub.add(watcher, startRevision === 0 ? revision + 1 : startRevision);
   }
 
-  /** Returns the cancel reason if the caller may not read the range. Clients parse this text. */
+  /** Returns the cancel reason if the caller may not read the range. */
   #authorize(request: WatchCreateRequest): string | null {
     const value = { key: watchedKey(request), rangeEnd: request.rangeEnd };
     const error = this.#context.access.check(this.callId, { case: "read", value });
-    return error && `rpc error: code = ${CODE_NAMES[error.code]} desc = ${error.message}`;
+    return error && cancelReasonOf(error);
   }
 
   #addWatcher(spec: WatchSpec, options: WatcherOptions): StreamWatcher {

@@ -17,9 +17,8 @@ interface Suspended {
 }
 
 /**
- * A watch is authorized once, and then receives events for ever. A member that is behind would
- * grant it by rights that are already revoked, so a creation first waits for a read index. Later
- * requests of the stream wait behind it.
+ * A member that is behind would grant a watch by permissions that are already revoked, so a
+ * creation first waits for a read index. Later requests of the stream wait behind it.
  */
 export class WatchGate implements Handler {
   readonly #host: KeySpaceHost;

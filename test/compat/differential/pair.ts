@@ -42,6 +42,15 @@ const SETTLE_TRIES = 40;
 const SETTLE_PAUSE_MS = 50;
 const HASHES: ReadonlySet<Call> = new Set(["HashKV", "Hash"]);
 const SETTLING: ReadonlySet<Call> = new Set([...HASHES, "Snapshot"]);
+/** After these calls Skein cancels the watchers that are no longer permitted, and etcd does not. */
+const REVOKING: ReadonlySet<Call> = new Set([
+  "AuthEnable",
+  "UserDelete",
+  "UserRevokeRole",
+  "RoleDelete",
+  "RoleGrantPermission",
+  "RoleRevokePermission",
+]);
 /** Calls whose answers depend on the time. */
 const TIMED: ReadonlySet<Call> = new Set(["LeaseGrant", "LeaseKeepAlive", "LeaseTimeToLive"]);
 const TTL = "ttl: ";
@@ -161,6 +170,10 @@ export class Pair {
     const { call, member = 0 } = step;
     if (mayBeOld(step)) await Promise.all(this.#sides.map((side) => side.catchUp(member)));
     if (call === "Watch") return this.#watching.say(step, this.#revisions);
+    if (REVOKING.has(call)) {
+      const ask = (): Promise<StreamDifference | null> => this.#ask(step);
+      return this.#watching.withoutRevoked(call === "AuthEnable", this.#revisions, ask);
+    }
     // First wait until watchers have received all events, since a compaction would cancel those
     // that lag behind.
     if (call === "Compact") {

@@ -75,12 +75,12 @@ test("what one user may have, another gets from neither cache, watch nor renewal
     assert.match(metrics, /^skein_grpc_proxy_renewals_coalesced_total [1-9]/m);
   });
 
-  await t.test("a watch that two users share", async () => {
+  await t.test("equal watches of several users", async () => {
     const watches = await Promise.all(
       [aliceToken, carolToken, bobToken].map((token) => RawWatch.open(t, proxy.endpoint, token)),
     );
     for (const watch of watches) await watch.create("secret");
-    await until(async () => (await watchersAt(server)) === 1, { what: "one watcher" });
+    await until(async () => (await watchersAt(server)) === 2, { what: "one for each user" });
     await root.kv.put("secret", "2", { lease: lease.id });
     await until(() => watches[0]!.values().length + watches[1]!.values().length === 2, {
       what: "events",
@@ -136,6 +136,8 @@ test("--cache-max-staleness: an old check unlocks no new data and no other user"
   const [alice] = await login(t, proxy.endpoint, "alice");
   const [bob] = await login(t, proxy.endpoint, "bob");
   const [carol] = await login(t, proxy.endpoint, "carol");
+  // The entry's watch must be Carol's, or the revocation would drop the entry.
+  await readUntilHit(proxy, carol);
   await readUntilHit(proxy, alice);
   await assert.rejects(read(bob), { code: "PermissionDenied" });
   await root.auth.roleRevokePermission("alice", SECRET);

@@ -289,3 +289,19 @@ for (const way of ["the log", "a seed"]) {
     assert.match(seen.end, way === "a seed" ? /was replaced/u : /has enabled authentication/u);
   });
 }
+
+test("a watch at a standby ends when the primary deletes its user", () => {
+  const { world, calls, e, w } = started({ config, prepare });
+  assert.ok(calls.call(e, "Auth/UserGrantRole", message([1, "app"], [2, "root"])).ok);
+  world.clock.runFor(500);
+  const app = new Calls(world);
+  logIn(app, w, "app");
+  const seen = watch(app, w, 0);
+  calls.put(e, "before", "1");
+  world.until("the event", () => seen.keys.length > 0);
+  assert.ok(calls.call(e, "Auth/UserDelete", field(1, "app")).ok);
+  calls.put(e, "secret", "1");
+  world.clock.runFor(2000);
+  assert.deepEqual(seen.keys, ["before"]);
+  assert.match(seen.end, /permission denied/u);
+});

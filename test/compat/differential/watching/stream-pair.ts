@@ -56,6 +56,7 @@ const INVALID_TOKEN = "Unauthenticated desc = etcdserver: invalid auth token";
 export class StreamPair {
   /** True once authentication was enabled after the call began. */
   isOlderThanAuth = false;
+  readonly isRoot: boolean;
   readonly #sides: Both<Side>;
   readonly #calls: Both<Listener>;
   readonly #watchers = new Map<bigint, Watcher>();
@@ -81,6 +82,7 @@ export class StreamPair {
     onNews: () => void,
     { member, caller, history = null }: StreamOptions,
   ) {
+    this.isRoot = caller === undefined;
     this.#sides = sides;
     this.#history = history;
     const [etcd, skein] = sides.map(
@@ -118,6 +120,10 @@ export class StreamPair {
         return !isCompacted && spec.from <= now;
       })
     );
+  }
+
+  get hasWatchers(): boolean {
+    return this.#watchers.size > 0;
   }
 
   /** The revision that each server has reported last. */

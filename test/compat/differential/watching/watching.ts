@@ -27,28 +27,42 @@ export class Watching {
   readonly #news = new Notifier();
   /**
    * A watcher of all keys from the first revision on, at each member. They stay open for all
-   * programs.
+   * programs, and are replaced when authentication is enabled.
    */
-  readonly #always: readonly StreamPair[];
+  #always: readonly StreamPair[];
   /** All changes, as etcd has sent them to the first of these watchers. */
   readonly #history: Change[] = [];
-  #streams: StreamPair[] = [];
+  #streams: (StreamPair | undefined)[] = [];
   #probes: readonly StreamPair[] = [];
   /** True when a new watcher may not have caught up yet. No response shows that. */
   #isUnsure = false;
 
   constructor(sides: Both<Side>) {
     this.#sides = sides;
-    const create = encode(
-      "Watch",
-      { create: { ...EVERYTHING, start: 1n, prev_kv: true } },
-      NOWHERE,
-    );
-    this.#always = this.#members((member) => {
-      const stream = this.#open(member === 0 ? { member, history: this.#history } : { member });
-      stream.say(create, -1n);
-      return stream;
-    });
+    this.#always = this.#watchEverything();
+  }
+
+  /**
+   * Runs `ask`, which may revoke permissions. First closes the calls whose watchers could lose
+   * theirs: those of other users than root, or all of them if `enablesAuth`.
+   */
+  async withoutRevoked(
+    enablesAuth: boolean,
+    revisions: Revisions,
+    ask: () => Promise<StreamDifference | null>,
+  ): Promise<StreamDifference | null> {
+    const before = await this.settle(revisions);
+    if (before !== null) return before;
+    for (const [at, stream] of this.#streams.entries()) {
+      if (stream?.hasWatchers !== true || (stream.isRoot && !enablesAuth)) continue;
+      stream.close();
+      this.#streams[at] = undefined;
+    }
+    if (!enablesAuth) return ask();
+    for (const stream of this.#always) stream.close();
+    const unlike = await ask();
+    this.#always = this.#watchEverything();
+    return unlike ?? this.settle(revisions);
   }
 
   /**
@@ -147,6 +161,17 @@ export class Watching {
   /** Call after a successful AuthEnable. */
   authEnabled(): void {
     for (const stream of this.#streams) if (stream !== undefined) stream.isOlderThanAuth = true;
+  }
+
+  /** Opens a watcher of all keys at each member, which continues the history. */
+  #watchEverything(): readonly StreamPair[] {
+    const start = (this.#history.at(-1)?.revision ?? 0n) + 1n;
+    const create = encode("Watch", { create: { ...EVERYTHING, start, prev_kv: true } }, NOWHERE);
+    return this.#members((member) => {
+      const stream = this.#open(member === 0 ? { member, history: this.#history } : { member });
+      stream.say(create, -1n);
+      return stream;
+    });
   }
 
   #open(options: StreamOptions): StreamPair {

@@ -46,6 +46,7 @@ const UNAVAILABLE = /code = Unavailable|etcdserver: request timed out|etcdserver
 const BROKE_OFF = /the response broke off/u;
 const COMPACTED = /required revision has been compacted|the watch was canceled/u;
 const NO_LEADER = /etcdserver: no leader/u;
+const NO_USER = /etcdserver: user name is empty/u;
 const DEADLINE = /context deadline exceeded/u;
 
 /** Go's client repeats a list and resumes a watch. It leaves the other streams to its caller. */
@@ -144,7 +145,8 @@ export const CAUSES: Readonly<Record<string, Cause>> = {
       await auth.enable();
       await waitFor("authentication", async () => dispatcher.service!.isAuthEnabled === true);
     },
-    errors: {},
+    // The watchers have no user, so they lose their permission.
+    errors: { watch: NO_USER, "JSON watch": either(BROKE_OFF, NO_USER) },
   },
   shutdown: {
     happen({ member, redirect }) {

@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Code } from "../../../src/rpc/rpc.ts";
+import { NAMES } from "../client/three-members.ts";
+import { ProxyWorld } from "./world.ts";
+
+const GO_CLIENT = { "client-api-version": "3.6", "user-agent": "grpc-go/1.70.0" };
+
+for (const order of [
+  ["ann", "bob"],
+  ["bob", "ann"],
+]) {
+  test(`of the equal watches of ${order.join(" and ")}, only those of the revoked user end`, () =>
+    ProxyWorld.run(async (world) => {
+      await world.enableAuth(["root", "ann", "bob"]);
+      using root = world.direct("");
+      const calls = [];
+      for (const name of [...order, ...order]) {
+        calls.push({ name, call: await world.watch(["k"], await world.logIn(name)) });
+      }
+      await root.kv.put("k", "before");
+      await world.sleep(500);
+      const counts = NAMES.map((name) => world.metric(name, "etcd_debugging_mvcc_watcher_total"));
+      const watchers = counts.reduce((sum, count) => sum + count);
+      assert.equal(watchers, 2, "the watches of one user share a watcher");
+      await root.auth.userRevokeRole("ann", "root");
+      await root.kv.put("k", "secret");
+      await world.sleep(500);
+      for (const { name, call } of calls) {
+        const isRevoked = name === "ann";
+        assert.deepEqual(call.kinds, ["created", "events", isRevoked ? "canceled" : "events"]);
+        assert.equal(call.end, isRevoked ? "etcdserver: permission denied" : null);
+      }
+    }));
+}
+
+test("a stream continues with its permitted watcher, and still reports progress", () =>
+  ProxyWorld.run(async (world) => {
+    await world.enableAuth(["root", "ann"]);
+    using root = world.direct("");
+    await root.auth.roleAdd("reader");
+    await root.auth.roleGrantPermission("reader", { type: "read", key: "a", prefix: true });
+    await root.auth.userGrantRole("ann", "reader");
+    const call = await world.watch(["a", "k"], await world.logIn("ann"));
+    await root.auth.userRevokeRole("ann", "root");
+    await root.kv.put("k", "secret");
+    await root.kv.put("a", "permitted");
+    await world.sleep(500);
+    world.requestProgress(call);
+    await world.sleep(500);
+    assert.deepEqual(call.kinds, ["created", "created", "canceled", "events", "progress"]);
+    assert.deepEqual(call.revisions, [3]);
+    assert.equal(call.end, null);
+  }));
+
+test("enabling authentication ends anonymous watches, and makes the Go client watch again", () =>
+  ProxyWorld.run(async (world) => {
+    const plain = await world.watch(["k"]);
+    const go = await world.watch(["k"], GO_CLIENT);
+    await world.enableAuth();
+    using root = world.direct("");
+    await root.kv.put("k", "secret");
+    await world.sleep(500);
+    assert.deepEqual(plain.kinds, ["created", "canceled"]);
+    assert.equal(plain.end, "etcdserver: user name is empty");
+    assert.deepEqual(go.kinds, ["created"]);
+    const text = "skein: the watch is no longer permitted";
+    assert.deepEqual(await go.outcome.promise, { ok: false, code: Code.unavailable, text });
+  }));
