@@ -1,7 +1,7 @@
 /** The registry of suites as a flat list of runs: one for each suite, and one for each variant. */
 import { type Lane, type LongSize, type Need, SUITES, type Variant } from "./suites.ts";
 
-/** A step of CI, a job of the nightly workflow, and a row of test/RESULTS.md. */
+/** A step of CI, a job of the nightly workflow, and an entry of test/results.json. */
 export interface Run {
   /** The suite, and for a variant the option that selects it. */
   readonly name: string;

@@ -5,6 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import { needs } from "../../src/base/testing/needs.ts";
 import { withTempDir } from "../../test/integration/program.ts";
 import { type Run, RUNS } from "./long-runs.ts";
+import { NO_RESULTS, withRun } from "./results.ts";
 import { SUITES } from "./suites.ts";
 import {
   assertUnchanged,
@@ -24,16 +25,20 @@ test("each suite has one run, and each variant belongs to a suite", () => {
   for (const { name } of RUNS) assert.ok(name.split(" ")[0]! in SUITES, name);
 });
 
-test("a suite with a row runs again only if it is named", () => {
-  const table = "| `robustness` | abc | full | 1 s | red: | 0 |";
+test("a suite with a result runs again only if it is named", () => {
+  const job = { output: "", exitCode: 1, wallSeconds: 1, cpuSeconds: 0 };
+  const results = withRun(NO_RESULTS, selectRuns(["robustness"], NO_RESULTS)[0]!, "abc", job);
   const others = RUNS.filter(({ name }) => name !== "robustness");
-  assert.deepEqual(selectRuns([], table), others);
-  assert.deepEqual(namesOf(selectRuns(["robustness", "kill"], table)), ["kill", "robustness"]);
-  assert.throws(() => selectRuns(["kill", "kil"], ""), /no suite kil;.*"robustness --shards 4"/);
+  assert.deepEqual(selectRuns([], results), others);
+  assert.deepEqual(namesOf(selectRuns(["robustness", "kill"], results)), ["kill", "robustness"]);
+  assert.throws(
+    () => selectRuns(["kill", "kil"], NO_RESULTS),
+    /no suite kil;.*"robustness --shards 4"/,
+  );
 });
 
 test("a run at full size has no smaller amount, and a simulation gets a longer time limit", () => {
-  const full = (name: string): Run => atFullSize(selectRuns([name], "")[0]!);
+  const full = (name: string): Run => atFullSize(selectRuns([name], NO_RESULTS)[0]!);
   assert.equal(full("crash").size, "full");
   assert.equal(full("cluster-sim").amount, "");
   assert.equal(full("cluster-sim").lane, "deterministic");
@@ -61,12 +66,14 @@ test("a suite runs only beside those that its lane allows", async () => {
   }
 });
 
-test("only the table may differ from the commit that a row names", needs("a POSIX shell"), () =>
+test("only the results may differ from the commit that they name", needs("a POSIX shell"), () =>
   withTempDir(async (dir) => {
     const env = { PATH: process.env["PATH"], HOME: dir };
     const shell = (line: string): string => execSync(line, { cwd: dir, env, encoding: "utf8" });
     const COMMIT = "git add . && git -c user.name=a -c user.email=a@a.test commit -qm a";
-    shell(`git init -qb main && echo 1 >code && ${COMMIT} && mkdir test && echo >test/RESULTS.md`);
+    shell(
+      `git init -qb main && echo 1 >code && ${COMMIT} && mkdir test && echo >test/results.json`,
+    );
     const commit = cleanCommit(dir);
     assert.equal(commit, shell("git rev-parse HEAD").slice(0, 8));
     shell(`${COMMIT} && echo 1 >new`);

@@ -1,8 +1,8 @@
 /**
- * `npm run qualify`: runs the long suites that have no row in test/RESULTS.md yet, and adds their
- * rows. Then it sweeps fresh seeds. `npm run qualify -- SUITE...` runs only these suites, also if
- * they have a row. With `--smallest`, they run at the size `ci`, and with `--largest` at the size
- * `full`. See docs/internals/releasing.md.
+ * `npm run qualify`: runs the long suites that have no result in test/results.json yet, and records
+ * them. Then it sweeps fresh seeds. `npm run qualify -- SUITE...` runs only these suites, even if
+ * they have a result. With `--smallest`, they run at the size `ci`, and with `--largest` at the
+ * size `full`. See docs/internals/releasing.md.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";
@@ -12,15 +12,7 @@ import { ORACLE_MODULES } from "../../test/compat/oracles/oracles.ts";
 import { install, PACKAGES } from "../../test/compat/programs/install.ts";
 import { mapConcurrently, runJob } from "./job.ts";
 import { type Run, RUNS, SEED } from "./long-runs.ts";
-import {
-  frozenCommitOf,
-  objections,
-  readResults,
-  RESULTS_FILE,
-  rowsOf,
-  withFreeze,
-  withRow,
-} from "./results.ts";
+import { objections, readResults, type Results, RESULTS_FILE, withRun } from "./results.ts";
 import type { Lane } from "./suites.ts";
 import { sweep, SWEPT_SUITES } from "./sweep.ts";
 
@@ -54,15 +46,16 @@ const SHIPPED_CODE = [
   ":!*.md",
 ];
 
-/** Without names, the runs that have no row. @throws Error for an unknown name. */
-export function selectRuns(names: readonly string[], table: string): Run[] {
+/** Without names, the runs that have no result. @throws Error for an unknown name. */
+export function selectRuns(names: readonly string[], results: Results): Run[] {
   const unknown = names.find((name) => !RUNS.some((run) => run.name === name));
   if (unknown !== undefined) {
     const known = RUNS.map(({ name }) => (name.includes(" ") ? `"${name}"` : name)).sort();
     throw new Error(`there is no suite ${unknown}; there are: ${known.join(", ")}`);
   }
-  const rows = rowsOf(table);
-  return RUNS.filter(({ name }) => (names.length > 0 ? names.includes(name) : !rows.has(name)));
+  return RUNS.filter(({ name }) =>
+    names.length > 0 ? names.includes(name) : !(name in results.runs),
+  );
 }
 
 /** The limit of its lane, or more for a run that would come near it. */
@@ -101,7 +94,7 @@ function git(root: string, ...args: string[]): string {
   return execFileSync("git", args, { cwd: root, encoding: "utf8" }).trim();
 }
 
-/** @throws Error if a tracked file, other than the table, differs from `commit`. */
+/** @throws Error if a tracked file, other than the results, differs from `commit`. */
 export function assertUnchanged(root: string, commit: string): void {
   const files = git(root, "diff", "--name-only", commit, "--", `:!${RESULTS_FILE}`);
   if (files !== "") {
@@ -109,10 +102,10 @@ export function assertUnchanged(root: string, commit: string): void {
   }
 }
 
-/** The commit that is checked out. @throws Error if any file but the table is not committed. */
+/** The commit that is checked out. @throws Error if a file other than the results has changed. */
 export function cleanCommit(root: string): string {
   const files = git(root, "status", "--short", "--untracked-files", "--", `:!${RESULTS_FILE}`);
-  if (files !== "") throw new Error(`each row names a commit, so commit these first:\n${files}`);
+  if (files !== "") throw new Error(`each result names a commit, so commit these first:\n${files}`);
   return git(root, "rev-parse", "--short=8", "HEAD");
 }
 
@@ -139,15 +132,20 @@ async function qualify(run: Run, commit: string): Promise<void> {
     outputFile: path.join(ROOT, log),
   });
   assertUnchanged(ROOT, commit);
-  // Read again, because a person may have added a reason meanwhile.
+  // Read again, because the file may have been given a reason meanwhile.
   const earlier = readResults(ROOT);
-  const frozen = frozenCommitOf(earlier) ?? commit;
-  const changes = shippedChanges(ROOT, frozen);
-  const table = withFreeze(withRow(earlier, run, commit, job), frozen, changes);
+  const frozenCommit = earlier.frozenCommit ?? commit;
+  const { runs } = withRun(earlier, run, commit, job);
+  const results: Results = {
+    frozenCommit,
+    shippedChanges: shippedChanges(ROOT, frozenCommit),
+    runs,
+  };
   const partial = path.join(ROOT, LOG_DIR, `results-${process.pid}`);
-  writeFileSync(partial, table);
+  writeFileSync(partial, `${JSON.stringify(results, null, 2)}\n`);
   renameSync(partial, path.join(ROOT, RESULTS_FILE));
-  console.log(rowsOf(table).get(name));
+  const { isGreen, counts } = runs[name]!;
+  console.log(`${name} is ${isGreen ? "green" : "red"}: ${counts}`);
 }
 
 /** Two suites that install the same program at the same time would delete each other's files. */

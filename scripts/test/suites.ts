@@ -17,7 +17,7 @@ export const GROUPS = {
   Resources: "CPU time, memory and files stay within their bounds.",
 } as const;
 
-/** How much a suite does: `ci` fits into the check of every submission, `full` is all of it. */
+/** How much a suite does: `ci` fits into the check of every change, `full` is all of it. */
 export type LongSize = "ci" | "full";
 
 /** What a suite needs at full size, besides Node and npm. `npm run oracles` builds the oracles. */
@@ -39,7 +39,7 @@ export type Need =
  */
 export type Lane = "soak" | "simulation" | "deterministic" | "shared" | "alone";
 
-/** One way to run a suite, with its own step in CI and its own row in test/RESULTS.md. */
+/** One way to run a suite, with its own step in CI and its own entry in test/results.json. */
 export interface Variant {
   /** What a passing run shows, in one line. */
   readonly proves: string;

@@ -47,8 +47,8 @@ async function releaseAndInstall(dir: string): Promise<Setting> {
   const clone = path.join(dir, "clone");
   const project = path.join(dir, "project");
   await copyClone(clone);
-  writeFileSync(path.join(clone, "test/RESULTS.md"), "");
-  await assert.rejects(output(clone, ["npm", "run", "release"]), /soak has no row/);
+  writeFileSync(path.join(clone, "test/results.json"), '{ "runs": {} }');
+  await assert.rejects(output(clone, ["npm", "run", "release"]), /soak has no result/);
   await output(clone, ["npm", "run", "release", "--", "--unqualified"]);
   const release = path.join(clone, "release");
   const tarball = path.join(release, `skeindb-${version}.tgz`);
