@@ -14,8 +14,8 @@ const TITLE = /^# .*\n\n.*\n/;
 const COMMENT = /^ *<!--[^]*?-->\n/gm;
 /** The words after a fence's language are for the tests too. */
 const FENCE_WORDS = /(?<=^ *```\w+) .*/gm;
-/** The placeholder in the command that clones the repository. */
-const CLONE_ADDRESS = /(?<=git clone )REPOSITORY_URL/g;
+/** The placeholder in the commands that clone or install the repository. */
+const CLONE_ADDRESS = /(?<=git clone |git\+)REPOSITORY_URL/g;
 const DIAGRAM = /^```mermaid\n([^]*?)^```$/gm;
 /** Code, which stays as it is, or a relative link with its text, path and anchor. */
 const CODE_OR_LINK = /```[^]*?```|`[^`]*`|\[([^\]]*)\]\(([\w./-]+)(#[^)]*)?\)/g;

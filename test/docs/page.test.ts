@@ -50,7 +50,7 @@ test("every tested page has steps", () => {
 
 test("the front page's test has each command that the README names in a sentence", () => {
   const script = read("test/docs/front-page.md").replaceAll("$", "");
-  const commands = read("README.md").match(/(?<=`)(npm|node_modules\/[^ `]+) [^`]+(?=`)/g)!;
+  const commands = read("README.md").match(/(?<=`)(npm|bin\/[^ `]+) [^`]+(?=`)/g)!;
   for (const command of commands) assert.ok(script.includes(command), command);
 });
 

@@ -1,5 +1,5 @@
 /**
- * `node test/docs/pictures.ts` makes the README's picture of the doctor again.
+ * `node test/docs/pictures.ts` makes the picture of the doctor again.
  * test/docs/README.md says what it needs.
  */
 import assert from "node:assert/strict";
@@ -16,7 +16,7 @@ import { terminalPage } from "./terminal-picture.ts";
 const IMAGES = path.join(ROOT, "docs/images");
 /** The pictures stay sharp on screens with a high resolution. */
 const SCALE = 2;
-/** The terminal's columns fill the width of a README. */
+/** The terminal's columns fill the width of a page. */
 const TERMINAL_COLUMNS = 110;
 const TERMINAL_VIEWPORT = { width: 830, height: 800 };
 /** The writes of kubernetes-writes.ts nearly fill this quota, so that the doctor has a finding. */
