@@ -261,8 +261,29 @@ test("the first leaf does not pass for a tree that has filled the file", () => {
     const member = fill(new Recording(), 2, "old");
     if (isCompacted) member.send(compact(member.revision));
     const layout = new Layout(fill(member, 200).commit());
-    assert.equal(verdictOn(gutted(layout, layout.leaves[0]!.id)), "likely", `${isCompacted}`);
+    // After a compaction, the sound file of the next test looks the same.
+    const verdict = isCompacted ? "unlikely" : "likely";
+    assert.equal(verdictOn(gutted(layout, layout.leaves[0]!.id)), verdict);
   }
+});
+
+test("an emptied store is in no doubt if a later writer has filled its free pages", () => {
+  const member = fill(new Recording(), 200);
+  member.commit();
+  member.send(del("key", "kez"));
+  member.commit();
+  member.send(compact(member.revision));
+  const file = Buffer.from(member.commit());
+  const { commit, leaves } = new Layout(file);
+  const later = new Layout(fill(member, 200).commit());
+  const used = [commit.list.id, ...leaves.map(({ id }) => id)];
+  const ids = Array.from({ length: commit.meta.endPage }, (_, id) => id).slice(2);
+  for (const [at, id] of ids.filter((each) => !used.includes(each)).entries()) {
+    const leaf = later.leaves.at(-1 - at);
+    if (leaf !== undefined) later.page(leaf.id, id).copy(file, id * PAGE_BYTES);
+  }
+  assert.equal(verdictOn(file), "unlikely");
+  assert.equal(verdictOn(restored(asSnapshot(file))), "unlikely");
 });
 
 test("a restored store may compact at a revision that the former cluster has reached", () => {

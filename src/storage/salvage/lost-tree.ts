@@ -18,7 +18,7 @@
 // Of the writers above, only the last one leaves such puts (`former-cluster.ts`).
 //
 // None of these writers explains a tree that lacks the keys of its compaction (`lost-past.ts`), or
-// more later leaves than the commit can have left free pages.
+// more later leaves than a store without a compaction can have left free pages.
 //
 // A free page can also be the rest of a client's value, with any bytes. So a proof also needs a
 // sign in the pages that a meta page leads to, which no client can write.
@@ -179,7 +179,8 @@ function* judgingLaterPages(
 
 /**
  * Judges how many later leaves lie below the commit's high-water mark. A later writer can have used
- * such a page only if the commit had left it free, and only a compaction frees many pages.
+ * such a page only if the commit had left it free. A compaction can free any number of pages, so
+ * after one, the count never makes a loss likely.
  */
 function roomFor(
   leaves: readonly LaterLeaf[],
@@ -191,8 +192,7 @@ function roomFor(
   if (count < SPARE_PAGES_MAX) return "usual";
   const fillsFile = 2 * count > endPage;
   if (list.compactRevision === 0) return isOnePage || fillsFile ? "unexplained" : "usual";
-  if (!isOnePage) return "usual";
-  return fillsFile ? "unexplained" : "unusual";
+  return isOnePage ? "unusual" : "usual";
 }
 
 /**
