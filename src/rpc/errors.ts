@@ -49,6 +49,11 @@ export const WIRE_ERRORS = {
     Code.resourceExhausted,
     "skein: this member's disk is almost full; free space on it, or use another member",
   ),
+  pagesHeld: failure(
+    Code.failedPrecondition,
+    "skein: a snapshot download or a long read has kept old data in the database file for a " +
+      "minute; wait for it or end it, and defragment again",
+  ),
   diskHung: failure(
     Code.unavailable,
     "skein: this member's disk does not complete its writes; use another member, and check the " +

@@ -22,9 +22,10 @@ const DISK_PAUSE_FACTOR_MAX = 4;
  * gives up after half of it. A caller with a larger file has chosen a longer time-out.
  */
 const HURRY_MS = 10_000;
-/** Retry interval, in ms, and maximum number of retries while a reader holds old pages. */
+/** Retry interval, in ms, while a reader holds old pages. */
 const HELD_PAUSE_MS = 50;
-const HELD_PAUSES_MAX = 100;
+/** The most retries. A requested run waits for a minute, which outlasts a stalled download. */
+const HELD_PAUSES_MAX = { automatic: 100, requested: 1200 } as const;
 /** A run that had to wait for a reader goes over the file again if this part is still free. */
 const AGAIN_FREE_PART_MIN = 1 / 8;
 /** Interval for checking the file's free space, in ms. */
@@ -52,8 +53,8 @@ export class DefragmentationDriver implements Task {
   readonly #policy: DefragmentationPolicy;
   #work: Defragmentation | null = null;
   /** Callbacks for the end of this run, and for the end of the next run. */
-  #waiting: ((damage?: Error) => void)[] = [];
-  #next: ((damage?: Error) => void)[] = [];
+  #waiting: ((error?: Error) => void)[] = [];
+  #next: ((error?: Error) => void)[] = [];
   /** When the commit began that has to be durable before the next slice; -1: there is none. */
   #commitMs = -1;
   /** The batch of that commit. */
@@ -86,11 +87,11 @@ export class DefragmentationDriver implements Task {
   }
 
   /**
-   * Calls `done` when a run that begins now or later has ended, and the file is as short as
-   * possible. It gives up when a reader keeps old pages for more than five seconds; the rest is
-   * then left to a later run.
+   * Calls `done` when a run that begins now or later has ended. The file is then as short as
+   * possible, and has no data that was deleted before the call. `done` gets an error if the run has
+   * met a damaged page, or if a reader has kept old pages for too long.
    */
-  request(done: (damage?: Error) => void): void {
+  request(done: (error?: Error) => void): void {
     this.#next.push(done);
     this.#hurryEndMs = this.#options.clock.monotonicMs() + HURRY_MS;
     if (this.#work === null) this.#begin();
@@ -130,8 +131,15 @@ export class DefragmentationDriver implements Task {
     this.#wasHeld = false;
     this.#isAgain = false;
     this.#endTiming = this.#options.stopwatch?.();
-    this.#work = this.#options.backend.newDefragmentation();
+    this.#work = this.#newWork();
     this.#schedule();
+  }
+
+  /** An automatic run erases nothing, because `skeinutl recover` needs the free pages. */
+  #newWork(): Defragmentation {
+    const work = this.#options.backend.newDefragmentation();
+    work.erases = this.#waiting.length > 0;
+    return work;
   }
 
   /**
@@ -177,8 +185,9 @@ export class DefragmentationDriver implements Task {
     this.#wasHeld ||= state === "held";
     if (state === "done" && this.#beginsAgain()) state = "working";
     this.#heldPauses = state === "held" ? this.#heldPauses + 1 : 0;
-    if (state === "done" || this.#heldPauses > HELD_PAUSES_MAX) {
-      this.#end();
+    const pausesMax = HELD_PAUSES_MAX[this.#waiting.length > 0 ? "requested" : "automatic"];
+    if (state === "done" || this.#heldPauses > pausesMax) {
+      this.#end(state === "done" ? undefined : new Error("a reader holds old pages"));
       return "done";
     }
     if (state === "commit") {
@@ -219,16 +228,16 @@ export class DefragmentationDriver implements Task {
     if (!this.#wasHeld || this.#isAgain) return false;
     if (this.#freeBytes() < backend.fileBytes * AGAIN_FREE_PART_MIN) return false;
     this.#isAgain = true;
-    this.#work = backend.newDefragmentation();
+    this.#work = this.#newWork();
     return true;
   }
 
-  #end(damage?: Error): void {
-    if (damage === undefined) this.#endTiming?.();
+  #end(error?: Error): void {
+    if (!isPageDamage(error)) this.#endTiming?.();
     this.#work?.end();
     this.#work = null;
     this.#policy.ended(this.#options.clock.monotonicMs());
-    for (const done of this.#waiting.splice(0)) done(damage);
+    for (const done of this.#waiting.splice(0)) done(error);
     if (this.#next.length > 0) this.#begin();
   }
 }

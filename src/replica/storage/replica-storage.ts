@@ -96,6 +96,7 @@ export class ReplicaStorage {
   readonly #snapshotter: Snapshotter;
   readonly #compaction: CompactionDriver;
   readonly #defragmentation: DefragmentationDriver;
+  readonly #afterCompaction: (() => void)[] = [];
   /** The start defragments a database with this much free space; 0: never. */
   readonly #startDefragBytes: number;
   readonly #index: KeyIndex;
@@ -177,6 +178,7 @@ export class ReplicaStorage {
       onFinished: (damage) => {
         this.damageReport.compactionEnded(damage);
         onCompacted(damage);
+        for (const begin of this.#afterCompaction.splice(0)) begin();
       },
       batchRevisions: config.compactionBatchLimitRevisions,
       sleepMs: config.compactionSleepIntervalMs,
@@ -368,13 +370,16 @@ export class ReplicaStorage {
   }
 
   /**
-   * Makes the database file as short as possible. `done` gets the damage that has stopped the work,
-   * or that keeps compacted revisions in the file.
+   * Makes the database file as short as possible, and erases what was compacted before the call.
+   * `done` gets the error that has stopped the work, or the damage that has stopped a compaction.
    */
-  defragment(done: (damage?: Error) => void): void {
-    this.#defragmentation.request((damage) => {
-      done(this.damageReport.blocksCompaction ? this.backend.damage! : damage);
-    });
+  defragment(done: (error?: Error) => void): void {
+    const begin = (): void =>
+      this.#defragmentation.request((error) => {
+        done(this.damageReport.blocksCompaction ? this.backend.damage! : error);
+      });
+    if (this.isCompacting) this.#afterCompaction.push(begin);
+    else begin();
   }
 
   /** True while the database file is being made shorter. */

@@ -5,10 +5,11 @@ import {
 } from "../../proto/gen/etcdserverpb.ts";
 import type { ReplySink, CallId } from "../../rpc/rpc.ts";
 import { WIRE_ERRORS } from "../../rpc/errors.ts";
+import { isPageDamage } from "../../storage/bolt/pages/error.ts";
 
 export interface DefragmentCallsOptions {
-  /** Defragments the database file; calls `done` at the end. */
-  readonly defragment: (done: (damage?: Error) => void) => void;
+  /** Defragments the database file; `done` gets an error for damage, or for a lasting reader. */
+  readonly defragment: (done: (error?: Error) => void) => void;
   readonly sink: ReplySink;
 }
 
@@ -26,9 +27,9 @@ export class DefragmentCalls {
   request(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     decodeDefragmentRequest(bytes, start, end);
     const { defragment, sink } = this.#options;
-    defragment((damage) => {
-      const { code, message } = WIRE_ERRORS.damaged;
-      if (damage !== undefined) return sink.finish(callId, code, message);
+    defragment((error) => {
+      const { code, message } = WIRE_ERRORS[isPageDamage(error) ? "damaged" : "pagesHeld"];
+      if (error !== undefined) return sink.finish(callId, code, message);
       const reply = encodeDefragmentResponseToBytes(createDefragmentResponse());
       // If the caller has gone meanwhile, the sink sends nothing.
       sink.reply(callId, reply, 0, reply.length);

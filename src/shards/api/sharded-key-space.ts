@@ -399,7 +399,7 @@ export class ShardedKeySpace implements KeySpace {
   }
 
   /** Compact is answered before the shards have removed anything, so this waits for them. */
-  #defragmentShards(done: () => void): void {
+  #defragmentShards(done: (error?: Error) => void): void {
     const { node, files } = this.#options;
     node().driver.compactNow(() => files.defragment(done));
   }

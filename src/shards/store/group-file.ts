@@ -99,11 +99,11 @@ export class GroupFile {
     this.sizeBytes = this.backend.sizeBytes;
   }
 
-  /** Calls `done` when the file is as short as possible, or was given up. */
-  defragment(done: () => void): void {
-    const end = (): void => {
+  /** See `DefragmentationDriver.request`. `done` is also called if the file is given up. */
+  defragment(done: (error?: Error) => void): void {
+    const end = (error?: Error): void => {
       this.sizeBytes = this.backend.sizeBytes;
-      if (this.#afterDefragmentation.delete(end)) done();
+      if (this.#afterDefragmentation.delete(end)) done(error);
     };
     this.#afterDefragmentation.add(end);
     this.#defragmentation.request(end);

@@ -208,11 +208,13 @@ export class GroupFiles {
     this.#close(group, () => this.#unlink(file.path));
   }
 
-  /** Defragments the files of `groups` one after the other. */
-  defragment(done: () => void, groups = [...this.#files.keys()]): void {
+  /** Defragments the files of `groups` one after the other, until one fails. */
+  defragment(done: (error?: Error) => void, groups = [...this.#files.keys()]): void {
     const [first, ...rest] = groups.filter((group) => this.#files.has(group));
-    if (first === undefined) done();
-    else this.#files.get(first)!.defragment(() => this.defragment(done, rest));
+    if (first === undefined) return done();
+    this.#files
+      .get(first)!
+      .defragment((error) => (error ? done(error) : this.defragment(done, rest)));
   }
 
   /** After a fault: a group may be half written, so nothing more is committed. */

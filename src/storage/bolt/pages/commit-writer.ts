@@ -21,6 +21,8 @@ export const STEP_BYTES = 512 * 1024;
 export interface CommitContent {
   readonly txid: number;
   readonly pages: Map<number, Uint8Array>;
+  /** Free pages to overwrite with zeros. One may have been allocated since, and be in `pages`. */
+  readonly zeroed: number[];
   rootPage: number;
   endPage: number;
 }
@@ -61,10 +63,12 @@ export class CommitWriter {
     // Shrinking needs no sync, because neither meta page references the removed pages.
     if (lengthBytes !== null && lengthBytes > before) ops.push({ op: "sync", file });
     const ids = [...commit.pages.keys()].sort((a, b) => a - b);
-    let bytes = pageBytes;
+    const zeroBytes = commit.zeroed.length * pageBytes;
+    let bytes = zeroBytes + pageBytes;
     for (const page of commit.pages.values()) bytes += page.length;
     const staging = this.#stage(bytes);
-    let at = 0;
+    ops.push(...this.#zeroingOps(commit.zeroed, staging.fill(0, 0, zeroBytes)));
+    let at = zeroBytes;
     let stepEnd = STEP_BYTES;
     for (let i = 0; i < ids.length;) {
       const start = at;
@@ -98,6 +102,27 @@ export class CommitWriter {
       writeMark(staging.subarray(at, end), mark);
       submit(ops);
     });
+  }
+
+  /** One write for each run of contiguous pages. Pages that the file has lost since need none. */
+  #zeroingOps(ids: readonly number[], zeros: Uint8Array): DiskOp[] {
+    const { file, pages } = this.#options;
+    const runs: { readonly offset: number; end: number }[] = [];
+    for (const id of ids) {
+      const offset = id * pages.pageBytes;
+      const last = runs.at(-1);
+      if (offset >= this.#length.bytes) continue;
+      if (last !== undefined && last.offset + last.end === offset) last.end += pages.pageBytes;
+      else runs.push({ offset, end: pages.pageBytes });
+    }
+    return runs.map(({ offset, end }) => ({
+      op: "write",
+      file,
+      bytes: zeros,
+      start: 0,
+      end,
+      offset,
+    }));
   }
 
   /** Call while no commit is in flight. Frees a large staging buffer that is no longer needed. */

@@ -21,6 +21,7 @@ import type { PageFile } from "./page-file.ts";
 import type { TreePages } from "./page-builder.ts";
 import type { PageSource } from "./page.ts";
 import type { ScanBuffer } from "./scan-buffer.ts";
+import { StalePages } from "./stale-pages.ts";
 import { UnwrittenPages } from "./unwritten-pages.ts";
 import type { LeafOutlines } from "../values/leaf-outlines.ts";
 import { LongLeaves } from "../values/long-leaves.ts";
@@ -81,6 +82,8 @@ export class PageStore implements TreePages, PageSource {
   readonly pageBytes: number;
   /** From this page on, the file is only the working space of a running defragmentation. */
   borrowedFrom = Infinity;
+  /** Non-null while a defragmentation erases deleted data. Each commit updates it. */
+  stale: StalePages | null = null;
   readonly longLeaves: LongLeaves;
   /** Batch number of the last commit that is on the disk. */
   durableBatch = 0;
@@ -94,6 +97,8 @@ export class PageStore implements TreePages, PageSource {
   readonly #unwritten: ReadonlyMap<number, Uint8Array>;
   /** New pages that the next commit has to write. */
   #dirty = new Map<number, Uint8Array>();
+  /** Free pages that the next commit has to overwrite with zeros. */
+  readonly #zeroed: number[] = [];
   readonly #freed = new FreedPages();
   #space = new BatchSpace();
   #pins = 0;
@@ -300,6 +305,43 @@ export class PageStore implements TreePages, PageSource {
     }
   }
 
+  /** Sets `stale` to all pages whose content on the disk is not part of the present trees. */
+  markStale(): void {
+    const unused = this.#unusedPages();
+    const dirty = this.#dirtyPages();
+    const isLive = (id: number): boolean => id < this.endPage && !unused.has(id) && !dirty.has(id);
+    this.stale = new StalePages(this.#filePages, isLive);
+  }
+
+  /**
+   * Makes the next commit zero up to `countMax` stale pages; false if it can zero none. New
+   * content of such a page is written after the zeros, so it may be allocated now or later.
+   */
+  zeroStale(countMax: number): boolean {
+    const dirty = this.#dirtyPages();
+    const ids = this.stale!.take(countMax, (id) => this.isUsed(id) && !dirty.has(id));
+    this.#zeroed.push(...ids);
+    return ids.length > 0;
+  }
+
+  get #filePages(): number {
+    return Math.floor(this.#length.bytes / this.pageBytes);
+  }
+
+  /** The pages of the open batch. One that is freed before the commit is never written. */
+  #dirtyPages(): FreePages {
+    const dirty = new FreePages();
+    for (const [id, page] of this.#dirty) dirty.add(id, page.length / this.pageBytes);
+    return dirty;
+  }
+
+  /** The pages below `endPage` that the present trees do not have. */
+  #unusedPages(): FreePages {
+    const unused = this.#free.copy();
+    this.#freed.forEach(({ id, count }) => unused.add(id, count));
+    return unused;
+  }
+
   /** Number of free pages below `end`; counts no further than `enough`. */
   freeBelow(end: number, enough: number): number {
     return this.#free.countBelow(end, enough);
@@ -337,8 +379,7 @@ export class PageStore implements TreePages, PageSource {
 
   /** Opens a database snapshot of the last commit, whose root bucket is at `rootPage`. */
   snapshot(rootPage: number): FileSnapshot {
-    const unused = this.#free.copy();
-    this.#freed.forEach(({ id, count }) => unused.add(id, count));
+    const unused = this.#unusedPages();
     const { endPage } = this.#file;
     const { pageBytes } = this;
     const pin = this.pin();
@@ -372,15 +413,32 @@ export class PageStore implements TreePages, PageSource {
     const pages = this.#dirty;
     this.#dirty = new Map();
     this.#space = new BatchSpace();
+    const zeroed = this.#zeroed.splice(0);
+    if (this.stale !== null) {
+      this.stale.truncated(this.#filePages);
+      for (const [id, page] of pages) this.stale.overwritten(id, page.length / this.pageBytes);
+    }
     if (this.#waiting === null) {
       this.#txid += 1;
       const txid = this.#txid;
       const beganMs = this.#nowMs() - spillMs;
-      this.#waiting = { batch, txid, pages, rootPage, endPage, spillMs, prepareMs: 0, beganMs };
+      const prepareMs = 0;
+      this.#waiting = {
+        batch,
+        txid,
+        pages,
+        zeroed,
+        rootPage,
+        endPage,
+        spillMs,
+        prepareMs,
+        beganMs,
+      };
     } else {
       // Merge into the commit that has not started yet. Keep its txid: the next txid would select
       // the slot of the last durable meta page and overwrite it.
       for (const [id, page] of pages) this.#waiting.pages.set(id, page);
+      this.#waiting.zeroed.push(...zeroed);
       Object.assign(this.#waiting, { batch, rootPage, endPage });
       this.#waiting.spillMs += spillMs;
     }

@@ -228,6 +228,7 @@ function crashAfter(ops: number, mode: "kill" | "power"): boolean {
   const opsDone = (): number => Number.parseInt(trace.hash(), 10);
   const stop = opsDone() + ops;
   const work = backend.newDefragmentation();
+  work.erases = true;
   let state: DefragmentationState = "working";
   while (state !== "done" && opsDone() < stop) {
     state = work.step(() => false);
@@ -255,6 +256,7 @@ function crashUnderWriters(seed: number, mode: "kill" | "power"): void {
   commitAll(world, backend);
   const states = new Map([[backend.durableBatch, contentOf(backend)]]);
   const work = backend.newDefragmentation();
+  work.erases = seed % 3 !== 0;
   const stopMs = world.clock.monotonicMs() + prng.below(400);
   let root = prng.below(3) === 0 ? backend.openRoot() : null;
   const pinned = root === null ? "" : contentOf(root);
@@ -459,4 +461,34 @@ test("middling values make room for large ones at the end", () => {
   runToEnd(world, backend);
   const usedBytes = backend.sizeInUseBytes;
   assert.ok(fileBytes(world) < 1.15 * usedBytes, `${fileBytes(world)} for ${usedBytes}`);
+});
+
+test("only an erasing run overwrites deleted values, also in pages that are briefly allocated", () => {
+  for (const erases of [false, true]) {
+    const world = newWorld(SEED);
+    const backend = openIn(world);
+    const out = newSpan();
+    for (let main = 2; main < 40; main += 1) {
+      backend.appendChange({ main, sub: 0, isTombstone: false }, 20_000, out);
+      out.bytes.fill(main % 4 === 0 ? 0xee : 1, out.start, out.end);
+    }
+    commitAll(world, backend);
+    for (let main = 4; main < 40; main += 4) backend.deleteChange(main, 0);
+    commitAll(world, backend);
+    const work = backend.newDefragmentation();
+    work.erases = erases;
+    let state: DefragmentationState = "working";
+    for (let step = 0; state !== "done"; step += 1) {
+      assert.ok(step < 1000, "it ends");
+      backend.put("lease", Buffer.from("brief"), new Uint8Array(20_000));
+      backend.prepareCommit();
+      state = work.step(() => false);
+      backend.delete("lease", Buffer.from("brief"));
+      if (state === "commit") backend.commit();
+      settle(world, backend);
+    }
+    const bytes = Buffer.alloc(fileBytes(world));
+    world.disk.readSync(world.disk.openSync(PATH, {}), bytes, 0);
+    assert.equal(bytes.includes(Buffer.alloc(16, 0xee)), !erases);
+  }
 });

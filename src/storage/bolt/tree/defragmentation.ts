@@ -86,7 +86,7 @@ export type DefragmentationState =
   | "working"
   /** Commit, and wait until that is durable. */
   | "commit"
-  /** Wait: a reader still needs pages at the end of the file. */
+  /** Wait: a reader still needs pages at the end of the file, or pages that are to be erased. */
   | "held"
   | "done";
 
@@ -108,6 +108,8 @@ export interface MovableTrees {
 export class Defragmentation {
   /** True to work in larger slices and commits. It may be set at any time. */
   isHurried = false;
+  /** True to leave no deleted data in the file. Set it before the first step. */
+  erases = false;
   /** Multiplies the number of pages that one commit moves. It may be set at any time. */
   commitScale = 1;
   /** Whether the file may grow by so much. Repacking asks before each window. */
@@ -168,6 +170,7 @@ export class Defragmentation {
     this.#store.floor = 0;
     this.#store.borrowedFrom = Infinity;
     this.#store.isShrinking = false;
+    this.#store.stale = null;
   }
 
   /**
@@ -206,8 +209,7 @@ export class Defragmentation {
     this.#misfitPages += prescan.misfitPages;
     if (prescan.resume === null) this.#nextTree();
     else this.#from = prescan.resume;
-    const movedMax = this.isHurried ? HURRIED_COMMIT_PAGES_MAX : COMMIT_PAGES_MAX;
-    if (this.#moved < movedMax * this.commitScale) return "working";
+    if (this.#moved < this.#commitPagesMax) return "working";
     this.#moved = 0;
     return "commit";
   }
@@ -323,17 +325,34 @@ export class Defragmentation {
     const store = this.#store;
     const excess = store.fileBytes - store.endPage * store.pageBytes;
     if (this.#settled === 0) store.isShrinking = true;
+    // The commits that follow replace both meta pages, so neither leads to a page that is zeroed.
+    if (this.#settled === 0 && this.erases) store.markStale();
     if (this.#settled >= SETTLE_COMMITS) {
       if (store.isHeldFrom(this.#tailStart)) return "held";
       this.#settleMax ||= this.#settled + Math.ceil(excess / CUT_BYTES_MAX) + SETTLE_COMMITS_MORE;
-      if (excess <= 0 || this.#settled >= this.#settleMax) {
-        this.end();
-        return "done";
-      }
+      if (excess <= 0 || this.#settled >= this.#settleMax) return this.#erase();
     }
     this.#settled += 1;
     this.#trees.touch();
     return "commit";
+  }
+
+  /** Zeroes the stale pages as they become free, and then ends the work. */
+  #erase(): DefragmentationState {
+    const store = this.#store;
+    if (store.stale === null) {
+      this.end();
+      return "done";
+    }
+    // Another writer may have overwritten the last one, so one more commit has to be durable.
+    if (store.stale.isEmpty) store.stale = null;
+    else if (!store.zeroStale(this.#commitPagesMax) && store.isPinned) return "held";
+    this.#trees.touch();
+    return "commit";
+  }
+
+  get #commitPagesMax(): number {
+    return (this.isHurried ? HURRIED_COMMIT_PAGES_MAX : COMMIT_PAGES_MAX) * this.commitScale;
   }
 }
 
