@@ -25,7 +25,7 @@ const PACKAGE_FOLDER = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/;
 const BARE_IMPORT = /(?:from |import\()"((?:@[\w.-]+\/)?[\w-][\w.-]*)["/]/g;
 
 /** The texts of the licence and notice files in `folder`. */
-export function licenseTexts(folder: string): string[] {
+function licenseTexts(folder: string): string[] {
   return readdirSync(folder)
     .filter((name) => /^(licen[cs]e|notice|copying)/i.test(name))
     .map((name) => readFileSync(path.join(folder, name), "utf8").trim());

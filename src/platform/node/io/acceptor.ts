@@ -62,7 +62,7 @@ export class Acceptor {
   readonly #closed = (): void => void Atomics.sub(this.#openCount, 0, 1);
 }
 
-/** Whether this Node can move a TCP connection to another thread. Early releases of 24 cannot. */
+/** Whether this Node can move a TCP connection to another thread. */
 export function canMoveSockets(): boolean {
   const stream = new net.Socket();
   try {
