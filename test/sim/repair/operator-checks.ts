@@ -1,4 +1,4 @@
-// The checks that hold whatever operators do. Each write puts a new key, and nothing is compacted,
+// The checks that hold whatever operators do. Each write puts a new key, and none is deleted,
 // so the keys of a member in the order of their revisions are its history.
 
 import { newSpan } from "../../../src/base/span.ts";
@@ -16,12 +16,30 @@ const FIRST_REVISION = 2;
 /** The keys of `replica` in the order of their revisions, without the first `skipped`. */
 export function keysOf({ store }: Replica, skipped = 0): string[] {
   const out = newSpan();
-  const keys: string[] = [];
-  for (let revision = FIRST_REVISION + skipped; revision <= store.currentRevision; revision += 1) {
+  const restored = keysBeforeBump(store);
+  const keys = restored.slice(skipped);
+  const first =
+    Math.max(FIRST_REVISION, store.compactRevision + 1) + Math.max(0, skipped - restored.length);
+  for (let revision = first; revision <= store.currentRevision; revision += 1) {
     store.readChange(revision, 0, out);
     keys.push(Buffer.from(decodeKeyValue(out.bytes, out.start, out.end).key).toString());
   }
   return keys;
+}
+
+/** Only a restore compacts, and its bump leaves a billion revisions without a change. */
+function keysBeforeBump(store: Replica["store"]): string[] {
+  if (store.compactRevision < FIRST_REVISION) return [];
+  const out = newSpan();
+  const found: { readonly key: Uint8Array; readonly modRevision: number }[] = [];
+  const cursor = store.newCursor();
+  const all = newSpan(Uint8Array.of(0));
+  for (cursor.open({ key: all, end: all }, store.compactRevision); cursor.next();) {
+    store.readKeyValue(cursor, out);
+    const { key, modRevision } = decodeKeyValue(out.bytes, out.start, out.end);
+    found.push({ key: Buffer.from(key), modRevision });
+  }
+  return found.sort((a, b) => a.modRevision - b.modRevision).map(({ key }) => key.toString());
 }
 
 /** Watches a cluster, and adds what it finds to the cluster's `problems`. */
