@@ -2,7 +2,7 @@ import { comparableUrl } from "../base/address.ts";
 import type { MemberConfig } from "../replica/config.ts";
 
 /** A restart may leave the flag out, so its default says nothing about the member's address. */
-const DEFAULT_URL = "http://localhost:2380";
+export const DEFAULT_URL = "http://localhost:2380";
 
 /** A member whose flags have other peer URLs than its data directory. */
 export interface MovedUrls {

@@ -18,7 +18,11 @@ import {
 } from "../replica/peers/lone-member.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
-import { checkRestoredAlone, checkRestoredStart } from "./bootstrap/first-start.ts";
+import {
+  checkRestoredAlone,
+  checkRestoredStart,
+  refuseLoneRestore,
+} from "./bootstrap/first-start.ts";
 import { checkForce } from "./bootstrap/force-check.ts";
 import { joinCluster, UnreachedError } from "./bootstrap/join.ts";
 import { checkPeerReleases, peersToCheck } from "./bootstrap/old-peers.ts";
@@ -41,7 +45,7 @@ import {
   type StartError,
   UnknownClusterError,
 } from "../replica/start-error.ts";
-import { prepareDirectories } from "../replica/storage/directories.ts";
+import { prepareDirectories, refuseSecondLog } from "../replica/storage/directories.ts";
 import { walExists } from "../storage/wal/wal.ts";
 import type { ReplicaHost } from "./replica-host.ts";
 import { Marks } from "../replica/repair/marks.ts";
@@ -147,6 +151,7 @@ export class StartSequence {
     const { platform, config, host } = this.#options;
     this.#routine.throwIfStopped();
     prepareDirectories(platform.disk, config);
+    refuseSecondLog(platform.disk, config);
     refuseFinalStop(platform.disk, config);
     if (config.forceNewCluster) yield* this.#checkForce();
     else refuseOtherHistory(platform.disk, config);
@@ -156,6 +161,8 @@ export class StartSequence {
     const marks = new Marks(platform.disk, config.dataDir);
     if (isPostponed) marks.clear("needs-repair");
     marks.clear("force-refused");
+    // After a restart within the process, the flag may still be on its command line.
+    if (!config.forceNewCluster && config.isRestart !== true) marks.clear("forced");
     noteWalPlace(platform.disk, config);
     // A member with bad data must not vote. A forced start has no peers to compare with.
     // The flag forces nothing on an empty directory, which may be a volume that is not mounted.
@@ -163,10 +170,14 @@ export class StartSequence {
     if (start.isNew && start.joining === null) forgetNewCluster(platform.disk, config);
     if (!config.forceNewCluster) yield* this.#checkReplica();
     else if (!start.isNew) noteNewCluster(platform.disk, config, group.term);
+    // A new member has nothing to force yet, but the flag must not act at its next start either.
+    else marks.set("forced");
     if (!config.forceNewCluster) yield* this.#checkPeers();
     host.run();
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     yield* publish(this.#routine, host, config, boundUrls);
+    // An interrupted force must be repeated. Now it is durable, and no member was added yet.
+    if (config.forceNewCluster) marks.set("forced");
   }
 
   /** Reads the member's files without changing them, and asks the members that they name. */
@@ -332,6 +343,7 @@ export class StartSequence {
   *#checkRestored(restored: Joining): Steps<void> {
     const { platform, config, peerPort } = this.#options;
     const isAlone = restored.members.length === 1;
+    if (isAlone) refuseLoneRestore(restored.members[0]!, config);
     // The old cluster knows this member by another id if it has ever replaced it.
     const callers = isAlone ? yield* listenForMembers(this.#routine, peerPort, 0, restored) : [];
     const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
@@ -339,6 +351,7 @@ export class StartSequence {
       else checkRestoredStart(scoped, restored, done);
     });
     if (refusal !== null) throw refusal;
+    if (!isAlone) noteFormerMembers(platform.disk, config.dataDir, restored);
     noteNewCluster(platform.disk, config, BOOTSTRAP_TERM);
   }
 }

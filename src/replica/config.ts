@@ -102,6 +102,8 @@ export interface MemberConfig {
   readonly forceNewCluster: boolean;
   /** Set by the start, and by no flag: opening the storage ends with a `PendingForceError`. */
   readonly stopsBeforeForce?: boolean;
+  /** Set for a restart within the process, which ignores `--force-new-cluster`. */
+  readonly isRestart?: boolean;
   readonly maxLearners: number;
   /** As a learner, this member serves linearizable reads and watches. */
   readonly learnerReads: boolean;

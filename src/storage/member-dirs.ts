@@ -97,7 +97,7 @@ const SNAP_FILES = [
 const MEMBER_FILES = [
   /^(db\.(sums|index)(\.new|\.tmp)?|tmp|joining|restoring|history(\..*tmp)?)$/u,
   /^(needs-repair|copied|rejoining|disputed|separate-wal|other-history|new-cluster)(\.tmp)?$/u,
-  /^(own-writes|removed|rival|force-refused|former-members|joined|fenced)(\.tmp)?$/u,
+  /^(own-writes|removed|rival|forced|force-refused|former-members|joined|fenced)(\.tmp)?$/u,
   /^divergence(\.part|-[\d-]+\.jsonl)$/u,
 ];
 const GROUPS: FolderNames = {

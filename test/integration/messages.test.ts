@@ -71,12 +71,20 @@ test("a member has a name, and says why it finds no cluster after a restore with
     restored.kill("SIGKILL");
 
     await start(t, "skeinutl", `snapshot restore ${dir}/db --data-dir=${dir}/alone`).exited;
-    const alone = start(
-      t,
-      "skein",
-      `--name=c --data-dir=${dir}/alone --initial-cluster=c=http://c:1,d=http://d:1`,
-      `--listen-client-urls=${ANY_PORT_URL} --listen-peer-urls=${ANY_PORT_URL}`,
-    );
+    const startAlone = (cluster: string): Program =>
+      start(
+        t,
+        "skein",
+        `--name=c --data-dir=${dir}/alone --initial-cluster=${cluster}`,
+        `--listen-client-urls=${ANY_PORT_URL} --listen-peer-urls=${ANY_PORT_URL}`,
+      );
+    const refusal = await outputOf(startAlone("c=http://c:1,d=http://d:1"));
+    assert.match(refusal, /restored as a cluster of one member at http:\/\/localhost:2380/);
+    const intended = startAlone("c=http://c:1");
+    await intended.saw(/ready to serve/);
+    intended.kill("SIGKILL");
+    await intended.exited;
+    const alone = startAlone("c=http://c:1,d=http://d:1");
     await alone.saw(/restore each again.*a cluster of its own/);
     alone.kill("SIGKILL");
     await Promise.all([first.exited, restored.exited, alone.exited]);

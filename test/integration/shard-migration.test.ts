@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { test } from "node:test";
+import { ADVISED_BUMP } from "../../src/storage/restore/restored-revisions.ts";
 import { Prng } from "../../src/base/prng.ts";
 import { Client, EtcdError, ops } from "../../src/client/index.ts";
 import { type EmbeddedMember, startMember } from "../../src/embed/embedded-member.ts";
@@ -155,6 +156,7 @@ test(`encrypted members restore their shares of a snapshot, and give it back (SE
         `--initial-cluster=${urls.map((each, index) => `m${index}=${each}`).join()}`,
         `--encryption-key-file=${key}`,
         "--shard-rule=new/=1",
+        "--no-bump",
       );
       assert.equal(error, "");
       const flags = { "encryption-key-file": key };
@@ -181,7 +183,8 @@ test(`encrypted members restore their shares of a snapshot, and give it back (SE
       await Promise.all(members.map((member) => member.close()));
     }
     assert.deepEqual(markedIn(`${dir}/data`), []);
-    assert.equal(await utl("snapshot", "restore", `${dir}/back`, `--data-dir=${dir}/plain`), "");
+    const restore = ["snapshot", "restore", `${dir}/back`, `--data-dir=${dir}/plain`, "--no-bump"];
+    assert.equal(await utl(...restore), "");
     await using back = await startMember({ dataDir: `${dir}/plain` });
     assert.deepEqual(await describe(back.client()), await describe(plain.client()));
     const holders = [];
@@ -281,5 +284,5 @@ test("only root may save a sharded cluster, and its restore still needs a login"
     );
     await using member = await startMember({ dataDir });
     await assert.rejects(member.client().kv.put("k", "v"), /user name is empty/u);
-    assert.equal((await member.client(root).kv.put("k", "v")).header.revision, 2);
+    assert.equal((await member.client(root).kv.put("k", "v")).header.revision, ADVISED_BUMP + 1);
   }));

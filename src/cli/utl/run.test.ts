@@ -15,6 +15,8 @@ import {
   writeFile,
   writeSnapshot,
 } from "../../storage/restore/testing/rig.ts";
+import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
+import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
 import { runUtl } from "./run.ts";
 
 const CHANGES = someChanges(400);
@@ -190,6 +192,50 @@ test("the ids are etcd's: SHA-1 of URLs and token", async () => {
   const id = createHash("sha1").update(text).digest().subarray(0, 8).toString("hex");
   assert.match(err, new RegExp(`"added-peer-id":"${id.replace(/^0+/, "")}"`));
   assert.ok(machine.disk.existsSync("default.etcd/member/snap/db"));
+});
+
+/** Restores `changes` on a machine of its own, and returns what the result has. */
+async function restoreOf(changes: readonly Change[], ...flags: string[]) {
+  const machine = new Machine(changes);
+  const { code, err } = await machine.run(
+    "snapshot",
+    "restore",
+    "/snap",
+    "--data-dir=/d",
+    ...flags,
+  );
+  assert.equal(code, 0, err);
+  const [, clusterId, memberId] = /"cluster-id":"(\w+)","added-peer-id":"(\w+)"/.exec(err)!;
+  const status = await machine.run("snapshot", "status", "/d/member/snap/db", "-w=json");
+  const { revision } = JSON.parse(status.out) as { revision: number };
+  return { clusterId: clusterId!, memberId, revision, err };
+}
+
+test("a restore bumps the revision, unless its flags ask for etcdutl's result", async () => {
+  const kept = await restoreOf(CHANGES, "--no-bump");
+  const bumped = await restoreOf(CHANGES);
+  assert.equal(bumped.revision, kept.revision + ADVISED_BUMP);
+  assert.match(bumped.err, /marking revision compacted.*a higher --bump-revision.*--no-bump/s);
+  for (const [amount, ...flags] of [[0], [7, "--mark-compacted"]] as const) {
+    const explicit = await restoreOf(CHANGES, `--bump-revision=${amount}`, ...flags);
+    assert.equal(explicit.revision, kept.revision + amount);
+    assert.equal(explicit.clusterId, kept.clusterId);
+    assert.doesNotMatch(explicit.err, /--no-bump/);
+  }
+  const both = ["snapshot", "restore", "/snap", "--no-bump", "--bump-revision=7"];
+  assert.match((await new Machine().run(...both)).err, /--bump-revision or --no-bump, not both/);
+});
+
+test("a restore keeps the member ids, and the cluster id depends on the content", async () => {
+  const before = await restoreOf([{ key: "k", value: "1" }], "--no-bump");
+  for (const flags of [[], ["--skip-hash-check"]]) {
+    const first = await restoreOf([{ key: "k", value: "1" }], ...flags);
+    const other = await restoreOf([{ key: "k", value: "2" }], ...flags);
+    assert.equal(first.memberId, before.memberId);
+    assert.equal(new Set([before, first, other].map(({ clusterId }) => clusterId)).size, 3);
+    assert.ok(isRelatedCluster(first.clusterId, BigInt(`0x${before.clusterId}`)));
+    assert.equal((await restoreOf([{ key: "k", value: "1" }])).clusterId, first.clusterId);
+  }
 });
 
 test("check lists problems and fails; as JSON too", async () => {

@@ -1,5 +1,6 @@
 import { HISTORY_FIELD, readVoters } from "../../consensus/transport/identity.ts";
 import { callerOf, FORKED } from "../../consensus/transport/raft-routes.ts";
+import { REMOVED_TEXTS } from "../../consensus/transport/removal.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
@@ -11,6 +12,7 @@ export interface HistoryJudge {
   isNamesake(id: bigint, history: string, hasOtherClusterId: boolean): boolean;
   noteCaller(id: bigint, peerUrls: string, isNamesake: boolean): void;
   hasLeftBehind(id: bigint): boolean;
+  hasRemoved(id: bigint): boolean;
 }
 
 /**
@@ -28,15 +30,24 @@ export function refuseFork(
   const id = callerOf(exchange.request) ?? 0n;
   const history = headers.get(HISTORY_FIELD);
   const isDial = target === `/raft/stream/message/${id.toString(16)}`;
-  const isNamesake = guard.isNamesake(id, history ?? "", cluster !== clusterId.toString(16));
+  const hasOtherId = cluster !== clusterId.toString(16);
+  const isNamesake = guard.isNamesake(id, history ?? "", hasOtherId);
   // etcd presents no history, but it dials the streams only of its cluster's members.
   if (history === undefined && isDial) guard.dialledBy(id);
   const fits =
     !guard.hasLeftBehind(id) && (!history || guard.hear(id, history, readVoters(headers)));
   if (isDial) guard.noteCaller(id, headers.get("x-peerurls") ?? "", isNamesake);
   if (isNamesake) return refuse(exchange);
+  if (isDial && hasOtherId && guard.hasRemoved(id)) return tellRemoved(exchange, cluster!);
   // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
   return fits || target.startsWith("/raft") ? null : refuse(exchange);
+}
+
+/** For a member from before a restore, which believes a removal only under its own cluster id. */
+function tellRemoved(exchange: Exchange, cluster: string): ReturnType<Serve> {
+  const reply = errorReply(410, REMOVED_TEXTS[410]);
+  exchange.reply({ ...reply, headers: [["X-Etcd-Cluster-ID", cluster], ...reply.headers] });
+  return { onBody: () => {}, onEnd: () => {} };
 }
 
 function refuse(exchange: Exchange): ReturnType<Serve> {

@@ -1,6 +1,7 @@
 // A member whose files say that it has never run asks its peers whether that is true. If it has
 // run, it has forgotten votes and acknowledgements on which the peers rely.
 
+import { comparableUrl } from "../../base/address.ts";
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
 import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
@@ -19,6 +20,7 @@ import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import type { Joining } from "../../replica/bootstrap/joining.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import { readMemberList } from "../../replica/bootstrap/member-list.ts";
+import { DEFAULT_URL } from "../moved-urls.ts";
 import type { CallingMember } from "./callers.ts";
 
 /** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
@@ -154,6 +156,26 @@ export function checkRestoredAlone(
   const query = { clusterId: BigInt(`0x${etcd.clusterId}`), timeoutMs: quorumAnswerMs(0) };
   confirmQuorum(platform, etcd.peerUrls, query, (isConfirmed) =>
     done(isConfirmed ? oldClusterRuns(restored) : null),
+  );
+}
+
+/**
+ * A restore without `--initial-cluster` gives a cluster of one. If it was repeated on each host,
+ * each would serve alone. With its own URL, the member may be the first of a cluster that regrows.
+ * @throws StartError.
+ */
+export function refuseLoneRestore(member: ClusterMember, config: MemberConfig): void {
+  if (config.initialCluster.length < 2) return;
+  const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
+  const listed = config.initialCluster.find(({ name }) => name === config.name)?.peerUrls ?? [];
+  const given = advertised.join() === DEFAULT_URL ? listed : advertised;
+  const restored = member.peerUrls.map((url) => comparableUrl(url));
+  if (given.some((url) => restored.includes(comparableUrl(url)))) return;
+  throw new StartError(
+    `this directory was restored as a cluster of one member at ${member.peerUrls.join()}, but ` +
+      "the flags name several members, and another peer URL for this one",
+    "Restore each member again, with its --name, --initial-advertise-peer-urls and " +
+      "--initial-cluster. To run this member alone, name only it in --initial-cluster.",
   );
 }
 

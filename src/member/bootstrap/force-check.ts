@@ -1,5 +1,6 @@
 // A forced member stops the members that it leaves behind. So the flag is refused while they have a
 // quorum, as when it was forgotten in a manifest, or is given on the wrong machine (ADR 0108).
+// It also acts only once: a start with the flag leaves the mark `forced` until a start without it.
 
 import { addressOf, isHostName, isLoopback, isUnspecified } from "../../base/address.ts";
 import type { MemberUrl } from "../../base/address.ts";
@@ -11,6 +12,7 @@ import type { FormerCluster } from "../../replica/bootstrap/forced-cluster.ts";
 import { RequestScope } from "../../replica/bootstrap/request-scope.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.ts";
+import { hasMajorityWithout } from "../../replica/repair/damage.ts";
 import { Marks } from "../../replica/repair/marks.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { StartError } from "../../replica/start-error.ts";
@@ -33,7 +35,8 @@ interface ForceCheckContext {
 /**
  * Checks whether the member may be forced out of `former`. It takes five seconds at most,
  * with the default election timeout.
- * @throws StartError if the other members have a quorum, and would reach this process; DiskError.
+ * @throws StartError if the flag has acted before, or if the other members have a quorum and would
+ * reach this process; DiskError.
  */
 export function* checkForce(context: ForceCheckContext, former: FormerCluster): Steps<void> {
   const marks = new Marks(context.platform.disk, context.config.dataDir);
@@ -43,6 +46,15 @@ export function* checkForce(context: ForceCheckContext, former: FormerCluster): 
     throw refusal("the other members had a quorum at earlier starts", marks);
   }
   const callers = yield* callersUnlessCopy(context, former);
+  if (marks.has("forced") && !mayForceAgain(former, callers ?? [])) {
+    throw new StartError(
+      "--force-new-cluster is refused, because this member has already started with it, and its " +
+        "cluster now has other voters",
+      "The member's data is as it was. Remove the flag, and start it again. To force a new " +
+        "cluster once more, and give up the writes that this member lacks, stop the other " +
+        `members and delete the file ${marks.pathOf("forced")}`,
+    );
+  }
   // Nobody reaches a copy that runs elsewhere, so it stops nobody.
   if (callers === null) return;
   // The callers may have joined after this member's log ends.
@@ -52,6 +64,21 @@ export function* checkForce(context: ForceCheckContext, former: FormerCluster): 
   const isRepeated = marks.has("force-refused");
   marks.set("force-refused", isRepeated ? REPEATED : "");
   throw refusal(`the member at ${live.join()} has a quorum`, isRepeated ? marks : null);
+}
+
+/**
+ * Whether a flag that may have been forgotten can lose no write, and stops no running voter. One of
+ * two voters has every committed entry. Two-node fencing relies on that: it forces the survivor
+ * after each failure of its peer, with no ordinary start in between.
+ */
+export function mayForceAgain(
+  { memberId, members, isChanging }: FormerCluster,
+  callers: readonly Pick<CallingMember, "id">[],
+): boolean {
+  const otherVoters = members.filter(({ id, isLearner }) => id !== memberId && !isLearner);
+  if (otherVoters.length === 0) return true;
+  if (isChanging === true || hasMajorityWithout(members, memberId)) return false;
+  return !callers.some((caller) => otherVoters.some(({ id }) => id === caller.id));
 }
 
 function refusal(reason: string, marks: Marks | null): StartError {

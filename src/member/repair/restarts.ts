@@ -129,5 +129,5 @@ export function restartConfig(config: MemberConfig, clientUrls: readonly string[
   });
   // A second --force-new-cluster would remove the members that have joined since the first, and so
   // split the cluster.
-  return { ...config, listenClientUrls, forceNewCluster: false };
+  return { ...config, listenClientUrls, forceNewCluster: false, isRestart: true };
 }

@@ -136,6 +136,11 @@ export class ForkGuard {
     return start.forceRemoved?.has(id) === true || membership.forceRemovedSinceStart.has(id);
   }
 
+  /** True if member `id` was removed or left behind. */
+  hasRemoved(id: bigint): boolean {
+    return this.#options.membership.isRemoved(id) || this.hasLeftBehind(id);
+  }
+
   /** For `Dispatcher.refusals`. */
   refusals(): readonly Refusal[] {
     const { isOutnumbered } = this;
@@ -189,13 +194,15 @@ export class ForkGuard {
   /**
    * True if peer `id` has the id of a removed member, but belongs to a cluster that began later.
    * A restore uses the ids again, and no removal on a disk from before it applies to that cluster.
-   * A cluster whose id a restore has changed cannot be told of a removal, so it counts as later.
+   * If a restore has changed one of the cluster ids, the peer counts as later unless this side is
+   * known to be.
    */
   isNamesake(id: bigint, text: string, hasOtherClusterId = false): boolean {
-    const { membership, history } = this.#options;
-    if (!membership.isRemoved(id) && !this.hasLeftBehind(id)) return false;
-    if (hasOtherClusterId) return true;
-    return history.origin !== UNKNOWN && TermHistory.parse(text).origin > history.origin;
+    if (!this.hasRemoved(id)) return false;
+    const ours = this.#options.history.origin;
+    const theirs = TermHistory.parse(text).origin;
+    if (hasOtherClusterId) return theirs >= ours;
+    return ours !== UNKNOWN && theirs > ours;
   }
 
   /** Call when peer `id` dials, with its header field `X-PeerURLs`, after judging its history. */

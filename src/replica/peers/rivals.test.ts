@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import { REMOVED_TEXTS } from "../../consensus/transport/removal.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
@@ -12,14 +13,20 @@ const CALLER = 9n;
 const OWN_URL = "http://own:2380";
 
 /** Member 1 was forced. One server stands for the caller's URL, and member 2 for this cluster. */
-function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
+function forced(
+  theirs: readonly ClusterMember[],
+  { isCurrent = true, theirId = "c1", restoredWith = [] as ClusterMember[] } = {},
+) {
   const rig = new RepairRig();
   const ids = { memberId: 1n, clusterId: 0xc1n };
-  const former = [member(1, { peerUrls: member(2).peerUrls })];
+  const former = [member(1, { peerUrls: member(2).peerUrls }), ...restoredWith];
   noteFormerMembers(rig.disk, "data", { ...ids, members: former });
-  const headers = [["X-Etcd-Cluster-ID", "c1"]] as const;
-  rig.peerPort.attach(({ request: { target }, reply }) =>
+  const headers = [["X-Etcd-Cluster-ID", theirId]] as const;
+  rig.peerPort.attach(({ request: { target, headers: fields }, reply }) =>
     wholeBody(1, () => {
+      const isNamesake = theirId !== "c1" && fields.get(HISTORY_FIELD) !== "";
+      if (target.startsWith("/raft") && (isNamesake || fields.get("x-etcd-cluster-id") !== theirId))
+        return reply({ status: 412, headers, body: "" });
       if (target.startsWith("/raft"))
         return reply({ status: 410, headers, body: REMOVED_TEXTS[410] });
       const body = target === "/members" ? `[${theirs.map(encodeMember).join()}]` : "false";
@@ -32,7 +39,7 @@ function forced(theirs: readonly ClusterMember[], { isCurrent = true } = {}) {
     dataDir: "data",
     electionTimeoutMs: 1000,
     // The flag with the peer URLs may be missing or stale.
-    identity: () => ({ ...ids, serverVersion: "3.7.1", peerUrls: [] }),
+    identity: () => ({ ...ids, serverVersion: "3.7.1", peerUrls: [], history: "1-1-3-9" }),
     historyFields: () => [],
     hasBegunAnew: () => true,
     hasLeftBehind: () => false,
@@ -97,4 +104,13 @@ test("a quorum that lists this address under another id is a rival, unless it is
 test("only one listed member stands for this one", () => {
   const theirs = [member(1), member(9), member(11, { peerUrls: [OWN_URL] })];
   assert.equal(forced(theirs).findsRival(CALLER, 1, true), true);
+});
+
+test("a restored member finds a forced peer by itself, if their cluster ids differ", () => {
+  const peer = member(3, { peerUrls: member(1).peerUrls });
+  const findsRival = (theirId: string): boolean =>
+    forced([peer], { theirId, restoredWith: [peer] }).findsRival(CALLER, 0, false);
+  assert.equal(findsRival("1000000c1"), true);
+  assert.equal(findsRival("c1"), false, "that peer reports the removal");
+  assert.equal(findsRival("c2"), false, "another cluster");
 });

@@ -8,6 +8,7 @@
 // A restored member tells nobody of a removal, so every former quorum that dials it is a rival.
 // The forced member looks for both kinds, and gives way to one that has a quorum (ADR 0108).
 // A restored one may lack writes that only the forced member has, so it is told to stop as well.
+// A forced etcd ignores a cluster whose id a restore has changed, so that cluster looks for it.
 
 import {
   type Identity,
@@ -25,6 +26,7 @@ import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { FormerCluster } from "../bootstrap/forced-cluster.ts";
+import type { Joining } from "../bootstrap/joining.ts";
 import { readMemberList } from "../bootstrap/member-list.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 import { Marks } from "../repair/marks.ts";
@@ -45,7 +47,7 @@ const FORMER_MEMBERS_MAX = 64;
 /** The limit for an answer. It holds the list of some thousand members. */
 const ANSWER_BYTES_MAX = 1024 * 1024;
 
-/** Records the members before a forced start, the forced one included. @throws DiskError. */
+/** Records the members before a force or after a restore, this one included. @throws DiskError. */
 export function noteFormerMembers(
   disk: Disk,
   dataDir: string,
@@ -61,7 +63,7 @@ export function noteFormerMembers(
   new Marks(disk, dataDir).set("former-members", `[${kept.map(encodeMember).join(",")}]`);
 }
 
-/** Null if no forced start has run on the directory. @throws DiskError. */
+/** Null if `noteFormerMembers` was never called. @throws DiskError. */
 function readFormerMembers(disk: Disk, dataDir: string): readonly ClusterMember[] | null {
   const marks = new Marks(disk, dataDir);
   return marks.has("former-members") ? readMemberList(marks.read("former-members")) : null;
@@ -97,19 +99,19 @@ export class Rivals {
   readonly #routines = new Set<Routine>();
   /** The callers that are being examined, and how often each has dialled meanwhile. */
   readonly #callers = new Map<bigint, number>();
-  /** Null unless this member was forced or restored, and runs. A restore leaves no list. */
+  /** Null unless this member was forced or restored, and runs. A lone restore has no list. */
   #former: readonly ClusterMember[] | null = null;
 
   constructor(options: RivalsOptions) {
     this.#options = options;
   }
 
-  /** Begins to ask the members that were left behind. @throws DiskError. */
+  /** Begins to ask the members that were left behind, or restored too. @throws DiskError. */
   start(): void {
-    const { platform, dataDir, hasLeftBehind, hasBegunAnew } = this.#options;
+    const { platform, dataDir, identity, hasBegunAnew } = this.#options;
     this.#former = readFormerMembers(platform.disk, dataDir) ?? (hasBegunAnew() ? [] : null);
     for (const peer of this.#former ?? []) {
-      if (hasLeftBehind(peer.id)) this.#run((routine) => this.#watch(routine, peer));
+      if (peer.id !== identity().memberId) this.#run((routine) => this.#watch(routine, peer));
     }
   }
 
@@ -143,22 +145,35 @@ export class Rivals {
 
   *#watch(routine: Routine, peer: ClusterMember): Steps<void> {
     for (;;) {
-      if (yield* this.#servesWithoutUs(routine, peer)) this.#options.onRival(peer.id);
+      const isSuspect =
+        this.#options.hasLeftBehind(peer.id) || (yield* this.#hasOtherClusterId(routine, peer));
+      if (isSuspect && (yield* this.#servesWithoutUs(routine, peer)))
+        this.#options.onRival(peer.id);
       yield* routine.sleep(ASK_MS);
     }
+  }
+
+  /** Whether a restore separates `peer` from this member. It then may not report a removal. */
+  *#hasOtherClusterId(routine: Routine, { peerUrls }: PeerMember): Steps<boolean> {
+    if (peerUrls.some(this.#options.isConnectedTo)) return false;
+    const theirs = yield* this.#clusterAt(routine, peerUrls);
+    return theirs !== null && theirs.clusterId !== this.#options.identity().clusterId;
   }
 
   /** Whether `peer` has a quorum, and has removed this member. */
   *#servesWithoutUs(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
     if (peerUrls.some(this.#options.isConnectedTo)) return false;
-    const identity = this.#options.identity();
+    const theirs = yield* this.#clusterAt(routine, peerUrls);
+    if (theirs === null) return false;
+    // A peer reports a removal only under its own cluster id, and not to a later history.
+    const own = this.#options.identity();
+    const { clusterId } = theirs;
+    const identity = clusterId === own.clusterId ? own : { ...own, clusterId, history: "" };
     const isUs = (member: ClusterMember): boolean => member.id === identity.memberId;
-    const theirs = yield* this.#membersAt(routine, peerUrls);
-    if (theirs === null || theirs.some(isUs)) return false;
-    if (this.#isCopy(theirs, { id, peerUrls })) return false;
+    if (theirs.members.some(isUs) || this.#isCopy(theirs.members, { id, peerUrls })) return false;
     // This member may be the copy, at another address than the original.
     const formerUrls = this.#former!.find(isUs)?.peerUrls ?? [];
-    if (!(yield* this.#membersAt(routine, formerUrls))?.some(isUs)) return false;
+    if (!(yield* this.#clusterAt(routine, formerUrls))?.members.some(isUs)) return false;
     if (!(yield* this.#hasQuorum(routine, peerUrls))) return false;
     // The list alone proves nothing: the peer may have been wiped, and never have known us.
     const path = `/raft/stream/message/${identity.memberId.toString(16)}`;
@@ -222,7 +237,7 @@ export class Rivals {
   /** Whether the caller counts this member in, and has a quorum of members that nothing stops. */
   *#outlastsOurAnswer(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
     const { knows } = this.#options;
-    const theirs = (yield* this.#membersAt(routine, peerUrls)) ?? [];
+    const theirs = (yield* this.#clusterAt(routine, peerUrls))?.members ?? [];
     const us = this.#ownPlaceIn(theirs, { id, peerUrls });
     if (us === undefined) return false;
     const others = theirs.filter((member) => member !== us);
@@ -242,13 +257,13 @@ export class Rivals {
     return theirs.find(({ peerUrls }) => peerUrls.some(isOwnUrl));
   }
 
-  /** The member list of the peer at `urls`; null if it is silent, or has another cluster id. */
-  *#membersAt(routine: Routine, urls: readonly string[]): Steps<readonly ClusterMember[] | null> {
+  /** The cluster of the peer at `urls`; null if it is silent, or has an unrelated cluster id. */
+  *#clusterAt(routine: Routine, urls: readonly string[]): Steps<Omit<Joining, "memberId"> | null> {
     const answer = yield* get(routine, urls, "/members", []);
-    const { clusterId } = this.#options.identity();
-    if (!answer || !isRelatedCluster(answer.fields.get("x-etcd-cluster-id"), clusterId))
-      return null;
-    return readMemberList(new TextDecoder().decode(answer.body));
+    const id = answer?.fields.get("x-etcd-cluster-id");
+    if (!answer || !isRelatedCluster(id, this.#options.identity().clusterId)) return null;
+    const members = readMemberList(new TextDecoder().decode(answer.body));
+    return members === null ? null : { clusterId: BigInt(`0x${id}`), members };
   }
 
   *#hasQuorum(routine: Routine, urls: readonly string[]): Steps<boolean> {

@@ -12,7 +12,7 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
  * - `other-history`, `new-cluster`: see `lone-member.ts`.
  * - `removed`, `rival`: see `final-stop.ts`.
- * - `force-refused`: see `force-check.ts`.
+ * - `forced`, `force-refused`: see `force-check.ts`.
  * - `former-members`: see `rivals.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
  * - `history`: see `history-file.ts`.
@@ -29,6 +29,7 @@ export const MARKS = [
   "new-cluster",
   "removed",
   "rival",
+  "forced",
   "force-refused",
   "former-members",
   "joined",

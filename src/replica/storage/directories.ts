@@ -1,4 +1,5 @@
 import { type Disk, DiskError, syncParentIfAllowed } from "../../platform/disk.ts";
+import { walExists } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { diskFault } from "../disk-fault.ts";
 import { StartError } from "../start-error.ts";
@@ -33,17 +34,39 @@ export function prepareDirectories(
 }
 
 /**
+ * Refuses a separate `--wal-dir` while the data directory has a log of its own, as after a restore
+ * without that flag. The old log would be applied to the restored database. @throws StartError.
+ */
+export function refuseSecondLog(
+  disk: Disk,
+  { dataDir, walDir }: Pick<MemberConfig, "dataDir" | "walDir">,
+): void {
+  const usual = `${dataDir}/member/wal`;
+  if (walDir === usual || !walExists({ disk, dir: usual })) return;
+  // A link or a mount can make both paths lead to one directory.
+  if (disk.existsSync(walDir) && tryWriting(disk, walDir, usual)) return;
+  throw new StartError(
+    `--wal-dir is ${walDir}, but the data directory has a log in ${usual}`,
+    `Check --data-dir and --wal-dir. After a restore without --wal-dir, move ${walDir} aside, ` +
+      `and move ${usual} into its place. If ${usual} is an outdated copy, move it aside instead.`,
+  );
+}
+
+/**
  * Creates and removes a file. No lock is held yet, so another server may do the same. The name
  * differs from etcd's `.touch`, because etcd fails if another process removes that file.
+ * Returns whether the file has also appeared in `alias`.
  */
-function tryWriting(disk: Disk, dir: string): void {
+function tryWriting(disk: Disk, dir: string, alias = dir): boolean {
   const touch = `${dir}/.touch-skein`;
   disk.closeSync(disk.openSync(touch, { write: true, create: true }));
+  const isAlias = disk.existsSync(`${alias}/.touch-skein`);
   try {
     disk.unlinkSync(touch);
   } catch (error) {
     if (!(error instanceof DiskError) || error.code !== "ENOENT") throw error;
   }
+  return isAlias;
 }
 
 /**

@@ -11,7 +11,27 @@ export const RESTORE_BITS = {
   withQueue: 0x99_000000n,
 } as const;
 
-const ALL_BITS = Object.values(RESTORE_BITS).reduce((all, bits) => all | bits, 0n);
+/**
+ * The bits for a hash of the restored content. Two contents collide once in 2^24 restores, and the
+ * remaining bits make a foreign cluster look related once in 2^37.
+ */
+const CONTENT_SHIFT = 32n;
+const CONTENT_HASH_MAX = 0xff_ffffn;
+
+const ALL_BITS = Object.values(RESTORE_BITS).reduce(
+  (all, bits) => all | bits,
+  CONTENT_HASH_MAX << CONTENT_SHIFT,
+);
+
+/**
+ * The id for a cluster whose restored content has the hash `digest`, of at least 4 bytes. It always
+ * differs from `clusterId`. Raft's transport then refuses the members of the old cluster, and those
+ * that were restored from other content, even if they run etcd.
+ */
+export function clusterIdFor(digest: Uint8Array, clusterId: bigint): bigint {
+  const word = BigInt(new DataView(digest.buffer, digest.byteOffset).getUint32(0));
+  return clusterId ^ (((word % CONTENT_HASH_MAX) + 1n) << CONTENT_SHIFT);
+}
 
 /**
  * True if the hexadecimal `text` is `clusterId`, or an id that a restore makes of it. Such clusters

@@ -1,13 +1,14 @@
 // The playbooks that use --force-new-cluster, with real processes, and with etcd on either side.
 
 import assert from "node:assert/strict";
-import { cpSync, rmSync } from "node:fs";
+import { appendFileSync, cpSync, rmSync } from "node:fs";
 import { test } from "node:test";
 import type { Client } from "../../../src/client/index.ts";
 import { diagnose } from "../../../src/doctor/diagnosis.ts";
 import { Examiner } from "../../../src/doctor/node/examiner.ts";
 import { eventually, until } from "../../until.ts";
 import { oraclePath } from "../oracles/oracles.ts";
+import { skeinutl } from "../utl/tools.ts";
 import { type Maker, type Process, ProcessCluster } from "./processes.ts";
 import { ask } from "./raft-snapshots.ts";
 
@@ -104,10 +105,11 @@ for (const [forced, left] of [
   );
 }
 
-test("two nodes fence each other in turn", OPTIONS, () =>
+test("two nodes fence each other in turn, and one node twice in a row", OPTIONS, () =>
   withCluster(["skein", "skein"], async (cluster) => {
     const [a, b] = cluster.members as Three;
     for (const [survivor, fenced] of [
+      [a, b],
       [a, b],
       [b, a],
     ] as const) {
@@ -158,5 +160,34 @@ test("the flag is refused beside a quorum of etcd, but not on a copy elsewhere",
         ["split-cluster"],
       );
     }
+  }),
+);
+
+// etcd does not know that the cluster id of a default restore is related to its own.
+test("a restored majority takes no writes alongside a forced etcd", OPTIONS, () =>
+  withCluster(["etcd", "skein", "skein"], async (cluster) => {
+    const [a, b, c] = cluster.members as Three;
+    const file = `${a.dataDir}.db`;
+    await call(b, async ({ maintenance }) => {
+      rmSync(file, { force: true });
+      for await (const { blob } of maintenance.snapshot()) appendFileSync(file, blob);
+    });
+    for (const member of [a, b, c]) await cluster.end(member, "SIGTERM");
+    for (const { id, dataDir, peerUrl, initialCluster } of [b, c]) {
+      rmSync(dataDir, { recursive: true });
+      const { error } = await skeinutl()([
+        ...["snapshot", "restore", file, `--data-dir=${dataDir}`, `--name=${id}`],
+        ...[`--initial-cluster=${initialCluster}`, `--initial-advertise-peer-urls=${peerUrl}`],
+      ]);
+      assert.equal(error, "");
+    }
+    for (const member of [b, c]) cluster.launch(member);
+    await call(b, ({ kv }) => kv.put("restored", "1"));
+    for (const member of [b, c]) await cluster.end(member, "SIGTERM");
+    cluster.launch(a, [FORCE]);
+    await call(a, ({ kv }) => kv.put("forced", "1"));
+    for (const member of [b, c]) cluster.launch(member);
+    const put = () => ask(b, CALL_MS, ({ kv }) => kv.put("second", "writer"));
+    await eventually(() => assert.rejects(put, /corrupt cluster/u));
   }),
 );

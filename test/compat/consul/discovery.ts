@@ -85,17 +85,17 @@ class Discovery {
 
   async restore(name: string): Promise<void> {
     const file = `${this.#dir}/${name}.db`;
-    const bump = this.#random.chance(0.5) ? ["--bump-revision=1000000", "--mark-compacted"] : [];
+    const flags = this.#random.chance(0.5) ? [] : ["--no-bump"];
     await ctl(this.#member, "snapshot", "save", file);
     await this.#change();
     const { http } = this.#agents[2];
     await http.ok("PUT kv/lost");
     const { index } = await http.send("GET kv/?recurse");
     await this.#member.end("SIGKILL");
-    await tool("utl", "snapshot", "restore", file, `--data-dir=${this.#dir}/${name}`, ...bump);
+    await tool("utl", "snapshot", "restore", file, `--data-dir=${this.#dir}/${name}`, ...flags);
     this.#use(await this.#launch(name, this.#member.port));
     await until(async () => (await http.send("GET kv/?recurse")).status === 404);
-    if (bump.length > 0) assert.ok((await http.send("GET kv/?recurse")).index > index);
+    if (flags.length === 0) assert.ok((await http.send("GET kv/?recurse")).index > index);
   }
 
   /** The standby misses the last changes. */

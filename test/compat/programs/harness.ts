@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, mkdtempSync, openSync, readFileSync, writeFileSync } from "node:fs";
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,6 +11,7 @@ import { Client } from "../../../src/client/index.ts";
 import { assertShape, type ClusterShape } from "../cluster/cluster-shape.ts";
 import { type Maker, ProcessCluster, type StartOptions } from "../cluster/processes.ts";
 import { agree, ask, leaderOf } from "../cluster/raft-snapshots.ts";
+import { skeinutl } from "../utl/tools.ts";
 
 /** Limit for one command or wait. A control plane can take minutes to start on a busy machine. */
 const TIMEOUT_MS = 300_000;
@@ -83,6 +84,21 @@ export class Harness {
     const cluster = this.#cluster!;
     await cluster.end(await this.until("a leader", () => leaderOf(cluster.members)), "SIGKILL");
     await this.until("a new leader", () => leaderOf(cluster.members));
+  }
+
+  /** Replaces the data of all members with a default restore of `snapshot`. The programs run on. */
+  async restoreCluster(snapshot: string): Promise<void> {
+    const cluster = this.#cluster!;
+    for (const member of cluster.members) await cluster.end(member, "SIGKILL");
+    for (const { id, dataDir, peerUrl, initialCluster } of cluster.members) {
+      rmSync(dataDir, { recursive: true });
+      const { error } = await skeinutl()([
+        ...["snapshot", "restore", snapshot, `--data-dir=${dataDir}`, `--name=${id}`],
+        ...[`--initial-cluster=${initialCluster}`, `--initial-advertise-peer-urls=${peerUrl}`],
+      ]);
+      assert.equal(error, "");
+    }
+    for (const member of cluster.members) cluster.launch(member);
   }
 
   /** Stops the programs, restarts the killed member, and checks that all hashes are equal. */

@@ -13,6 +13,7 @@ import { install, PACKAGES } from "./install.ts";
 import { kubernetes } from "./kubernetes.ts";
 import { patroni } from "./patroni.ts";
 import { prometheus } from "./prometheus.ts";
+import { restore } from "./restore.ts";
 import { tooz } from "./tooz.ts";
 import { vault } from "./vault.ts";
 
@@ -23,6 +24,7 @@ const SCENARIOS = [
   { scenario: vault, packages: PACKAGES.vault },
   { scenario: patroni, packages: PACKAGES.python },
   { scenario: kubernetes, packages: PACKAGES.kubernetes },
+  { scenario: restore, packages: PACKAGES.kubernetes },
   { scenario: flood, packages: PACKAGES.kubernetes },
   { scenario: events, packages: PACKAGES.kubernetes },
 ];
@@ -40,7 +42,8 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
   const { only, etcd, shards, members } = parseArgs({ args: [...args], options }).values;
   const shape = { members: Number(members ?? 3), shards: Number(shards ?? 0) };
   // A sharded cluster has no prefix quota. The cluster of `events` is etcd, which has no shards.
-  const unsharded = [flood, events];
+  // `restore` makes ordinary directories.
+  const unsharded = [flood, events, restore];
   const possible = SCENARIOS.filter(
     ({ scenario }) => shape.shards === 0 || !unsharded.includes(scenario),
   );

@@ -132,6 +132,7 @@ async function restore(plan: PlainPlan, snapshot: Buffer, dataDir: string): Prom
   writeFileSync(file, snapshot);
   const args = ["snapshot", "restore", file, "--data-dir", dataDir, ...MEMBER_FLAGS];
   if (plan.isBumped) args.push(`--bump-revision=${BUMP}`, "--mark-compacted");
+  else if (plan.tool === "skeinutl") args.push("--no-bump");
   if (plan.tool === "skeinutl") return assert.equal((await skeinutl()(args)).error, "");
   const tool = needProgram(plan.version === "3.4" ? "etcdctl" : "etcdutl", plan.version);
   execFileSync(tool, args, { stdio: "pipe" });

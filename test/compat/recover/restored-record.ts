@@ -201,6 +201,7 @@ async function runRestore(snapshot: Buffer, source: Source, dataDir: string): Pr
   writeFileSync(file, snapshot);
   const args = ["snapshot", "restore", file, "--data-dir", dataDir, ...MEMBER_FLAGS];
   if (source.bump > 0) args.push(`--bump-revision=${source.bump}`, "--mark-compacted");
+  else if (source.tool === "skeinutl") args.push("--no-bump");
   if (!source.keepsMemberId) args.push(`--initial-cluster-token=${path.basename(dataDir)}`);
   if (source.tool === "skeinutl") assert.equal((await skeinutl()(args)).error, "");
   else execFileSync(needProgram("etcdutl", etcdVersionOf(source.writer)), args, { stdio: "pipe" });

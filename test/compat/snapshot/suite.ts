@@ -113,12 +113,12 @@ async function inspect(file: string, client: Client): Promise<string> {
   expectEqual(`${name}: status`, ours, theirs);
   expectEqual(`${name}: status`, theirs.exitCode, 0);
   const bySkein = new Map<string, DataReport>();
-  for (const [tool, utl] of [
-    ["etcdutl", etcdutl()],
-    ["skeinutl", skeinutl()],
+  for (const [tool, utl, flags] of [
+    ["etcdutl", etcdutl(), AS_M1],
+    ["skeinutl", skeinutl(), [...AS_M1, "--no-bump"]],
   ] as const) {
     const restored = `${file}.${tool}`;
-    const outcome = await utl(["snapshot", "restore", file, "--data-dir", restored, ...AS_M1]);
+    const outcome = await utl(["snapshot", "restore", file, "--data-dir", restored, ...flags]);
     expectEqual(`${name}: ${tool} restores`, [outcome.exitCode, outcome.error], [0, ""]);
     bboltCheck(path.join(restored, "member/snap/db"));
     bySkein.set(tool, await skeinStartedOn(restored));

@@ -281,7 +281,8 @@ class Scenario {
       ...["snapshot", "restore", file, "--data-dir", to],
       ...flags,
     ];
-    const outcome = await this.#both.ours(args(ours));
+    const asEtcdutl = flags.includes("--mark-compacted") ? [] : ["--no-bump"];
+    const outcome = await this.#both.ours([...args(ours), ...asEtcdutl]);
     expectEqual(flags.join(" "), outcome, await this.#both.theirs(args(theirs)));
     expectEqual("exit code", outcome.exitCode, 0);
     compareDirectories(ours, theirs);

@@ -144,7 +144,8 @@ test("revisions without an event are restored from a backup, and from a snapshot
   const into = (dataDir: string) => ["snapshot", "restore", file, `--data-dir=${dataDir}`];
   for (const shards of [0, 2]) {
     const dataDir = `${rig.dir}/${shards}`;
-    assert.equal((await skeinutl()([...into(dataDir), `--shards=${shards}`])).error, "");
+    const args = [...into(dataDir), `--shards=${shards}`, "--no-bump"];
+    assert.equal((await skeinutl()(args)).error, "");
     await using member = await startMember({ dataDir });
     await check(member.client());
   }

@@ -10,7 +10,7 @@ import { Violation } from "../seeds/violation.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { drawForce, Forces } from "./forces.ts";
 import type { RepairHost } from "./host.ts";
-import { Operator, type Volume } from "./operator.ts";
+import { BUMPS, Operator, type Volume } from "./operator.ts";
 
 /** What can happen to the member. A sharded cluster has only the first two. */
 const ACCIDENTS = ["wipe", "roll back", "restore", "force"] as const;
@@ -24,8 +24,6 @@ const PATIENCE_MS = 40_000;
 const PROBE_MS = 20;
 /** Enough puts to reach most groups of a sharded cluster. */
 const PUTS = 8;
-/** As Kubernetes advises. An old snapshot then has a higher revision than the cluster. */
-const BUMP = 1_000_000_000;
 
 /** A cluster, its operator and the oracle. Every method throws a Violation if a check fails. */
 export class Accidents {
@@ -60,16 +58,17 @@ export class Accidents {
 
   /**
    * Lets `kind` happen to `host`. The other members are frozen during its next `frozenStarts`
-   * starts, in each of which it may reach a higher term and acknowledge writes.
+   * starts, in each of which it may reach a higher term and acknowledge writes. `variant` chooses
+   * the copy for a rollback, and one of BUMPS for a restore.
    */
-  strike(host: RepairHost, kind: Accident, frozenStarts: number, copyAt = 0): void {
+  strike(host: RepairHost, kind: Accident, frozenStarts: number, variant = 0): void {
     const { cluster, operator } = this;
     const others = cluster.machines.filter((other) => other !== host);
     host.crash("kill");
     host.mayStop = true;
-    if (kind === "restore") operator.restore(host, operator.snapshot(others[0]!), BUMP);
+    if (kind === "restore") operator.restore(host, operator.snapshot(others[0]!), BUMPS[variant]);
     else if (kind === "wipe") operator.mount(host);
-    else operator.mount(host, this.#copies.get(host)!.splice(copyAt, 1)[0]);
+    else operator.mount(host, this.#copies.get(host)!.splice(variant, 1)[0]);
     for (let start = 0; start < frozenStarts; start += 1) this.#startUnheard(host, others);
     for (const other of others) other.resume();
     host.start();
@@ -168,13 +167,13 @@ function live(cluster: RepairCluster, plan: Plan, prng: Prng): void {
     const host = machines[prng.chance(0.7) ? 0 : prng.below(machines.length)]!;
     const kind = ACCIDENTS[prng.below(isSharded ? 2 : ACCIDENTS.length)]!;
     const frozenStarts = prng.below(4);
-    const copyAt = prng.below(3);
+    const variant = prng.below(3);
     if (plan.without.includes(kind)) continue;
     if (kind === "force") {
       const forces = new Forces(accidents, host);
       if (frozenStarts > 0) return forces.play(drawForce(prng));
       forces.byMistake();
-    } else accidents.strike(host, kind, frozenStarts, copyAt);
+    } else accidents.strike(host, kind, frozenStarts, variant);
     accidents.rejoin(host);
     accidents.requireWrites(machines);
     tally.count("majority kept serving");

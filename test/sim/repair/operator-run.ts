@@ -13,7 +13,7 @@ import { deleteDatabase } from "./damage.ts";
 import { DATABASE, DIRECTORIES } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 import { keysOf, OperatorChecks } from "./operator-checks.ts";
-import { Operator, type Volume } from "./operator.ts";
+import { BUMPS, Operator, type Volume } from "./operator.ts";
 
 /** The kinds of operators' events. Each can be left out. */
 export const OPERATOR_EVENTS = [
@@ -45,6 +45,7 @@ export class OperatorSimulation {
   #snapshot: Uint8Array = new Uint8Array();
   readonly #acknowledged: string[] = [];
   #writes = 0;
+  #restoreVariant = 0;
   #isCalm = false;
 
   constructor(plan: Plan, prng: Prng, world: ClusterWorld) {
@@ -110,6 +111,7 @@ export class OperatorSimulation {
     if (kind === "force" && this.#onlyVictim !== null) return;
     if (this.#plan.without.includes(kind)) return cluster.run(1000);
     tally.count(kind);
+    if (kind === "restore") this.#restoreVariant = prng.below(BUMPS.length);
     if (victims.some(({ isRepairing }) => isRepairing)) tally.count("event during a repair");
     const fault = anyOf(prng, [isolate<object>(), crash<object>("power")])(prng);
     const endFault = this.#checks.mayMissPeers ? fault.begin(cluster) : null;
@@ -148,7 +150,7 @@ export class OperatorSimulation {
         operator.mount(host, this.#copies.get(host));
         return void this.#copies.set(host, operator.copy(host));
       case "restore":
-        return operator.restore(host, this.#snapshot);
+        return operator.restore(host, this.#snapshot, BUMPS[this.#restoreVariant]);
       case "wrong directory": {
         const right = operator.mount(host);
         return () => void operator.mount(host, right);

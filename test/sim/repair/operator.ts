@@ -1,6 +1,7 @@
 // What operators do to data directories. The member always uses the directory `data`, so another
 // --data-dir or volume is a directory that is renamed to that.
 
+import { hash } from "node:crypto";
 import type { Disk } from "../../../src/platform/disk.ts";
 import { nodeCrypto } from "../../../src/platform/node/crypto.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
@@ -8,6 +9,8 @@ import { makeDurableDirectory } from "../../../src/replica/storage/directories.t
 import { clusterId, memberId } from "../../../src/state/membership/identity.ts";
 import { listMember } from "../../../src/storage/encryption/directory.ts";
 import { restore } from "../../../src/storage/restore/restore.ts";
+import { clusterIdFor } from "../../../src/storage/restore/restored-ids.ts";
+import { ADVISED_BUMP } from "../../../src/storage/restore/restored-revisions.ts";
 import { newDigest } from "../../../src/storage/restore/testing/rig.ts";
 import { peerUrl } from "../cluster/world.ts";
 import { Violation } from "../seeds/violation.ts";
@@ -18,6 +21,10 @@ import type { RepairHost } from "./host.ts";
 /** The limit for each step of a join. The strict checks refuse an addition for five seconds. */
 const JOIN_MS = 20_000;
 const RETRY_MS = 500;
+
+/** The flags of `snapshot restore`: none, an explicit `--bump-revision`, and `--no-bump`. */
+export const BUMPS = ["default", ADVISED_BUMP, null] as const;
+type Bump = "default" | number | null;
 
 /** A data directory, and what the checks know about it. */
 export interface Volume {
@@ -124,8 +131,8 @@ export class Operator {
     return contentOf(host.disk, DATABASE);
   }
 
-  /** Restores `snapshot` with the flags of the first start, which give the same ids. */
-  restore(host: RepairHost, snapshot: Uint8Array, bumpRevision: number | null = null): void {
+  /** Restores `snapshot` with the flags of the first start, which give the same member ids. */
+  restore(host: RepairHost, snapshot: Uint8Array, bump: Bump = null): void {
     this.mount(host, this.#newVolume("restored"));
     const idOf = (name: string): bigint => memberId(nodeCrypto, [peerUrl(name)], "etcd-cluster");
     const names = host.machine.cluster.toSorted((a, b) => (idOf(a) < idOf(b) ? -1 : 1));
@@ -133,6 +140,8 @@ export class Operator {
       return { id: idOf(name), name, peerUrls: [peerUrl(name)], clientUrls: [], isLearner: false };
     });
     const ids = { clusterId: clusterId(nodeCrypto, names.map(idOf)), memberId: idOf(host.name) };
+    const isDefault = bump === "default";
+    if (isDefault) ids.clusterId = clusterIdFor(hash("sha256", snapshot, "buffer"), ids.clusterId);
     const source = `snapshot-${this.#volumes}`;
     writeFile(host.disk, source, snapshot);
     restore({
@@ -143,7 +152,7 @@ export class Operator {
       source,
       cluster: { ...ids, members },
       skipDigest: true,
-      bumpRevision,
+      bumpRevision: isDefault ? ADVISED_BUMP : bump,
       onProgress: () => {},
     });
   }

@@ -54,7 +54,9 @@ export async function snapshotOf([dir = ""]: readonly string[]): Promise<void> {
   try {
     cpSync(`${dir}/member`, `${copy}/member`, { recursive: true, dereference: true });
     // These files keep a member from serving, and the copy serves nobody.
-    for (const mark of ["removed", "rival"]) rmSync(`${copy}/member/${mark}`, { force: true });
+    for (const mark of ["removed", "rival", "forced"]) {
+      rmSync(`${copy}/member/${mark}`, { force: true });
+    }
     const end = await applyLog(copy);
     // A snapshot is the database, followed by its SHA-256.
     const database = `${copy}/member/snap/db`;

@@ -13,7 +13,10 @@ import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
+import { byteBuffer } from "../../../base/text.ts";
+import { clusterIdFor } from "../../../storage/restore/restored-ids.ts";
 import {
+  BOTH_BUMP_FLAGS,
   clusterOfFlags,
   DESTINATION_FLAGS,
   destinationOf,
@@ -79,7 +82,7 @@ function bumpOf(flags: FlagSet): number | null | "by time" {
   const isGiven = flags.changed("bump-revision");
   if (!flags.flag("no-bump")) return isGiven ? positive(flags, "bump-revision") : "by time";
   if (!isGiven) return null;
-  throw new UsageError("give --bump-revision or --no-bump, not both");
+  throw new UsageError(BOTH_BUMP_FLAGS);
 }
 
 /** All members need the same revision, so each must not read its own clock. */
@@ -100,11 +103,9 @@ function positive(flags: FlagSet, name: string): number {
   return value;
 }
 
-/** The same restore on three hosts gives three clusters that look healthy, and have the same id. */
 const ONE_MEMBER_NOTE =
-  "Note: this directory is a cluster of one member, whatever flags you start it with. For " +
-  "several members, restore each with --name, " +
-  "--initial-advertise-peer-urls and --initial-cluster.\n";
+  "Note: this directory is a cluster of one member. For several members, restore each with " +
+  "--name, --initial-advertise-peer-urls and --initial-cluster.\n";
 
 const CLOCK_WARNING =
   "Warning: a clock is or was wrong, so the times of this backup cannot be trusted. Check the " +
@@ -128,11 +129,15 @@ async function run(invocation: Invocation): Promise<number> {
   const bumpAt = (revision: number) => (bump === "by time" ? beyond - revision : bump);
   const destination = { ...place, bumpRevision: null };
   // Members that were restored to different states get different cluster ids, and so cannot join.
-  const cluster = ({ index, revision }: Rebuilt) =>
-    clusterOfFlags(
-      invocation,
-      `${sharded?.tokenSuffix ?? ""} ${backup.id} ${index} ${revision} ${bumpAt(revision)}`,
-    );
+  const cluster = ({ index, revision }: Rebuilt) => {
+    const state = ` ${backup.id} ${index} ${revision} ${bumpAt(revision)}`;
+    if (sharded !== null) return clusterOfFlags(invocation, sharded.tokenSuffix + state);
+    // The member ids stay: the guards against split brain recognize the old cluster by them.
+    const named = clusterOfFlags(invocation);
+    const digest = world.newDigest();
+    digest.update(byteBuffer(state));
+    return { ...named, clusterId: clusterIdFor(digest.finish(), named.clusterId) };
+  };
   const progress = newProgress(world);
   const skipsHashes = flags.flag("skip-hash-check");
   const mayCompact = bump !== null;

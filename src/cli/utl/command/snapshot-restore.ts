@@ -5,7 +5,9 @@ import { DiskError, type FileId } from "../../../platform/disk.ts";
 import { Creations, resolved } from "../../../offline/creations.ts";
 import { isHalfRestored } from "../../../storage/restore/half-restored.ts";
 import type { restore, Restore } from "../../../storage/restore/restore.ts";
-import { snapshotShape } from "../../../storage/restore/snapshot-file.ts";
+import { clusterIdFor } from "../../../storage/restore/restored-ids.ts";
+import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
+import { scanSnapshot, snapshotShape } from "../../../storage/restore/snapshot-file.ts";
 import type { MemberDirs } from "../../../storage/member-dirs.ts";
 import { withoutUnit } from "../../common/size.ts";
 import { shardFlagsProblem } from "../../common/shard-flags.ts";
@@ -81,8 +83,14 @@ const FLAGS: readonly FlagSpec[] = [
   {
     name: "bump-revision",
     type: "string",
-    fallback: "0",
-    usage: "amount to add to the latest revision",
+    fallback: String(ADVISED_BUMP),
+    usage: "amount to add to the latest revision; if given, the cluster id is etcdutl's",
+  },
+  {
+    name: "no-bump",
+    type: "bool",
+    fallback: "false",
+    usage: "keep the history and the ids, as etcdutl does; watchers can then miss changes",
   },
   {
     name: "mark-compacted",
@@ -91,6 +99,17 @@ const FLAGS: readonly FlagSpec[] = [
     usage: "mark the bumped revision as compacted (with --bump-revision only)",
   },
 ];
+
+/** The usage error of both restore commands. */
+export const BOTH_BUMP_FLAGS = "give --bump-revision or --no-bump, not both";
+
+const NEW_HISTORY_NOTE =
+  `The revision was raised by ${ADVISED_BUMP} and marked compacted, so that watchers resync, and ` +
+  "the cluster id depends on the snapshot. Restore all members from this file, with this tool.\n" +
+  "To restore this or an older snapshot again later, give a higher --bump-revision with " +
+  "--mark-compacted, or revisions will be reused.\n" +
+  "To read old revisions, or to mix with members that etcd's etcdutl restores, use --no-bump. " +
+  "Delete denials and a standby's queued writes are kept either way.\n";
 
 /** Flags of etcdutl with an unsigned number, which are parsed here. */
 const UNSIGNED = ["initial-memory-map-size", "bump-revision"] as const;
@@ -111,22 +130,36 @@ function withoutSlash(path: string): string {
   return path.length > 1 ? path.replace(/(?<=.)\/+$/, "") : path;
 }
 
+/** Unless the flags ask for etcdutl's result, a restore bumps the revision and changes the id. */
+function startsNewHistory(flags: FlagSet): boolean {
+  return !flags.flag("no-bump") && !flags.changed("bump-revision");
+}
+
+/** The amount to add to the revision, or null. @throws UsageError, ToolError */
+function bumpOf(flags: FlagSet): number | null {
+  const isGiven = flags.changed("bump-revision");
+  if (isGiven && flags.flag("no-bump")) throw new UsageError(BOTH_BUMP_FLAGS);
+  const amount = isGiven ? unsignedFlag(flags, "bump-revision") : 0;
+  if (amount > 0 !== flags.flag("mark-compacted")) {
+    throw new ToolError(Exit.badArgs, "--mark-compacted required if --revision-bump > 0");
+  }
+  if (startsNewHistory(flags)) return ADVISED_BUMP;
+  return amount === 0 ? null : amount;
+}
+
 function restoreOf(invocation: Invocation): Restore {
   const { args, flags } = invocation;
   const [source] = args;
   if (source === undefined || args.length !== 1) {
     throw new ToolError(Exit.badArgs, "snapshot restore requires exactly one argument");
   }
-  const bumpRevision = unsignedFlag(flags, "bump-revision");
-  if (bumpRevision > 0 !== flags.flag("mark-compacted")) {
-    throw new ToolError(Exit.badArgs, "--mark-compacted required if --revision-bump > 0");
-  }
+  const bumpRevision = bumpOf(flags);
   refuseSharded(invocation.world, source);
   return {
     ...destinationOf(invocation),
     source,
     skipDigest: flags.flag("skip-hash-check"),
-    bumpRevision: bumpRevision === 0 ? null : bumpRevision,
+    bumpRevision,
   };
 }
 
@@ -253,6 +286,14 @@ function stateOf({ disk, bumpRevision }: Restore, file: FileId): string {
   return ` ${Buffer.from(digest ?? []).toString("hex")} ${bumpRevision}`;
 }
 
+/** The SHA-256 of the database. The digest in the file counts only if the restore checks it. */
+function digestOf({ disk, source, newDigest, skipDigest }: Restore, file: FileId): Uint8Array {
+  const { snapshotBytes, digest } = snapshotShape(disk, file);
+  if (digest !== null && !skipDigest) return digest;
+  const pass = { disk, file, path: source, newDigest, onProgress: () => {} };
+  return scanSnapshot(pass, snapshotBytes, null);
+}
+
 async function run(invocation: Invocation): Promise<number> {
   const { world } = invocation;
   const work = restoreOf(invocation);
@@ -267,10 +308,14 @@ async function run(invocation: Invocation): Promise<number> {
   using opened = await openSource(world, { path: source });
   warnOfLoss(world, opened.file, source);
   // Members that were restored from different snapshots get different cluster ids, and cannot join.
-  const cluster =
+  const named =
     sharded === null
       ? work.cluster
       : clusterOfFlags(invocation, sharded.tokenSuffix + stateOf(work, opened.file));
+  const isNewHistory = startsNewHistory(invocation.flags);
+  const cluster = isNewHistory
+    ? { ...named, clusterId: clusterIdFor(digestOf(work, opened.file), named.clusterId) }
+    : named;
   // A partially restored directory must not be left for a member to start from.
   using made = new Creations(world);
   made.member(work, sharded !== null);
@@ -286,6 +331,7 @@ async function run(invocation: Invocation): Promise<number> {
     });
   }
   logInfo(world, "restored snapshot", places);
+  if (isNewHistory) world.err(NEW_HISTORY_NOTE);
   return Exit.ok;
 }
 

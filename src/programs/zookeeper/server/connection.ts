@@ -252,7 +252,7 @@ export class ZkConnection implements FrameHandler, Watcher {
     if (lastZxid > machine.zxid) {
       this.#context.platform.logger.log("warn", "refused a client that has seen a higher zxid", {
         address: this.channel.remoteAddress,
-        remedy: "Restart the client. Restore a cluster with --bump-revision to avoid this.",
+        remedy: "Restart the client. To avoid this, bump the revision in a restore.",
       });
       return this.channel.close();
     }

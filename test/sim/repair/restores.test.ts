@@ -1,0 +1,177 @@
+// A default restore starts a new history, and a force acts once.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
+import { restartConfig } from "../../../src/member/repair/restarts.ts";
+import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
+import type { StartError } from "../../../src/replica/start-error.ts";
+import { ClusterWorld, peerUrl } from "../cluster/world.ts";
+import { Accidents } from "./accidents.ts";
+import { RepairCluster } from "./cluster.ts";
+import { DIRECTORIES } from "./files.ts";
+import type { RepairHost } from "./host.ts";
+
+const SETTLE_MS = 8000;
+const FORCE = { forceNewCluster: true };
+
+function founded() {
+  const world = new ClusterWorld(1, 3);
+  world.tuning = { ...world.tuning, walSegmentBytes: 32 * 1024 };
+  const cluster = new RepairCluster(world);
+  const accidents = new Accidents(cluster);
+  accidents.found(false);
+  cluster.run(2000);
+  const hosts = cluster.machines as [RepairHost, RepairHost, RepairHost];
+  const snapshot = accidents.operator.snapshot(hosts[0]);
+  for (const host of hosts) host.crash("kill");
+  const restore = (host: RepairHost, from = snapshot): void =>
+    accidents.operator.restore(host, from, "default");
+  const refusalOf = (host: RepairHost, flags: RepairHost["flags"]): string => {
+    start(host, flags);
+    cluster.run(SETTLE_MS, () => host.exit !== null);
+    return `${host.exit?.message}. ${(host.exit as StartError | null)?.remedy}`;
+  };
+  return { world, cluster, accidents, hosts, restore, refusalOf };
+}
+
+function start(host: RepairHost, flags: RepairHost["flags"] = {}): void {
+  host.crash("kill");
+  host.exit = null;
+  host.mayStop = true;
+  host.flags = flags;
+  host.start();
+}
+
+test("members that were restored from different snapshots of one revision do not mix", () => {
+  const { world, cluster, accidents, hosts, restore } = founded();
+  const [a, b, c] = hosts;
+  for (const host of hosts) start(host);
+  for (const host of hosts) accidents.awaitReady(host);
+  const role = pb.encodeAuthRoleAddRequestToBytes({ name: "later" });
+  assert.ok(world.call(a.machine, "Auth/RoleAdd", role).ok);
+  cluster.run(2000);
+  const later = accidents.operator.snapshot(a);
+  restore(a, later);
+  for (const host of [b, c]) restore(host);
+  for (const host of hosts) start(host);
+  accidents.requireWrites([b, c]);
+  cluster.run(SETTLE_MS);
+  assert.equal(a.isServing, false);
+});
+
+test("a restored directory does not start with the old log", () => {
+  const { accidents, hosts, restore, refusalOf } = founded();
+  const [host] = hosts;
+  host.disk.renameSync(DIRECTORIES.walDir, "wal");
+  restore(host);
+  assert.match(refusalOf(host, { walDir: "wal" }), /move data\/member\/wal into its place/u);
+  host.disk.renameSync("wal", "wal.old");
+  host.disk.renameSync(DIRECTORIES.walDir, "wal");
+  start(host, { walDir: "wal" });
+  restore(hosts[1]);
+  start(hosts[1]);
+  accidents.requireWrites([host]);
+});
+
+test("a member that was restored alone starts with a cluster's flags only at its own URL", () => {
+  const { accidents, hosts, restore, refusalOf } = founded();
+  const [host, other] = hosts;
+  const { cluster } = host.machine;
+  host.machine.cluster = [host.name];
+  restore(host);
+  host.machine.cluster = cluster;
+  const asOther = { name: other.name, initialAdvertisePeerUrls: [httpUrl(other.name, 2380)] };
+  assert.match(refusalOf(host, asOther), /was restored as a cluster of one member/u);
+  start(host);
+  accidents.requireWrites([host]);
+});
+
+test("the old members stop for good alongside a member that was restored, and then forced", () => {
+  const { cluster, accidents, hosts, restore } = founded();
+  const [forced, ...others] = hosts;
+  restore(forced);
+  start(forced, FORCE);
+  accidents.requireWrites([forced]);
+  for (const host of others) start(host);
+  cluster.run(SETTLE_MS);
+  for (const host of others) assert.match(String(host.exit), /permanently removed/u);
+  accidents.requireWrites([forced]);
+});
+
+test("a forced member gives way to a restored cluster that has removed it", () => {
+  const { world, cluster, accidents, hosts, restore } = founded();
+  const [forced, ...others] = hosts;
+  cluster.hub.partition([forced.name], [others[0].name, others[1].name]);
+  start(forced, FORCE);
+  accidents.requireWrites([forced]);
+  for (const host of others) restore(host);
+  for (const host of others) start(host);
+  accidents.requireWrites(others);
+  cluster.run(SETTLE_MS);
+  const removal = pb.encodeMemberRemoveRequestToBytes({ id: forced.id });
+  assert.ok(world.call(others[0].machine, "Cluster/MemberRemove", removal).ok);
+  cluster.hub.heal();
+  cluster.run(SETTLE_MS);
+  assert.match(String(forced.exit), /another cluster with the same id/u);
+});
+
+/** Forces the first member, and adds the others again. All keep the flag, as in one unit file. */
+function regrown() {
+  const rig = founded();
+  const { world, cluster, accidents, hosts } = rig;
+  const [forced] = hosts;
+  start(forced, FORCE);
+  accidents.requireWrites([forced]);
+  for (const [at, host] of hosts.entries()) {
+    if (host === forced) continue;
+    accidents.operator.mount(host);
+    cluster.run(SETTLE_MS);
+    const addition = { peerURLs: [peerUrl(host.name)], isLearner: false };
+    const request = pb.encodeMemberAddRequestToBytes(addition);
+    assert.ok(world.call(forced.machine, "Cluster/MemberAdd", request).ok);
+    host.machine.cluster = hosts.slice(0, at + 1).map(({ name }) => name);
+    host.machine.state = "existing";
+    start(host, FORCE);
+    accidents.awaitReady(host);
+  }
+  return rig;
+}
+
+test("a forgotten flag loses no write when all members restart", () => {
+  const { accidents, hosts, refusalOf } = regrown();
+  hosts[0].crash("kill");
+  accidents.requireWrites(hosts.slice(1));
+  for (const host of hosts) host.crash("power");
+  for (const host of hosts) assert.match(refusalOf(host, FORCE), /has already started with it/u);
+  for (const host of hosts) start(host);
+  accidents.requireWrites(hosts);
+  accidents.requireKeys(hosts[0]);
+});
+
+for (const remedy of ["a start without the flag", "deleting the file that the refusal names"]) {
+  test(`a second force works after ${remedy}`, () => {
+    const { accidents, hosts, refusalOf } = regrown();
+    const [host] = hosts;
+    if (remedy === "a start without the flag") {
+      start(host);
+      accidents.awaitReady(host);
+    }
+    for (const each of hosts) each.crash("kill");
+    if (remedy !== "a start without the flag") {
+      const [, file] = /delete the file (\S+)$/u.exec(refusalOf(host, FORCE))!;
+      host.disk.unlinkSync(file!);
+    }
+    start(host, FORCE);
+    accidents.requireWrites([host]);
+  });
+}
+
+test("a restart for a repair does not count as a start without the flag", () => {
+  const { accidents, hosts } = regrown();
+  const [host] = hosts;
+  const restart = restartConfig(memberConfig({ ...DIRECTORIES, ...FORCE }), []);
+  start(host, { forceNewCluster: restart.forceNewCluster, isRestart: restart.isRestart === true });
+  accidents.awaitReady(host);
+  assert.ok(host.marks.has("forced"));
+});
