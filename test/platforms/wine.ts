@@ -1,4 +1,4 @@
-/** `npm run long -- wine`: the npm scripts of a fresh clone on Windows' Node, with real etcd beside. */
+/** The suite `wine`: the npm scripts of a fresh clone on Windows' Node, with real etcd beside. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
