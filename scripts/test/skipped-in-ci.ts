@@ -1,6 +1,6 @@
 /**
  * What CI leaves to the nightly workflow. CI runs every other test file, and every other suite at
- * its small size. An entry must say why it is not the guard of any rule about data or access: either
+ * its small size. An entry must say why it is not the guard of any rule about data or access:
  * it tests something else, or it names the step of CI that guards the same rule.
  */
 

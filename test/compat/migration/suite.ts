@@ -32,8 +32,8 @@ const ROUTES = [
 ] as const;
 
 /**
- * Runs the routes and the kinds of stored data named in `args`, or all of them. At CI size, the seed
- * chooses one of the routes from etcd.
+ * Runs the routes and the kinds of stored data named in `args`, or all of them. At CI size, the
+ * seed chooses one of the routes from etcd.
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
   const scenarios = new Map(Object.entries(STORED_DATA));
