@@ -65,6 +65,8 @@ export interface Member {
 export interface StartTuning extends ReplicaTuning {
   /** Aborts the start. Has no effect once the member serves. */
   readonly signal?: AbortSignal | undefined;
+  /** A setting that asks for authentication. The start then fails unless the cluster has it. */
+  readonly authRequiredBy?: string | undefined;
   /** More HTTP routes for the client listeners. They get requests as soon as those are bound. */
   readonly mounts?: (platform: ProcessPlatform) => readonly HttpMount[];
   /** Creates the transport to the other members, for an observer of Raft's messages. */
@@ -146,7 +148,7 @@ class RunningMember implements MemberRun {
     config: MemberConfig,
     world: Platform,
     newProvider: KeySpaceChoice["newProvider"],
-    { mounts = () => [], walSegmentBytes, newTransport, onHost }: StartTuning,
+    { mounts = () => [], walSegmentBytes, newTransport, onHost, authRequiredBy }: StartTuning,
   ) {
     const onFatal = (error: Error): void => this.#fail(error);
     this.#tls = new MemberTls(config, world);
@@ -162,6 +164,7 @@ class RunningMember implements MemberRun {
     this.#host = new ReplicaHost({
       newProvider,
       walSegmentBytes,
+      authRequiredBy,
       platform,
       dispatcher,
       transport,
@@ -206,6 +209,7 @@ class RunningMember implements MemberRun {
     await this.#bind();
     const error = await new Promise((resolve) => this.#sequence.start(this.clientUrls, resolve));
     if (error !== null) throw error;
+    if (this.#sequence.fatal !== null) return;
     this.#frontEnds.serve();
     this.#frontEnds.setRepair(null);
     this.#platform.logger.log("info", "ready to serve client requests", {

@@ -12,6 +12,7 @@ import { PeerRoutes } from "../edge/peer/peer-routes.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import { POLL_MS, pollUntil } from "../platform/sched/retry.ts";
 import type { MemberConfig } from "../replica/config.ts";
+import { authDisabledError } from "../replica/start-error.ts";
 import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
 import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
 import { openingReplica, type Replica, type ReplicaTuning } from "../replica/replica.ts";
@@ -41,6 +42,8 @@ export interface ReplicaHostOptions extends ReplicaTuning {
   readonly peerPort: PeerPort;
   /** The replica cannot continue, or could not be reopened. The owner must call `close`. */
   readonly onFatal: (error: Error) => void;
+  /** See `StartTuning`. */
+  readonly authRequiredBy?: string | undefined;
   /** An applied entry has changed the membership or the cluster version. */
   readonly onClusterChange?: () => void;
   /** A Raft snapshot is durable, and the replica is about to be replaced. */
@@ -170,6 +173,10 @@ export class ReplicaHost {
 
   /** Sends client calls to this replica and its successors, beginning with the calls that wait. */
   serve(): void {
+    const { authRequiredBy } = this.#options;
+    if (authRequiredBy !== undefined && this.isOpen && !this.replica.authStore.isEnabled) {
+      return this.#fatal(authDisabledError(authRequiredBy));
+    }
     this.#isServing = true;
     if (this.isOpen) this.#options.dispatcher.attach(this.replica.service);
   }

@@ -10,6 +10,14 @@ export class StartError extends Error {
   }
 }
 
+/** The refusal to serve without authentication, although `setting` asks for it. */
+export function authDisabledError(setting: string): StartError {
+  return new StartError(
+    `${setting} asks for authentication, but does not enable it, so anyone could use all keys`,
+    "Start without that variable, and run: etcdctl user add root && etcdctl auth enable",
+  );
+}
+
 /** The log stands for the term and the vote too, because the WAL holds all three. */
 export type DamagedPart = "database" | "log";
 

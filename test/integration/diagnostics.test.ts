@@ -19,7 +19,7 @@ const [LOGS, TRACES, PROFILES] = [...PAGE.matchAll(/^skein (.*)/gm)].map(([, lin
 /** Resolves with the output, after a graceful shutdown. */
 function serve(flags: string, use: (client: Client, url: string) => Promise<void>) {
   return withTempDir(async (dir) => {
-    const env = { ETCD_ROOT_PASSWORD: SECRET };
+    const env = { ETCD_OTHER_PASSWORD: SECRET };
     const server = await ServerProcess.start(dir, await freePort(), flags.split(" "), [], env);
     const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
     try {

@@ -2,7 +2,7 @@
 
 import type { HttpMount } from "../../edge/http/routes.ts";
 import { localClient } from "../../member/local-client.ts";
-import { type Member, startMember } from "../../member/member.ts";
+import { type Member, startMember, type StartTuning } from "../../member/member.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { V2Api } from "../../programs/v2/v2-api.ts";
@@ -13,7 +13,11 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 const OVERHEAD_BYTES = 512 * 1024;
 
 /** Starts a member that also serves `/v2`. */
-export async function startMemberWithV2(config: MemberConfig, platform: Platform): Promise<Member> {
+export async function startMemberWithV2(
+  config: MemberConfig,
+  platform: Platform,
+  { authRequiredBy }: StartTuning = {},
+): Promise<Member> {
   let api: V2Api | null = null;
   // As in etcd, requests wait until the member is ready.
   const held = new Set<Exchange>();
@@ -28,7 +32,7 @@ export async function startMemberWithV2(config: MemberConfig, platform: Platform
   };
   const trustedProxies = [...config.trustedProxies, "in-process"];
   const withV2: MemberConfig = { ...config, trustedProxies, servesV2: true };
-  const member = await startMember(withV2, platform, { mounts });
+  const member = await startMember(withV2, platform, { mounts, authRequiredBy });
   const { clock, logger, metrics } = platform;
   if (config.autoCompaction.mode === "off") {
     logger.log("warn", "v2 writes keep their old values, and will fill the database's quota", {

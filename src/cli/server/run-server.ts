@@ -40,6 +40,8 @@ import { redactUrls } from "../../base/secrets.ts";
 export interface ServerSettings {
   readonly config: MemberConfig;
   readonly enableV2: boolean;
+  /** See `StartTuning`. */
+  readonly authRequiredBy: string | undefined;
   /** Null if the flag is not given. The member then has no threads, and may advise them. */
   readonly ioThreads: number | "auto" | null;
   readonly log: LogSettings;
@@ -104,7 +106,7 @@ export async function openLog(log: LogSettings): Promise<NodeLogger> {
  * graceful shutdown. `newPlatform` creates the member's platform.
  */
 export async function runServer(
-  { config, enableV2, ioThreads, log, notes }: ServerSettings,
+  { config, enableV2, authRequiredBy, ioThreads, log, notes }: ServerSettings,
   newPlatform: typeof nodePlatform,
 ): Promise<void> {
   const logger = await openLog(log);
@@ -123,7 +125,8 @@ export async function runServer(
   useHardwareCrcUnderLoad(platform.clock);
   logMemoryBudget(logger, limitBytes, io?.reservedBytes ?? 0);
   const v2 = enableV2 ? await import("./member-with-v2.ts") : undefined;
-  const starting = startWithKeys(v2?.startMemberWithV2 ?? startMember, config, platform);
+  const start = v2?.startMemberWithV2 ?? startMember;
+  const starting = startWithKeys((own) => start(config, own, { authRequiredBy }), config, platform);
   const started = starting.catch((error: unknown) => failToStart(error, config, logger, io));
   const member = await Promise.race([signal, started]);
   if (typeof member === "string") {
@@ -229,15 +232,15 @@ async function startIoThreads(
 
 /** Starts the member on an encrypting disk if a key is configured. SIGHUP then reloads the keys. */
 async function startWithKeys(
-  start: (config: MemberConfig, platform: NodePlatform) => Promise<Member>,
+  start: (platform: NodePlatform) => Promise<Member>,
   config: MemberConfig,
   platform: NodePlatform,
 ): Promise<Member> {
   const encryption = await openEncryption(config, platform);
-  if (encryption === null) return start(config, platform);
+  if (encryption === null) return start(platform);
   // `reload` logs its failures.
   process.on("SIGHUP", () => void encryption.reload().catch(() => {}));
-  const member = await start(config, { ...platform, disk: encryption.disk });
+  const member = await start({ ...platform, disk: encryption.disk });
   encryption.started(member.closed);
   return member;
 }

@@ -1,44 +1,52 @@
 // Bitnami's image configures etcd with scripts, which our image does not have. Someone who changes
 // only the image's name must not get an empty or open cluster in place of the old one.
 
+import { authDisabledError } from "../../../replica/start-error.ts";
 import type { Environment } from "./environment.ts";
-import type { Note } from "./note.ts";
 
 /** Where those scripts keep the data. */
 export const BITNAMI_DATA_DIR = "/bitnami/etcd/data";
-/** With either variable, those scripts enable authentication in a new cluster. */
-const PASSWORD_VARIABLES = ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"];
-const ENABLE_AUTH = "etcdctl user add root && etcdctl auth enable";
+/** Those scripts copy `ETCD_CFG_X`, and the contents of the file in `ETCD_X_FILE`, to a setting. */
+const TLS_VARIABLE =
+  /^ETCD_CFG_.*(CERT|KEY_FILE|CA_FILE|CRL|TLS)|^ETCD_((CERT|KEY|TRUSTED_CA)_FILE|CLIENT_CERT_AUTH|(PEER_)?AUTO_TLS)_FILE$/u;
+const YES = /^(1|yes|true)$/iu;
 
-function passwordVariableOf(env: Environment): string | undefined {
-  return PASSWORD_VARIABLES.find((name) => Boolean(env[name]));
+/** Where those scripts do run, they start a member without a login in order to create one. */
+function unreadVariables(env: Environment): Environment {
+  return env["BITNAMI_ROOT_DIR"] === undefined ? env : {};
 }
 
-/**
- * Why a new member must not start in the default data directory; null if it may. Bitnami's scripts
- * always name the directory, so they never meet this refusal.
- * @param hasBitnamiData True if `BITNAMI_DATA_DIR` has a member.
- */
-export function bitnamiRefusal(env: Environment, hasBitnamiData: boolean): string | null {
-  if (hasBitnamiData) {
+/** The variable with which Bitnami's image would serve only clients that log in, if one is set. */
+export function authVariableOf(given: Environment): string | undefined {
+  const env = unreadVariables(given);
+  const password = ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"].find((name) => env[name]);
+  const allowsNone = YES.test(env["ALLOW_NONE_AUTHENTICATION"] || "yes");
+  return password ?? (allowsNone ? undefined : "ALLOW_NONE_AUTHENTICATION");
+}
+
+/** Why the member must not start; null if it may. */
+export function bitnamiRefusal(
+  given: Environment,
+  { isNewCluster, missesBitnamiData }: { isNewCluster: boolean; missesBitnamiData: boolean },
+): string | null {
+  if (missesBitnamiData) {
     return (
       `${BITNAMI_DATA_DIR} has etcd's data, but no data directory is named, so this member would ` +
       `start empty. To use that data, set ETCD_DATA_DIR=${BITNAMI_DATA_DIR}, and the listen and ` +
       "advertise URLs. To start without it, name another directory"
     );
   }
-  const variable = passwordVariableOf(env);
+  const env = unreadVariables(given);
+  const unread = "is read only by the scripts of Bitnami's image";
+  const isOn = (name: string): boolean => (env[name] || "false") !== "false";
+  const tls = Object.keys(env).find((name) => TLS_VARIABLE.test(name) && isOn(name));
+  if (tls !== undefined) return `${tls} ${unread}. Use etcd's own variable, such as ETCD_CERT_FILE`;
+  if (!isNewCluster) return null;
+  if (YES.test(env["ETCD_START_FROM_SNAPSHOT"] ?? "")) {
+    return `ETCD_START_FROM_SNAPSHOT ${unread}. Run skeinutl snapshot restore first`;
+  }
+  const variable = authVariableOf(given);
   if (variable === undefined) return null;
-  return (
-    `${variable} is read only by the scripts of Bitnami's image, so this new member would need ` +
-    `no password. Remove the variable, set ETCD_DATA_DIR, and after the start run: ${ENABLE_AUTH}`
-  );
-}
-
-/** The warning for a new member in a named directory. A script may still use the password. */
-export function bitnamiNotes(env: Environment): readonly Note[] {
-  const variable = passwordVariableOf(env);
-  if (variable === undefined) return [];
-  const message = "the server does not read this variable, so a new cluster needs no password";
-  return [{ level: "warn", message, fields: { variable, remedy: ENABLE_AUTH } }];
+  const { message, remedy } = authDisabledError(variable);
+  return `${message}. ${remedy}`;
 }

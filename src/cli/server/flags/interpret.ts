@@ -2,7 +2,7 @@ import { emptyText } from "../../common/empty-arguments.ts";
 import { undecodedProblem } from "../../../base/text.ts";
 import type { LogRotation } from "../../../platform/log-file.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
-import { BITNAMI_DATA_DIR, bitnamiNotes, bitnamiRefusal } from "./bitnami.ts";
+import { authVariableOf, BITNAMI_DATA_DIR, bitnamiRefusal } from "./bitnami.ts";
 import {
   advertiseClientUrls,
   bootstrapError,
@@ -65,6 +65,7 @@ export type Interpretation =
       readonly kind: "run";
       readonly config: MemberConfig;
       readonly enableV2: boolean;
+      readonly authRequiredBy: string | undefined;
       /** Null if the flag is not given. The member then has no threads, and may advise them. */
       readonly ioThreads: number | "auto" | null;
       readonly log: LogSettings;
@@ -175,15 +176,15 @@ function fromSettings(
   if ("error" in advertised) return invalid(advertised.error, early);
   const cluster = initialCluster(settings);
   if ("error" in cluster) return invalid(cluster.error, early);
-  if (!around.hasMember(dataDirOf(settings))) {
-    const mismatch = bootstrapError(settings, cluster.value);
-    if (mismatch !== null) return invalid(mismatch, early);
-    if (settings.text("data-dir") === "") {
-      const refusal = bitnamiRefusal(around.env, around.hasMember(BITNAMI_DATA_DIR));
-      if (refusal !== null) return invalid(refusal, early);
-    }
-    notes.push(...bitnamiNotes(around.env));
-  }
+  const isNew = !around.hasMember(dataDirOf(settings));
+  const mismatch = isNew ? bootstrapError(settings, cluster.value) : null;
+  if (mismatch !== null) return invalid(mismatch, early);
+  const refusal = bitnamiRefusal(around.env, {
+    isNewCluster: isNew && settings.text("initial-cluster-state") !== "existing",
+    missesBitnamiData:
+      isNew && settings.text("data-dir") === "" && around.hasMember(BITNAMI_DATA_DIR),
+  });
+  if (refusal !== null) return invalid(refusal, early);
   const auth = authSettings(settings, notes);
   if ("error" in auth) return invalid(auth.error, early);
   const chosen = settings.text("log-format") === "console" ? "console" : "json";
@@ -196,6 +197,7 @@ function fromSettings(
     kind: "run",
     config: buildConfig(settings, cluster.value, advertised.value, auth.value),
     enableV2: settings.bool("enable-v2"),
+    authRequiredBy: authVariableOf(around.env),
     ioThreads: ioThreadsOf(settings),
     log: {
       outputs: outputs.value,
