@@ -11,12 +11,16 @@ x-container: &container # The service a builds this image for all services.
   read_only: true
   cap_drop: [ALL]
 
+# Unlike `skeinctl endpoint health`, /health needs no login.
+x-probe: &probe >-
+  fetch('http://127.0.0.1:' + process.argv[1] + '/health').then(({ ok }) => process.exit(ok ? 0 : 1))
+x-health: &health { interval: 10s, start_period: 1m }
+
 x-member: &member
   <<: *container
   healthcheck:
-    test: [CMD, skeinctl, endpoint, health]
-    interval: 10s
-    start_period: 1m
+    <<: *health
+    test: [CMD, node, -e, *probe, "2379"]
 
 x-cluster: &cluster
   ETCD_INITIAL_CLUSTER: a=http://a:2380,b=http://b:2380,c=http://c:2380
@@ -57,7 +61,10 @@ services:
     volumes: ["data-c:/var/lib/skein"]
   backup:
     <<: *container
-    command: [skein, backup, --to=/var/lib/skein-backup]
+    command: [skein, backup, --to=/var/lib/skein-backup, --metrics-addr=127.0.0.1:2382]
+    healthcheck:
+      <<: *health
+      test: [CMD, node, -e, *probe, "2382"]
     environment:
       ETCDCTL_ENDPOINTS: a:2379,b:2379,c:2379
     volumes: ["backups:/var/lib/skein-backup"]
