@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, writeFileSync } from "node:fs";
-import { createServer } from "node:https";
+import { mkdirSync, renameSync, writeFileSync } from "node:fs";
+import { createServer, type Server } from "node:https";
 import path from "node:path";
 import { text } from "node:stream/consumers";
 import { connect } from "node:tls";
@@ -106,6 +106,7 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
         ...BASE,
         shards: 2,
         tls: { enabled: false },
+        networkPolicy: { enabled: true },
         auth: {
           enabled: true,
           rootPasswordSecret: "root-password",
@@ -234,10 +235,39 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     process.kill(pods.processes(0)[0]!, "SIGTERM");
     await pods.logged(0, /closed etcd server[^]*ready to serve/);
   },
+
+  async "the record keeps the only pod from serving a foreign volume, and from restoring twice"() {
+    const release = helmRelease({ ...BASE, encryption: { keySecret: "data-key" } });
+    const pods = new Pods(release);
+    Object.assign(process.env, {
+      KUBERNETES_SERVICE_HOST: "127.0.0.1",
+      KUBERNETES_SERVICE_PORT: "6443",
+    });
+    pods.create(0);
+    const api = await serveRecordUntilPatched(release);
+    await pods.exec(0, "skeinctl snapshot save ../backup.db");
+    await pods.delete(0);
+    renameSync("pod-0/data", "first-volume");
+
+    const restore = { from: "../backup.db" };
+    pods.apply(helmRelease({ ...BASE, encryption: { keySecret: "data-key" }, restore }));
+    pods.create(0);
+    await once(api, "patched");
+    await pods.destroy(0);
+    pods.create(0);
+    await pods.logged(0, /has already run with this `restore.from`/);
+
+    await pods.delete(0);
+    renameSync("first-volume", "pod-0/data");
+    pods.create(0);
+    await pods.logged(0, /this release has had another cluster/);
+    await pods.exec(0, "node config/entry.mts trust");
+    await pods.ready(0);
+  },
 };
 
 /** Stands in for the API server, and keeps serving afterwards. test/hosts has a real one. */
-async function serveRecordUntilPatched({ member: { files } }: Release): Promise<void> {
+async function serveRecordUntilPatched({ member: { files } }: Release): Promise<Server> {
   mkdirSync("api");
   writeFileSync("api/token", "token");
   writeFileSync("api/ca.crt", files["tls/server/ca.crt"]!);
@@ -253,4 +283,5 @@ async function serveRecordUntilPatched({ member: { files } }: Release): Promise<
     },
   );
   await once(server.listen(6443, "127.0.0.1"), "patched");
+  return server;
 }

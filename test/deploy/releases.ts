@@ -73,6 +73,7 @@ export function plainRelease(values: Values): Release {
 /** The release that Helm renders, with its commands, variables, mounts and certificates. */
 export function helmRelease(values: Values): Release {
   const args = ["template", "skein", CHART, "--namespace=default", "--values=-"];
+  args.push("--set=tls.renderOnce=true");
   const text = execFileSync("helm", args, { encoding: "utf8", input: JSON.stringify(values) });
   const manifests = parseAllDocuments(text).flatMap(
     (document) => (document.toJS() as Manifest | null) ?? [],

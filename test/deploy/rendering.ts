@@ -56,6 +56,8 @@ const REFUSED = [
   "auth.users[0].name=app",
   "auth.enabled=true,auth.users[0].name=root",
   "auth.enabled=true,tls.enabled=false",
+  "auth.enabled=true,tls.enabled=false,auth.rootPasswordSecret=r",
+  "encryption.keySecret=k,backup.to=s3://bucket/a",
   "consul.dnsUser=unknown",
   "zookeeper.enabled=true,auth.enabled=true",
   "zookeeper.compactionRetention=soon",
@@ -260,7 +262,7 @@ function checkSubcharts(dir: string): void {
 export const RENDERING_CHECKS: Record<string, () => void | Promise<void>> = {
   "members and read replicas have a prefix quota, unless there are shards"() {
     const variables = (values: string) =>
-      JSON.stringify(render(["skein", CHART, `--set=${values}`])).match(
+      JSON.stringify(render(["skein", CHART, `--set=${OWN_SECRETS},${values}`])).match(
         /(?<="ETCD_QUOTA_PREFIX_PERCENT","value":)"\d+"/g,
       );
     assert.deepEqual(variables("readReplicas=1"), ['"80"', '"80"']);
@@ -292,9 +294,20 @@ export const RENDERING_CHECKS: Record<string, () => void | Promise<void>> = {
   "values that are misspelt or do not fit are refused"() {
     const defaults = parse(readFileSync(path.join(CHART, "values.yaml"), "utf8")) as object;
     for (const values of [...REFUSED, ...misspelt(defaults)]) {
-      const args = ["template", CHART, `--set=${values}`];
+      const args = ["template", CHART, "--set=tls.renderOnce=true", `--set=${values}`];
       const { stderr } = spawnSync("helm", args, { encoding: "utf8" });
       assert.match(stderr, /schema|execution error at .*checks.yaml/, values);
+    }
+  },
+
+  "without access to the cluster, the chart generates no CA"() {
+    for (const command of [
+      ["template"],
+      ["template", "--is-upgrade"],
+      ["install", "--dry-run=client"],
+    ]) {
+      const { stderr } = spawnSync("helm", [...command, "skein", CHART], { encoding: "utf8" });
+      assert.match(stderr, /each run would generate new CAs/, command.join(" "));
     }
   },
 

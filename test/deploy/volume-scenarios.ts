@@ -44,7 +44,7 @@ async function crashEtcd(pods: Pods, dataDir: string): Promise<void> {
 /** As the scenarios of scenarios.ts, each starts with three ready pods that hold one key. */
 export const VOLUME_SCENARIOS: Record<string, Scenario> = {
   // The member list of the first ready pod proves nothing: its volume may be old or foreign.
-  async "a foreign volume in the first pod makes no other pod give up its data"(pods) {
+  async "a pod with a foreign volume does not serve, and holds up no other pod"(pods) {
     await pods.exec(1, "skeinctl snapshot save ../backup.db");
     await pods.destroy(0);
     mkdirSync("pod-0/data", { recursive: true });
@@ -55,19 +55,31 @@ export const VOLUME_SCENARIOS: Record<string, Scenario> = {
         `--initial-cluster=skein-0=${url} --initial-advertise-peer-urls=${url}`,
     );
     await pods.exec(1, "skeinctl put later kept --command-timeout=60s");
+    const assertWaits = async (reason: RegExp): Promise<void> => {
+      await pods.until(
+        "a decision",
+        () => /ready to serve/.test(pods.log(0)) || reason.test(pods.log(0)),
+      );
+      assert.doesNotMatch(pods.log(0), /starting an etcd server/);
+    };
+    // After a full outage, the foreign pod comes first, and would have a quorum of its own.
+    await pods.delete(1, 2);
     pods.create(0);
-    await pods.ready(0);
+    await assertWaits(/skein-1, skein-2 may have another one/);
+    for (const at of [1, 2]) pods.create(at);
+    await pods.ready(1, 2);
+    await assertWaits(/this release has had another cluster/);
     await pods.delete(1);
     pods.create(1);
-    await pods.logged(1, /an old or a foreign volume/);
     await pods.ready(1);
     assert.equal(await pods.exec(1, "skeinctl get later --command-timeout=60s"), "later\nkept");
     assert.deepEqual(globSync("pod-*/data/skein-aside-*"), []);
+    await assertWaits(/this release has had another cluster/);
 
-    // The operator decides that the first pod is right.
-    await entry(pods, 1, "set-aside");
-    await pods.logged(1, /promoted/);
-    assert.deepEqual(Object.keys(await voters(pods, 0)).sort(), ["skein-0", "skein-1"]);
+    await entry(pods, 0, "set-aside");
+    await entry(pods, 0, "rejoin");
+    await pods.ready(0);
+    assert.equal(await pods.exec(0, "skeinctl get later --command-timeout=60s"), "later\nkept");
   },
 
   async "no pod joins or rejoins on a volume with unknown files"(pods, render) {

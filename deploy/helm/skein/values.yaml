@@ -12,7 +12,7 @@ shardReplicas: 3
 # Lets the first pod create an empty cluster when the volumes of all pods are empty, and nothing
 # remembers an earlier cluster. With false, the pods always wait for a restore.
 bootstrap: true
-# Records in a ConfigMap that the cluster exists, so that the loss of all volumes is noticed.
+# Records in a ConfigMap which cluster exists, so that lost and foreign volumes are noticed.
 # The members need to reach the Kubernetes API for that, where they may change only this ConfigMap.
 # With `auth.enabled`, they may also create events.
 rememberCluster: true
@@ -53,6 +53,8 @@ tls:
   serverSecret: ""
   peerSecret: ""
   clientSecret: ""
+  # Lets `helm template` generate them too. Every run makes new CAs, so never use it with Argo CD.
+  renderOnce: false
   # Lifetime of generated certificates. Their CAs last twenty years.
   validityDays: 1825
   # More DNS names or IP addresses for the server certificate.
@@ -66,6 +68,7 @@ tls:
 
 auth:
   # Creates root and the users below, and enables authentication. It cannot be turned off later.
+  # Without TLS, it needs networkPolicy.enabled.
   enabled: false
   # A Secret with the key `password`. Optional with TLS, where root has a certificate.
   rootPasswordSecret: ""
@@ -87,6 +90,7 @@ backup:
   # perhaps AWS_ENDPOINT_URL. A restore uses it too.
   credentialsSecret: ""
   # A Secret with the key `key`, which encrypts the backups. A restore uses it too.
+  # encryption.keySecret requires it.
   keySecret: ""
   # More flags of `skein backup`, such as --retention=720h.
   extraArgs: []
@@ -136,7 +140,7 @@ zookeeper:
 
 restore:
   # When the volumes of all pods are empty, creates the cluster from this backup target or snapshot
-  # file. Clear it afterwards, or the next loss is restored without a question.
+  # file. It acts once. Without rememberCluster, you must clear it afterwards.
   from: ""
   # More flags of `skeinutl backup restore`, such as --to-time=2026-01-02T15:04:05Z.
   extraArgs: []

@@ -204,6 +204,9 @@ function registerInfo(metrics: MetricsRegistry, replica: Replica): void {
   info("etcd_server_id", "Always 1; the label has this member's id in hex.", "server_id", () =>
     replica.start.memberId.toString(16),
   );
+  info("skein_cluster_id", "Always 1; the label has the cluster's id in hex.", "cluster_id", () =>
+    replica.start.clusterId.toString(16),
+  );
   info(
     "etcd_cluster_version",
     "The label names the version that the members have agreed on.",

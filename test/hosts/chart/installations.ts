@@ -7,6 +7,7 @@ import { SKEIN_IMAGE } from "../machines/skein-image.ts";
 import { type Context, INSTALL, inNamespace, type Namespace, UPGRADE } from "./namespace.ts";
 import { printedCommand } from "./namespace.ts";
 
+const PASSWORD_LOGIN = "auth.enabled=true,auth.rootPasswordSecret=root,networkPolicy.enabled=true";
 const USERS =
   "auth: {enabled: true, users: [{name: app, permissions: [{prefix: app/, access: read}]}]}";
 
@@ -75,7 +76,7 @@ async function enableAuthLater(_: Context, namespace: Namespace): Promise<void> 
     ${INSTALL} ${values},storage.existingClaim=data-old-skein-0 --wait`);
   await namespace.until(`${skeinctl("skein-0", "member list")} | grep '//skein-0.*:2380'`);
 
-  const enable = `${UPGRADE} --set auth.enabled=true,auth.rootPasswordSecret=root --wait`;
+  const enable = `${UPGRADE} --set ${PASSWORD_LOGIN} --wait`;
   const anonymous = "kubectl exec skein-0 -- env -u ETCDCTL_USER skeinctl get key";
   await namespace.run(
     "echo secret | kubectl create secret generic root --from-file=password=/dev/stdin",
@@ -102,7 +103,7 @@ async function installAgain(_: Context, namespace: Namespace): Promise<void> {
   assert.doesNotMatch(await namespace.run(skeinctl("skein-0", "member list")), /skein-2/);
   await namespace.run(`${uninstall}
     echo secret | kubectl create secret generic root --from-file=password=/dev/stdin`);
-  const auth = "--set replicas=2,auth.enabled=true,auth.rootPasswordSecret=root";
+  const auth = `--set replicas=2,${PASSWORD_LOGIN}`;
   await namespace.fails(`${install} ${auth}`, /the store is open.*has a line break/);
 }
 

@@ -82,6 +82,7 @@ export const OTHERS: Readonly<Record<string, string>> = {
   "skeinctl snapshot status": "only reads",
   "skeinutl check": "only reads",
   "skeinutl hashkv": "only reads",
+  "skeinutl identity": "only reads",
   "skeinutl snapshot status": "only reads",
   "skein confd": "gets its targets from files; src/programs/confd tests their replacement",
   "skein zookeeper import": "only reads",

@@ -11,7 +11,9 @@
  *   entry.mts set-aside              frees the volume, by moving its files into a directory
  *   entry.mts snapshot DIR           makes a snapshot from a data directory of another chart
  *   entry.mts bootstrap              in the first pod; allows an empty cluster after a lost one
+ *   entry.mts trust                  starts a member whose cluster the other pods cannot confirm
  *
+ * Invariant: a pod serves no other cluster than that of its release.
  * Invariant: only the first pod creates a cluster, and only after every other pod has said that
  * its volume is empty. A pod that does not answer may have data.
  * Invariant: an empty volume never takes over a member id. The pod joins as a new learner.
@@ -25,6 +27,7 @@ import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { basename } from "node:path";
 import { applyUsers, awaitAuth } from "./enable-auth.mts";
+import { ownIdentity, reportedCluster, requireOwnCluster, TRUST_FILE } from "./identity.mts";
 import { adoptOnlyMember, join, promote, REJOIN_FILE, shrink } from "./membership.mts";
 import {
   isMissingFromCluster,
@@ -33,7 +36,7 @@ import {
 } from "./membership.mts";
 import { warnOfAbsentVoters } from "./membership.mts";
 import { bootstrap, BOOTSTRAP_FILE, requireAllEmpty, restore } from "./new-cluster.mts";
-import { useRestored, whyRestoredWaits } from "./new-cluster.mts";
+import { restoreFromValues, useRestored, whyRestoredWaits } from "./new-cluster.mts";
 import { clientUrl, identityFlags, log, otherPods, POD, pods, readyAmong } from "./pod.mts";
 import { hostOf, isVoterPod, readReplicaPods, retry, scheme, settings } from "./pod.mts";
 import { commandIn, STATUS_PORT } from "./pod.mts";
@@ -102,7 +105,11 @@ async function findCluster(extraFlags: string[], turn: Turn): Promise<string[]> 
   requireWanted();
   requireUsable();
   // The operator has put the data back.
-  if (hasMember()) return existingFlags();
+  if (hasMember()) {
+    const own = await ownIdentity();
+    if (own !== undefined) await requireOwnCluster(own.clusterId);
+    return existingFlags();
+  }
   if (!hasRestored()) {
     requireNoUnknownFiles();
     const [via] = await readyAmong(otherPods());
@@ -110,8 +117,7 @@ async function findCluster(extraFlags: string[], turn: Turn): Promise<string[]> 
     const first = pods()[0];
     if (POD !== first) throw new Error(`no other pod has a quorum; see the log of ${first}`);
     if (settings().restore.length === 0) return bootstrap(extraFlags);
-    await requireAllEmpty();
-    await restore(settings().restore);
+    await restoreFromValues();
   }
   await useRestored();
   return existingFlags();
@@ -133,15 +139,17 @@ function tlsFlags(): string[] {
 }
 
 /** Answers the liveness probe and the other pods until the server takes over the port. */
-function serveStatus(turn: Turn): Server {
+function serveStatus(turn: Turn, clusterId: () => string | undefined): Server {
   return createServer(({ url = "" }, response) => {
     const host = hostOf(POD);
+    const body = url === `/cluster/${host}` ? reportedCluster(clusterId()) : undefined;
     const isTrue =
+      body !== undefined ||
       url === "/livez" ||
       (url === `/empty/${host}` && isEmpty()) ||
       (url === `/claiming/${host}` && turn.isClaimed) ||
       (url === `/restored/${host}` && hasRestored());
-    response.writeHead(isTrue ? 200 : 503, { connection: "close" }).end();
+    response.writeHead(isTrue ? 200 : 503, { connection: "close" }).end(body);
   }).listen(STATUS_PORT, LISTEN_HOST);
 }
 
@@ -149,27 +157,32 @@ function serveStatus(turn: Turn): Server {
 async function chooseCluster(extraFlags: string[]): Promise<string[]> {
   // An ordinary restart serves no status, or the startup probe would pass before the server runs.
   let status: Server | undefined;
+  let clusterId: string | undefined;
   const turn = new Turn(POD, isVoterPod(POD));
   const isUnlisted = await retry(async () => {
     try {
       requireUsable();
-      return hasMember() && (await isMissingFromCluster());
+      if (!hasMember()) return false;
+      // A read replica starts only as a listed member of a cluster that is serving.
+      clusterId = isVoterPod(POD) ? (await ownIdentity())?.clusterId : undefined;
+      if (clusterId !== undefined) await requireOwnCluster(clusterId);
+      return await isMissingFromCluster();
     } catch (error) {
-      status ??= serveStatus(turn);
+      status ??= serveStatus(turn, () => clusterId);
       throw error;
     }
   });
   if (isUnlisted && isVoterPod(POD) && !existsSync(REMOVED_FILE)) {
     log(
       "another pod has a cluster without this pod's member. The member starts, and ends if it was " +
-        "removed. If it does not end, one of the two pods has an old or a foreign volume. " +
+        "removed. If it does not end, one of the two pods has an old volume. " +
         `If it is this one, run: ${commandIn(POD, "set-aside")}`,
     );
     return existingFlags();
   }
   let flags = existingFlags();
   if (isUnlisted || !hasMember()) {
-    status ??= serveStatus(turn);
+    status ??= serveStatus(turn, () => clusterId);
     if (isUnlisted) await retry(setRemovedAside);
     flags = await retry(() => turn.attempt(() => findCluster(extraFlags, turn)));
   }
@@ -181,7 +194,7 @@ async function start(extraFlags: string[]): Promise<void> {
   process.on(REQUEST_SIGNAL, answerSetAside);
   answerSetAside();
   const cluster = await chooseCluster(extraFlags);
-  rmSync(REMOVED_FILE, { force: true });
+  for (const file of [REMOVED_FILE, TRUST_FILE]) rmSync(file, { force: true });
   const flags = [
     `--data-dir=${DATA_DIR}`,
     `--listen-client-urls=${scheme()}://${LISTEN_HOST}:2379`,
@@ -203,7 +216,8 @@ async function finish(): Promise<void> {
     if ((await readyAmong([POD])).length === 0) throw new Error("this pod is not ready yet");
   });
   const tidyMembers = retry(removeAbandonedReplicas).then(() => retry(adoptOnlyMember));
-  await Promise.all([retry(recordStart), applyUsers(), tidyMembers, retry(warnOfAbsentVoters)]);
+  const record = retry(async () => recordStart((await ownIdentity())?.clusterId));
+  await Promise.all([record, applyUsers(), tidyMembers, retry(warnOfAbsentVoters)]);
 }
 
 // Process 1 of a container has no default signal handlers.
@@ -231,6 +245,10 @@ const COMMANDS: Record<string, (args: string[]) => Promise<void>> = {
     writeFileSync(REJOIN_FILE, "");
     log("this pod may now replace its member; its log shows the progress");
   },
+  async trust() {
+    writeFileSync(TRUST_FILE, "");
+    log("this pod may now start its member, unless another cluster is serving; see its log");
+  },
   async bootstrap() {
     await requireAllEmpty();
     writeFileSync(BOOTSTRAP_FILE, "");
@@ -240,7 +258,9 @@ const COMMANDS: Record<string, (args: string[]) => Promise<void>> = {
 const [command = "", ...args] = process.argv.slice(2);
 try {
   if (!Object.hasOwn(COMMANDS, command)) {
-    throw new Error("usage: entry.mts rejoin|bootstrap|set-aside|restore SOURCE|snapshot DIR");
+    throw new Error(
+      "usage: entry.mts rejoin|trust|bootstrap|set-aside|restore SOURCE|snapshot DIR",
+    );
   }
   await COMMANDS[command]!(args);
 } catch (error) {

@@ -1,6 +1,7 @@
 /** How pods join the cluster and leave it. */
 import { X509Certificate } from "node:crypto";
 import { existsSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { ownIdentity } from "./identity.mts";
 import type { Member, Role } from "./member.mts";
 import { claimingAmong, commandIn, hostOf, isVoterPod, kubectl, log, otherPods } from "./pod.mts";
 import { peerUrl, POD, pods, readReplicaPods, readyAmong, retry, runningAmong } from "./pod.mts";
@@ -55,13 +56,14 @@ async function readyVoter(candidates: string[]): Promise<string> {
 }
 
 /**
- * True if the first ready pod does not list this pod. In a voter's pod, false if none is ready:
- * after a full outage, all voters must start without a quorum.
+ * True if the first ready pod lacks this volume's member. In a voter's pod, false if none is
+ * ready: after a full outage, all voters must start without a quorum.
  * @throws Error in that case in a read replica's pod, whose volume may be of a former cluster.
  */
 export async function isMissingFromCluster(): Promise<boolean> {
   try {
-    return (await ownMember(await readyVoter(otherPods()))) === undefined;
+    const listed = await ownMember(await readyVoter(otherPods()));
+    return listed === undefined || listed.id !== ((await ownIdentity())?.memberId ?? listed.id);
   } catch (error) {
     if (isVoterPod(POD)) return false;
     throw error;

@@ -2,9 +2,9 @@
 import { existsSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { basename } from "node:path";
 import { commandIn, emptyAmong, identityFlags, log, otherPods, POD, pods } from "./pod.mts";
-import { readReplicaPods, run, settings } from "./pod.mts";
+import { keyFlags, readReplicaPods, run, settings } from "./pod.mts";
 import { PRIVATE_URL, withPrivateMember } from "./private-member.mts";
-import { recordedStart } from "./record.mts";
+import { readRecord } from "./record.mts";
 import { requireNoUnknownFiles } from "./set-aside.mts";
 import { Accounts, USERS } from "./users.mts";
 import { DATA_DIR, hasMember, hasRestored, listOf, moveAside, moveDurably } from "./volume.mts";
@@ -47,17 +47,9 @@ function shardFlags(): string[] {
   return shards > 0 ? [`--shards=${shards}`, `--shard-replicas=${shardReplicas}`] : [];
 }
 
-/** The flags of skeinutl for these variables of the pod. */
-function keyFlags(...variables: string[]): string[] {
-  return variables.flatMap((variable) => {
-    const flag = variable.replace("ETCD_", "").replaceAll("_", "-").toLowerCase();
-    return variable in process.env ? [`--${flag}=${process.env[variable]}`] : [];
-  });
-}
-
 /** What shows that this release has had a cluster, or null. @throws Error if that is unknown. */
 async function earlierCluster(): Promise<string | null> {
-  const started = await recordedStart();
+  const started = (await readRecord())?.started;
   if (started !== undefined) return `this release has had a cluster since ${started}`;
   const { backupTo } = settings();
   if (backupTo === "") return null;
@@ -119,6 +111,19 @@ export async function restore([source, ...args]: readonly string[]): Promise<voi
     await prepareLogins(flags);
   });
   log(`restored ${source}`);
+}
+
+/** Restores `restore.from`. @throws Error if that value has been left over from an earlier restore. */
+export async function restoreFromValues(): Promise<void> {
+  await requireAllEmpty();
+  const source = settings().restore;
+  if ((await readRecord())?.restore === source.join(" ")) {
+    throw new Error(
+      "all volumes are empty, but a cluster has already run with this `restore.from`. Bring the " +
+        `volumes back. To restore again, run: ${commandIn(POD, `restore ${source.join(" ")}`)}`,
+    );
+  }
+  await restore(source);
 }
 
 /** Says what keeps a restored cluster from starting; null if nothing does. */

@@ -120,6 +120,14 @@ export async function run(
   });
 }
 
+/** The flags of skeinutl for these variables of the pod. */
+export function keyFlags(...variables: string[]): string[] {
+  return variables.flatMap((variable) => {
+    const flag = variable.replace("ETCD_", "").replaceAll("_", "-").toLowerCase();
+    return variable in process.env ? [`--${flag}=${process.env[variable]}`] : [];
+  });
+}
+
 /** Runs skeinctl against one pod. Credentials come from this pod's ETCDCTL_ variables. */
 export async function skeinctl(pod: string, ...args: string[]): Promise<string> {
   return (await run(["skeinctl", ...args], { env: { ETCDCTL_ENDPOINTS: clientUrl(pod) } })).stdout;

@@ -3,14 +3,25 @@
  * all volumes. Outside Kubernetes, and with `rememberCluster: false`, there is no record.
  */
 import { callApi, RECORD_PATH } from "./api.mts";
+import { settings } from "./pod.mts";
 
-/** The time at which a pod was first ready, or undefined. @throws Error if that is unknown. */
-export async function recordedStart(): Promise<string | undefined> {
-  return (await callApi<{ data?: { started?: string } }>("GET", RECORD_PATH))?.data?.started;
+interface ClusterRecord {
+  /** The time at which a pod was first ready. */
+  readonly started?: string;
+  /** The id of the cluster in which a pod was last ready. */
+  readonly cluster?: string;
+  /** The source and flags in `restore` at that time. */
+  readonly restore?: string;
 }
 
-/** Records that the cluster exists, unless that is known. @throws Error */
-export async function recordStart(): Promise<void> {
-  if ((await recordedStart()) !== undefined) return;
-  await callApi("PATCH", RECORD_PATH, { data: { started: new Date().toISOString() } });
+/** Undefined without a record. @throws Error if that is unknown. */
+export async function readRecord(): Promise<ClusterRecord | undefined> {
+  return (await callApi<{ data?: ClusterRecord }>("GET", RECORD_PATH))?.data;
+}
+
+/** Records that this cluster has run. @throws Error */
+export async function recordStart(cluster: string | undefined): Promise<void> {
+  const started = (await readRecord())?.started ?? new Date().toISOString();
+  const restore = settings().restore.join(" ");
+  await callApi("PATCH", RECORD_PATH, { data: { started, cluster, restore } });
 }

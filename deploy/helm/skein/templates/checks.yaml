@@ -59,6 +59,10 @@
     {{- fail "auth.users and auth.rootPasswordSecret need auth.enabled" }}
   {{- else if and .auth.enabled (not .tls.enabled) (not .auth.rootPasswordSecret) }}
     {{- fail "without TLS, auth.enabled needs auth.rootPasswordSecret" }}
+  {{- else if and .auth.enabled (not .tls.enabled) (not .networkPolicy.enabled) }}
+    {{- fail "without TLS, auth.enabled needs networkPolicy.enabled, or any pod could bypass authentication at the peer port. Name clients of other namespaces in networkPolicy.clientsFrom" }}
+  {{- else if and .encryption.keySecret .backup.to (not .backup.keySecret) (not (contains "--backup-key-" (toJson .backup.extraArgs))) }}
+    {{- fail "with encryption.keySecret, set backup.keySecret too, or the backups would not be encrypted" }}
   {{- end }}
   {{- if regexMatch ":[^/]*$" .image.repository }}
     {{- fail "image.repository must not have a tag; put that in image.tag" }}
@@ -140,5 +144,13 @@
   {{- end }}
   {{- if not $hasTarget }}
     {{- fail "backup.to must be s3://BUCKET/PREFIX, or a directory in one of extraVolumeMounts" }}
+  {{- end }}
+{{- end }}
+
+{{- /* With access to the cluster, even an empty list has fields. */}}
+{{- $isOffline := empty (lookup "apps/v1" "StatefulSet" .Release.Namespace "") }}
+{{- with .Values.tls }}
+  {{- if and $isOffline .enabled (not (or .serverSecret .certManager.enabled .renderOnce)) }}
+    {{- fail "Helm cannot read the cluster, so each run would generate new CAs and lock all clients out. With Argo CD or `helm template`, set tls.certManager.enabled or name your own Secrets. To preview, use --dry-run=server. For a manifest that you never render again, set tls.renderOnce" }}
   {{- end }}
 {{- end }}

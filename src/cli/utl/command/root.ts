@@ -39,6 +39,7 @@ const COMMANDS: readonly Command[] = [
   lazy("defrag", async () => keyed((await import("./defrag.ts")).DEFRAG)),
   extension("encrypt", async () => (await import("./convert.ts")).ENCRYPT),
   lazy("hashkv", async () => keyed((await import("./hashkv.ts")).HASHKV)),
+  extension("identity", async () => keyed((await import("./identity.ts")).IDENTITY)),
   lazy("migrate", async () => keyed((await import("./migrate.ts")).MIGRATE)),
   extension("recover", async () => keyed((await import("./recover.ts")).RECOVER)),
   {
