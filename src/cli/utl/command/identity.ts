@@ -6,7 +6,7 @@ import { listSegments } from "../../../storage/wal/segments.ts";
 import { decodeMetadata } from "../../../storage/wal/wal.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 
-/** Reads only the head of the newest WAL segment, and takes no lock, so the member may be running. */
+/** Reads only the head of the newest WAL segment. It takes no lock, so the member may run. */
 async function run({ flags, world: { disk, out } }: Invocation): Promise<number> {
   const dataDir = textFlag(flags, "data-dir");
   const { walDir } = replicaDirsOf(disk, { dataDir, walDir: `${dataDir}/member/wal` });

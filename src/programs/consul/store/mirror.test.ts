@@ -84,7 +84,7 @@ test("a cut connection restarts the TTLs only if a renewal is lost", () => {
     }
     assert.deepEqual(clocks(), before);
 
-    // A restore with a bump looks like this: a higher revision, and the session without its renewal.
+    // After a restore with a bump, the revision is higher, but the session lacks its renewal.
     const { state } = mirror;
     cut();
     await world.admin.kv.delete(`consul/${RENEWALS.dir}s`);

@@ -269,9 +269,9 @@ export class ConsulMirror {
 }
 
 /**
- * True if a restore may have left a session older than it is. A renewal that has only changed counts
- * as new by itself. Without a restore the TTLs must continue, because a load balancer may cut the
- * connections more often than a session expires.
+ * True if a restore may have left a session older than it is. A renewal that has only changed
+ * counts as new by itself. Without a restore the TTLs must continue, because a load balancer may
+ * cut the connections more often than a session expires.
  */
 function mayLackRenewals(previous: ConsulState, loaded: ConsulState): boolean {
   if (loaded.revision < previous.revision) return true;
