@@ -25,10 +25,13 @@ interface Identity {
 /** Undefined if the log cannot be read. The server then refuses the directory, or repairs it. */
 export async function ownIdentity(): Promise<Identity | undefined> {
   const key = keyFlags("ETCD_ENCRYPTION_KEY_FILE", "ETCD_ENCRYPTION_KEY_COMMAND");
-  return run(["skeinutl", "identity", `--data-dir=${DATA_DIR}`, ...key]).then(
-    ({ stdout }) => JSON.parse(stdout) as Identity,
-    (error: Error) => void log(`cannot tell which cluster the volume has: ${error.message}`),
-  );
+  try {
+    const { stdout } = await run(["skeinutl", "identity", `--data-dir=${DATA_DIR}`, ...key]);
+    return JSON.parse(stdout) as Identity;
+  } catch (error) {
+    log(`cannot tell which cluster the volume has: ${(error as Error).message}`);
+    return undefined;
+  }
 }
 
 /** What a waiting pod tells the others, given the id on its volume; undefined if that is unknown. */
