@@ -28,7 +28,7 @@ export function statusForRefusal(
 
 /**
  * Returns the status that must end a Watch call whose watchers have all lost their permission.
- * `cancelAll` sends their cancellations first. That alone is not enough: Python's client ignores them.
+ * `cancelAll` sends their cancellations first. They are not enough: Python's client ignores them.
  *
  * etcd's Go client would close the channels without an error, so it gets no cancellations. After
  * Unavailable it logs in if it can, watches again, and reports a refusal as an error.

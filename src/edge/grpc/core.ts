@@ -26,6 +26,7 @@ import { Intake } from "./intake.ts";
 import {
   CALL_RECORD_BYTES,
   DEFAULT_GRPC_LIMITS,
+  FULL_WATCH_BYTES,
   type GrpcLimits,
   MODEST_CONNECTION_BYTES,
   RESERVE_FACTOR,
@@ -42,6 +43,13 @@ export interface GrpcServerOptions extends Resources {
   readonly logger: Logger;
   /** Answers requests that are not gRPC; without it they get 415. */
   readonly plain?: HttpHandler | undefined;
+}
+
+type MemoryUser = Pick<CallConnection, "memoryUsedBytes" | "fullWatches">;
+
+/** What counts against a connection's own limit. */
+function ownBytesOf({ memoryUsedBytes, fullWatches }: MemoryUser): number {
+  return memoryUsedBytes - fullWatches * FULL_WATCH_BYTES;
 }
 
 /** What all connections of a server share. */
@@ -123,13 +131,14 @@ export class ServerCore {
    * itself, or all connections together do. Connections that use little are refused last, so that
    * those that filled the memory cannot keep the others out.
    */
-  overMemory(connection: Pick<CallConnection, "memoryUsedBytes">, lane: Lane = "normal"): boolean {
+  overMemory(connection: MemoryUser, lane: Lane = "normal"): boolean {
     const factor = lane === "normal" ? 1 : LANE_MEMORY_FACTORS[lane];
     // The fixed cap: when other accounts use up the total, clients are slowed and not refused.
     const capBytes = this.memory.capBytes * factor;
     const usedBytes = this.memory.usedBytes - this.#allowanceBytes;
     const own = connection.memoryUsedBytes;
-    if (own > this.limits.connectionMemoryBytes * factor + this.#allowanceBytes) return true;
+    const ownLimitBytes = this.limits.connectionMemoryBytes * factor + this.#allowanceBytes;
+    if (ownBytesOf(connection) > ownLimitBytes) return true;
     if (usedBytes <= capBytes) return false;
     return own > MODEST_CONNECTION_BYTES || usedBytes > capBytes * RESERVE_FACTOR;
   }
@@ -138,7 +147,7 @@ export class ServerCore {
   reclaim(connection: CallConnection, party: Party, bytes: number, lane: Lane = "normal"): boolean {
     const excess = (usedBytes: number, capBytes: number): number =>
       usedBytes - this.#allowanceBytes - capBytes * LANE_MEMORY_FACTORS[lane];
-    const ownExcess = excess(connection.memoryUsedBytes, this.limits.connectionMemoryBytes);
+    const ownExcess = excess(ownBytesOf(connection), this.limits.connectionMemoryBytes);
     if (ownExcess > 0) return connection.share.reclaim(party, bytes, ownExcess);
     const reserve = connection.memoryUsedBytes > MODEST_CONNECTION_BYTES ? 1 : RESERVE_FACTOR;
     const { usedBytes, capBytes } = this.memory;
@@ -153,7 +162,8 @@ export class ServerCore {
   /** Reports the state in which even the first call of a new connection is refused. */
   #refusals(): readonly Refusal[] {
     const isFull = this.liveCalls >= this.limits.maxCalls;
-    const hasMemory = !this.overMemory({ memoryUsedBytes: 0 }) || this.#share.canReclaim();
+    const hasMemory =
+      !this.overMemory({ memoryUsedBytes: 0, fullWatches: 0 }) || this.#share.canReclaim();
     if (!isFull && hasMemory) return NO_REFUSALS;
     const message = isFull
       ? "this member has too many open calls; close idle streams, or use another member"

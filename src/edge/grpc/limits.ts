@@ -121,6 +121,12 @@ export const TICK_MS = 1000;
 export const STREAM_HIGH_WATER_BYTES = 64 * 1024;
 
 /**
+ * The most that a full watch stream adds under memory pressure. It counts only against the account,
+ * so that unread events do not make the other calls of the connection fail.
+ */
+export const FULL_WATCH_BYTES = 32 * 1024;
+
+/**
  * With more output than this many bytes queued, nothing more is read from the connection, and its
  * replies wait.
  */

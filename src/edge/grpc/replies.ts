@@ -75,9 +75,8 @@ export class Replies implements FrontEnd {
     this.#openReply(call);
     this.#fill(call, bytes, start, end);
     this.#countSent(call);
-    const more = connection.h2.sendMessage(call.streamId, this.#parts, false);
+    const more = this.#sendMessage(call, this.#parts);
     this.#parts.bytes = NOTHING;
-    if (!more) call.setFull(true);
     // On a watch stream, this answers a request. Events come through here only to be compressed.
     connection.scheduleFlush(!(call.isWatch && call.gzip));
     return more;
@@ -101,9 +100,8 @@ export class Replies implements FrontEnd {
     framed.bytes = bytes;
     framed.start = start;
     framed.end = end;
-    const more = connection.h2.sendMessage(call.streamId, framed, false);
+    const more = this.#sendMessage(call, framed);
     framed.bytes = NOTHING;
-    if (!more) call.setFull(true);
     connection.scheduleFlush(!call.isWatch);
     return more;
   }
@@ -154,6 +152,17 @@ export class Replies implements FrontEnd {
     connection.h2.sendHeaders(streamId, block, true);
     if (!clientEnded) connection.h2.sendReset(streamId, ErrorCode.noError);
     connection.scheduleFlush(true);
+  }
+
+  /** Under memory pressure, a watch stream is full as soon as anything is queued for it. */
+  #sendMessage(call: GrpcCall, parts: MessageParts): boolean {
+    const connection = call.connection as CallConnection;
+    const { streamId } = call;
+    const isShort = call.isWatch && this.#core.isUnderMemoryPressure(connection);
+    const isBelowMark = connection.h2.sendMessage(streamId, parts, false);
+    const more = isBelowMark && !(isShort && connection.h2.requestWritable(streamId));
+    if (!more) call.setFull(true);
+    return more;
   }
 
   #openReply(call: GrpcCall): void {

@@ -228,3 +228,24 @@ test("only a watch that waits for its output gives a connection the time slice o
   sink.finish(callIds[1]!, 0, "");
   assert.equal(connection.fullWatches, 0);
 });
+
+for (const streams of [600, 4000]) {
+  test(`${streams} backlogged watch streams leave room for their connection's calls`, () => {
+    const rig = new ServerRig();
+    const client = rig.client(noWindow);
+    for (let at = 0; at < streams; at++) {
+      client.send(headers(id(at), grpcBlock(PATHS.watch), false));
+    }
+    rig.settle();
+    const { callIds } = rig.service;
+    const event = "x".repeat(8000);
+    for (let open = [...callIds]; open.length > 0; rig.settle()) {
+      open = open.filter((callId) => rig.service.send(callId, event));
+    }
+    const call = id(streams);
+    client.send(headers(call, grpcBlock(PATHS.range), false), data(call, grpcMessage("q"), true));
+    rig.settle();
+    assert.equal(rig.service.callIds.length, streams + 1);
+    assert.ok(rig.server.memoryUsedBytes < 16 * 2 ** 20 + streams * 10_000);
+  });
+}

@@ -69,7 +69,7 @@ export interface Subscriber {
   onEvents(events: Events, first: number): void;
   /** The feed has had all events up to the header's revision. */
   onProgress(header: pb.ResponseHeader, isPeriodic: boolean): void;
-  /** The member refused the watch (`created` is set), has revoked it, or has compacted its revisions. */
+  /** The member refused the watch (`created` is set), revoked it, or compacted its revisions. */
   onCanceled(response: pb.WatchResponse): void;
   /** The call to the member has ended. */
   onLost(error: WireError): void;
@@ -255,7 +255,8 @@ class Feed implements UpstreamHandler {
     // The proxy knows the user only if the token comes from a login through it.
     const user = caller.caller?.user ?? null;
     const identity = JSON.stringify(user === null ? { token: caller.token } : { user });
-    this.key = `${identity} ${caller.needsLeader} ${prevKv} ${filters.join()} ${key.length} ${range}`;
+    const form = `${caller.needsLeader} ${prevKv} ${filters.join()}`;
+    this.key = `${identity} ${form} ${key.length} ${range}`;
     this.#hub = hub;
     this.#spec = { key, rangeEnd, prevKv, filters };
     this.#startRevision = this.next = startRevision;

@@ -37,9 +37,13 @@ function observe(steps: number): string {
     hub,
     queues: { queryOldest: () => null } as unknown as WaitQueues,
     responses: responses as LeaderResponses,
-    onLost: () => void note("lost"),
+    onLost: (): void => {
+      note("lost");
+      observer.close();
+    },
   };
-  new Observer(context, 1, utf8("election/"), null).oldest({ key: KEY, createRevision: 2 }, 2);
+  const observer = new Observer(context, 1, utf8("election/"), null);
+  observer.oldest({ key: KEY, createRevision: 2 }, 2);
   for (let left = steps; left > 0; left -= 1) hub.stepOthers(0);
   const nowMs = VIEW_IDLE_MAX_MS + 1;
   store.expireViews(nowMs);

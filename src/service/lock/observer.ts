@@ -122,17 +122,18 @@ export class Observer implements OldestKeyQuery, WatchOwner {
    * Handles one event. After a deletion, and after the first event when there was no leader,
    * another watcher takes over.
    */
-  #takeEvent({ spec }: Watcher, { bytes, pos, end }: Cursor, revision: number): void {
+  #takeEvent({ spec, state }: Watcher, { bytes, pos, end }: Cursor, revision: number): void {
     if (bytes[pos] !== TAG_KV) {
       this.#queryOldest();
       return;
     }
-    const first = spec.end === null ? undefined : decodeEvent(bytes, pos, end).kv;
+    const { key, modRevision } = decodeEvent(bytes, pos, end).kv!;
+    const isLeaderKnown = spec.end === null;
     const { responses } = this.#context;
-    const headRevision = first?.modRevision ?? revision;
+    const headRevision = isLeaderKnown && state !== "live" ? revision : modRevision;
     const hasCapacity = responses.sendField(this.callId, headRevision, bytes, pos, end);
     this.#hasCapacity &&= hasCapacity;
-    if (first !== undefined) this.#watch(watchOf(copyOf(first.key)), first.modRevision + 1);
+    if (!isLeaderKnown) this.#watch(watchOf(copyOf(key)), modRevision + 1);
   }
 
   /** Handles only the first event of a delivery too large for memory. The rest is redelivered. */

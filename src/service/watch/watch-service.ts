@@ -15,7 +15,8 @@ import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { rangeOf } from "./range.ts";
 import { Resumption } from "./resumption.ts";
 import { WatchResponses } from "./responses.ts";
-import { WatchStream, type WatchStreamContext, type SuspendedStream } from "./watch-stream.ts";
+import type { SuspendedStream, WatchStreamContext } from "./stream-context.ts";
+import { WatchStream } from "./watch-stream.ts";
 import type { ReadAccess } from "../auth/access-control.ts";
 
 /** Added to `--max-request-bytes` to get the size limit of a fragment. */

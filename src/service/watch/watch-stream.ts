@@ -1,32 +1,27 @@
-import type { ReplyBuffers } from "../reply-buffers.ts";
 import { AssertionError } from "../../base/assert.ts";
 import { copyOf } from "../../base/span.ts";
 import { IdMap } from "../../base/id-map.ts";
-import type { KvStore } from "../../state/mvcc/store/store.ts";
-import type { WatcherHub } from "../../state/mvcc/watch/hub.ts";
 import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
-import type { Clock } from "../../platform/clock.ts";
-import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
-import type { Scheduler, StepOutcome, Task } from "../../platform/sched/scheduler.ts";
+import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import {
   decodeWatchRequest,
   type WatchCreateRequest,
   type WatchRequest,
 } from "../../proto/gen/etcdserverpb.ts";
-import type { CallTable } from "../../rpc/call-table.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import { sendError } from "../../rpc/parts.ts";
-import { Code, type ReplySink, type CallId, ownerOf } from "../../rpc/rpc.ts";
+import { Code, type CallId, ownerOf } from "../../rpc/rpc.ts";
 import { cancelReasonOf, revokeWatchCall, statusForRefusal } from "../../rpc/watch-refusal.ts";
-import type { CompactionNotices } from "./compaction-notices.ts";
+import { ALWAYS_COPIED_BYTES, WatchBacklog } from "./backlog.ts";
 import { DelayedRequests } from "./delayed-requests.ts";
 import { LargeDelivery } from "./large-delivery.ts";
-import type { ResponseBatch, BatchOwner } from "./response-batch.ts";
+import type { BatchOwner } from "./response-batch.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
 import { rangeOf, readSpec, watchedKey } from "./range.ts";
-import { type ControlAnswer, NO_WATCH_ID, type WatchId, type WatchResponses } from "./responses.ts";
+import { type ControlAnswer, NO_WATCH_ID, type WatchId } from "./responses.ts";
+import type { SuspendedStream, WatchStreamContext } from "./stream-context.ts";
 import { type LastResponse, StreamWatcher, type WatcherOptions } from "./stream-watcher.ts";
-import type { Login, ReadAccess } from "../auth/access-control.ts";
+import type { Login } from "../auth/access-control.ts";
 
 /** etcd's reason when the history that a watcher needs was compacted. */
 const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted";
@@ -36,51 +31,13 @@ const REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStrea
 const REASON_TOO_MANY = "skein: too many watchers";
 const TOO_MANY_ANSWERS = "skein: too many answers about watchers wait to be read";
 
-/** Memory of a watcher without its keys, measured. A queued answer is charged the same overhead. */
+/** Memory of a watcher without its keys, measured. */
 const WATCHER_BYTES = 700;
-/** Events up to this size are copied even while memory is short: a batch has as many bytes. */
-const ALWAYS_COPIED_BYTES = 8 * 1024;
-
-/** A watcher between two services. */
-interface SuspendedWatcher extends WatcherOptions {
-  readonly spec: WatchSpec;
-  /** The first revision whose events are neither sent nor in `SuspendedStream.unsent`. */
-  readonly from: number;
-  readonly isCompacted: boolean;
-  readonly last: LastResponse;
-}
-
-/** What a stream takes along to the next service. */
-export interface SuspendedStream {
-  readonly watchers: readonly SuspendedWatcher[];
-  readonly nextId: bigint;
-  readonly login: Login | null;
-  /** Encoded responses that precede all new ones: remaining fragments, then queued answers. */
-  readonly unsent: Uint8Array[];
-  /** True if nothing may be sent before the next `writable`. */
-  readonly isBlocked: boolean;
-}
-
-/** What streams share. */
-export interface WatchStreamContext {
-  readonly clock: Clock;
-  readonly store: KvStore;
-  readonly buffers: ReplyBuffers;
-  readonly hub: WatcherHub;
-  readonly sink: ReplySink;
-  readonly access: ReadAccess;
-  readonly calls: Pick<CallTable, "admitWatch" | "watchAnswered">;
-  readonly responses: WatchResponses;
-  readonly batch: ResponseBatch;
-  readonly notices: CompactionNotices;
-  readonly scheduler: Scheduler;
-  /** A response of this size is split, if the client asked for fragments. */
-  readonly fragmentBytes: number;
-  readonly memory: MemoryAccount;
-  readonly onEvents: (count: number) => void;
-  /** The stream has ended its call. */
-  readonly onEnd: (callId: CallId) => void;
-}
+/**
+ * Live watchers are parked when so many responses wait, plus one for each watcher. etcd keeps 128
+ * and one for each watcher, and its gRPC library holds a few more.
+ */
+const BACKLOG_RESPONSES_MAX = 256;
 
 /** One Watch call: its watchers and its unsent responses. */
 export class WatchStream implements WatchOwner, BatchOwner {
@@ -101,11 +58,11 @@ export class WatchStream implements WatchOwner, BatchOwner {
   #nextId = 0n;
   #hasCapacity = true;
   #large: LargeDelivery | null = null;
-  /** Answers that wait until all fragments are sent: nothing comes between them (as in etcd). */
-  #answers: Uint8Array[] = [];
+  /** It waits until all fragments of `#large` are sent: nothing comes between them, as in etcd. */
+  readonly #backlog: WatchBacklog;
   /** Ends the call in a later step, after a response was refused. Nothing is sent meanwhile. */
   #refusal: Task | null = null;
-  /** True after `resume`, until `#answers` is sent. Other output waits meanwhile. */
+  /** True until the connection has taken the backlog. Other output goes behind it. */
   #isSendingBacklog = false;
   /** Null until a rate limit has delayed a creation. */
   #delayed: DelayedRequests | null = null;
@@ -118,6 +75,9 @@ export class WatchStream implements WatchOwner, BatchOwner {
   constructor(context: WatchStreamContext, callId: CallId) {
     this.#context = context;
     this.callId = callId;
+    this.#backlog = new WatchBacklog(context, callId, (watcher, revision) =>
+      this.setLastResponse(watcher, "event", revision),
+    );
   }
 
   /** True when one of its watchers asked for progress reports. */
@@ -225,12 +185,22 @@ export class WatchStream implements WatchOwner, BatchOwner {
 
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (this.#isClosed) return true;
+    const own = watcher as StreamWatcher;
+    const isDirect = own.state === "live" && this.#hasCapacity && !this.#isTooLargeToCopy(delivery);
+    if (!isDirect && this.#tryKeep(own, delivery)) return true;
+    if (!isDirect && this.#hasCapacity) this.#endBatch(own);
     if (!this.#hasCapacity) {
-      this.#parked.set(watcher as StreamWatcher, missedEvents(delivery, this.#watchers.size === 1));
+      const missed = missedEvents(delivery, this.#watchers.size === 1);
+      // Missed events are sent directly, so they would overtake a batch.
+      this.#parked.set(own, this.#backlog.hasBatch(own) ? null : missed);
       return false;
     }
-    this.#sendEvents(watcher as StreamWatcher, delivery);
+    this.#sendEvents(own, delivery);
     return true;
+  }
+
+  caughtUp(watcher: Watcher): void {
+    this.#endBatch(watcher as StreamWatcher, watcher.from - 1);
   }
 
   noCapacity(): void {
@@ -240,6 +210,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   compacted(watcher: Watcher, compactRevision: number): void {
     const own = watcher as StreamWatcher;
     if (this.#isClosed || own.isCompacted) return;
+    this.#endBatch(own);
     this.#context.notices.add(own, () => {
       if (this.#isClosed || this.#watchers.get(own.id) !== own) return;
       own.isCompacted = true;
@@ -248,6 +219,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   }
 
   abort(watcher: Watcher, reason: string): void {
+    this.#endBatch(watcher as StreamWatcher);
     if (!this.#isClosed) this.#cancel((watcher as StreamWatcher).id, reason);
   }
 
@@ -294,6 +266,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const fragments = this.#large === null ? [] : this.#large.drain(reserve);
     if (fragments === null || this.#refusal !== null) return null;
     if (this.#delayed?.isEmpty === false) return null;
+    const unsent = [...fragments, ...this.#backlog.takeAll()];
     const watchers = Array.from(this.#watchers.values(), (watcher) => {
       const { id, spec, startRevision, fragment, progressNotify, isCompacted } = watcher;
       // The hub does not advance `from` while a watcher is in a group.
@@ -302,7 +275,6 @@ export class WatchStream implements WatchOwner, BatchOwner {
       const last = this.lastResponseOf(watcher);
       return { id, spec, startRevision, fragment, progressNotify, isCompacted, from, last };
     });
-    const unsent = [...fragments, ...this.#answers];
     return { watchers, nextId: this.#nextId, login: this.login, unsent, isBlocked };
   }
 
@@ -318,8 +290,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
       this.setLastResponse(watcher, suspended.last.kind, suspended.last.revision);
       hub.add(watcher, suspended.from);
     }
-    for (const { length } of unsent) memory.takeFor(this.callId, WATCHER_BYTES + length);
-    this.#answers = unsent;
+    for (const response of unsent) this.#backlog.push([response]);
     this.#isSendingBacklog = true;
     this.#fillUp();
     if (!isBlocked) this.#sendBacklog();
@@ -332,7 +303,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#large?.stop();
     this.#large = null;
     if (this.#refusal !== null) this.#context.scheduler.drop(this.#refusal);
-    this.#takeAnswers();
+    this.#backlog.clear();
     this.#delayed?.clear();
     this.#parked.clear();
     this.#future.clear();
@@ -403,14 +374,41 @@ export class WatchStream implements WatchOwner, BatchOwner {
   }
 
   #sendBacklog(): void {
-    const { memory, sink } = this.#context;
-    while (this.#answers.length > 0) {
-      const bytes = this.#answers.shift()!;
-      memory.releaseFor(this.callId, WATCHER_BYTES + bytes.length);
-      if (!sink.send(this.callId, bytes, 0, bytes.length)) return;
-    }
+    this.#isSendingBacklog = true;
+    // Events that were gathered before have to be sent first.
+    this.#context.batch.flush();
+    if (!this.#backlog.send()) return;
     this.#isSendingBacklog = false;
     this.#ensureCapacity();
+  }
+
+  /** Call after responses may have been added to the backlog. */
+  #startBacklog(): void {
+    if (this.#backlog.size === 0) return;
+    this.#isSendingBacklog = true;
+    if (!this.#hasCapacity) return;
+    this.#fillUp();
+    this.#sendBacklog();
+  }
+
+  #endBatch(watcher: StreamWatcher, headerRevision?: number): void {
+    this.#backlog.endBatch(watcher, headerRevision);
+    this.#startBacklog();
+  }
+
+  /** Copies events into the backlog. Returns false if there is no room for them. */
+  #tryKeep(watcher: StreamWatcher, delivery: Delivery): boolean {
+    const { held } = delivery;
+    if (held === null) return false;
+    const backlog = this.#backlog;
+    const isKept =
+      watcher.state === "live"
+        ? backlog.size < BACKLOG_RESPONSES_MAX + this.#watchers.size &&
+          backlog.tryAddLive(watcher, held)
+        : backlog.tryAddHistory(watcher, held, this.#hasCapacity);
+    if (isKept) this.#recordDelivery(watcher, delivery);
+    this.#startBacklog();
+    return isKept;
   }
 
   #autoId(): bigint {
@@ -425,6 +423,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const watcher = this.#watchers.get(id);
     if (watcher === undefined) return;
     this.#watchers.delete(id);
+    this.#backlog.dropBatch(watcher);
     this.#parked.delete(watcher);
     this.#future.delete(watcher);
     memory.releaseFor(this.callId, watcherBytes(watcher.spec));
@@ -434,29 +433,45 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#control(store.currentRevision, watcher, { canceled: true, cancelReason });
   }
 
-  #sendEvents(watcher: StreamWatcher, delivery: Delivery): void {
-    const { batch, onEvents } = this.#context;
+  #recordDelivery(watcher: StreamWatcher, delivery: Delivery): void {
     watcher.isQuiet = false;
     watcher.deliveredRevision = delivery.last;
-    this.setLastResponse(watcher, "event", delivery.lastEventMain);
-    onEvents(delivery.events);
-    // Clients such as Node's `etcd3` resume after the header's revision. etcd names the store's
-    // revision there, but our responses are shorter, so the header must not pass unsent events.
-    const revision = delivery.last;
-    if (delivery.body === null || this.#isTooLargeToCopy(delivery))
-      this.#deliverLarge(watcher, delivery, revision);
-    else if (watcher.fragment && delivery.view === null) {
-      const { responses, fragmentBytes } = this.#context;
-      for (const bytes of responses.fragments(revision, watcher, delivery.body, fragmentBytes)) {
-        this.#send(bytes, bytes.length);
-      }
-    } else batch.events(this, revision, watcher, delivery.body);
+    this.#context.onEvents(delivery.events);
+  }
+
+  /** Sends new events, or history for which there is no memory to make etcd's batches. */
+  #sendEvents(watcher: StreamWatcher, delivery: Delivery): void {
+    const { body, held, view, lastEventMain } = delivery;
+    this.#recordDelivery(watcher, delivery);
+    this.setLastResponse(watcher, "event", lastEventMain);
+    if (body === null || (view !== null && this.#isTooLargeToCopy(delivery))) {
+      return this.#deliverLarge(watcher, delivery, lastEventMain);
+    }
+    if (held === null || held.revisions.length === 1 || watcher.state !== "live") {
+      return this.#sendResponse(watcher, lastEventMain, body);
+    }
+    let start = 0;
+    for (const { revision, end } of held.revisions) {
+      this.#sendResponse(watcher, revision, body.subarray(start, end));
+      start = end;
+    }
+  }
+
+  #sendResponse(watcher: StreamWatcher, revision: number, body: Uint8Array): void {
+    const { batch, responses, fragmentBytes } = this.#context;
+    if (!watcher.fragment || body.length < fragmentBytes / 2) {
+      return batch.events(this, revision, watcher, body);
+    }
+    for (const bytes of responses.fragments(revision, watcher, body, fragmentBytes)) {
+      this.#send(bytes, bytes.length);
+    }
   }
 
   /** Copies for many slow readers would fill the memory, and some would lose their streams. */
-  #isTooLargeToCopy({ view, eventBytes }: Delivery): boolean {
-    if (view === null || eventBytes <= ALWAYS_COPIED_BYTES) return false;
-    return this.#context.sink.isUnderMemoryPressure(this.callId);
+  #isTooLargeToCopy({ eventBytes }: Delivery): boolean {
+    return (
+      eventBytes > ALWAYS_COPIED_BYTES && this.#context.sink.isUnderMemoryPressure(this.callId)
+    );
   }
 
   #deliverLarge(watcher: StreamWatcher, delivery: Delivery, revision: number): void {
@@ -480,27 +495,13 @@ export class WatchStream implements WatchOwner, BatchOwner {
       send: (totalBytes, source) => sink.sendFrom(this.callId, totalBytes, source),
       run: (task) => scheduler.add(task, "background", ownerOf(sink.caller(this.callId))),
       drop: (task) => scheduler.drop(task),
-      onEnd: () => this.#largeEnded(),
+      onEnd: () => {
+        this.#large = null;
+        this.#sendBacklog();
+      },
       onLost: () => this.fail(Code.unavailable, "skein: history was compacted, watch again"),
     });
     this.#large.start();
-  }
-
-  #largeEnded(): void {
-    this.#large = null;
-    const answers = this.#takeAnswers();
-    this.#ensureCapacity();
-    for (const bytes of answers) this.#send(bytes, bytes.length);
-  }
-
-  /**
-   * Queues a response within the memory limit. The client can send a megabyte of requests before
-   * backpressure reaches it.
-   */
-  #keepAnswer(answer: Uint8Array): void {
-    const fits = this.#context.memory.tryTakeFor(this.callId, WATCHER_BYTES + answer.length);
-    if (fits) this.#answers.push(answer);
-    else this.#refuse({ code: Code.resourceExhausted, message: TOO_MANY_ANSWERS });
   }
 
   #refuse({ code, message }: WireError): void {
@@ -513,21 +514,16 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#context.scheduler.add(this.#refusal);
   }
 
-  #takeAnswers(): readonly Uint8Array[] {
-    const answers = this.#answers;
-    this.#answers = [];
-    for (const { length } of answers)
-      this.#context.memory.releaseFor(this.callId, WATCHER_BYTES + length);
-    return answers;
-  }
-
   #control(revision: number, id: WatchId, answer: ControlAnswer): void {
     if (this.#refusal !== null) return;
     const { responses } = this.#context;
     responses.control(revision, id, answer);
     const { bytes, length } = responses.out;
     if (this.#large === null && !this.#isSendingBacklog) this.#send(bytes, length);
-    else this.#keepAnswer(bytes.slice(0, length));
+    // The client can send a megabyte of requests before backpressure reaches it.
+    else if (!this.#backlog.tryPush(bytes.slice(0, length))) {
+      this.#refuse({ code: Code.resourceExhausted, message: TOO_MANY_ANSWERS });
+    }
   }
 
   #send(bytes: Uint8Array, length: number): void {
@@ -582,7 +578,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (typeof view === "string") return;
     const body = readMissed(store, watcher.spec, missed);
     hub.advanceParked(watcher, missed.last);
-    this.#sendEvents(watcher, { ...missed, first: missed.eventMain, body, view });
+    this.#sendEvents(watcher, { ...missed, first: missed.eventMain, body, held: null, view });
     view.close();
   }
 }

@@ -6,12 +6,10 @@ import type { Subscriptions } from "../../state/mvcc/watch/subscriptions.ts";
 import { type Subscription, type Watcher, WatchFlag } from "../../state/mvcc/watch/watcher.ts";
 import type { ShardEvent } from "./shard-event.ts";
 
-/** A response ends at a revision after so many bytes, or after etcd's 1,000 revisions. */
+/** A delivery ends at a revision after so many bytes, or so many revisions. */
 const HISTORY_BYTES = 2 * 1024 * 1024;
 const LIVE_BYTES = 256 * 1024;
 const REVISIONS_MAX = 1000;
-/** Up to so many new events get a response for each revision, as in an unsharded member. */
-const SINGLE_EVENTS_MAX = 16;
 /** Events that one step matches or copies, each KiB counted as one more: below a millisecond. */
 const WORK_PER_STEP = 1000;
 
@@ -74,15 +72,16 @@ export class EventDelivery {
     return matched;
   }
 
-  /** Delivers one response that begins with `events[start]`. Returns the position after it. */
+  /** Makes one delivery that begins with `events[start]`. Returns the position after it. */
   #respond(watcher: Watcher, events: readonly ShardEvent[], start: number): number {
     const offsets = this.#offsets;
-    const revisionsMax = this.#isLive && events.length <= SINGLE_EVENTS_MAX ? 1 : REVISIONS_MAX;
     const offsetMax = offsets[start]! + (this.#isLive ? LIVE_BYTES : HISTORY_BYTES);
-    let end = start + 1;
-    for (let revisions = 1; end < events.length; end += 1) {
-      if (events[end]!.revision === events[end - 1]!.revision) continue;
-      if (revisions++ === revisionsMax || offsets[end]! >= offsetMax) break;
+    const revisions: { revision: number; end: number }[] = [];
+    let end = start;
+    while (end < events.length && revisions.length < REVISIONS_MAX && offsets[end]! < offsetMax) {
+      const { revision } = events[end]!;
+      while (events[end]?.revision === revision) end += 1;
+      revisions.push({ revision, end: offsets[end]! - offsets[start]! });
     }
     const { revision: first, sub } = events[start]!;
     const last = events[end - 1]!.revision;
@@ -96,11 +95,12 @@ export class EventDelivery {
       events: end - start,
       eventBytes: body.length,
       body,
+      held: { bytes: body, revisions },
       view: null,
     });
     watcher.from = isTaken ? last + 1 : first;
     if (!isTaken) this.#onRefused(watcher);
-    this.#work += body.length >>> 10;
+    this.#work += revisions.length + (body.length >>> 10);
     return end;
   }
 

@@ -199,6 +199,14 @@ export class H2Connection {
     return isWritable;
   }
 
+  /** Asks for `onWritable` below the high-water mark. Returns false if nothing is queued. */
+  requestWritable(streamId: number): boolean {
+    const stream = this.#sendable(streamId);
+    if (stream === undefined || stream.queue.length === 0) return false;
+    stream.wantsWritable = true;
+    return true;
+  }
+
   /**
    * Sends headers, message and trailers of a unary reply at once. `parts` is only read during the
    * call.

@@ -1,6 +1,10 @@
 import type { WatchResponse } from "../../../src/proto/gen/etcdserverpb.ts";
 import { hashEvent, hashKeyValue, type LedgerEvent, type WatchLedger } from "./ledger.ts";
 
+/** etcd's limits: revisions in a batch of history, and responses that wait for a slow client. */
+const BATCH_REVISIONS = 1000;
+const BUFFERED_RESPONSES = 128;
+
 /** The events that a watcher has requested. */
 export interface Watched {
   readonly key: string;
@@ -47,11 +51,24 @@ export class WatchChecker {
   /** The revision of the last event, and that of the last progress report. */
   #received = 0;
   #reported = 0;
-  /** The header of the last response with events. Some clients resume after it. */
+  /**
+   * The header of the last response with events. Some clients resume after it, so only a full batch
+   * may have a header beyond events that are still to come, as in etcd.
+   */
   #headerRevision = 0;
+  readonly #isUndisturbed: boolean;
+  /** True until the first response with events, if the call has begun in the past. */
+  #isReplaying = false;
+  /** So many further responses are those of a synced watcher, however slow the client is. */
+  #syncedResponses = 0;
   #fragments: WatchResponse[] = [];
 
-  constructor(watched: Watched, from: number) {
+  /**
+   * `isUndisturbed` says that the member has free memory and a fast disk, and installs no snapshot.
+   * It must then cut its responses as etcd does.
+   */
+  constructor(watched: Watched, from: number, isUndisturbed = false) {
+    this.#isUndisturbed = isUndisturbed;
     this.watched = watched;
     this.next = from;
   }
@@ -78,6 +95,8 @@ export class WatchChecker {
       if (this.#isCreated) this.#wrong("it was created twice");
       this.#isCreated = true;
       if (this.next === 0) this.next = revision + 1;
+      this.#isReplaying = this.next <= revision;
+      this.#syncedResponses = this.#isReplaying ? 0 : BUFFERED_RESPONSES;
       if (this.#stretches.length === 0) this.#stretches.push({ from: this.next, to: Infinity });
       return null;
     }
@@ -164,7 +183,7 @@ export class WatchChecker {
     } else if (first <= this.#headerRevision) {
       this.#wrong(`revision ${first} was received after a header with ${this.#headerRevision}`);
     }
-    this.#headerRevision = responses[0]!.header?.revision ?? 0;
+    this.#checkShape(responses);
     for (const { events } of responses) {
       for (const event of events) {
         const { modRevision } = event.kv!;
@@ -177,6 +196,24 @@ export class WatchChecker {
       }
     }
     this.next = Math.max(this.next, this.#received + 1);
+  }
+
+  /** Checks the header and the number of revisions of one response, or of its fragments. */
+  #checkShape(responses: readonly WatchResponse[]): void {
+    const header = responses[0]!.header?.revision ?? 0;
+    const revisions = responses.flatMap(({ events }) => events.map(({ kv }) => kv!.modRevision));
+    const { size } = new Set(revisions);
+    const last = revisions.at(-1)!;
+    if (header < last) this.#wrong(`revision ${last} came with the header ${header}`);
+    if (size > BATCH_REVISIONS) this.#wrong(`${size} revisions came in one response`);
+    this.#headerRevision = size === BATCH_REVISIONS ? last : header;
+    if (this.#isUndisturbed && this.#syncedResponses > 0 && revisions[0] !== header) {
+      this.#wrong(`a synced watcher got ${revisions[0]} to ${last} with the header ${header}`);
+    }
+    this.#syncedResponses -= 1;
+    // A batch that is not full ends the replay.
+    if (this.#isReplaying && size < BATCH_REVISIONS) this.#syncedResponses = BUFFERED_RESPONSES;
+    this.#isReplaying = false;
   }
 
   #wrong(what: string): void {

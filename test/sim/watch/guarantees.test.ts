@@ -20,7 +20,7 @@ class Client {
 
   constructor(world: WatchWorld, watched: Watched, from: number) {
     this.#world = world;
-    this.watchChecker = new WatchChecker(watched, from);
+    this.watchChecker = new WatchChecker(watched, from, true);
     this.connect();
   }
 

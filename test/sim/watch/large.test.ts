@@ -190,7 +190,7 @@ test("answers that wait for the end of a large delivery take what watchers may t
     const taken = watch.memory.capBytes - freeBytes - before;
     watch.memory.take(taken);
     // Refused, and so no watchers.
-    for (let i = 0; i < (isRead ? 100 : 1000); i += 1) {
+    for (let i = 0; i < (isRead ? 150 : 1000); i += 1) {
       world.watch(callId, "k", { startRevision: -1 });
     }
     assert.ok(watch.memory.usedBytes > before + taken + freeBytes / 2);
@@ -201,7 +201,7 @@ test("answers that wait for the end of a large delivery take what watchers may t
     else assert.match(end ?? "", /too many answers/);
     assert.equal(
       world.responses(callId).filter(({ canceled }) => canceled).length,
-      isRead ? 100 : 0,
+      isRead ? 150 : 0,
     );
     assert.equal(watch.memory.usedBytes, isRead ? before + taken : taken);
   }

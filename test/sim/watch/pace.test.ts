@@ -167,7 +167,8 @@ for (const { watchers, valueBytes, windowKiB } of [
 
   test(`watchers that do not read take no time from puts of ${valueBytes} bytes`, () => {
     const rig = new PaceRig(watchers, valueBytes, 64 * 1024);
-    rig.run(3, []);
+    // Their backlogs fill up first.
+    rig.run(16, []);
     assert.equal(rig.run(5, []), 0);
   });
 }

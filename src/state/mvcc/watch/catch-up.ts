@@ -14,7 +14,7 @@ export const GROUPS_PER_LANE_MAX = 8;
 /** Watchers that are moved in one step: 0.1 ms. */
 const WATCHERS_PER_STEP = 64;
 
-export interface CatchUpOptions extends Omit<WatcherGroupOptions, "isLive"> {
+export interface CatchUpOptions extends WatcherGroupOptions {
   readonly live: WatcherGroup;
   /** A watcher has caught up with the live group, and continues at its `from`. */
   readonly onCaughtUp: (watcher: Watcher) => void;
@@ -146,7 +146,6 @@ class Lane {
         onJoined: this.#options.onJoined,
         onRefused: this.#options.onRefused,
         onWork: this.#options.onWork,
-        isLive: false,
       },
       0,
     );

@@ -16,14 +16,12 @@ class Reader implements WatchOwner {
   liveWatchers = 0;
   readonly revisions = new Map<Watcher, number>();
   deliveries = 0;
-  bytesMost = 0;
   notHeld = 0;
 
-  deliver(watcher: Watcher, { body, last, eventBytes }: Delivery): boolean {
+  deliver(watcher: Watcher, { body, last }: Delivery): boolean {
     this.revisions.set(watcher, last);
     this.deliveries += 1;
     if (body === null) this.notHeld += 1;
-    this.bytesMost = Math.max(this.bytesMost, eventBytes);
     return true;
   }
 
@@ -81,14 +79,14 @@ test("the time that live watchers leave goes to those slightly behind, not to lo
   assert.equal(near.state, "live");
 });
 
-test("a response with large values ends with the revision that takes it beyond 768 KiB", () => {
+test("a revision that is too large to copy for each reader is a delivery of its own", () => {
   const { hub, put } = newWorld();
-  for (let i = 0; i < 40; i += 1) put("k", "v".repeat(200_000));
+  for (const bytes of [1, 1, 200_000, 1, 1]) put("k", "v".repeat(bytes));
   const reader = new Reader();
   hub.add(new Watcher(reader, { key: utf8("k"), end: null, flags: 0 }), 2);
   while (hub.stepOthers(0));
-  assert.equal(reader.deliveries, 10);
-  assert.ok(reader.bytesMost < 801_000);
+  assert.equal(reader.deliveries, 3);
+  assert.equal(reader.notHeld, 1);
 });
 
 test("events of one revision for many watchers are held up to 4 MiB in all", () => {

@@ -83,7 +83,6 @@ export class WatchHub {
         onScheduled: groupOptions.onScheduled,
         onRefused: groupOptions.onRefused,
         onWork,
-        isLive: true,
         onJoined,
       },
       store.currentRevision,

@@ -2,21 +2,29 @@ import { ByteWriter } from "../../../base/byte-writer.ts";
 import type { KvStore, ReadView } from "../store/store.ts";
 import { EventEncoder } from "./event-encoder.ts";
 import type { Subscriptions } from "./subscriptions.ts";
-import { type Delivery, type Subscription, WatchFlag, type Watcher } from "./watcher.ts";
+import {
+  type Delivery,
+  type HeldEvents,
+  type Subscription,
+  WatchFlag,
+  type Watcher,
+} from "./watcher.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 
 /**
- * Bytes of events that are kept in memory for one watcher in one slice. If there are more, they are
- * read again from the store while their reader takes them, so that a deletion of a million keys
- * costs no memory per reader.
+ * Bytes of events that are copied for each watcher in one slice. If there are more, they are read
+ * again from the store while their reader takes them, so that a deletion of a million keys costs no
+ * memory per reader.
  */
 export const HELD_EVENT_BYTES_MAX = 128 * 1024;
 /**
- * The same limit for all watchers of a group together. A revision is always one slice, however
- * large, and may have a different large event for each watcher. Letting the buffer grow further
- * would also take milliseconds.
+ * Bytes of events that a slice keeps in memory. A revision is always one slice, however large, and
+ * may have a different large event for each watcher. Letting the buffer grow further would also
+ * take milliseconds.
  */
 const SLICE_HELD_BYTES_MAX = 4 * 1024 * 1024;
+/** With so many links, no subscription keeps more than `HELD_EVENT_BYTES_MAX`. */
+const LINKS_MAX = 256 * 1024;
 
 /** Copying 4 KiB takes as long as a small delivery, some 0.5 µs. */
 const COPY_BYTES_LOG2 = 12;
@@ -48,6 +56,7 @@ export class Slice implements Delivery {
   events = 0;
   eventBytes = 0;
   body: Uint8Array | null = null;
+  held: Delivery["held"] = null;
   view!: ReadView;
   /** Number of revisions that have an event for some watcher. */
   revisions = 0;
@@ -61,6 +70,7 @@ export class Slice implements Delivery {
   readonly #arena = new ByteWriter();
   readonly #starts: number[] = [];
   readonly #ends: number[] = [];
+  readonly #eventRevisions: number[] = [];
   /** Linked lists of encoded events: the event's number, and the next link. */
   readonly #linkEvents: number[] = [];
   readonly #nextLinks: number[] = [];
@@ -98,7 +108,7 @@ export class Slice implements Delivery {
     this.#awaitsPrev = false;
     this.#subscriptionAt = this.#watcherAt = 0;
     this.#arena.reset();
-    this.#starts.length = this.#ends.length = 0;
+    this.#starts.length = this.#ends.length = this.#eventRevisions.length = 0;
     this.#linkEvents.length = this.#nextLinks.length = 0;
   }
 
@@ -157,13 +167,15 @@ export class Slice implements Delivery {
       this.#lastRevision = encoder.main;
       this.revisions += 1;
     }
+    const isSmall = subscription.eventBytes <= HELD_EVENT_BYTES_MAX;
     subscription.isHeld &&=
-      subscription.eventBytes <= HELD_EVENT_BYTES_MAX && this.#hasCapacity(form);
+      (isSmall || this.#linkEvents.length < LINKS_MAX) && this.#hasCapacity(form);
     if (!subscription.isHeld) return;
     if (this.#forms[form] === -1) {
       this.#forms[form] = this.#starts.push(this.#arena.length) - 1;
       encoder.write(form === 1, this.#arena);
       this.#ends.push(this.#arena.length);
+      this.#eventRevisions.push(encoder.main);
     }
     const link = this.#linkEvents.push(this.#forms[form]!) - 1;
     this.#nextLinks.push(-1);
@@ -192,7 +204,7 @@ export class Slice implements Delivery {
     while (this.#subscriptionAt < this.#touched.length) {
       const subscription = this.#touched[this.#subscriptionAt]!;
       const { watchers } = subscription;
-      if (this.#watcherAt === 0 || this.body === null) this.#buildDelivery(subscription);
+      if (this.#watcherAt === 0) this.#buildDelivery(subscription);
       const cost = this.#costOfDelivery();
       for (; this.#watcherAt < watchers.length; this.#watcherAt += 1) {
         if (left === 0) return false;
@@ -211,7 +223,8 @@ export class Slice implements Delivery {
 
   /** The work of the current delivery, counted in small deliveries. */
   #costOfDelivery(): number {
-    return this.body === null ? LARGE_COST : 1 + (this.eventBytes >>> COPY_BYTES_LOG2);
+    if (this.body === null) return LARGE_COST;
+    return this.held!.revisions.length + (this.eventBytes >>> COPY_BYTES_LOG2);
   }
 
   /** Drops everything that was added. */
@@ -236,23 +249,38 @@ export class Slice implements Delivery {
     this.jumps = subscription.jumps;
     this.events = subscription.events;
     this.eventBytes = subscription.eventBytes;
-    this.body = null;
+    this.body = this.held = null;
     if (!subscription.isHeld) return;
+    this.held = { bytes: this.#bytesOf(subscription), revisions: this.#revisionsOf(subscription) };
+    if (this.eventBytes <= HELD_EVENT_BYTES_MAX) this.body = this.held.bytes;
+  }
+
+  #revisionsOf({ firstLink, eventMain, lastEventMain }: Subscription): HeldEvents["revisions"] {
+    if (eventMain === lastEventMain) return [{ revision: eventMain, end: this.eventBytes }];
+    const revisions: { revision: number; end: number }[] = [];
+    let end = 0;
+    for (let link = firstLink; link !== -1; link = this.#nextLinks[link]!) {
+      const event = this.#linkEvents[link]!;
+      const revision = this.#eventRevisions[event]!;
+      end += this.#ends[event]! - this.#starts[event]!;
+      if (revisions.at(-1)?.revision === revision) revisions.at(-1)!.end = end;
+      else revisions.push({ revision, end });
+    }
+    return revisions;
+  }
+
+  #bytesOf({ firstLink, lastLink }: Subscription): Uint8Array {
     const arena = this.#arena.bytes;
-    const { firstLink, lastLink } = subscription;
     const start = this.#starts[this.#linkEvents[firstLink]!]!;
     const end = this.#ends[this.#linkEvents[lastLink]!]!;
     // No event of another subscription lies between these.
-    if (end - start === this.eventBytes) {
-      this.body = arena.subarray(start, end);
-      return;
-    }
+    if (end - start === this.eventBytes) return arena.subarray(start, end);
     const joined = this.#joined;
     joined.reset();
     for (let link = firstLink; link !== -1; link = this.#nextLinks[link]!) {
       const event = this.#linkEvents[link]!;
       joined.raw(arena, this.#starts[event]!, this.#ends[event]!);
     }
-    this.body = joined.bytes.subarray(0, joined.length);
+    return joined.bytes.subarray(0, joined.length);
   }
 }

@@ -3,7 +3,7 @@ import { assert } from "../../../base/assert.ts";
 import type { ChangeCursor } from "../../../storage/backend/backend.ts";
 import type { KvStore, ReadView } from "../store/store.ts";
 import { Subscriptions } from "./subscriptions.ts";
-import { Slice } from "./slice.ts";
+import { HELD_EVENT_BYTES_MAX, Slice } from "./slice.ts";
 import { StartHeap } from "./start-heap.ts";
 import type { Subscription, Watcher, GroupHandle } from "./watcher.ts";
 import { isPageDamage } from "../../../storage/bolt/pages/error.ts";
@@ -12,23 +12,10 @@ import { isPageDamage } from "../../../storage/bolt/pages/error.ts";
 const CHANGES_PER_STEP = 128;
 /** Deliveries in one step: 0.1 ms. */
 const DELIVERIES_PER_STEP = 128;
-/** Revisions in one response of a watcher that catches up, at most: etcd's number. */
+/** Bounds the work of one delivery, which can be a response for each revision. */
 const REVISIONS_PER_SLICE = 1000;
 /** Bytes of events after which a slice ends with its revision: half of what a stream queues. */
 const SLICE_BYTES = 32 * 1024;
-/**
- * A watcher that catches up gets longer slices if the events of a revision average at least this
- * size. Such slices are streamed, which saves two copies, and the watcher is not parked after every
- * event. But watchers cannot share streamed slices, so smaller events are not streamed.
- */
-const LARGE_REVISION_BYTES = 64 * 1024;
-/** With the largest event added, such a slice stays below the 4 MiB that gRPC clients accept. */
-const LARGE_SLICE_BYTES = 768 * 1024;
-/**
- * Up to this lag, in revisions, the live group sends one response per revision. Beyond it, the
- * group batches revisions as during catch-up.
- */
-const SINGLE_REVISIONS_MAX = 16;
 
 const DAMAGE_REASON =
   "skein: DAMAGED_PAGE: this member cannot read an event; watch on another member, " +
@@ -37,8 +24,6 @@ const DAMAGE_REASON =
 export interface WatcherGroupOptions {
   readonly store: KvStore;
   readonly hashSeed: number;
-  /** True for the group of live watchers. */
-  readonly isLive: boolean;
   /** The group has waited for the disk, and can take steps again. */
   readonly onWork: () => void;
   /** A watcher has joined, but its start revision has not been reached yet. */
@@ -70,8 +55,6 @@ export class WatcherGroup implements GroupHandle {
   #state: "idle" | "gathering" | "flushing" = "idle";
   /** The highest revision that the current slice may include. */
   #limit = 0;
-  /** True when each revision with events is a slice of its own. */
-  #isSingle = false;
   /** The revision of the change that was added last. */
   #revision = 0;
   /** The next revision that the cursor will yield; −1 if it must seek first. */
@@ -277,7 +260,6 @@ export class WatcherGroup implements GroupHandle {
     const first = this.position + 1;
     const next = this.#scheduled.peek();
     this.#limit = next === undefined ? target : Math.min(target, next.from - 1);
-    this.#isSingle = this.#options.isLive && target - this.position <= SINGLE_REVISIONS_MAX;
     // No watcher is active: skip to the start revision of the next scheduled one.
     if (this.#subscriptions.watchers === 0) {
       this.#advance(this.#limit);
@@ -306,6 +288,12 @@ export class WatcherGroup implements GroupHandle {
       this.#revision = main;
       const before = slice.bytes;
       slice.add(cursor);
+      // Events that are read from the store make one response, so they need a slice of their own.
+      if (slice.bytes > HELD_EVENT_BYTES_MAX && slice.revisions > 1) {
+        this.#abandon();
+        this.#begin(main - 1);
+        return;
+      }
       // A value of a megabyte is as much work as a thousand small ones, as it has to be read.
       left -= Math.max(slice.bytes - before, cursor.value.end - cursor.value.start) >>> 10;
     }
@@ -313,10 +301,7 @@ export class WatcherGroup implements GroupHandle {
 
   /** True when no further revision fits into the slice. */
   #isFull(): boolean {
-    const { isEmpty, bytes, revisions } = this.#slice;
-    if (this.#isSingle) return !isEmpty;
-    const areLarge = !this.#options.isLive && bytes >= revisions * LARGE_REVISION_BYTES;
-    if (areLarge) return bytes >= LARGE_SLICE_BYTES;
+    const { bytes, revisions } = this.#slice;
     return bytes >= SLICE_BYTES || revisions >= REVISIONS_PER_SLICE;
   }
 

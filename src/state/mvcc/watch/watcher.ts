@@ -42,6 +42,12 @@ export interface Jump {
   readonly sub: number;
 }
 
+/** Encoded events in memory, and where those of each revision end. */
+export interface HeldEvents {
+  readonly bytes: Uint8Array;
+  readonly revisions: readonly { readonly revision: number; readonly end: number }[];
+}
+
 /** Events of one or more whole revisions for a watcher. Valid during the call only. */
 export interface Delivery {
   /**
@@ -62,11 +68,10 @@ export interface Delivery {
   /** How many events, and their bytes as elements of WatchResponse.events. */
   readonly events: number;
   readonly eventBytes: number;
-  /**
-   * The events' bytes; null when they are too many to be kept in memory: read them with
-   * `EventScan`.
-   */
+  /** The events' bytes; null when they are too many to copy for each reader: use `EventScan`. */
   readonly body: Uint8Array | null;
+  /** The same bytes by revision, up to some MiB, for an owner that has memory to spare. */
+  readonly held: HeldEvents | null;
   /**
    * Protects the history that the events are read from; to read them later, open another view with
    * it. Null if they are not from the local store; `body` is then never null.
@@ -87,6 +92,8 @@ export interface WatchOwner {
    * The history that the watcher needs was compacted at `compactRevision`: it gets nothing more.
    */
   compacted(watcher: Watcher, compactRevision: number): void;
+  /** The watcher has become live. It has had all events below its `from`. */
+  caughtUp?(watcher: Watcher): void;
   /** Called when the hub cannot serve `watcher` any more. The owner must then remove it. */
   abort?(watcher: Watcher, reason: string): void;
 }
@@ -122,6 +129,7 @@ export function setState(watcher: Watcher, state: WatcherState): number {
   const before = watcher.state;
   watcher.state = state;
   watcher.owner.liveWatchers += Number(state === "live") - Number(before === "live");
+  if (state === "live" && before !== "live") watcher.owner.caughtUp?.(watcher);
   return Number(isSlow(state)) - Number(isSlow(before));
 }
 
