@@ -1,6 +1,7 @@
 // Repairs a member that has lost its log, term or vote. Under its old id, the member has voted and
 // acknowledged entries that it no longer remembers. So that id is removed from the cluster, and the
-// member joins as a learner with a new id.
+// member joins as a learner with a new id. If the cluster takes no further learner, a voter joins
+// as a voter. The quorum is then as large as before the repair, and the others have formed it.
 
 import { comparableUrl } from "../../base/address.ts";
 import { assert } from "../../base/assert.ts";
@@ -65,7 +66,7 @@ export function* rejoin(context: RepairContext): Steps<void> {
   const marks = new Marks(platform.disk, config.dataDir);
   const isResumed = marks.has("rejoining");
   const plan = isResumed ? readPlan(marks) : yield* makePlan(context, marks);
-  platform.logger.log("warn", "replacing this member by a learner with a new id", {
+  platform.logger.log("warn", "replacing this member by one with a new id", {
     "old-member-id": plan.oldId.toString(16),
     "new-member-id": plan.newId.toString(16),
   });
@@ -93,7 +94,8 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
   if (!context.isRequested && (context.past.memberId ?? oldId) !== oldId) {
     throw new NoMemberRefusal("the cluster lists another member id at this member's peer URLs");
   }
-  if (!hasLearnerCapacity(context, cluster, oldId)) {
+  const isForVoter = !own.isLearner || (replacesVoter(oldId) && own.isDemoted !== true);
+  if (!isForVoter && !hasLearnerCapacity(context, cluster, oldId)) {
     const limit = cluster.allowsOneLearner
       ? "the one learner that its version allows"
       : "--max-learners learners";
@@ -105,7 +107,6 @@ function* makePlan(context: RepairContext, marks: Marks): Steps<Plan> {
   });
   if (rival !== null) throw new RepairRefused("another process serves this member's peer URLs");
   if (!(yield* isDialled(context, oldId, CALLERS_WAIT_MS))) throw new RepairRefused(NOT_DIALLED);
-  const isForVoter = !own.isLearner || (replacesVoter(oldId) && own.isDemoted !== true);
   const newId = replacementId(platform.random, isForVoter);
   // A demoted member stays demoted under its new id.
   const learner = { ...own, id: newId, name: "", peerUrls, clientUrls: [], isLearner: true };
@@ -182,6 +183,8 @@ function* replaceMember(
   const urls = plan.members.filter(({ id }) => id !== newId).flatMap((member) => member.peerUrls);
   const type = ConfChangeType.addLearnerNode;
   const addition = { type, nodeId: newId, context: encodeMemberContext(learner) };
+  const voter = encodeMemberContext({ ...learner, isLearner: false });
+  const additionAsVoter = { type: ConfChangeType.addNode, nodeId: newId, context: voter };
   // The removal names the learner, so that the cluster can tell it from an operator's.
   const removal = { type: ConfChangeType.removeNode, nodeId: oldId, context: addition.context };
   let isOwnUrl = wasDialled;
@@ -200,11 +203,13 @@ function* replaceMember(
         abandon(context, new RepairRefused("another member id has taken this member's peer URLs"));
       }
       isOwnUrl ||= holder !== undefined && (yield* isDialled(context, oldId, 0));
+      const hasCapacity = hasLearnerCapacity(context, view, oldId);
       if (holder !== undefined && !isOwnUrl) obstacle = NOT_DIALLED;
-      else if (hasLearnerCapacity(context, view, oldId)) {
+      else if (hasCapacity || replacesVoter(newId)) {
         removals = holder === undefined ? 0 : removals + 1;
         if (removals > QUIET_REMOVALS) obstacle = removalObstacle(config);
-        yield* propose(context, plan, view, holder === undefined ? addition : removal);
+        const joining = hasCapacity ? addition : additionAsVoter;
+        yield* propose(context, plan, view, holder === undefined ? joining : removal);
       } else obstacle = "too many learners. Promote or remove one";
     }
     context.onWait("waiting to rejoin the cluster", obstacle);

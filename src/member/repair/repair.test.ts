@@ -63,8 +63,9 @@ function store(rig: RepairRig, members: readonly ClusterMember[]): void {
 }
 
 /** A repair that has made its plan, and whose proposals the cluster has dropped for 5 s. */
-function waiting(flags: Partial<MemberConfig> = {}) {
-  const parts = damaged({ flags, peers: { 2: { raftStatus: 500 }, 3: { raftStatus: 500 } } });
+function waiting(flags: Partial<MemberConfig> = {}, members = [member(1), ...OTHERS]) {
+  const peers = { 2: { raftStatus: 500 }, 3: { raftStatus: 500 } };
+  const parts = damaged({ flags, members, peers });
   const { rig, repairs } = parts;
   const ends: (Error | null)[] = [];
   rig.routine.run(repairs.cure(rig.config, MISSING), (error) => ends.push(error));
@@ -177,7 +178,11 @@ const REFUSALS: readonly (readonly [string, RegExp, Case])[] = [
   ],
   ["a stranger's --rejoin", /does not list this member/u, { members: OTHERS, cause: MISSING }],
   ["the URL of a member that is down", /no member reaches/u, { isDialled: false, cause: MISSING }],
-  ["no learner place", /--max-learners/u, { members: [member(1), ...OTHERS, LEARNER] }],
+  [
+    "a learner too many",
+    /--max-learners/u,
+    { members: [member(1, { isLearner: true }), ...OTHERS, LEARNER] },
+  ],
   ["a second process", /another process/u, { prepare: (rig) => rig.serve(1, rig.peerPort) }],
   [
     "a damaged plan",
@@ -274,11 +279,20 @@ test("a rejoin that cannot go on says why and what to do, and goes on when it ca
   assert.match(rig.logged.at(-1)!, /^warn waiting to rejoin.*old id.*member remove/u);
   assert.match(rig.platform.metrics.expose(), /in_progress 1/u);
   assert.match(obstacleWith({ isDown: true }), /has a leader.*--force-new-cluster/u);
-  assert.match(obstacleWith({ members: [member(1), ...OTHERS, LEARNER] }), /too many learners/u);
   assert.deepEqual(rig.membership.removed, []);
   assert.equal(rig.disk.existsSync(OLD_SEGMENT), true);
   assert.equal(obstacleWith({}), "");
   assert.deepEqual(ends, [null]);
+});
+
+test("a learner waits if another one has taken its place, and does not join as a voter", () => {
+  const own = member(1, { isLearner: true });
+  const { rig, repairs } = waiting({}, [own, ...OTHERS]);
+  const peer = { members: [own, ...OTHERS, LEARNER] };
+  rig.peers = { 2: peer, 3: peer };
+  rig.clock.runFor(4000);
+  assert.match(repairs.obstacle, /too many learners/u);
+  assert.deepEqual(rig.membership.removed, []);
 });
 
 test("a bare 403 does not end a plan", () => {

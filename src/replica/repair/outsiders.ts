@@ -7,6 +7,7 @@ import { type Message, MessageType } from "../../raft/message.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { ForwardedProposals } from "../../service/propose/forwarded.ts";
 import { decodeMemberContext, type Membership } from "../../state/membership/membership.ts";
+import { replacesVoter } from "./replacement-id.ts";
 
 /** The answer to an outsider that adds itself, although no member has named it as its successor. */
 export const NO_SUCCESSOR = "the cluster has no record that this member has begun a rejoin";
@@ -27,7 +28,8 @@ function refusalOf(membership: Membership, from: bigint, entry: Entry): string |
   const learner = decodeMemberContext(context);
   if (learner?.id !== from) return NO_REJOIN;
   if (type === ConfChangeType.removeNode) return null;
-  if (type !== ConfChangeType.addLearnerNode) return NO_REJOIN;
+  const joinsAsVoter = type === ConfChangeType.addNode && !learner.isPromote && replacesVoter(from);
+  if (type !== ConfChangeType.addLearnerNode && !joinsAsVoter) return NO_REJOIN;
   if (membership.successors.has(from)) return null;
   // NO_SUCCESSOR ends a rejoin, so a member that has yet to apply the removal must not say it.
   const urls = membership.list().flatMap(({ peerUrls }) => peerUrls);

@@ -214,6 +214,7 @@ export class SelfCheck implements RepairHelper {
         return storage.snapshotRoomBytes - freePagesBytes;
       },
       hasLearnerPlace: () => {
+        if (membership.get(start.memberId)?.isLearner === false) return true;
         const learners = this.#peers().filter(({ isLearner }) => isLearner).length;
         return learners < (membership.allowsOneLearner ? 1 : config.maxLearners);
       },

@@ -236,18 +236,29 @@ test("a database of etcd is repaired like any other once a comparison has confir
   assert.ok(wait(() => count("database replaced") > 0));
 });
 
-test("at cluster version 3.5, a member keeps its id while another one is a learner", () => {
-  const { world, hosts } = started({ maxLearners: 2, strictReconfigCheck: false }, 5);
-  const [leader, lost] = hosts;
-  const { service, membership } = replicaOf(leader)!;
-  const old = encodeClusterVersionSetRequestToBytes({ ver: "3.5.0" });
-  service.proposer.proposeInternal(RequestField.clusterVersionSet, old, () => {});
-  const addition = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("new")], isLearner: true });
-  assert.ok(world.call(leader.machine, "Cluster/MemberAdd", addition).ok);
-  restart(lost, () => deleteLog(lost, true));
-  world.clock.runFor(LONG_MS);
-  assert.deepEqual(membership.removed, [], "the cluster would refuse its new id");
-});
+for (const [name, maxLearners, ver] of [
+  ["the default --max-learners", 1, null],
+  ["cluster version 3.5", 2, "3.5.0"],
+] as const) {
+  test(`with ${name} and a learner, a voter without its log rejoins as a voter`, () => {
+    const { world, hosts, wait, count } = started({ maxLearners, strictReconfigCheck: false });
+    const [leader, lost] = hosts;
+    const { service, membership } = replicaOf(leader)!;
+    if (ver !== null) {
+      const old = encodeClusterVersionSetRequestToBytes({ ver });
+      service.proposer.proposeInternal(RequestField.clusterVersionSet, old, () => {});
+    }
+    const addition = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("new")], isLearner: true });
+    assert.ok(world.call(leader.machine, "Cluster/MemberAdd", addition).ok);
+    restart(lost, () => deleteLog(lost, true));
+    assert.ok(wait(() => count("rejoined") > 0 && replicaOf(lost)?.isReady === true));
+    assert.equal(membership.confState().voters.length, 3);
+    assert.equal(membership.confState().learners.length, 1);
+    leader.crash("kill");
+    world.newLeader(leader.machine);
+    assert.equal(world.get(lost.machine, CANARY.key), CANARY.value);
+  });
+}
 
 for (const part of ["database", "log"]) {
   test(`a forced new cluster does not fetch its ${part} from the members left behind`, () => {
