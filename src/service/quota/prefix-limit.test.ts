@@ -81,6 +81,23 @@ test("one flood leaves a fifth of the quota, and a second one a twenty-fifth", (
   assert.equal(rig.put("/registry/leases/ns/l"), "ok");
 });
 
+test("a flood is refused, and a larger prefix that is at rest is not", () => {
+  for (const percent of [50, 60, 70]) {
+    const rig = new Rig();
+    const secrets = "/registry/secrets/";
+    for (let at = 0; rig.sizeInUseBytes < (QUOTA_BYTES * percent) / 100; at++) {
+      rig.write(`${secrets}ns/${at}`, 1000);
+    }
+    for (let at = 0; rig.put(`/registry/events/ns/${at}`) === "ok"; at++) {
+      rig.limit.tick();
+      if (at % 20 === 0) assert.equal(rig.put(`${secrets}new/${at}`, 100), "ok", `${percent} %`);
+    }
+    assert.equal(rig.put("/registry/events/ns/new"), "refused for /registry/events/");
+    assert.equal(rig.put(`${secrets}ns/new`), "ok");
+    assert.ok(rig.flood(`${secrets}flood/`) >= 4, "it cannot take the rest");
+  }
+});
+
 test("partly filled pages count for their prefix, but other data does not", () => {
   const slack = new Rig();
   slack.otherBytes = 150_000;

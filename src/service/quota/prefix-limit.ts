@@ -23,6 +23,10 @@ export const GRACE_GROWTH_BYTES = 2048;
  * over half a page can take a whole one. The rest of the size in use is not theirs, such as leases.
  */
 const PAGE_SLACK_MAX = 2;
+/** A prefix that the others have pushed above its limit may grow by this part of the free space. */
+const ALLOWANCE_PART = 1 / 10;
+/** A prefix that holds this part of `percent` has reached its limit without the others. */
+const ALONE_PART = 15 / 16;
 /** A Kubernetes API server writes a revision to this key before each compaction. */
 const COMPACT_REV_KEY = newSpan(rawBytes("compact_rev_key"));
 /** Far more than the digits of a revision. With longer values, that key could be a flood too. */
@@ -62,6 +66,8 @@ export class PrefixLimit {
   readonly #graceFrom = new Map<string, number>();
   /** The compaction since which `#graceFrom` holds. */
   #graceCompaction = 0;
+  /** By account: its bytes when it was first seen above its limit. */
+  readonly #bytesAtLimit = new Map<string, number>();
   readonly #state = newKeyState();
 
   constructor(options: PrefixLimitOptions) {
@@ -97,6 +103,26 @@ export class PrefixLimit {
    * Invariant: the room is not negative while the store is less than `percent` full.
    */
   roomBytes(account: Account | null): number {
+    const roomBytes = this.#roomBelowLimit(account);
+    if (roomBytes >= 0 || account === null) return roomBytes;
+    return Math.max(roomBytes, this.#allowanceLeft(account));
+  }
+
+  /**
+   * A flood lowers the limit of all prefixes, so it can push a larger one that is at rest above
+   * it. Only growth tells the two apart: the flood uses its allowance up at once.
+   */
+  #allowanceLeft(account: Account): number {
+    const { percent, quotaBytes, accounts } = this.#options;
+    const isAlone = this.heldBytes(account) >= (quotaBytes * percent * ALONE_PART) / 100;
+    if (isAlone || !accounts.isComplete) return -Infinity;
+    const { name, bytes } = account;
+    if (!this.#bytesAtLimit.has(name)) this.#bytesAtLimit.set(name, bytes);
+    const grownBytes = bytes - this.#bytesAtLimit.get(name)!;
+    return this.#freeBytes * ALLOWANCE_PART - this.heldBytes({ bytes: grownBytes });
+  }
+
+  #roomBelowLimit(account: Account | null): number {
     const { percent, quotaBytes } = this.#options;
     const commonBytes = this.#freeBytes - (quotaBytes * (100 - percent)) / 100;
     if (account === null) return commonBytes;
@@ -125,8 +151,9 @@ export class PrefixLimit {
 
   /** Notes which accounts are above their limits, so that all members count the same updates. */
   tick(): void {
-    if (this.roomBytes(null) >= 0) return;
+    if (this.roomBytes(null) >= 0) return this.#bytesAtLimit.clear();
     for (const account of this.#options.accounts.list()) {
+      if (this.#roomBelowLimit(account) >= 0) this.#bytesAtLimit.delete(account.name);
       if (this.roomBytes(account) < 0) this.#graceFromOf(account);
     }
   }
