@@ -93,7 +93,7 @@ export function refusalOf(
   { authStore, authorizer, storage, service }: KeySpaceHost,
   data: Uint8Array,
 ): WireError | null {
-  const isDiskShort = storage.quota.disk.isShort;
+  const isDiskShort = storage.quota.refusesForDisk;
   const needsUser = authStore.isEnabled && !CHECKED_AT_APPLY.has(requestFieldOf(data));
   const { access, prefixQuota } = service;
   if (!isDiskShort && !needsUser && prefixQuota === null) return null;

@@ -161,7 +161,7 @@ export class PeerService {
       obstacle: this.#options.obstacles.own,
       isInDoubt: doubtOf(this.#context) !== "",
       refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,
-      isDiskShort: host.storage.quota.disk.isShort,
+      isDiskShort: host.storage.quota.refusesForDisk,
       site: stored?.id ?? 0,
       sender: stored === null ? undefined : this.#context.ownSite(),
       lineage: shared?.lineage ?? 0,

@@ -316,6 +316,7 @@ export class ReplicaHost {
       memberId: replica.start.memberId,
       snapDir: replica.storage.snapDir,
       leases: service.leases.peers,
+      onIdleLeases: (term, leases) => replica.leaseHandover.receive(term, leases),
       changes: service.cluster.changes,
       hashes: service.hashes,
       statuses: service.cluster.statuses,

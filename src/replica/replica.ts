@@ -139,6 +139,7 @@ export class Replica implements Stores {
   readonly #config: MemberConfig;
   readonly #events: ReplicaEvents;
   readonly #transfer: SnapshotTransfer;
+  readonly leaseHandover: Peers["leaseHandover"];
   readonly #peers: Peers;
   #keySpace: KeySpace;
   #isKeySpaceRunning = false;
@@ -186,6 +187,7 @@ export class Replica implements Stores {
     this.#transfer = this.#newTransfer();
     this.#peers = this.#newPeers(transport);
     this.forks = this.#peers.forks;
+    this.leaseHandover = this.#peers.leaseHandover;
 
     // The path of a write: the service's proposer, the Raft group, and the applier.
     const serviceOptions = this.#serviceOptions(options);
@@ -407,6 +409,7 @@ export class Replica implements Stores {
       alarms: this.alarms,
       history: this.history,
       lessor: this.lessor,
+      quota: this.storage.quota,
       revision: () => this.store.currentRevision,
       hasAuth: () => this.authStore.isEnabled,
       group: () => this.group,
@@ -576,6 +579,7 @@ export class Replica implements Stores {
       },
       onTermBegun: (term) => {
         this.#keySpace.termBegun(term);
+        this.leaseHandover.termBegun(term);
         logFormerAlarms(logger, this.alarms, membership.list());
       },
       onSettingsChange: () => this.#keySpace.featuresChanged(membership.features),
@@ -583,6 +587,7 @@ export class Replica implements Stores {
   }
 
   #ceasedToLead(): void {
+    this.leaseHandover.ceasedToLead();
     this.lessor.demote();
     this.#peers.transport.stopSnapshots();
     this.lateHeartbeats.ceasedToLead();

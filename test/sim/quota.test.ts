@@ -370,25 +370,29 @@ test("a disk smaller than the reserve is served, but for a part of it", () => {
 });
 
 for (const role of ["follower", "leader"]) {
-  test(`a ${role} with 100 MiB of disk left refuses only its own clients' writes`, () => {
+  test(`a ${role} with 20 MB of disk left refuses writes only if the quorum needs it`, () => {
     const world = new ClusterWorld(5, 3, { diskBytes: 2 ** 31 });
     world.start();
     const leader = world.newLeader();
-    const short = world.machines.find((machine) => (machine === leader) === (role === "leader"))!;
-    const { disk } = short;
-    const ballast = disk.openSync("ballast", { write: true, create: true });
-    disk.allocateSync(ballast, disk.freeBytesSync() - 100 * 2 ** 20);
-    world.clock.runFor(1000);
-    assert.deepEqual(world.put(short, "k", "refused"), DISK_FULL);
-    for (const other of world.machines.filter((machine) => machine !== short)) {
-      assert.ok(world.put(other, "k", other.name).ok);
-      assert.equal(world.get(short, "k"), other.name);
+    const first = world.machines.find((machine) => (machine === leader) === (role === "leader"))!;
+    const second = world.machines.find((machine) => machine !== first)!;
+    const fill = ({ disk }: typeof first): void => {
+      const ballast = disk.openSync("ballast", { write: true, create: true });
+      disk.allocateSync(ballast, disk.freeBytesSync() - 20_000_000);
+      disk.closeSync(ballast);
       world.clock.runFor(1000);
+    };
+    fill(first);
+    for (const machine of [...world.machines, ...world.machines]) {
+      assert.ok(world.put(machine, "k", machine.name).ok);
+      world.clock.runFor(500);
     }
-    disk.closeSync(ballast);
-    disk.unlinkSync("ballast");
-    world.clock.runFor(200);
-    assert.ok(world.put(short, "k", "accepted").ok);
+    assert.equal(first.member!.dispatcher.refusals()[0]?.name, "DISK_FULL");
+    fill(second);
+    assert.deepEqual(world.put(first, "k", "refused"), DISK_FULL);
+    second.disk.unlinkSync("ballast");
+    world.clock.runFor(1000);
+    assert.ok(world.put(first, "k", "accepted").ok);
   });
 }
 

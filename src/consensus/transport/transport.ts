@@ -186,10 +186,10 @@ export class Transport {
     if (peer !== undefined) peer.serverVersion = /^\d{1,3}\.\d{1,3}\.\d{1,3}/u.exec(text)?.[0];
   }
 
-  /** The distinct releases of the peers that ran etcd when they last dialled a stream. */
-  etcdVersions(): string[] {
-    const etcds = [...this.#peers.values()].filter(({ leaderPriority }) => leaderPriority === null);
-    return [...new Set(etcds.flatMap(({ serverVersion }) => serverVersion ?? []))];
+  /** The release of peer `id`, if it ran etcd when it last dialled a stream. */
+  etcdVersionOf(id: bigint): string | undefined {
+    const peer = this.#peers.get(id);
+    return peer?.leaderPriority === null ? peer.serverVersion : undefined;
   }
 
   /** The --leader-priority of peer `id`. Null for etcd; undefined until it has dialled a stream. */

@@ -1,8 +1,10 @@
 import { ByteWriter } from "../../base/byte-writer.ts";
 import { HISTORY_FIELD } from "../../consensus/transport/identity.ts";
 import {
+  decodeLeaseCheckpointRequest,
   decodeLeaseKeepAliveRequest,
   encodeLeaseKeepAliveResponseToBytes,
+  type LeaseCheckpoint,
 } from "../../proto/gen/etcdserverpb.ts";
 import { decodeLeaseInternalRequest } from "../../proto/gen/leasepb.ts";
 import { ProtoError } from "../../proto/wire.ts";
@@ -20,6 +22,32 @@ const PROTOBUF: readonly HeadField[] = [["Content-Type", "application/protobuf"]
  * Serves `/leases` and `/leases/internal`: keep-alives and TTL requests forwarded to the leader.
  */
 export function serveLeases(exchange: Exchange, leases: PeerLeases): ReturnType<Serve> {
+  return servePost(exchange, (body) => {
+    if (exchange.request.target === "/leases") renew(exchange, leases, body);
+    else timeToLive(exchange, leases, body);
+  });
+}
+
+/** Takes the former leader's report of idle leases. */
+export type IdleLeasesSink = (term: number, leases: readonly LeaseCheckpoint[]) => void;
+
+/** Serves `IDLE_LEASES_PATH`. */
+export function serveIdleLeases(
+  exchange: Exchange,
+  clusterId: bigint,
+  sink: IdleLeasesSink,
+): ReturnType<Serve> {
+  const { request, reply } = exchange;
+  return servePost(exchange, (body) => {
+    const isOwn = request.headers.get("x-etcd-cluster-id") === clusterId.toString(16);
+    if (!isOwn) return reply(errorReply(412, "cluster ID mismatch"));
+    const { checkpoints } = decodeLeaseCheckpointRequest(body, 0, body.length);
+    sink(Number(/\?term=(\d+)$/u.exec(request.target)?.[1]), checkpoints);
+    reply({ status: 204, headers: [], body: "" });
+  });
+}
+
+function servePost(exchange: Exchange, handle: (body: Uint8Array) => void): ReturnType<Serve> {
   return wholeBody(REQUEST_BYTES_MAX, (body) => {
     if (exchange.request.method !== "POST") {
       exchange.reply(methodNotAllowed("POST"));
@@ -30,8 +58,7 @@ export function serveLeases(exchange: Exchange, leases: PeerLeases): ReturnType<
       return;
     }
     try {
-      if (exchange.request.target === "/leases") renew(exchange, leases, body);
-      else timeToLive(exchange, leases, body);
+      handle(body);
     } catch (error) {
       if (!(error instanceof ProtoError)) throw error;
       exchange.reply(errorReply(400, "error unmarshalling request"));

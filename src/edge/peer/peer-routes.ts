@@ -1,6 +1,6 @@
 import { utcText } from "../../base/text.ts";
 import type { Membership } from "../../state/membership/membership.ts";
-import type { PeerLeases } from "../../service/lease/peer-leases.ts";
+import { IDLE_LEASES_PATH, type PeerLeases } from "../../service/lease/peer-leases.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
@@ -13,7 +13,7 @@ import {
   SNAPSHOT_REQUEST_PATH,
 } from "../../service/maintenance/hash-messages.ts";
 import { serveHash } from "./hash-route.ts";
-import { serveLeases } from "./lease-routes.ts";
+import { type IdleLeasesSink, serveIdleLeases, serveLeases } from "./lease-routes.ts";
 import { PROMOTE_PATH, servePromote } from "./promote-route.ts";
 import { serveSnapshotRequest } from "./snapshot-route.ts";
 import { RaftRoutes, type RaftRoutesOptions } from "../../consensus/transport/raft-routes.ts";
@@ -38,6 +38,7 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly memberId: bigint;
   readonly membership: Membership;
   readonly leases: PeerLeases;
+  readonly onIdleLeases: IdleLeasesSink;
   readonly changes: MemberChanges;
   readonly hashes: KvHashes;
   readonly statuses: Pick<MemberStatuses, "own">;
@@ -85,6 +86,8 @@ export class PeerRoutes {
       return serveLeases(exchange, this.#options.leases);
     }
     const { clusterId, hashes, reads, repairHelper: helper } = this.#options;
+    if (path === IDLE_LEASES_PATH)
+      return serveIdleLeases(exchange, clusterId, this.#options.onIdleLeases);
     if (path === HASH_PATH)
       return serveHash(exchange, clusterId, hashes, helper && { helper, reads });
     if (path === SNAPSHOT_REQUEST_PATH && helper !== null) {

@@ -168,6 +168,11 @@ export class LeaderPolicy {
     return id === memberId ? config.leaderPriority : (transport.leaderPriorityOf(id) ?? 0);
   }
 
+  /** The last term whose election was caused by a transfer, as far as this member has seen. */
+  get handedOverTerm(): number {
+    return this.#handedOverTerm;
+  }
+
   /** True during the pause that follows a failure of this member as the leader. */
   get isBackingOff(): boolean {
     return this.#backoff.remainingMs(this.#options.memberId, this.#nowMs) > 0;

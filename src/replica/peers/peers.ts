@@ -29,6 +29,9 @@ import { newControl } from "./control.ts";
 import { noteFinalStop } from "./final-stop.ts";
 import { ForkGuard } from "./fork-guard.ts";
 import { LeaderPolicy } from "./leader-policy.ts";
+import { LeaseHandover } from "./lease-handover.ts";
+import { PeerSpace } from "./peer-space.ts";
+import type { Quota } from "../../state/apply/quota.ts";
 import { pollPeers } from "../../service/cluster/peer-poll.ts";
 import { noteOtherHistory } from "./lone-member.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
@@ -56,6 +59,7 @@ export interface PeersOptions {
   readonly alarms: Alarms;
   readonly history: TermHistory;
   readonly lessor: Lessor;
+  readonly quota: Quota;
   readonly revision: () => number;
   readonly hasAuth: () => boolean;
   readonly group: () => Group;
@@ -79,6 +83,8 @@ export class Peers {
   /** The operations that membership changes use. */
   readonly control: ClusterControl;
   readonly forks: ForkGuard;
+  readonly leaseHandover: LeaseHandover;
+  readonly #space: PeerSpace;
   readonly #rivals: Rivals;
   readonly #versions: VersionMonitor;
   readonly #unsafe: UnsafePeers;
@@ -151,6 +157,23 @@ export class Peers {
     this.#promotion = new SelfPromotion({ platform, config, memberId, membership, service });
     this.#versions = this.#newVersionMonitor(isLeader);
     this.#policy = this.#newLeaderPolicy();
+    this.leaseHandover = this.#newLeaseHandover();
+    this.#space = new PeerSpace({ platform, memberId, membership, disk: options.quota.disk });
+    options.quota.hasQuorumWithSpace = this.#space.hasQuorumWithSpace;
+  }
+
+  #newLeaseHandover(): LeaseHandover {
+    const { platform, lessor, membership, group } = this.#options;
+    const historyFields = () => this.forks.historyFields();
+    const handedOverTerm = (): number => this.#policy.handedOverTerm;
+    return new LeaseHandover({
+      platform,
+      lessor,
+      membership,
+      group,
+      historyFields,
+      handedOverTerm,
+    });
   }
 
   #newVersionMonitor(isLeader: () => boolean): VersionMonitor {
@@ -235,9 +258,10 @@ export class Peers {
   }
 
   #newUnsafePeers(): UnsafePeers {
-    const { platform, config, transport, hasAuth } = this.#options;
+    const { platform, config, start, membership, transport, hasAuth, onFatal } = this.#options;
+    const { memberId } = start;
     const marks = new Marks(platform.disk, config.dataDir);
-    return new UnsafePeers({ platform, transport, marks, hasAuth });
+    return new UnsafePeers({ platform, memberId, membership, transport, marks, hasAuth, onFatal });
   }
 
   /** Takes over the transport and connects to the other members. */
@@ -284,6 +308,7 @@ export class Peers {
     const { type, term, commit } = message;
     if (type === MessageType.prop && !message.entries.every(this.#isValid))
       this.#dropInvalid(message);
+    if (!this.#unsafe.filter(message)) return;
     this.#policy.heard(message);
     if (type === MessageType.heartbeat && term >= group.term && commit > group.lastIndex) {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
@@ -319,6 +344,7 @@ export class Peers {
     this.forks.tick();
     this.#versions.tick();
     this.#unsafe.tick();
+    this.#space.tick();
     this.#corruption.tick();
     this.#promotion.tick();
     this.#policy.tick();

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MetricsRegistry } from "../../base/metrics/registry.ts";
 import type { Logger } from "../../platform/logger.ts";
+import { member } from "../repair/testing/rig.ts";
 import { UnsafePeers } from "./unsafe-peers.ts";
 
 test("an early etcd is logged once, and only while authentication is on", () => {
@@ -12,7 +13,10 @@ test("an early etcd is logged once, and only while authentication is on", () => 
   const metrics = new MetricsRegistry();
   const peers = new UnsafePeers({
     platform: { logger: { log } as Logger, metrics },
-    transport: { etcdVersions: () => cluster.versions },
+    memberId: 9n,
+    membership: { list: () => [0, 1, 9].map((id) => member(id)) },
+    transport: { etcdVersionOf: (id) => cluster.versions[Number(id)], activeSinceMs: () => 0 },
+    onFatal: assert.ifError,
     marks: { set: (mark) => void marks.push(mark) },
     hasAuth: () => cluster.hasAuth,
   });

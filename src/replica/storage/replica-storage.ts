@@ -247,9 +247,10 @@ export class ReplicaStorage {
     const fields = { "free-bytes": freeBytes };
     if (isShort) {
       const remedy =
-        "Free space for --data-dir and --wal-dir. The member stops if a disk fills up.";
-      logger.log("warn", "disk is almost full; refusing client writes", { ...fields, remedy });
-    } else logger.log("info", "disk has free space again; accepting client writes", fields);
+        "Free space for --data-dir and --wal-dir. The member stops if a disk fills up, so it " +
+        "refuses client writes unless the other voters are a majority with free space.";
+      logger.log("warn", "disk is almost full", { ...fields, remedy });
+    } else logger.log("info", "disk has free space again", fields);
   }
 
   /** To be called once a tick: does the work that is due, unless an entry is half applied. */

@@ -11,6 +11,9 @@ import { LeaseTag, writeIdField, writeNumberField } from "./lease-fields.ts";
 import { writeKeys } from "./list-bodies.ts";
 import type { LeadershipCheck } from "./leadership-check.ts";
 
+/** The peer route for the reports of `LeaseHandover`. etcd answers 404. */
+export const IDLE_LEASES_PATH = "/skein/idle-leases";
+
 /** Why a forwarded request failed. After "not now" the peer should retry. */
 export type NoLease = "not found" | "not now";
 

@@ -42,7 +42,7 @@ export class NoSpaceAlarm {
 
   /** Fails a request that `Quota.admits` refused. Low disk space raises no alarm. */
   refuse(fail: (error: "diskFull" | "noSpace") => void): void {
-    if (this.#options.quota.disk.isShort) return fail("diskFull");
+    if (this.#options.quota.refusesForDisk) return fail("diskFull");
     this.raise();
     this.afterRaise(() => fail("noSpace"));
   }

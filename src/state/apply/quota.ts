@@ -36,6 +36,8 @@ export class Quota {
   neededBytes: (() => number) | null = null;
   /** True while a file above the quota is no reason to refuse writes. It is still defragmented. */
   isExcused = (): boolean => false;
+  /** True if the other voters are a majority whose disks are not almost full. */
+  hasQuorumWithSpace = (): boolean => false;
 
   constructor(backend: SizedBackend, configuredBytes: number, disk: DiskSpace) {
     this.#backend = backend;
@@ -49,13 +51,17 @@ export class Quota {
     return this.disk.isShort || !this.#fits(this.#backend.sizeBytes + shortBytes);
   }
 
+  /** True if the disk is almost full, and the quorum cannot do without this member. */
+  get refusesForDisk(): boolean {
+    return this.disk.isShort && !this.hasQuorumWithSpace();
+  }
+
   /**
-   * True if this member may propose a request of this estimated cost. Unlike etcd it also refuses
-   * while its disk is almost full, because a full disk would stop the member. Apply must not use
-   * this check: one member's disk is no reason to raise an alarm for the whole cluster.
+   * True if this member may propose a request of this estimated cost. Apply must not use this
+   * check: a member's disk is no reason to raise an alarm for the whole cluster.
    */
   admits(costBytes: number): boolean {
-    return costBytes === 0 || (!this.disk.isShort && this.hasCapacity(costBytes));
+    return costBytes === 0 || (!this.refusesForDisk && this.hasCapacity(costBytes));
   }
 
   /** True if a request of this estimated cost (see kv/gate.ts) fits within the quota. */

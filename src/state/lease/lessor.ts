@@ -57,6 +57,12 @@ export interface DueCheckpoint {
   readonly remaining: number;
 }
 
+/** A lease that nobody has renewed since `markIdle`, and its remaining time in whole ms. */
+export interface IdleLease {
+  readonly id: bigint;
+  readonly leftMs: number;
+}
+
 /**
  * Tracks all leases and their keys. The leader's lessor, the primary, also tracks expiry times.
  * Leases are identified by their LeaseTable slot. Parameters and results are in monotonic ms. The
@@ -87,6 +93,8 @@ export class Lessor {
   #promotedMs = 0;
   #extendMs = 0;
   #nextStart = Number.POSITIVE_INFINITY;
+  /** By slot: 1 if the lease was neither granted, renewed nor revoked since `markIdle`. */
+  #isIdle = new Uint8Array(0);
   /** The lease whose keys are being deleted. */
   #revoking = NO_SLOT;
   /** Counters for metrics. */
@@ -169,6 +177,7 @@ export class Lessor {
     this.#expiries.delete(slot);
     this.#checkpoints.delete(slot);
     this.#table.remove(slot);
+    this.#isIdle[slot] = 0;
     this.revoked += 1;
   }
 
@@ -286,6 +295,7 @@ export class Lessor {
     if (!this.#isPrimary) return Renewal.notPrimary;
     const slot = table.find(high, low);
     if (slot === NO_SLOT) return Renewal.unknown;
+    this.#isIdle[slot] = 0;
     const endMs = this.#endMsOf(slot);
     const runningMs = this.#time.at(nowMs);
     if (endMs <= runningMs || slot === this.#revoking) return Renewal.ending;
@@ -307,6 +317,7 @@ export class Lessor {
     this.demote();
     this.#isPrimary = true;
     this.promotions += 1;
+    this.#isIdle = new Uint8Array(0);
     // Checkpoints proposed in earlier terms have been applied by now, or never will be.
     this.#table.checkpointing.fill(0);
     this.#promotedMs = this.#time.at(nowMs);
@@ -325,6 +336,35 @@ export class Lessor {
     }
     this.#nextStart = end < this.#table.top ? end : Number.POSITIVE_INFINITY;
     return end < this.#table.top;
+  }
+
+  /** Marks all leases as idle, until their next renewal or the next promotion. */
+  markIdle(): void {
+    const { ttl, top } = this.#table;
+    this.#isIdle = new Uint8Array(top);
+    for (let slot = 1; slot < top; slot += 1) this.#isIdle[slot] = Number(ttl[slot]! > 0);
+  }
+
+  /** The idle leases with their times at `nowMs`. It skips those that were revoked since. */
+  idleLeases(nowMs: number): IteratorObject<IdleLease> {
+    const runningMs = this.#time.at(nowMs);
+    const isIdle = this.#isIdle;
+    const expiryMs = this.#table.expiryMs.slice(0, isIdle.length);
+    return isIdle
+      .keys()
+      .filter((slot) => isIdle[slot] === 1 && expiryMs[slot]! < Infinity)
+      .map((slot) => ({
+        id: this.idOf(slot),
+        leftMs: Math.max(0, Math.ceil(expiryMs[slot]! - runningMs)),
+      }));
+  }
+
+  /** Lets an idle lease expire in `leftMs` at the latest. */
+  shortenIfIdle(id: bigint, leftMs: number, nowMs: number): void {
+    const slot = this.find(id);
+    if (!this.#isPrimary || this.#isIdle[slot] !== 1) return;
+    const runningMs = this.#time.at(nowMs);
+    if (runningMs + leftMs < this.#endMsOf(slot)) this.#start(slot, runningMs + leftMs, runningMs);
   }
 
   /** Stops tracking expiry, because this member is no longer the primary. */

@@ -463,7 +463,7 @@ test("middling values make room for large ones at the end", () => {
   assert.ok(fileBytes(world) < 1.15 * usedBytes, `${fileBytes(world)} for ${usedBytes}`);
 });
 
-test("only an erasing run overwrites deleted values, also in pages that are briefly allocated", () => {
+test("only an erasing run overwrites deleted values, also in briefly allocated pages", () => {
   for (const erases of [false, true]) {
     const world = newWorld(SEED);
     const backend = openIn(world);
@@ -481,7 +481,7 @@ test("only an erasing run overwrites deleted values, also in pages that are brie
     for (let step = 0; state !== "done"; step += 1) {
       assert.ok(step < 1000, "it ends");
       backend.put("lease", Buffer.from("brief"), new Uint8Array(20_000));
-      backend.prepareCommit();
+      backend.openRoot().close();
       state = work.step(() => false);
       backend.delete("lease", Buffer.from("brief"));
       if (state === "commit") backend.commit();
