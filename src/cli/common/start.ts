@@ -1,6 +1,7 @@
 // The start that all programs share; see docs/decisions/0103-one-start-and-one-exit.md. The shared
 // exit is `exitProcess` and `endBySignal`. A library calls none of them.
 
+import { mayBeUnderNohup } from "../../platform/node/process/nohup.ts";
 import { guardStdio, isTerminal } from "../../platform/node/process/stdio.ts";
 
 /** Go programs survive these. SIGUSR1 would open Node's debugger, and the others would end Node. */
@@ -14,6 +15,9 @@ const IGNORED_SIGNALS = [
   "SIGPWR",
 ];
 
+/** The commands of skeinctl that hold a lease. Only they spend 3 ms on looking for `nohup`. */
+const LEASE_COMMANDS = ["lock", "elect", "keep-alive"];
+
 function ignore(): void {}
 
 /** True if `startProgram` has made this process ignore `signal`. */
@@ -23,13 +27,16 @@ export function isIgnored(signal: NodeJS.Signals): boolean {
 
 /**
  * Protects a program and its caller from Node's defaults. It ignores the signals that etcd ignores,
- * and also SIGHUP unless output goes to a terminal. A second call does nothing.
+ * and also SIGHUP if the program may run under `nohup`. A second call does nothing.
  */
-export function startProgram(): void {
+export function startProgram(program?: "skeinctl"): void {
   if (isIgnored("SIGUSR1")) return;
   for (const signal of IGNORED_SIGNALS) process.on(signal, ignore);
-  // Node resets the disposition that nohup sets, so the only trace of nohup is redirected output.
-  if (!isTerminal(1) && !isTerminal(2)) process.on("SIGHUP", ignore);
+  // Node resets the disposition that nohup sets, so redirected output usually has to stand for it.
+  const isRedirected = !isTerminal(1) && !isTerminal(2);
+  const holdsLease =
+    program === "skeinctl" && process.argv.some((word) => LEASE_COMMANDS.includes(word));
+  if (isRedirected && (!holdsLease || mayBeUnderNohup())) process.on("SIGHUP", ignore);
   guardStdio();
   const nodeOptions = `${process.execArgv.join(" ")} ${process.env["NODE_OPTIONS"]}`;
   // V8's profiler samples with SIGPROF. One that starts later replaces this listener while it runs.

@@ -39,9 +39,14 @@ export interface Io {
   promptSecret(prompt: string): Promise<string>;
   /**
    * Runs a program until it ends; `words` are its name and arguments. Its output goes where that of
-   * this tool goes, and `env` is added to its environment.
+   * this tool goes, and `env` is added to its environment. When `stop` aborts, the program and its
+   * descendants are ended, including every process that has all of `env`.
    */
-  runProgram(words: readonly string[], env: Readonly<Record<string, string>>): Promise<ProgramEnd>;
+  runProgram(
+    words: readonly string[],
+    env: Readonly<Record<string, string>>,
+    stop?: AbortSignal,
+  ): Promise<ProgramEnd>;
   /**
    * Returns a signal that aborts on the first of `signals`, by default SIGINT and SIGTERM. A later
    * one ends the process.

@@ -36,3 +36,8 @@ test(
     assert.equal((await runProgram(["sh", "-c", script], { VALUE: word })).exitCode, 0);
   },
 );
+
+test("a program that a real-time signal kills has failed", needs("Linux's tools"), async () => {
+  const end = await runProgram(["sh", "-c", "kill -34 $$"], {});
+  assert.deepEqual(end, { exitCode: 255, error: "signal: signal 34" });
+});

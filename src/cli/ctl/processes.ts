@@ -2,7 +2,9 @@ import { accessSync, constants, statSync } from "node:fs";
 import { getSystemErrorMessage } from "node:util";
 import { endBySignal } from "../../platform/node/host.ts";
 import { bindLibc } from "../../platform/node/libc.ts";
+import { reportEverySignal } from "../../platform/node/process/child-signals.ts";
 import { keepingStdioFlags } from "../../platform/node/process/stdio.ts";
+import { endProcessTree } from "../../platform/node/process/tree.ts";
 import { HAS_SIGNALS, USER_SHELL } from "../../platform/node/system.ts";
 import { goQuote } from "../../base/go/go-text.ts";
 import { exactText, fromByteString, toByteString } from "../../base/text.ts";
@@ -16,6 +18,8 @@ const EXIT_NOT_RUN = 1;
  * Exit code for a program that a signal has ended: Go uses -1, of which the system keeps 8 bits.
  */
 const EXIT_SIGNALLED = 255;
+/** A shell shows this exit code for an etcdctl that SIGHUP has ended. */
+const HUNG_UP: ProgramEnd = { exitCode: 129, error: "the program was ended after a hangup" };
 /** Go's names of the signals. */
 const SIGNAL_TEXTS: Readonly<Record<string, string>> = {
   SIGABRT: "aborted",
@@ -33,8 +37,8 @@ const SIGNAL_TEXTS: Readonly<Record<string, string>> = {
   SIGUSR1: "user defined signal 1",
   SIGUSR2: "user defined signal 2",
 };
-/** The signals that end a Go program, and that a process can catch. */
-const ENDING_SIGNALS = "HUP INT QUIT ILL TRAP ABRT BUS FPE SEGV TERM STKFLT SYS BREAK"
+/** The signals that end a Go program, and that a process can catch, except SIGHUP. */
+const ENDING_SIGNALS = "INT QUIT ILL TRAP ABRT BUS FPE SEGV TERM STKFLT SYS BREAK"
   .split(" ")
   .map((name) => `SIG${name}` as NodeJS.Signals);
 /** The signals with which a terminal suspends a process group. */
@@ -62,7 +66,8 @@ function startFailure(name: string, error: NodeJS.ErrnoException): ProgramEnd {
 function endOf(exitCode: number | null, signal: string | null): ProgramEnd {
   if (exitCode === 0) return { exitCode, error: "" };
   if (exitCode !== null) return { exitCode, error: `exit status ${exitCode}` };
-  return { exitCode: EXIT_SIGNALLED, error: `signal: ${SIGNAL_TEXTS[signal ?? ""] ?? signal}` };
+  const text = SIGNAL_TEXTS[signal!] ?? (signal!.startsWith("SIG") ? signal : `signal ${signal}`);
+  return { exitCode: EXIT_SIGNALLED, error: `signal: ${text}` };
 }
 
 /** True if the system would find an executable file for the command `name`. */
@@ -115,6 +120,7 @@ function withRawVariables(
 export async function runProgram(
   words: readonly string[],
   env: Readonly<Record<string, string>>,
+  stop?: AbortSignal,
 ): Promise<ProgramEnd> {
   const { spawn } = process.getBuiltinModule("node:child_process");
   const [name = "", ...rest] = words;
@@ -138,7 +144,16 @@ export async function runProgram(
         }),
       );
       child.on("error", fail);
-      child.on("close", (exitCode, signal) => resolve(endOf(exitCode, signal)));
+      if (child.pid === undefined) return;
+      reportEverySignal(child);
+      const variables = settings.map((setting) => setting.join("="));
+      let treeEnded = Promise.resolve();
+      const endTree = (): void => void (treeEnded = endProcessTree(child.pid!, variables));
+      stop?.addEventListener("abort", endTree);
+      child.on("close", (exitCode, signal) => {
+        stop?.removeEventListener("abort", endTree);
+        resolve(treeEnded.then(() => endOf(exitCode, signal)));
+      });
     } catch (error) {
       // Some failures to start are thrown, for example when the environment is too large.
       fail(error);
@@ -164,18 +179,26 @@ export class Signals {
     return this.#interrupt.signal;
   }
 
-  /** Runs the job of a lock. Until it has ended, no signal ends or suspends this process. */
-  async outlast(job: () => Promise<ProgramEnd>): Promise<ProgramEnd> {
-    this.interruption(ENDING_SIGNALS.filter((signal) => !isIgnored(signal)));
+  /**
+   * Runs the job of a lock. Until it has ended, no signal ends or suspends this process. The job
+   * gets a signal that aborts with `stop`, and at a hangup unless that is ignored.
+   */
+  async outlast(
+    job: (stop: AbortSignal) => Promise<ProgramEnd>,
+    stop = new AbortController().signal,
+  ): Promise<ProgramEnd> {
+    const hangup = new AbortController();
+    if (!isIgnored("SIGHUP")) process.on("SIGHUP", () => hangup.abort());
+    this.interruption(ENDING_SIGNALS);
     for (const signal of SUSPENDING_SIGNALS) process.on(signal, this.#onSuspend);
     this.#hasJob = true;
-    const running = job();
+    const running = job(AbortSignal.any([stop, hangup.signal]));
     // Only now, because the job would inherit this.
     ignoreSignals(LINUX.SIGRTMIN, LINUX.SIGRTMAX);
     const end = await running;
     this.#hasJob = false;
     for (const signal of SUSPENDING_SIGNALS) process.off(signal, this.#onSuspend);
-    return end;
+    return hangup.signal.aborted ? HUNG_UP : end;
   }
 
   readonly #onEnd = (signal: NodeJS.Signals): void => {

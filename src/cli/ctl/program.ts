@@ -127,7 +127,7 @@ async function promptSecret(input: StandardInput, prompt: string): Promise<strin
 
 /** Runs the tool with the arguments and streams of this process, and ends the process. */
 export async function main(): Promise<never> {
-  startProgram();
+  startProgram("skeinctl");
   if (process.pid === 1) return runAsChild();
   const input = new StandardInput();
   const warnOfFileModes = fileModeWarner();
@@ -156,8 +156,10 @@ export async function main(): Promise<never> {
       return newFile(path);
     },
     promptSecret: (prompt) => promptSecret(input, prompt),
-    runProgram: (words, env) =>
-      holdsLease ? signals.outlast(() => runProgram(words, env)) : runProgram(words, env),
+    runProgram: (words, env, stop) =>
+      holdsLease
+        ? signals.outlast((stopOrHangup) => runProgram(words, env, stopOrHangup), stop)
+        : runProgram(words, env, stop),
     interruption: (names) => signals.interruption(names),
     protectRenewals: () => void (holdsLease = true),
     tolerateLostOutput,

@@ -180,7 +180,7 @@ export class Ownership {
     const release = (): void => void this.release().catch(() => {});
     // A shared session goes on, so its next caller must be able to take the lock.
     if (reason instanceof NotOwnerError && !this.#ownsSession) return release();
-    // The owner of a shared session may go on, as `skeinctl lock` does, and ends the lock itself.
+    // The owner of a shared session releases the lock itself, once its work has stopped.
     if (this.#released !== null || !this.#ownsSession) return;
     // The holder gets as long to stop its work as the expiry of its lease would give it.
     void pause(this.client.platform, lease.ttl * MS_PER_S, signal).then(() => {

@@ -27,9 +27,11 @@ const SIGNATURES = {
   mmap: { arguments: ["u64", "u64", "i32", "i32", "i32", "i64"], return: "i64" },
   munmap: { arguments: ["u64", "u64"], return: "i32" },
   prctl: { arguments: ["i32", "u64"], return: "i32" },
+  sigaction: { arguments: ["i32", "u64", "pointer"], return: "i32" },
   signal: { arguments: ["i32", "u64"], return: "i64" },
   socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
   sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },
+  waitpid: { arguments: ["i32", "pointer", "i32"], return: "i32" },
 };
 
 /** The function that returns the address of `errno`: in glibc and musl, and on macOS. */

@@ -9,6 +9,7 @@ import { basename, dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { bufferText, byteBuffer, lossyText, toByteString, trimAscii } from "../../base/text.ts";
 import type { Logger } from "../../platform/logger.ts";
+import { reportEverySignal } from "../../platform/node/process/child-signals.ts";
 import type { Resource } from "./resource.ts";
 import { render } from "./template/evaluator.ts";
 
@@ -163,6 +164,7 @@ async function replace(staged: string, dest: string, logger: Logger): Promise<vo
 /** Runs `command` in a shell, and waits for its end. `setting` names it. @throws CommandError */
 export async function runCommand(setting: string, command: string, logger: Logger): Promise<void> {
   const child = spawn(command, { shell: true, stdio: ["ignore", "pipe", "pipe"] });
+  reportEverySignal(child);
   let output = "";
   for (const stream of [child.stdout, child.stderr] as Socket[]) {
     stream.unref().setEncoding("utf8");

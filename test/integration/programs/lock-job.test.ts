@@ -1,8 +1,9 @@
-// `skeinctl lock` and its relatives keep their lease, whatever happens to their output.
+// `skeinctl lock` and its relatives keep their lease, whatever happens to their output, and end
+// their job when they lose it.
 import assert from "node:assert/strict";
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { closeSync, constants, existsSync, mkdtempSync, openSync } from "node:fs";
+import { closeSync, constants, existsSync, mkdtempSync, openSync, readFileSync } from "node:fs";
 import { writeFileSync, writeSync } from "node:fs";
 import { constants as osConstants } from "node:os";
 import path from "node:path";
@@ -17,6 +18,8 @@ import { freePort } from "../server-process.ts";
 import { Called, hasTakenSignals } from "./start-and-exit.ts";
 
 const OPTIONS = { ...needs("/proc", "Linux's tools"), concurrency: 4 };
+/** Elsewhere, a program without any terminal cannot tell whether it runs under nohup. */
+const SEES_NOHUP = { skip: process.arch !== "x64" && "needs x86-64" };
 /** Longer than the time within which skeinctl takes two signals for one. */
 const SEPARATE_SIGNALS_MS = 600;
 /** After this time, skeinctl has usually warned of an endpoint that is down. */
@@ -30,6 +33,28 @@ const job = (dir: string): string[] => [
   "-c",
   `: >${dir}/started; while [ -e ${dir}/started -a ! -e ${dir}/end ]; do sleep 0.1; done; exit 7`,
 ];
+
+/**
+ * A job that exits with 0 at SIGTERM. It has a child without its environment, and an orphan, which
+ * ignores SIGTERM if it `isStubborn`. All three end when `dir` is removed.
+ */
+function family(dir: string, isStubborn: boolean): string[] {
+  const waits = `echo $$ >>${dir}/pids; while [ -d ${dir} ]; do /bin/sleep 0.1; done`;
+  const orphan = `${isStubborn ? 'trap "" TERM; ' : ""}${waits}`;
+  const script = [
+    `trap ': >${dir}/terminated; exit 0' TERM;`,
+    `env -i /bin/sh -c '${waits}' &`,
+    `(sh -c '${orphan}' &);`,
+    waits,
+  ];
+  return ["sh", "-c", script.join(" ")];
+}
+
+function isRunning(pid: string): boolean {
+  return (
+    existsSync(`/proc/${pid}`) && !/^State:\tZ/m.test(readFileSync(`/proc/${pid}/status`, "utf8"))
+  );
+}
 
 async function setUp(t: TestContext) {
   const member = await testMember(t);
@@ -74,30 +99,81 @@ describe("the holder of a lease", OPTIONS, () => {
     assert.equal(stdout, "\xc3\xdc %s\nx\n");
   });
 
-  test("a job inherits no ignored signal of lock, except the hang-up", async (t) => {
+  test("a job inherits no ignored signal of lock", SEES_NOHUP, async (t) => {
     const { ctl } = await setUp(t);
     const words = [...ctl.slice(1), "lock", "l", "--", "grep", "SigIgn", "/proc/self/status"];
     const { stdout } = await promisify(execFile)(ctl[0]!, words, { env: cleanEnv() });
-    assert.match(stdout, /^SigIgn:\t0{15}1$/mu);
+    assert.match(stdout, /^SigIgn:\t0{16}$/mu);
   });
 
   for (const words of [
     ["lock", "l", "--ttl=600"],
     ["elect", "l", "me"],
   ]) {
-    test(`${words[0]} warns when somebody deletes its key`, async (t) => {
+    test(`${words[0]} fails when somebody deletes its key`, async (t) => {
       const { member, ctl } = await setUp(t);
       const child = spawn(ctl[0]!, [...ctl.slice(1), ...words], { env: cleanEnv() });
       t.after(() => child.kill("SIGKILL"));
       let warnings = "";
       child.stderr.on("data", (text) => (warnings += String(text)));
       await once(child.stdout, "data");
+      const closed = once(child, "close");
       await member.client.kv.delete("l/", { prefix: true });
-      await until(() => warnings.includes("the key was lost"));
+      assert.deepEqual(await closed, [1, null]);
+      assert.match(warnings, /the key was lost/);
     });
   }
 
-  test("no signal makes lock leave or stop before its job has ended", (t) =>
+  for (const loss of ["a revoked lease", "a deleted key", "an outage", "a hangup"] as const) {
+    test(
+      `${loss} ends the job of lock with all its descendants`,
+      loss === "a hangup" ? SEES_NOHUP : {},
+      (t) =>
+        withTempDir(async (dir) => {
+          const { member, ctl, holders } = await setUp(t);
+          const ttl = `--ttl=${loss === "an outage" ? SHORT_TTL_S : 600}`;
+          // Only one case waits for SIGKILL.
+          const words = [
+            ...ctl,
+            "lock",
+            "l",
+            ttl,
+            "--",
+            ...family(dir, loss === "a revoked lease"),
+          ];
+          using lock = new Called(words, "sockets", dir);
+          const started = (): string[] =>
+            existsSync(`${dir}/pids`)
+              ? (readFileSync(`${dir}/pids`, "utf8").match(/\d+/g) ?? [])
+              : [];
+          await until(() => started().length === 3);
+          const [key] = await member.client.kv.getAll("l/");
+          if (loss === "a revoked lease") await member.client.lease.revoke(key!.lease);
+          else if (loss === "a deleted key") await member.client.kv.delete(key!.key);
+          else if (loss === "an outage") await member.close();
+          else lock.signal("HUP");
+          assert.equal(await lock.status(), loss === "a hangup" ? 129 : 1);
+          assert.ok(existsSync(`${dir}/terminated`), "SIGTERM comes first");
+          assert.deepEqual(started().filter(isRunning), []);
+          if (loss !== "an outage") assert.equal(await holders(), 0);
+        }),
+    );
+  }
+
+  for (const command of ["lock l", "elect l me", "lease keep-alive 1"]) {
+    test(`without nohup, a hangup ends ${command}, whose output is redirected`, SEES_NOHUP, (t) =>
+      withTempDir(async (dir) => {
+        const { member, ctl } = await setUp(t);
+        await member.client.lease.grant(600, { id: 1n });
+        using holder = new Called([...ctl, ...command.split(" ")], "sockets", dir);
+        await holder.shell.saw(/l\/|keepalived/);
+        holder.signal("HUP");
+        assert.equal(await holder.status(), 129);
+      }),
+    );
+  }
+
+  test("no signal but a hangup makes lock leave or stop before its job has ended", (t) =>
     withTempDir(async (dir) => {
       const { ctl, holders } = await setUp(t);
       using lock = new Called(
@@ -106,9 +182,9 @@ describe("the holder of a lease", OPTIONS, () => {
         dir,
       );
       await until(() => existsSync(`${dir}/started`));
-      const { SIGKILL, SIGSTOP, SIGCONT } = osConstants.signals;
+      const { SIGHUP, SIGKILL, SIGSTOP, SIGCONT } = osConstants.signals;
       for (let round = 0; round < 2; round += 1) {
-        for (let signal = 1; signal <= SIGRTMAX; signal += 1) {
+        for (let signal = SIGHUP + 1; signal <= SIGRTMAX; signal += 1) {
           // The C library keeps the two signals below SIGRTMIN for itself.
           if ([SIGKILL, SIGSTOP, SIGCONT, SIGRTMIN - 2, SIGRTMIN - 1].includes(signal)) continue;
           process.kill(lock.pid, signal);

@@ -2,7 +2,7 @@ import { Election } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { fromByteString, rawBytes } from "../../../base/text.ts";
 import type { Command, Invocation } from "../io.ts";
-import { printAndHold, warnOfLostKey, withOwner, withContext } from "./owned.ts";
+import { printAndHold, warnOfLoss, withOwner, withContext } from "./owned.ts";
 
 /** Session TTL in seconds, as in etcdctl. After a crash, the leadership ends within this time. */
 const TTL_S = 60;
@@ -26,8 +26,8 @@ function campaign(invocation: Invocation, name: string, proposal: string): Promi
     const election = new Election(context.client, name);
     const signal = context.interrupted;
     const leadership = await election.campaign(session, rawBytes(proposal), { signal });
-    warnOfLostKey(invocation.io, leadership);
-    await printAndHold(leadership.key, session, context, "elect: session expired");
+    warnOfLoss(invocation.io, leadership);
+    await printAndHold(leadership, context, "elect: session expired");
   });
 }
 

@@ -1,4 +1,6 @@
-import { NotOwnerError, Session } from "../../../client/index.ts";
+import { closeOwnSession } from "../../../client/concurrency/session.ts";
+import { ignoreLeaseNotFound } from "../../../client/errors.ts";
+import { EtcdError, GrpcCode, NotOwnerError, Session } from "../../../client/index.ts";
 import type { Client } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { errorText, withSession } from "../command/session.ts";
@@ -12,6 +14,12 @@ export interface Context {
   readonly printer: Printer;
   /** Aborted when the user wants to end the tool. */
   readonly interrupted: AbortSignal;
+}
+
+/** A lock or a leadership. Its signal aborts as soon as it may be lost. */
+interface Held {
+  readonly key: string;
+  readonly signal: AbortSignal;
 }
 
 /** Runs `work` with a client. Errors of the client end the tool. */
@@ -46,22 +54,24 @@ export function withOwner(
   return withContext(invocation, async (context, timeoutMs) => {
     invocation.io.protectRenewals?.();
     const session = await Session.open(context.client, { ttl, signal: context.interrupted });
-    session.lease.on("lost", ({ message }) =>
-      log(invocation.io, "warn", "the session was lost, along with its locks", { error: message }),
-    );
+    // A cluster that recovers gives a lost lease its full TTL again, which would block others.
+    const close = (): Promise<void> =>
+      session.lost === null ? session.close({ timeoutMs }) : closeOwnSession(session);
     try {
       await work(session, context);
-    } finally {
-      await session.close({ timeoutMs });
+    } catch (error) {
+      await close().catch(ignoreLeaseNotFound);
+      throw error;
     }
+    await close();
   });
 }
 
-/** Warns if the key of a lock or a leadership is lost while its session lives. */
-export function warnOfLostKey(io: Io, { signal }: { readonly signal: AbortSignal }): void {
+/** Logs why a lock or a leadership was lost. */
+export function warnOfLoss(io: Io, { signal }: Held): void {
   signal.addEventListener("abort", () => {
-    const reason: unknown = signal.reason;
-    if (!(reason instanceof NotOwnerError)) return;
+    const reason = signal.reason as Error;
+    if (reason instanceof EtcdError && reason.grpcCode === GrpcCode.canceled) return;
     log(io, "warn", "the key was lost, and another process can take its place", {
       error: reason.message,
     });
@@ -70,19 +80,15 @@ export function warnOfLostKey(io: Io, { signal }: { readonly signal: AbortSignal
 
 /**
  * Prints the owner key and waits for an interrupt.
- * @throws ToolError if the session is lost first.
+ * @throws ToolError if the key or its session is lost first.
  */
 export async function printAndHold(
-  key: string,
-  session: Session,
+  { key, signal }: Held,
   { client, printer, interrupted }: Context,
   whenLost: string,
 ): Promise<void> {
-  printer.get(await client.kv.range(key, { signal: interrupted }));
-  const interrupt = new Promise<void>((resolve) => {
-    interrupted.addEventListener("abort", () => resolve(), { once: true });
-    if (interrupted.aborted) resolve();
-  });
-  await Promise.race([interrupt, session.done]);
+  const over = AbortSignal.any([interrupted, signal]);
+  printer.get(await client.kv.range(key, { signal: over }));
+  if (!over.aborted) await new Promise((resolve) => over.addEventListener("abort", resolve));
   if (!interrupted.aborted) throw new ToolError(Exit.error, whenLost);
 }

@@ -63,7 +63,7 @@ test("lease keep-alive ends when the member wants a login that nobody gave", asy
   let out = "";
   const io = {
     out: (text: string) => (out += text),
-    err: () => {},
+    err: (text: string) => (out += text),
     env: {},
     sleep: () => Promise.reject(new Error("it goes on")),
     nowMs: () => 0,
@@ -72,9 +72,9 @@ test("lease keep-alive ends when the member wants a login that nobody gave", asy
   const { port } = server.address() as AddressInfo;
   assert.equal(
     await runCtl([`--endpoints=127.0.0.1:${port}`, "lease", "keep-alive", "5"], io, ""),
-    0,
+    2,
   );
-  assert.equal(out, "lease 0000000000000005 expired or revoked.\n");
+  assert.equal(out, "Error: etcdserver: user name is empty\n");
 });
 
 test("lease keep-alive ends when the last confirmed TTL has passed", async (t) => {
@@ -109,7 +109,7 @@ test("lease keep-alive ends when the last confirmed TTL has passed", async (t) =
   } as unknown as Io;
   const { port } = server.address() as AddressInfo;
   const args = [`--endpoints=127.0.0.1:${port}`, "--command-timeout=1m", "lease", "keep-alive"];
-  assert.equal(await runCtl([...args, "5"], io, ""), 0);
+  assert.equal(await runCtl([...args, "5"], io, ""), 2);
   assert.equal(nowMs, 600_000);
-  assert.match(out, /TTL\(600\)[^]*not renewed in time[^]*expired or revoked/);
+  assert.match(out, /TTL\(600\)[^]*Error: the lease was not renewed in time/);
 });

@@ -5,19 +5,13 @@ import { goQuote } from "../../../base/go/go-text.ts";
 import { saturated } from "../command/key-args.ts";
 import { errorText, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
-import { log } from "../log.ts";
 import { type LeasePrinter, newLeasePrinter } from "./lease-print.ts";
 
 const MS_PER_S = 1000;
 /** A lease is renewed three times within its time to live, as by etcdctl. */
 const RENEWALS_PER_TTL = 3;
-/**
- * After these errors later renewals would fail, too; etcdctl treats them as the end of the lease.
- */
-const REFUSALS: readonly string[] = [
-  ...["LeaseNotFound", "PermissionDenied"],
-  ...["UserEmpty", "InvalidAuthToken", "AuthOldRevision"],
-];
+/** After these errors, later renewals would fail too. */
+const REFUSALS = ["PermissionDenied", "UserEmpty", "InvalidAuthToken", "AuthOldRevision"];
 /** How long to wait after a failed renewal, ms. */
 const RETRY_MS = 500;
 /** The least time for the first renewal, whose TTL is still unknown, ms. As in etcd's client. */
@@ -113,7 +107,8 @@ async function runKeepAlive(invocation: Invocation): Promise<number> {
 
 /**
  * Renews the lease until it is gone, or may be gone. Scripts take the end of the command for the
- * end of the lease, so it does not outlast the last confirmed TTL.
+ * end of the lease, so it does not outlast the last confirmed TTL. It succeeds only if the cluster
+ * has reported the end of the lease.
  */
 async function keepAlive(id: bigint, work: Work, { io }: Invocation): Promise<void> {
   const { client, printer } = work;
@@ -130,12 +125,12 @@ async function keepAlive(id: bigint, work: Work, { io }: Invocation): Promise<vo
       waitMs = sentMs + (result.ttl * MS_PER_S) / RENEWALS_PER_TTL - io.nowMs();
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      if (REFUSALS.includes(error.code)) return printer.gone(id);
+      if (error.code === "LeaseNotFound") return printer.gone(id);
+      if (REFUSALS.includes(error.code)) throw error;
     }
     await io.sleep(Math.max(0, Math.min(waitMs, endMs - io.nowMs(), PAUSE_MAX_MS)));
   }
-  log(io, "warn", "the lease was not renewed in time, and may have expired");
-  printer.gone(id);
+  throw badConnection("the lease was not renewed in time, and may have expired");
 }
 
 /** The commands `lease grant`, `keep-alive`, `list`, `revoke` and `timetolive`. */
