@@ -40,6 +40,7 @@ class Server {
       "--listen=127.0.0.1:0",
       "--listen-manage=127.0.0.1:0",
       "--host-whitelist=metad.lan",
+      "--prefix=/",
     ];
     const program = spawnServer(["metad", `--endpoints=${endpoints.join()}`, ...listen, ...flags]);
     t.after(() => program.kill("SIGKILL"));

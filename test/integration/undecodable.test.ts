@@ -67,7 +67,7 @@ test("the tools refuse such paths and passwords, and accept those in UTF-8", OPT
     const ctl = [...program("ctl"), endpoints, "--dial-timeout=120s", "--command-timeout=120s"];
     const restore = [...program("utl"), "snapshot", "restore"];
     const listen = `--listen=127.0.0.1:${(await freePorts(1))[0]}`;
-    const proxy = [...program("server"), "metad", endpoints, listen];
+    const proxy = [...program("server"), "metad", "--prefix=/m", endpoints, listen];
     const run = (...words: string[]): Promise<string> => outputOf(bytesOf(dir), ...words);
     const good = bytesOf("你好\ufffd");
     assert.match(await run(...ctl, "snapshot", "save", good), /exit 0$/);

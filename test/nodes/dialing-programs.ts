@@ -23,7 +23,7 @@ export const DIALING_PROGRAMS: readonly string[] = [
   "skein grpc-proxy start --endpoints=URL --listen-addr=127.0.0.1:0",
   "skein v2-proxy --endpoints=URL --listen-addr=127.0.0.1:0",
   "skein consul --endpoints=URL --http-addr=127.0.0.1:0 --dns-addr=127.0.0.1:0 --node=one",
-  "skein metad --endpoints=URL --listen=127.0.0.1:0",
+  "skein metad --prefix=/ --endpoints=URL --listen=127.0.0.1:0",
   "skein zookeeper --endpoints=URL --listen-addr=127.0.0.1:0",
   "skein backup --endpoints=URL --to=backups",
   "skeinctl --endpoints=URL --dial-timeout=60s --command-timeout=60s get a",

@@ -40,7 +40,6 @@ const BY_COMMAND: readonly (readonly [commands: RegExp, names: string])[] = [
   // The empty value is not the default: it turns something off, or is the root of all keys.
   [/^skein backup/u, "status-key"],
   [/^skein consul/u, "dns-addr registry-prefix"],
-  [/^skein metad/u, "prefix"],
   [/^skein confd/u, "prefix endpoints"],
 ];
 

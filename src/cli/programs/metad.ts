@@ -32,7 +32,7 @@ export const COMMAND: ProgramCommand = {
     flag("listen-manage", "string", "127.0.0.1:9611", "address of the management API"),
     flag("host-whitelist", "strings", "", "host names that browsers may use, or *"),
     CORS_FLAG,
-    flag("prefix", "string", "/", "prefix of the metadata's keys; all of them are kept in memory"),
+    flag("prefix", "string", "", "prefix of the keys that metad serves and replaces (required)"),
     flag("group", "string", "default", "servers of one group share mappings and rules"),
     flag("xff", "bool", "false", "trust X-Forwarded-For; only if callers must pass a proxy"),
     ...CLIENT_FLAGS,
@@ -71,6 +71,12 @@ export const COMMAND: ProgramCommand = {
 };
 
 function settingsOf(flags: FlagSet) {
+  if (!flags.changed("prefix")) {
+    throw new UsageError(
+      "--prefix is required, because metad can delete every key below it. Give one such as " +
+        "/metadata, or / if no other program uses the cluster",
+    );
+  }
   const prefix = ["", ...parsePath(flags.text("prefix")), ""].join("/");
   const group = flags.text("group");
   if (prefix.startsWith(CONTROL_PREFIX)) {

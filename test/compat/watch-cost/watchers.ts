@@ -186,7 +186,12 @@ function untilStatus(url: string, status: number): Promise<void> {
 const metad: Start = async (server) => {
   await server.fill(PREFIX);
   const manage = await freeAddress();
-  server.skein("metad", `--listen=${await freeAddress()}`, `--listen-manage=${manage}`);
+  server.skein(
+    "metad",
+    "--prefix=/",
+    `--listen=${await freeAddress()}`,
+    `--listen-manage=${manage}`,
+  );
   await untilStatus(`http://${manage}/v1/data/big`, 200);
   await server.untilWatched();
   return { arrived: () => untilStatus(`http://${manage}/v1/data/big`, 404) };

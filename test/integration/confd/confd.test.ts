@@ -143,7 +143,9 @@ test("--backend metad renders /self, past a node that is down", async (t) => {
   const { client, endpoints } = await testMember(t);
   const { dir, read, own, confd } = confdir(t, '{{getv "/self/n/ip" "-"}}', 'keys = ["/self/n"]');
   const listeners = ["--listen", "127.0.0.1:0", "--listen-manage", `unix://${dir}/manage`];
-  const metad = own(spawnServer(["metad", "--endpoints", endpoints[0]!, ...listeners]));
+  const metad = own(
+    spawnServer(["metad", "--prefix=/", "--endpoints", endpoints[0]!, ...listeners]),
+  );
   const address = new URL(await listenerUrl(metad)).host;
   confd("-watch", "-backend", "metad", "-node", "127.0.0.1:1", "-node", address);
   await untilEqual(() => read("out"), "-");

@@ -90,6 +90,7 @@ async function refuseInMetad(t: TestContext, endpoints: string[]): Promise<void>
   const addresses = ["--listen=127.0.0.1:0", "--listen-manage=127.0.0.1:0"];
   const program = spawnServer([
     "metad",
+    "--prefix=/",
     `--endpoints=${endpoints[0]}`,
     "--user=root:pw",
     ...addresses,
