@@ -32,8 +32,8 @@ test("a key is put back if its value or lease differs, unless its old lease is g
   ] as const) {
     const store = new MemoryStore({ k: past }, { k: current });
     const kinds: string[] = [];
-    const plan = await store.plan({}, (change) => kinds.push(change.kind));
-    await store.plan({ isForeign: true }, (change) => kinds.push(change.kind));
+    const plan = await store.plan({ isForced: true }, (change) => kinds.push(change.kind));
+    await store.plan({ isForced: true, isForeign: true }, (change) => kinds.push(change.kind));
     assert.deepEqual(kinds, kind === null ? [] : [kind, foreign], `${past} and ${current}`);
     assert.equal(plan.leased, leased);
     assert.equal(plan.writes, Number(kind !== null && kind !== "leaseGone"));
@@ -44,6 +44,9 @@ test("a key is put back if its value or lease differs, unless its old lease is g
       leaseGone: 0,
       ...(kind && { [kind]: 1 }),
     });
+    const unforced = await store.plan();
+    assert.equal(unforced.notes.leftOut.length, leased, "only force takes a key from its lease");
+    assert.equal(unforced.writes, plan.writes - leased);
   }
 });
 

@@ -24,6 +24,11 @@ const CHANGE_BYTES = 256;
 /** The number of leases whose existence is remembered, in about a megabyte. */
 const KNOWN_LEASES_MAX = 10_000;
 
+const WRITTEN_SINCE =
+  "another client has written it since the undo. To discard that too, add --force";
+const HELD_BY_LEASE =
+  "a live lease holds it, so it may be a lock or a registration. To undo it anyway, add --force";
+
 /** The garbage collector acts within some tens of milliseconds, unless it is far behind. */
 const CONTROLLERS_DELAY_MS = 2000;
 
@@ -100,14 +105,12 @@ class Comparison {
       if (objects !== null) {
         if (this.#isFirstPass) objects.add(past, current);
       } else if (this.#keepsLaterWrite(past, current)) {
-        if (this.#isFirstPass) this.#leaveOut((past ?? current)!);
+        this.#leaveOut((past ?? current)!, WRITTEN_SINCE);
       } else if (!keepsExisting || current === undefined) {
-        yield {
-          kind: await this.#kindOf(past, current),
-          key: (past ?? current)!.key,
-          past,
-          current,
-        };
+        const kind = await this.#kindOf(past, current);
+        const change = { kind, key: (past ?? current)!.key, past, current };
+        if (this.#keepsLease(change)) this.#leaveOut(current!, HELD_BY_LEASE);
+        else yield change;
       }
     }
     if (this.#objects !== undefined && this.#isFirstPass) {
@@ -126,8 +129,15 @@ class Comparison {
     return laterWriteOf((past ?? current)!.key, current) !== null;
   }
 
-  #leaveOut(kv: Kv): void {
-    const reason = "another client has written it since the undo. To discard that too, add --force";
+  /** True if the change could break a lock. A take-back removes only what an undo has written. */
+  #keepsLease(change: Change): boolean {
+    const { goal, isForced = false } = this.#options;
+    if (isForced || goal === "takeBack" || change.kind === "leaseGone") return false;
+    return takesFromLease(change);
+  }
+
+  #leaveOut(kv: Kv, reason: string): void {
+    if (!this.#isFirstPass) return;
     // Without the values, the notes stay small also for a large range.
     this.notes.leftOut.push({ kv: { ...kv, value: "" }, reason });
   }

@@ -19,7 +19,7 @@ export interface Change extends Write {
   readonly isDependent?: boolean;
 }
 
-/** A key that the undo does not put back. Except in a take-back, it is a Kubernetes object. */
+/** A key that the undo does not put back. A plain key has no value here. */
 export interface LeftOut {
   readonly kv: Kv;
   /** A clause, such as "its volume data was deleted". Sentences with a remedy may follow it. */
@@ -77,7 +77,7 @@ export interface UndoOptions extends Selection {
   readonly onlyCreates?: boolean;
   /** The API server's --etcd-prefix, with a slash at its end. Objects show other prefixes. */
   readonly registryPrefix?: ByteString | undefined;
-  /** Writes the objects that the checks would leave out. */
+  /** Writes the keys and objects that the checks would leave out. */
   readonly isForced?: boolean;
   /** Gives Kubernetes' controllers time to act on the writes. Tests replace it. */
   readonly awaitControllers?: (() => Promise<void>) | undefined;

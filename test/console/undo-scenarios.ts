@@ -38,6 +38,8 @@ async function undoPrefix(world: World): Promise<void> {
   await see(page, "154 deletions found");
   await lookTwice(world, page, "deleted-keys");
   await press(page, "Undo prefix to before this", "app/raced");
+  await see(page, "A live lease holds it");
+  await press(page, "Preview with --force");
   await see(page, "152 to create, 1 to update, 1 to delete. Skipping 1 key whose lease is gone.");
   await see(page, "Too large for one transaction");
   await see(page, "This takes 1 key from a live lease");

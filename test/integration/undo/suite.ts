@@ -107,6 +107,9 @@ class Round {
       ) {
         assert.deepEqual(is, was, `${name} was written without its lease`);
         if (reported) assert.match(reason, /lease/, `${name} is not reported`);
+      } else if (was?.lease && was.lease !== wanted?.lease) {
+        assert.deepEqual(is, was, `${name} was taken from its lease`);
+        if (reported) assert.match(reason, /live lease/, `${name} is not reported`);
       } else if (reported || content(is) !== content(was)) {
         assert.equal(content(is), content(wanted), `${name} is not put back`);
         assert.equal(reason, "", `${name} is not put back`);
@@ -140,6 +143,7 @@ class Round {
       { store: { ...real, txn }, keys, past, signal: stop.signal },
       () => {},
     );
+    for (const { kv, reason } of plan.notes.leftOut) reported.set(kv.key, reason);
     const { written, uncertain, error } = await applyUndo(plan, {
       onStart: () => {},
       onProgress: () => prng.chance(0.1) && stop.abort(lost),
@@ -170,9 +174,14 @@ class Round {
       ...flags,
     ];
     const { code, text } = await ctl(endpoint, args, { answer });
-    const reported = [...text.matchAll(/^! (\S+) skipped: (.*)/gm)].map(([, hex, reason]) => {
-      return [Buffer.from(hex!.replaceAll("\\x", ""), "hex").toString("latin1"), reason!] as const;
-    });
+    const reported = [...text.matchAll(/^! (\S+) (?:skipped|is left out): (.*)/gm)].map(
+      ([, hex, reason]) => {
+        return [
+          Buffer.from(hex!.replaceAll("\\x", ""), "hex").toString("latin1"),
+          reason!,
+        ] as const;
+      },
+    );
     assert.equal(code, reported.length > 0 ? 6 : 0, text);
     await this.#check(before, goal, new Map(reported));
     if (confirmed && this.#prng.chance(0.5)) await this.#takeBack(endpoint, text, confirmed);

@@ -75,10 +75,12 @@ test("the question names the endpoint that would get the writes", async (t) => {
   assert.ok(text.includes(`Apply these changes to ${endpoints[0]}? [y/N]`), text);
 });
 
-test("the preview warns of keys with a live lease, and of a forgotten --prefix", async (t) => {
+test("a held lock is left out, and the preview warns of a forgotten --prefix", async (t) => {
   const { client, expect } = await afterMistake(t);
   for (const key of ["p/b", "p/lock/7"]) await client.kv.put(key, "", { lease: 7n });
-  await expect(`${UNDO} --dry-run`, 0, /takes 1 key from a live lease/);
+  await expect(`${UNDO} --yes`, 6, /! p\/lock\/7 is left out: a live lease holds it/);
+  assert.deepEqual(await client.kv.getAllText("p/"), { "p/a": "v", "p/b": "v", "p/lock/7": "" });
+  await expect(`${UNDO} --dry-run --force`, 0, /takes 1 key from a live lease/);
   await expect("undo p/ --to-revision 3", 0, /Nothing to undo.*add --prefix/);
 });
 
@@ -126,7 +128,7 @@ test("access to the prefix is enough, and a delete denial stops the undo", async
   ];
   for (const line of setup) await expect(line, 0, /./);
   await expect(`${UNDO} --user u:x --yes`, 0, /Put back 2 keys/);
-  const back = "undo --prefix p/ --to-revision 4 --user u:x --yes";
+  const back = "undo --prefix p/ --to-revision 4 --user u:x --yes --force";
   await expect(back, 1, /Stopped after 0 keys\.\n.*permission denied/);
 });
 

@@ -3,7 +3,7 @@
 import { tmpdir } from "node:os";
 import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
 import { compareBytes } from "../../../base/text.ts";
-import { choose, recordsRevision } from "../../../offline/backup/restore.ts";
+import { choose, hasDoubtfulTimes, recordsRevision } from "../../../offline/backup/restore.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
 import { parseTime } from "../../../offline/backup/times.ts";
 import { Creations } from "../../../offline/creations.ts";
@@ -79,6 +79,12 @@ export async function openBackupKeys(
     : goalOf(invocation.flags, world.clock.wallMs());
   const { repository, backups, newestHistory } = await openSource(invocation);
   const backup = chosen?.backup ?? chooseForReading(backups, goal);
+  if (goal.timeMs !== Infinity && hasDoubtfulTimes(backups, backup, goal, world.clock.wallMs())) {
+    throw new BackupError(
+      "a clock is or was wrong, so --to-time could select the wrong state. Find the revision " +
+        "with skeinctl changes --from, and give it as --to-revision",
+    );
+  }
   using made = new Creations(world);
   const path = `${made.scratch(`${textFlag(invocation.flags, "temp-dir") || tmpdir()}/skein-`)}/db`;
   const progress = newProgress(world);
