@@ -67,8 +67,9 @@ async function run(context: ProgramContext, flags: FlagSet): Promise<void> {
   problem = () => service.monitor.problem(Date.now());
   const { target, isEncrypted } = repository;
   logger.log("info", "backing up", { target: target.location, encrypted: isEncrypted });
-  void context.serve();
-  await service.run(context.signal);
+  const ready = Promise.withResolvers<void>();
+  void context.serve(ready.promise);
+  await service.run(context.signal, ready.resolve);
 }
 
 function settingsOf(flags: FlagSet) {

@@ -50,14 +50,15 @@ export interface ProgramContext {
   readonly signal: AbortSignal;
   /** Registers a step of the shutdown. Steps run one at a time, the last registered first. */
   onStop(step: () => void | Promise<void>): void;
-  /** Tells the supervisor that the tool is ready. Resolves when `signal` is aborted. */
-  serve(): Promise<void>;
+  /** Tells the supervisor when the tool is `ready`. Resolves when `signal` is aborted. */
+  serve(ready?: Promise<void>): Promise<void>;
 }
 
 /**
  * Runs `main`, then the shutdown steps. A server sets itself up and ends with `await serve()`; a
  * job does its work and may return an exit code. After a signal, `main` should return soon, and the
- * process then ends by that signal. etcdctl's variables in `env` complete the connection flags.
+ * process then ends by that signal, unless the `main` of a server throws a ToolError or hangs.
+ * etcdctl's variables in `env` complete the connection flags.
  * @returns the exit code. @throws ToolError, UsageError from `main`; other errors are bugs.
  */
 export async function runUntilSignal(
@@ -78,12 +79,13 @@ export async function runUntilSignal(
   const stopping = new AbortController();
   const stopped = new Promise((resolve) => stopping.signal.addEventListener("abort", resolve));
   let hasServed = false;
+  let hasReturned = false;
   let end: (() => void) | undefined;
   void nextStopSignal().then((signal) => {
     logger.log("info", "received signal; shutting down", { signal });
     // An interrupted job must not exit with 0, as a server does that is process 1.
     end = () => (hasServed ? exitWithSignal(signal) : endBySignal(signal));
-    setTimeout(end, STOP_TIMEOUT_MS);
+    setTimeout(() => (hasServed && !hasReturned ? giveUp(logger) : end?.()), STOP_TIMEOUT_MS);
     stopping.abort();
   });
   const platform = openPlatform(flags, logger);
@@ -100,16 +102,18 @@ export async function runUntilSignal(
       pages: { origins: list("cors"), hosts: list("host-whitelist") },
       signal: stopping.signal,
       onStop: (step) => void steps.unshift(step),
-      serve: async () => {
+      serve: async (ready = Promise.resolve()) => {
         hasServed = true;
-        notifyReady(logger);
+        void ready.then(() => notifyReady(logger));
         await stopped;
       },
     });
+    hasReturned = true;
     return code ?? Exit.ok;
   } catch (error) {
-    // An operation that the signal interrupted is not a failure.
-    if (stopping.signal.aborted) return Exit.ok;
+    // An operation that the signal interrupted is not a failure, but a failed shutdown is one.
+    if (hasServed && error instanceof ToolError) end = undefined;
+    else if (stopping.signal.aborted) return Exit.ok;
     if (error instanceof ToolError || error instanceof UsageError) throw error;
     return crash(error);
   } finally {
@@ -119,6 +123,12 @@ export async function runUntilSignal(
     await logger.close();
     end?.();
   }
+}
+
+function giveUp(logger: NodeLogger): never {
+  logger.fatal("the shutdown has timed out, and the last work is unfinished", {});
+  logger.flush();
+  exitProcess(Exit.error);
 }
 
 function hasFlag(flags: FlagSet, name: string): boolean {

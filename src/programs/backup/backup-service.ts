@@ -13,7 +13,7 @@ import {
 import { CatalogWriter } from "./catalog-writer.ts";
 import { addAnchor, relationAt, relationOf, relationUpTo } from "./history.ts";
 import type { Member, Members, Session } from "./members.ts";
-import { Monitor, type MonitorOptions, type Operation } from "./monitor.ts";
+import { LOGIN_REMEDY, Monitor, type MonitorOptions, type Operation } from "./monitor.ts";
 import { Recorder } from "./recorder.ts";
 import { CATALOG, type Repository } from "./repository.ts";
 import {
@@ -25,7 +25,7 @@ import {
   type OpenSnapshot,
   storeSnapshot,
 } from "./snapshot.ts";
-import { LOST_TARGET_REMEDY, TargetError } from "./target.ts";
+import { BackupError, LOST_TARGET_REMEDY, TargetError } from "./target.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** How often the status key is written. Each write adds a revision to the cluster. */
@@ -34,6 +34,8 @@ const STATUS_INTERVAL_MS = 60_000;
 const HEALTH_INTERVAL_MS = 5000;
 /** How often all endpoints are asked for their cluster id. */
 const SURVEY_INTERVAL_MS = 5000;
+/** How often a backup that is starting checks whether it is ready. */
+const READY_POLL_MS = 50;
 /** The target is checked after this many flush intervals, for each page of an S3 listing. */
 const CHECK_FLUSHES = 3;
 const LISTING_PAGE_FILES = 1000;
@@ -119,10 +121,12 @@ export class BackupService {
   }
 
   /**
-   * Runs until `signal` is aborted, and then stores the changes that it has received.
-   * @throws BackupError if another process takes over the target.
+   * Runs until `signal` is aborted, and then stores the changes that it has received. Calls
+   * `onReady` once a backup can be restored and is being extended.
+   * @throws BackupError if the cluster refuses the user at startup, if another process takes over
+   * the target, or if the last changes cannot be stored.
    */
-  async run(signal: AbortSignal): Promise<void> {
+  async run(signal: AbortSignal, onReady = (): void => {}): Promise<void> {
     const stop = (): void => this.#stopping.abort();
     signal.addEventListener("abort", stop);
     if (signal.aborted) stop();
@@ -146,11 +150,30 @@ export class BackupService {
       this.#watchTarget(),
       this.#watchEndpoints(),
       this.#reportStatus(),
+      this.#awaitReady(onReady),
     ];
     await Promise.all(loops.map((loop) => loop.catch(this.#fail)));
     clearInterval(logging);
     await Promise.all([...this.#recordings].map(({ ended }) => ended));
     if (this.#fatal !== null) throw this.#fatal.error;
+    const error = this.#current?.recorder.storeError;
+    if (error) throw new BackupError(`the last changes were not stored: ${error.message}`);
+  }
+
+  /** Waits for a cluster that is down, but not if it refuses the user. @throws BackupError */
+  async #awaitReady(onReady: () => void): Promise<void> {
+    const { signal } = this.#stopping;
+    const { refusals } = this.monitor;
+    while (!signal.aborted) {
+      const recorder = this.#current?.recorder;
+      const isListed = recorder?.backup.id === this.#catalog.saved?.id && this.#gap === null;
+      if (isListed && recorder?.problem === null) return onReady();
+      // A single refusal may come from a wrong endpoint.
+      if (2 * refusals.size > this.#options.members.count) {
+        throw new BackupError(`${refusals.values().next().value}. ${LOGIN_REMEDY}`);
+      }
+      await pause(READY_POLL_MS, signal);
+    }
   }
 
   readonly #fail = (error: unknown): void => {

@@ -6,10 +6,10 @@ import {
   randomId,
   retained,
 } from "./catalog.ts";
-import { DamagedBackupError, ifDamaged } from "./envelope.ts";
+import { DamagedBackupError, ifDamaged, isSealed } from "./envelope.ts";
 import { recoverBackups, withUnlisted } from "./recovery.ts";
 import { CATALOG, CATALOG_COPY, type Repository } from "./repository.ts";
-import { BackupError, LOST_TARGET_REMEDY, TargetError } from "./target.ts";
+import { BackupError, LOST_TARGET_REMEDY, type Target, TargetError } from "./target.ts";
 
 /** How old the catalog's copy may get. */
 const COPY_INTERVAL_MS = 60_000;
@@ -55,6 +55,7 @@ export class CatalogWriter {
       writer.backups = await recoverBackups(repository);
       writer.isRebuilt = true;
     }
+    if (writer.backups.length === 0) await refuseForeignCatalog(repository.target);
     for (const id of await repository.backupFolders()) {
       if (!writer.backups.some((each) => each.id === id)) writer.#dropped.add(id);
     }
@@ -94,7 +95,8 @@ export class CatalogWriter {
       const manifest = await target.get(manifestFile({ id }));
       if (manifest !== null && !this.#dropped.has(id)) continue;
       // Another program may name its folders by a time and a hash too.
-      if ((await target.files(id)).every(isBackupFile)) unfinished.push(id);
+      if ((await target.files(id, { includesEmpty: true })).every(isBackupFile))
+        unfinished.push(id);
     }
     // All folders seem to be deleted while a mount is gone.
     if (saved === null || !folders.includes(saved.id)) return unfinished;
@@ -170,5 +172,17 @@ export class CatalogWriter {
     if (!isCopyDue) return;
     await this.#repository.write(CATALOG_COPY, content);
     this.#copiedMs = nowMs;
+  }
+}
+
+/** Without backups, only its format shows that a catalog is ours. @throws BackupError */
+async function refuseForeignCatalog(target: Target): Promise<void> {
+  for (const name of [CATALOG, CATALOG_COPY]) {
+    const file = await target.get(name);
+    if (file === null || isSealed(file)) continue;
+    throw new BackupError(
+      `${target.location} has a file ${name} that skein backup did not write, and would replace; ` +
+        "move it away, or give --to an empty directory",
+    );
   }
 }

@@ -66,14 +66,14 @@ export class DirectoryTarget implements Target {
     });
   }
 
-  files(folder: string): Promise<string[]> {
+  files(folder: string, { includesEmpty = false } = {}): Promise<string[]> {
     return withTargetErrors(async () => {
       const names = await readdir(this.#path(folder)).catch(on("ENOENT", []));
       const files: string[] = [];
       // No file is written empty, so an empty one is lost, as is the file of a dangling link.
       for (const name of names.map((each) => `${folder}/${each}`)) {
         const found = await stat(this.#path(name)).catch(on("ENOENT", null));
-        if (found !== null && found.size > 0) files.push(name);
+        if (includesEmpty || (found !== null && found.size > 0)) files.push(name);
       }
       return files;
     });

@@ -68,6 +68,11 @@ export async function unseal(name: string, file: Uint8Array, keys: BackupKeys): 
   return promisify(zstdDecompress)(body);
 }
 
+/** True if the file begins as a result of `seal` does. The rest may be damaged. */
+export function isSealed(file: Uint8Array): boolean {
+  return MAGIC.equals(file.subarray(0, MAGIC.length));
+}
+
 /** The id of the key that a sealed file needs; null if it is not encrypted. */
 export function keyIdOf(file: Uint8Array): string | null {
   if (file[MAGIC.length] !== ENCRYPTED) return null;

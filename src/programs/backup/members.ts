@@ -66,6 +66,11 @@ export class Members {
     this.#probeTimeoutMs = probeTimeoutMs;
   }
 
+  /** The number of endpoints. */
+  get count(): number {
+    return this.#members.length;
+  }
+
   /** The members of the cluster, beginning with the one that has last made progress. */
   inTurn(): Member[] {
     const all = [

@@ -12,6 +12,8 @@ const INTERVALS_MAX = 2;
 const WARNING_INTERVAL_MS = 30_000;
 const OPERATIONS = ["stream", "store", "snapshot", "hash", "retention", "status"] as const;
 const LOGIN_ERRORS = ["AuthFailed", "PermissionDenied", "UserEmpty"];
+/** What to do if the cluster refuses the backup's user. */
+export const LOGIN_REMEDY = "Give --user a user with the root role, and its password.";
 
 /** What can fail; a label of `skein_backup_failures_total`. */
 export type Operation = (typeof OPERATIONS)[number];
@@ -31,6 +33,8 @@ export class Monitor {
   storeFailures = 0;
   /** The id of a backup that is known not to be restorable, or null. */
   unrestorableId: string | null = null;
+  /** The last error of each endpoint that has refused the login or the user's permissions. */
+  readonly refusals = new Map<string, string>();
   readonly #options: MonitorOptions;
   readonly #newest: () => Backup | null;
   readonly #failures: Labelled<Counter>;
@@ -84,6 +88,7 @@ export class Monitor {
   failed(operation: Operation, error: Error, endpoint?: string): void {
     const fields = { operation, endpoint, error: error.message, remedy: remedyFor(error) };
     this.#failures.with(operation).add(1);
+    if (isRefusal(error) && endpoint !== undefined) this.refusals.set(endpoint, error.message);
     if (operation === "store") this.storeFailures += 1;
     this.#lastFailure = `; the last failure was: ${error.message}`;
     this.#options.logger.log("warn", "a backup operation failed; it will be repeated", fields);
@@ -130,9 +135,12 @@ export class Monitor {
   }
 }
 
+function isRefusal(error: Error): boolean {
+  return error instanceof EtcdError && LOGIN_ERRORS.includes(error.code);
+}
+
 function remedyFor(error: Error): string | undefined {
-  if (error instanceof EtcdError && LOGIN_ERRORS.includes(error.code))
-    return "Give --user a user with the root role.";
+  if (isRefusal(error)) return LOGIN_REMEDY;
   if (!error.message.includes("EROFS")) return undefined;
   return "Make the target writable. Under systemd, allow its directory with ReadWritePaths.";
 }

@@ -40,6 +40,8 @@ export class Recorder {
   readonly backup: Backup;
   /** Why no member can continue the stream; null until that happens. */
   gap: string | null = null;
+  /** Why the last write to the target has failed; null once a flush has succeeded. */
+  storeError: TargetError | null = null;
   readonly #options: RecorderOptions;
   readonly #stopping = new AbortController();
   readonly #flushDue = new Wakeup();
@@ -54,7 +56,6 @@ export class Recorder {
   #isReading = true;
   /** False until a member confirms the stream, at the start and after all members have failed. */
   #isFollowing = false;
-  #isStoreFailing = false;
   #failedMember: Member | null = null;
   /** When the last confirmation arrived, and the same for what is stored; monotonic. */
   #confirmedMs = performance.now();
@@ -106,7 +107,7 @@ export class Recorder {
 
   /** Why new changes are not being stored, or null. */
   get problem(): string | null {
-    if (this.#isStoreFailing) return "the target cannot be written";
+    if (this.storeError !== null) return "the target cannot be written";
     if (!this.#isFollowing) return "no member has confirmed that the backup has all changes";
     const lagMs = performance.now() - this.#storedMs;
     if (lagMs <= this.#options.flushIntervalMs + STALL_MS) return null;
@@ -228,7 +229,7 @@ export class Recorder {
         const confirmedMs = this.#confirmedMs;
         await this.#flush(isLast);
         this.#storedMs = confirmedMs;
-        this.#isStoreFailing = false;
+        this.storeError = null;
       }
     } catch (error) {
       // Only after `stop`. The next process receives these changes again.
@@ -270,7 +271,7 @@ export class Recorder {
         return await write();
       } catch (error) {
         if (!(error instanceof TargetError)) throw error;
-        this.#isStoreFailing = true;
+        this.storeError = error;
         this.#options.monitor.failed("store", error);
         if (signal.aborted) throw error;
         await pause(backoffMs("stream", failures), signal);

@@ -11,7 +11,7 @@ export interface Target {
   /** The names of the folders in the root. */
   folders(): Promise<string[]>;
   /** The files in a folder, as `folder/file`; none if it does not exist. It may omit empty ones. */
-  files(folder: string): Promise<string[]>;
+  files(folder: string, options?: { readonly includesEmpty: boolean }): Promise<string[]>;
   removeFolder(folder: string): Promise<void>;
 }
 
