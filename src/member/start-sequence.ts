@@ -163,7 +163,7 @@ export class StartSequence {
     marks.clear("force-refused");
     // After a restart within the process, the flag may still be on its command line.
     if (!config.forceNewCluster && config.isRestart !== true) marks.clear("forced");
-    noteWalPlace(platform.disk, config);
+    noteWalPlace(platform.disk, config, host.replica.start.memberId);
     // A member with bad data must not vote. A forced start has no peers to compare with.
     // The flag forces nothing on an empty directory, which may be a volume that is not mounted.
     const { start, group } = host.replica;

@@ -104,7 +104,7 @@ test("files that do not match after a change of --wal-dir are not damaged", () =
     [separate, config],
     [config, separate],
   ] as const) {
-    noteWalPlace(disk, before);
+    noteWalPlace(disk, before, 1n);
     assert.equal(unlessMisplaced(disk, before, DAMAGE), DAMAGE);
     assert.ok(unlessMisplaced(disk, changed, DAMAGE) instanceof MissingDataError);
     assert.equal(unlessMisplaced(disk, changed, other), other);

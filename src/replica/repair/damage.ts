@@ -19,6 +19,7 @@ import {
 } from "../start-error.ts";
 import { makeDurableDirectory } from "../storage/directories.ts";
 import { RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
+import { walOwnerOf, walOwnerText } from "../../storage/wal-owner.ts";
 import { Marks } from "./marks.ts";
 import { quorumOf } from "./member-hashes.ts";
 
@@ -122,13 +123,15 @@ function hasSeparateWal({ dataDir, walDir }: MemberConfig): boolean {
 }
 
 /**
- * Records whether the WAL is in a separate directory. Call it after the database and the WAL have
- * been opened together. @throws DiskError.
+ * Records whether the WAL is in a separate directory, and whose it is. Call it after the database
+ * and the WAL have been opened together. @throws DiskError.
  */
-export function noteWalPlace(disk: Disk, config: MemberConfig): void {
+export function noteWalPlace(disk: Disk, config: MemberConfig, memberId: bigint): void {
   const marks = new Marks(disk, config.dataDir);
   if (!hasSeparateWal(config)) marks.clear("separate-wal");
-  else if (!marks.has("separate-wal")) marks.set("separate-wal");
+  else if (walOwnerOf(disk, config.dataDir) !== memberId) {
+    marks.set("separate-wal", walOwnerText(memberId));
+  }
 }
 
 /**

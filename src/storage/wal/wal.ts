@@ -4,7 +4,7 @@ import { DAMAGED_FILE_REMEDY } from "../damage-remedy.ts";
 import { PayloadError, decodeMetadataFields } from "./codec.ts";
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import { contentFrom, scanLog, validOf } from "./content.ts";
-import type { SegmentName } from "./format.ts";
+import { RecordType, type SegmentName } from "./format.ts";
 import { RecordReader } from "./record-reader.ts";
 import type { ReadableSegment } from "./record-reader.ts";
 import { rewriteRange } from "./repair.ts";
@@ -25,6 +25,16 @@ export type WalLocation = Pick<WalOptions, "disk" | "dir">;
 /** True when `dir` holds a segment: the member restarts instead of bootstrapping. */
 export function walExists(place: WalLocation): boolean {
   return listSegments(place.disk, place.dir).length > 0;
+}
+
+/** The id of the member that has written the newest segment. @throws WalError, DiskError. */
+export function readWalMemberId(place: WalLocation): bigint {
+  return withReader(place, listSegments(place.disk, place.dir).slice(-1), (reader) => {
+    while (inOneGo(retrying(() => reader.next()))) {
+      if (reader.type === RecordType.metadata) return decodeMetadata(reader.data).nodeId;
+    }
+    throw reader.refuse("corrupt", "no metadata record");
+  });
 }
 
 /**

@@ -1,5 +1,7 @@
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { EtcdError } from "../../../client/index.ts";
+import type { Io } from "../io.ts";
+import { log } from "../log.ts";
 import type { Session } from "./session.ts";
 
 /** How long the other endpoints may take after the first has answered, in ms. */
@@ -10,7 +12,7 @@ const GRACE_MS = 1000;
  * use only these: with a wrong endpoint, it would read from one cluster and write to another.
  * @throws ToolError if two clusters answer; EtcdError if no endpoint does.
  */
-export async function endpointsOfOneCluster(session: Session): Promise<readonly string[]> {
+export async function endpointsOfOneCluster(session: Session, io: Io): Promise<readonly string[]> {
   const { endpoints, timeoutMs } = session;
   if (endpoints.length === 1) return endpoints;
   const late = new AbortController();
@@ -25,6 +27,8 @@ export async function endpointsOfOneCluster(session: Session): Promise<readonly 
     } catch (error) {
       if (error instanceof EtcdError) return error;
       throw error;
+    } finally {
+      client.close();
     }
   };
   const answers = await Promise.all(endpoints.map(ask)).finally(() => clearTimeout(timer));
@@ -34,7 +38,12 @@ export async function endpointsOfOneCluster(session: Session): Promise<readonly 
   );
   const [only, ...others] = byCluster.values();
   if (only === undefined) throw answers[0];
-  if (others.length === 0) return only;
+  if (others.length === 0) {
+    for (const endpoint of endpoints.filter((each) => !only.includes(each))) {
+      log(io, "warn", "not using an endpoint that has not shown its cluster id", { endpoint });
+    }
+    return only;
+  }
   const lists = [...byCluster].map(([id, list]) => `${list.join(",")} of ${id.toString(16)}`);
   throw new ToolError(
     Exit.error,

@@ -1,6 +1,7 @@
 import { fromByteString, toByteString } from "../../../base/text.ts";
 import { EtcdError } from "../../../client/index.ts";
 import { FROM_FLAGS } from "../changes/from-backup.ts";
+import { endpointsOfOneCluster } from "../command/one-cluster.ts";
 import { type Session, withErrorTexts, withSession } from "../command/session.ts";
 import { connectionFlags, METRICS_FLAG, newExaminer } from "../doctor/connection.ts";
 import type { Command, Invocation } from "../io.ts";
@@ -17,6 +18,11 @@ async function runConsole(invocation: Invocation): Promise<number> {
     const { file } = session;
     const snapshot = file && (await import("../doctor/file.ts")).examineFile(file, io);
     if (snapshot === undefined) await checkConnection(session);
+    const endpoints = await endpointsOfOneCluster(session, io).catch((error: unknown) => {
+      // Members that want a login show no cluster id. The page then asks for one.
+      if (error instanceof EtcdError) return session.endpoints;
+      throw error;
+    });
     // `skeinctl help` loads this file, and should not load a server.
     const { serveConsole } = await import("../../programs/console.ts");
     const timeoutMs = Math.min(session.timeoutMs, EXAMINE_TIMEOUT_MS);
@@ -24,7 +30,7 @@ async function runConsole(invocation: Invocation): Promise<number> {
     return await serveConsole({
       examiner,
       connection: connectionFlags(invocation, "another"),
-      client: session.clientOptions,
+      client: { ...session.clientOptions, endpoints: endpoints.map(fromByteString) },
       listenAddress: fromByteString(flags.text("listen-addr")),
       isReadOnly: flags.flag("read-only"),
       snapshot,

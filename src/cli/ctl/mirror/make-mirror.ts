@@ -3,6 +3,7 @@ import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { saturated } from "../command/key-args.ts";
 import { rawBytes } from "../../../base/text.ts";
+import { endpointsOfOneCluster } from "../command/one-cluster.ts";
 import { errorText, logConnectionErrors, withSession } from "../command/session.ts";
 import { DESTINATION_FLAGS, destinationClient } from "../destination.ts";
 import type { Command, Invocation, Io } from "../io.ts";
@@ -76,7 +77,8 @@ function runMirror(invocation: Invocation): Promise<number> {
   };
   const txnOpsMax = Math.max(1, saturated(flags.number("max-txn-ops")));
   const startRevision = saturated(flags.number("rev"));
-  return withSession(invocation, async ({ client, timeoutMs }) => {
+  return withSession(invocation, async (session) => {
+    const { timeoutMs } = session;
     // With a time limit, a destination that takes a write and hangs ends the mirror.
     const to = await destinationClient(invocation, [endpoint], { timeoutMs });
     const awaitDestination = (error: Error): Promise<void> => {
@@ -85,7 +87,8 @@ function runMirror(invocation: Invocation): Promise<number> {
     };
     let copier: Copier | null = null;
     try {
-      copier = new Copier({ ...prefixes, txnOpsMax, from: await client(), to, awaitDestination });
+      const from = await session.client(await endpointsOfOneCluster(session, io));
+      copier = new Copier({ ...prefixes, txnOpsMax, from, to, awaitDestination });
       void report(copier, io);
       await copier.follow(startRevision > 0 ? startRevision : (await copyFirst(copier, flags)) + 1);
     } catch (error) {

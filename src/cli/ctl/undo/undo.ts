@@ -161,7 +161,7 @@ async function show(
   signal: AbortSignal,
 ): Promise<Previewed> {
   const { timeoutMs } = session;
-  const client = await session.client(await endpointsOfOneCluster(session));
+  const client = await session.client(await endpointsOfOneCluster(session, io));
   const store = clientStore(client, timeoutMs);
   let warnings = "";
   const warn = (text: string): void => void (warnings += `Warning: ${text}\n`);
@@ -283,7 +283,7 @@ export const UNDO: Command = {
       name: "force",
       type: "bool",
       fallback: "false",
-      usage: "also write the Kubernetes objects that the checks leave out",
+      usage: "also write the leased keys and Kubernetes objects that the checks leave out",
     },
     ...NAMESPACE_FLAGS,
     ...FROM_FLAGS,

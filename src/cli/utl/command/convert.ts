@@ -5,12 +5,14 @@ import { resolved } from "../../../offline/creations.ts";
 import { newProgress, type World } from "../../../offline/world.ts";
 import { type Conversion, convertMember } from "../../../storage/encryption/convert.ts";
 import { databasePathOf } from "../../../storage/encryption/directory.ts";
+import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
 import type { MasterKeys } from "../../../storage/encryption/header.ts";
 import { listOwnFiles } from "../../../storage/encryption/own-files.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { masterKeysOf } from "../keys.ts";
 import { refuseRootForOtherOwner } from "../other-owner.ts";
+import { refuseOtherWal } from "../other-wal.ts";
 import { logInfo } from "../log.ts";
 import { lockFile } from "../../../offline/open-database.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
@@ -63,6 +65,8 @@ async function run(direction: Conversion["direction"], { flags, world }: Invocat
   const lock = await lockFile(world, { path, timeoutMs: flags.durationMs("timeout"), write: true });
   const progress = newProgress(world);
   try {
+    const readable = new EncryptedDisk(world.disk, keys, { readsPlainFiles: true });
+    refuseOtherWal(readable, { dataDir, walDir });
     const files = convertMember({
       disk: world.disk,
       keys,

@@ -10,6 +10,10 @@ import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { fromByteString } from "../../../base/text.ts";
 import { openLocked, warnOfChecksums } from "../../../offline/open-database.ts";
 import type { Command, Invocation } from "../invocation.ts";
+import { refuseOtherWal } from "../other-wal.ts";
+
+/** The exit code if the snapshot is written, but known to lack something. */
+const EXIT_LEFT_OUT = 6;
 
 const FLAGS: readonly FlagSpec[] = [
   {
@@ -159,6 +163,7 @@ async function run(invocation: Invocation): Promise<number> {
       timeoutMs: flags.durationMs("timeout"),
     };
     cleanup.adopt(await openLocked(world, lock), (file) => disk.closeSync(file));
+    refuseOtherWal(disk, member);
     warnOfChecksums(world, databasePathOf(disk, member));
   }
   const scratchDir = cleanup.use(new Creations(world)).scratch(`${path}.part-`);
@@ -168,12 +173,13 @@ async function run(invocation: Invocation): Promise<number> {
   for (const { dataDir, name, revision } of exported.sources) {
     world.out(`  ${dataDir}: member ${name}, revision ${revision}\n`);
   }
-  for (const line of gapsOf(exported)) world.out(`${line}\n`);
+  const gaps = gapsOf(exported);
+  for (const line of gaps) world.out(`${line}\n`);
   const rules = exported.rules.map(
     ({ prefix, segments }) => `${Buffer.from(prefix).toString()}=${segments}`,
   );
   if (rules.length > 0) world.out(`The cluster's routing rules: --shard-rule ${rules.join()}\n`);
-  return Exit.ok;
+  return gaps.some((line) => line.startsWith("Missing:")) ? EXIT_LEFT_OUT : Exit.ok;
 }
 
 /** The command `shard export --data-dir DIR FILE`, which etcdutl does not have. */

@@ -61,8 +61,10 @@ export async function exportFrom(files: Files, dirs: readonly string[], ...flags
   const code = await runUtl(["shard", "export", ...args], world, "9.9.9");
   for (const [path, bytes] of given) assert.ok(read(disk, path).equals(bytes), path);
   assert.doesNotMatch(disk.listSync("/").join(), /out\.part/u);
-  assert.equal(disk.existsSync("/out"), code === 0, said);
-  if (code !== 0) return { said, snapshot: null };
+  const isWritten = code === 0 || code === 6;
+  assert.equal(disk.existsSync("/out"), isWritten, said);
+  if (!isWritten) return { said, snapshot: null };
+  assert.equal(code === 6, /^Missing: /mu.test(said), said);
   const file = read(disk, "/out");
   const snapshot = { ...readSnapshot(file), file };
   assert.match(said, new RegExp(`^Exported revision ${snapshot.currentRevision} `, "u"));
