@@ -12,6 +12,8 @@ import { log } from "../log.ts";
 
 /** etcdctl's exit code when a snapshot could not be saved. */
 const EXIT_NOT_SAVED = 5;
+/** The exit code when the file was saved, but may lack acknowledged writes. */
+const EXIT_MAY_BE_STALE = 6;
 /** A snapshot consists of whole pages and a digest of 32 bytes. */
 const SNAPSHOT_UNIT_BYTES = 512;
 const DIGEST_BYTES = 32;
@@ -61,7 +63,23 @@ async function warnOfSettings(io: Io, client: Client, timeoutMs: number): Promis
   }
 }
 
-async function save(invocation: Invocation, session: Session, path: string): Promise<string> {
+/**
+ * Makes the member catch up with a linearizable read, so that its next snapshot has every
+ * acknowledged write. Resolves with the error if it cannot, and otherwise with null.
+ */
+async function catchUp(io: Io, client: Client, timeoutMs: number): Promise<EtcdError | null> {
+  try {
+    await client.kv.range("skein", { countOnly: true, timeoutMs });
+    return null;
+  } catch (error) {
+    if (!(error instanceof EtcdError)) throw error;
+    if (error.code !== "NotSupportedForLearner") return error;
+    log(io, "warn", "this member is a learner, and cannot confirm that its data is up to date");
+    return null;
+  }
+}
+
+async function save(invocation: Invocation, session: Session, path: string): Promise<void> {
   const { io, flags } = invocation;
   const { endpoints, timeoutMs } = session;
   const [endpoint] = endpoints;
@@ -74,6 +92,7 @@ async function save(invocation: Invocation, session: Session, path: string): Pro
   const file = io.newFile(fromByteString(path));
   try {
     log(io, "info", "created temporary db file", { path: file.temporaryPath });
+    const doubt = await catchUp(io, client, timeoutMs);
     const startMs = io.nowMs();
     log(io, "info", "fetching snapshot", { endpoint });
     // Unless the flag is given, a snapshot may take as long as it needs.
@@ -87,23 +106,28 @@ async function save(invocation: Invocation, session: Session, path: string): Pro
     log(io, "info", "fetched snapshot", { endpoint, size: humanBytes(bytes), took });
     log(io, "info", "saved", { path: fromByteString(path) });
     await warnOfSettings(io, client, timeoutMs);
-    return version;
+    io.out(`Snapshot saved at ${path}\n`);
+    if (version !== "") io.out(`Server version ${toByteString(version)}\n`);
+    if (doubt === null) return;
+    throw new ToolError(
+      EXIT_MAY_BE_STALE,
+      "the snapshot is saved, but may be stale: the member could not confirm that it is up to " +
+        `date (${errorText(doubt)}). If another member has a quorum, take the snapshot there`,
+    );
   } finally {
     file.discard();
   }
 }
 
 function runSave(invocation: Invocation): Promise<number> {
-  const { args, io } = invocation;
+  const { args } = invocation;
   const [path] = args;
   if (path === undefined || args.length !== 1) {
     throw new ToolError(Exit.badArgs, "snapshot save expects one argument <filename>");
   }
   return withSession(invocation, async (session) => {
     try {
-      const version = await save(invocation, session, path);
-      io.out(`Snapshot saved at ${path}\n`);
-      if (version !== "") io.out(`Server version ${toByteString(version)}\n`);
+      await save(invocation, session, path);
       return Exit.ok;
     } catch (error) {
       if (error instanceof ToolError) throw error;

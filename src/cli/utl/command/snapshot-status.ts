@@ -1,7 +1,13 @@
 import { newProgress, type World } from "../../../offline/world.ts";
 import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
 import { CountedPages } from "../../../storage/restore/counted-pages.ts";
-import { SnapshotFileError } from "../../../storage/restore/snapshot-file.ts";
+import {
+  digestProblem,
+  lengthProblem,
+  scanSnapshot,
+  SnapshotFileError,
+  snapshotShape,
+} from "../../../storage/restore/snapshot-file.ts";
 import {
   readSnapshotStatus,
   type SnapshotStatus,
@@ -14,7 +20,7 @@ import { warnOfQueue } from "../../../offline/standby-queue.ts";
 import { openSource } from "../../../offline/source/open-source.ts";
 import { formatOf, statusText } from "../print/print.ts";
 
-/** Reads the status. @throws SnapshotFileError with etcd's text when pages are damaged. */
+/** Reads the status. @throws SnapshotFileError for a damaged page or a wrong SHA-256. */
 function statusOf(world: World, file: number, path: string): SnapshotStatus {
   const progress = newProgress(world);
   const pagesOf = (what: string): CountedPages =>
@@ -24,6 +30,17 @@ function statusOf(world: World, file: number, path: string): SnapshotStatus {
     if (problems.length > 0) {
       const found = `${problems.length} errors found.\n${problems.join("\n")}`;
       throw new SnapshotFileError(`snapshot file integrity check failed. ${found}`);
+    }
+    const { disk, newDigest } = world;
+    const shape = snapshotShape(disk, file);
+    const onProgress = (done: number, total: number) => progress.show("hashing", done, total);
+    const scan = { disk, file, path, newDigest, onProgress };
+    const problem =
+      shape.digest === null
+        ? lengthProblem(shape)
+        : digestProblem(shape.digest, scanSnapshot(scan, shape.snapshotBytes, null));
+    if (problem !== null) {
+      throw new SnapshotFileError(`snapshot file integrity check failed. ${problem}`);
     }
     return readSnapshotStatus(pagesOf("reading pages"));
   } finally {
