@@ -346,7 +346,11 @@ export class Links {
       link.wasReached ||= view?.site === id;
       link.refusesLogin = result instanceof CallError && isLoginRefusal(result.message);
       if (view !== null) this.#fencing.check(this.#claimIn(view), () => {});
-      if (id === HINTS && view !== null && objection !== null) this.#referred = view.primaryUrls;
+      if (id === HINTS && view !== null && objection !== null) {
+        // A primary that is told to rejoin would otherwise find itself, and stop seeking.
+        const ownUrls = this.#context.ownSite().urls;
+        this.#referred = view.primaryUrls.filter((each) => !ownUrls.includes(each));
+      }
       const isUseless = link.failures > 0 || (id === HINTS && objection !== null);
       if (isUseless && remote.url === url) remote.rotate();
       if (link === this.primary) this.#aim(view!, atMs);
