@@ -18,7 +18,6 @@ import {
   configurationProblem,
   findSite,
   isSuperseded,
-  isSynchronousStandby,
   nameOf,
   removalProblem,
   unknownSite,
@@ -32,6 +31,8 @@ import { WitnessSetup } from "../witness/witness-setup.ts";
 const WITNESS_TTL_DEFAULT_S = 8;
 /** How long a call waits for the clusters to settle. Less than a client's default time limit. */
 const SETTLE_MS = 20_000;
+/** The last report of a standby that has stopped may be applied this much later. */
+const LAST_REPORT_MS = 1000;
 /** How long a switch-over waits for the standby to catch up, before it changes anything. */
 const CATCH_UP_MS = 5000;
 /** The metadata in which a standby names the users by which it has authorized a command. */
@@ -249,13 +250,13 @@ export class AdminService {
     const problem = removalProblem(state.shared!, name) ?? this.#options.lease.rosterRefusal;
     if (problem !== null) return reply(problem);
     const site = findSite(state.shared!, name)!;
-    if (isSynchronousStandby(state.shared!, site.id) && this.#options.duties.isConnected(site.id)) {
-      return reply(
-        `${name} is the synchronous standby, and has reported in the last ${SILENT_MS / 1000} s; ` +
-          "stop it and try again, or change the mode first",
-      );
-    }
-    this.#change({ case: "remove", value: site }, reply);
+    const isSilent = (): boolean => !this.#options.duties.isConnected(site.id);
+    if (isSilent()) return this.#change({ case: "remove", value: site }, reply);
+    // A running standby would register again. One that has just stopped falls silent meanwhile.
+    this.#until(isSilent, SILENT_MS + LAST_REPORT_MS, (hasStopped) => {
+      if (hasStopped) this.#remove({ name }, reply);
+      else reply(`${name} is still running, and would join again; stop it and try again`);
+    });
   }
 
   #switchover({ name }: pb.ClusterName, reply: Reply): void {

@@ -497,3 +497,11 @@ test("a standby that is rolled back while the primary is down uses no revision t
   assert.equal(stateOf(w)!.epoch!.lossless, false);
   assert.ok(calls.put(w, "new", "1") > REVISION_BUMP);
 });
+
+test("a standby that still runs is not removed, but one that has just stopped is", () => {
+  const { world, calls, west, e } = started();
+  world.clock.runFor(2000);
+  assert.match(errorOf(calls.federation(e, "Remove", WEST)), /west is still running/u);
+  world.kill(west.hosts);
+  assert.ok(calls.federation(e, "Remove", WEST).ok);
+});

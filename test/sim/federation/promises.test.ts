@@ -301,7 +301,10 @@ test("a removed standby need not promise, and cannot take over", () => {
 });
 
 test("the primary stops if the witness has not heard of a removal", () => {
-  const { world, calls, east, e, w, takeOver } = guarded();
+  const { world, calls, east, west, e, w, takeOver } = guarded();
+  // A standby that has reported lately is not removed.
+  world.cut(west.hosts, east.hosts);
+  world.clock.runFor(6000);
   world.cut(east.hosts);
   assert.ok(remove(calls, e, "west").ok);
   takeOver(w);
