@@ -12,8 +12,6 @@ import { occupants, PARTIAL_PREFIX, requireAccess, RESTORED_DIR } from "./volume
 
 /** The operator's consent to create an empty cluster once, in the place of a lost one. */
 export const BOOTSTRAP_FILE = "tmp/bootstrap";
-/** `backup restore` bumps by default. Without a bump, clients with caches can miss changes. */
-const BUMP_FLAGS = ["--bump-revision=1000000000", "--mark-compacted"];
 
 /** What the target of a backup has before its first snapshot. */
 const BEFORE_FIRST_BACKUP = /^(lost\+found|catalog.*)$/;
@@ -100,9 +98,11 @@ export async function restore([source, ...args]: readonly string[]): Promise<voi
   if (source === undefined) throw new Error("name a snapshot file, or the target of a backup");
   requireFirstPod();
   requireAccess();
+  // Only `snapshot restore` needs a second flag with this one.
+  const hasBump = args.some((arg) => arg.startsWith("--bump-revision"));
   const command =
     statSync(source, { throwIfNoEntry: false })?.isFile() === true
-      ? ["snapshot", "restore", source, ...BUMP_FLAGS]
+      ? ["snapshot", "restore", source, ...(hasBump ? ["--mark-compacted"] : [])]
       : ["backup", "restore", `--from=${source}`, ...keyFlags("BACKUP_KEY_FILE")];
   const key = keyFlags("ETCD_ENCRYPTION_KEY_FILE", "ETCD_ENCRYPTION_KEY_COMMAND");
   await makeDataDir(RESTORED_DIR, async (flags) => {
