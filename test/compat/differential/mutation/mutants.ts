@@ -73,7 +73,7 @@ export const MUTANTS: readonly DifferentialMutant[] = [
     "the revision at the end of a response lost when catching up",
     "state/mvcc/watch/watcher-group.ts",
     "this.#gathered(Math.min(this.#limit, main - 1));",
-    "this.#gathered(Math.min(this.#limit, this.#isSingle ? main - 1 : main));",
+    "this.#gathered(Math.min(this.#limit, main));",
   ),
   mutant(
     "fragments that do not say that more follows",
