@@ -200,7 +200,7 @@ describe("success means that the work was done", () => {
     },
   );
 
-  test("undo --to-time refuses a backup whose times are out of order", async (t) => {
+  test("--to-time does not succeed with a backup whose times are out of order", async (t) => {
     const rig = new Rig(t);
     const { client, endpoints } = await testMember(t);
     await rig.start(endpoints);
@@ -212,6 +212,8 @@ describe("success means that the work was done", () => {
     const undo = [`--endpoints=${endpoints[0]}`, "undo", "a", `--from=${rig.location}`, "--yes"];
     assert.match(await ctl(...undo, "--to-time=0s"), /^1 Error: a clock is or was wrong/);
     assert.match(await ctl(...undo, `--to-revision=${backup.end.revision}`), /^0 /);
+    const toTime = `--to-time=${new Date().toISOString()}`;
+    assert.equal((await rig.utl("restore", `--data-dir=${rig.dir}/restored`, toTime)).code, 7);
   });
 
   test(

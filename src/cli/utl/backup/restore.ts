@@ -173,7 +173,7 @@ async function run(invocation: Invocation): Promise<number> {
   world.out(`Restored ${from} into ${givenDirsOf(flags).dataDir}.\n`);
   if (!isDoubtful) world.out(`It has every change before ${complete}.\n`);
   world.out(`The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`);
-  return Exit.ok;
+  return isDoubtful && goal.timeMs !== Infinity ? Exit.inDoubt : Exit.ok;
 }
 
 /** The command `backup restore`. */
