@@ -1,6 +1,6 @@
 import { compareBytes } from "../../base/text.ts";
 import { string, toBytes, wrongType } from "../arguments.ts";
-import { ClusterHistoryError, EtcdError, NotOwnerError } from "../errors.ts";
+import { EtcdError, GrpcCode, NotOwnerError } from "../errors.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import { type BackgroundOptions, reporter } from "../recipes/live.ts";
 import { pause } from "../transport/pause.ts";
@@ -15,11 +15,13 @@ import type { OwnerKey } from "./ownership.ts";
 import { Session, type TtlOptions, withOwnSession } from "./session.ts";
 import { type ReadPoint, readPoint, watchAfter } from "./watch-after.ts";
 import { within } from "../transport/within.ts";
-import { isTransient, retry } from "./retry.ts";
+import { isOutage, retry } from "./retry.ts";
 import { checkCallOptions, checkLimitOptions, checkOptions } from "../transport/options.ts";
 
 /** The pause before `run` campaigns again, so that a lasting fault does not flood the cluster. */
 const CAMPAIGN_PAUSE_MS = 500;
+/** A cluster that does not answer a read within this time has an outage, in ms. */
+const PROBE_MS = 1000;
 
 /**
  * How `Election.run` campaigns and stops. `onError` receives the reason for each lost leadership,
@@ -80,9 +82,9 @@ export class Election {
    * Runs `work` whenever this process leads, and campaigns again after each loss or outage. `work`
    * must end when `leadership.signal` aborts; the next campaign waits for that.
    *
-   * Resigns and resolves when `options.signal` aborts, or when `work` returns while it still leads.
-   * Also resolves when the client closes. Rejects if the cluster refuses the campaign, or if `work`
-   * throws while it leads. After the error of an outage or a NotOwnerError, `work` runs again.
+   * Resolves when `work` resigns or returns while it leads, when `options.signal` aborts, or when
+   * the client closes. Rejects if the cluster refuses the campaign, or if `work` throws while it
+   * leads. That includes a timeout, unless the cluster had an outage: then `work` runs again.
    * @example
    * ```ts
    * await new Election(client, "scheduler").run("node-1", async ({ signal }) => {
@@ -104,20 +106,17 @@ export class Election {
     const report = reporter(client, { recipe: "Election", key: this.#name }, options);
     if (signal.aborted || closed.aborted) return;
     await within({ platform, parent: closed, signal }, async (stop) => {
+      const campaign = { ...(ttl !== undefined && { ttl }), signal: stop };
       while (!stop.aborted) {
         try {
-          const won = await this.#winWithOwnSession(bytes, {
-            ...(ttl !== undefined && { ttl }),
-            signal: stop,
-          });
-          return await lead(won, work, stop);
+          const setback = await this.#winWithOwnSession(bytes, campaign).then(
+            (won) => lead(won, work, stop),
+            asSetback,
+          );
+          if (setback === null || stop.aborted) return;
+          report(setback);
         } catch (error) {
-          if (stop.aborted) return;
-          const isOutage = error instanceof EtcdError && isTransient(error);
-          // A fail-over ends the refusal of a cluster's history.
-          const mayPass = error instanceof NotOwnerError || error instanceof ClusterHistoryError;
-          if (!isOutage && !mayPass) throw error;
-          report(error);
+          if (!stop.aborted) throw error;
         }
         await pause(platform, CAMPAIGN_PAUSE_MS, stop);
       }
@@ -211,29 +210,86 @@ export class Election {
   }
 }
 
-/** Runs `work`, and then resigns. Rejects with NotOwnerError if the leadership has ended before. */
+/** Returns an error after which `run` campaigns again, and throws any other. */
+function asSetback(error: unknown): Error {
+  if (isOutage(error) || error instanceof NotOwnerError) return error;
+  throw error;
+}
+
+/**
+ * Returns a function that tells whether an outage has caused an error of the work. A timeout alone
+ * does not show that. It counts if the cluster is silent now, or has had a failover or a broken
+ * connection since this call.
+ */
+function outageJudge(
+  { client, key }: Ownership,
+  signal: AbortSignal,
+): (error: unknown) => Promise<boolean> {
+  const readTerm = () =>
+    client.kv.range(key, { countOnly: true, timeoutMs: PROBE_MS, signal }).then(
+      ({ header }) => header.raftTerm,
+      () => null,
+    );
+  const { reconnections } = client;
+  const termBefore = readTerm();
+  return async (error) => {
+    if (!isOutage(error)) return false;
+    if (error.grpcCode !== GrpcCode.deadlineExceeded) return true;
+    const term = await readTerm();
+    return term === null || term !== (await termBefore) || client.reconnections !== reconnections;
+  };
+}
+
+/** True for the ways in which work ends because its leadership's signal has aborted. */
+function isCancellation(error: unknown): boolean {
+  if (error instanceof EtcdError) return error.grpcCode === GrpcCode.canceled;
+  return error instanceof NotOwnerError || (error as Error | null)?.name === "AbortError";
+}
+
+/**
+ * Runs `work`, and then resigns. Returns why `run` must campaign again, or null if it is done.
+ * Rejects with the work's own error.
+ */
 async function lead(
   ownership: Ownership,
   work: (leadership: Leadership) => unknown,
   stop: AbortSignal,
-): Promise<void> {
+): Promise<Error | null> {
   const end = sharedAbortController();
   const sources = [stop, ownership.signal];
   const onAbort = (): void => end.abort(sources.find((each) => each.aborted)!.reason);
   for (const source of sources) source.addEventListener("abort", onAbort);
   if (sources.some((each) => each.aborted)) onAbort();
+  let hasResigned = false;
+  // Work that resigns as it cleans up after a loss has not chosen to stop.
+  const onResign = (): void => void (hasResigned ||= !ownership.signal.aborted);
+  const isDueToOutage = outageJudge(ownership, stop);
+  /** Null if the leadership has lasted. A fenced write can find its loss before the watch does. */
+  const findLoss = async (): Promise<Error | null> => {
+    try {
+      if (!hasResigned) await ownership.confirm(end.signal);
+      return null;
+    } catch (error) {
+      if (!end.signal.aborted) return asSetback(error);
+      const cause = end.signal.reason as Error;
+      return new NotOwnerError(`the leadership has ended: ${cause.message}`, { cause });
+    }
+  };
   try {
     try {
       end.signal.throwIfAborted();
-      await work(new Leadership(ownership, end.signal));
-    } finally {
-      // `work` may have ended because a fenced write found the loss before the watch did.
-      await ownership.confirm(end.signal);
+      await work(new Leadership(ownership, end.signal, onResign));
+    } catch (error) {
+      if (hasResigned) {
+        const failedToResign = await ownership.release().catch((reason: unknown) => reason);
+        if (isCancellation(error) || (isOutage(error) && error === failedToResign)) return null;
+      }
+      const outage = (await isDueToOutage(error)) ? (error as Error) : null;
+      const setback = (await findLoss()) ?? outage;
+      if (setback === null) throw error;
+      return setback;
     }
-  } catch (error) {
-    if (!end.signal.aborted) throw error;
-    const cause = end.signal.reason as Error;
-    throw new NotOwnerError(`the leadership has ended: ${cause.message}`, { cause });
+    return await findLoss();
   } finally {
     // If this fails, the lease expires.
     await ownership.release().catch(() => {});
@@ -245,10 +301,12 @@ async function lead(
 export class Leadership implements AsyncDisposable {
   readonly #ownership: Ownership;
   readonly #signal: AbortSignal | undefined;
+  readonly #onResign: (() => void) | undefined;
 
   /** `signal` must abort at the latest when that of `ownership` does. */
-  constructor(ownership: Ownership, signal?: AbortSignal) {
+  constructor(ownership: Ownership, signal?: AbortSignal, onResign?: () => void) {
     this.#signal = signal;
+    this.#onResign = onResign;
     this.#ownership = ownership.watch();
   }
 
@@ -296,8 +354,9 @@ export class Leadership implements AsyncDisposable {
     await within(limits, (signal) => this.#ownership.put(toBytes(value, "value"), signal));
   }
 
-  /** Gives up the leadership. Idempotent. */
+  /** Gives up the leadership, and ends `Election.run` once its work has ended. Idempotent. */
   resign(): Promise<void> {
+    this.#onResign?.();
     return this.#ownership.release();
   }
 

@@ -1,5 +1,5 @@
 import { isErrorNamed } from "../../wire/grpc/error-names.ts";
-import { EtcdError, GrpcCode, isUnavailable, withContext } from "../errors.ts";
+import { ClusterHistoryError, EtcdError, GrpcCode, isUnavailable, withContext } from "../errors.ts";
 import type { ClientPlatform } from "../platform.ts";
 import { pause } from "../transport/pause.ts";
 import { within } from "../transport/within.ts";
@@ -40,6 +40,11 @@ export async function retry<T>(
     }
     await pause(platform, RETRY_DELAY_MS, signal);
   }
+}
+
+/** True for an error that a loop should outlast. A failover ends the refusal of a history. */
+export function isOutage(error: unknown): error is EtcdError {
+  return error instanceof ClusterHistoryError || (error instanceof EtcdError && isTransient(error));
 }
 
 /**
