@@ -1,11 +1,13 @@
 import { Client, Config } from "skeindb/client";
+import { z } from "zod";
 
 const client = new Client();
 const config = await Config.open(client, "config/web/", {
-  defaults: { level: "info", poolSize: 10 },
-  validate: ({ poolSize }) => {
-    if (poolSize < 1) throw new Error("poolSize must be at least 1");
-  },
+  schema: z.object({
+    level: z.enum(["info", "debug"]).default("info"),
+    poolSize: z.int().min(1).default(10),
+    databaseUrl: z.url().optional(),
+  }),
   onError: (error) => console.error("configuration not updated:", error.message),
 });
 

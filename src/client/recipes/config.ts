@@ -1,11 +1,14 @@
-import { describe, jsonText, string, wrongType } from "../arguments.ts";
-import { compare, type Op, ops } from "../ops.ts";
+import { describe, string } from "../arguments.ts";
+import { prefixEnd } from "../keys.ts";
+import { compare, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import { waitingFor, within } from "../transport/within.ts";
-import type { KeyValue, PutOptions } from "../types.ts";
+import type { PutOptions } from "../types.ts";
 import type { ClientView } from "../view.ts";
+import { ConfigFields, type FieldRules, type StandardSchema } from "./config-fields.ts";
 import { type Keys, keysUnder } from "./follow.ts";
 import { type BackgroundOptions, Live, type LiveStart, reporter } from "./live.ts";
+import type { Immutable, Json } from "./values.ts";
 import { limitOptionsOf, callOptionsOf } from "../transport/options.ts";
 
 /** A wrong prefix can have any number of keys, so a message names only the first ones. */
@@ -15,10 +18,23 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
   /**
    * The fields, with the values that apply while their keys do not exist. A field with a string
    * default is stored as plain text. Any other is stored as JSON, and must have its default's type.
+   * A field whose default is null or undefined is optional, and takes any JSON or plain text.
    */
   readonly defaults: T;
-  /** Throws or returns false to refuse a configuration. It must be synchronous. */
+  /**
+   * Refuses a configuration by throwing, or by returning false, an error, a message, a list of
+   * these, or a result such as `{ success: false }`. It must be synchronous.
+   */
   readonly validate?: (config: T) => unknown;
+}
+
+export interface ConfigSchemaOptions<Input, Output> extends Omit<
+  ConfigOptions<Output>,
+  "defaults"
+> {
+  /** A synchronous schema of an object. `set` takes its input, and `value` is its output. */
+  readonly schema: StandardSchema<Input, Output>;
+  readonly defaults?: NoInfer<Partial<Input>> & object;
 }
 
 /**
@@ -26,18 +42,29 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
  * update is reported and ignored as a whole, until it is corrected. A key that is no field is only
  * reported: it may be misspelt, but it may also be meant for a newer version of the program.
  */
-export class Config<T extends object> extends Live<Readonly<T>> {
+export class Config<T extends object, Input = T> extends Live<Immutable<T>> {
   readonly #client: ClientView;
   readonly #prefix: string;
-  readonly #options: ConfigOptions<T>;
+  readonly #fields: ConfigFields;
 
-  private constructor(client: ClientView, start: LiveStart<T>, options: ConfigOptions<T>) {
+  private constructor(
+    client: ClientView,
+    start: LiveStart<Immutable<T>>,
+    fields: ConfigFields,
+    options: BackgroundOptions,
+  ) {
     super(client, "Config", start, options);
     this.#client = client;
     this.#prefix = start.source.prefix;
-    this.#options = options;
+    this.#fields = fields;
   }
 
+  /** Like `open` with `defaults`, but a Standard Schema defines the fields and their types. */
+  static open<Input, Output extends object>(
+    client: ClientView,
+    prefix: string,
+    options: ConfigSchemaOptions<Input, Output>,
+  ): Promise<Config<Output, Input>>;
   /**
    * Reads the configuration and follows it. Rejects if what is stored now is invalid. A slash is
    * added to `prefix`, unless it is empty or ends in one of the separators `/ . : _ -`.
@@ -47,132 +74,115 @@ export class Config<T extends object> extends Live<Readonly<T>> {
    * console.log(config.value.port); // follows the key "config/web/port"
    * ```
    */
-  static async open<T extends object>(
+  static open<T extends object>(
     client: ClientView,
     prefix: string,
     options: ConfigOptions<T>,
-  ): Promise<Config<T>> {
-    const defaults: unknown = options?.defaults;
-    if (kindOf(defaults) !== "an object") throw wrongType("defaults", "an object", defaults);
-    jsonText(defaults, "defaults");
+  ): Promise<Config<T>>;
+  static async open(
+    client: ClientView,
+    prefix: string,
+    options: FieldRules & BackgroundOptions & CallOptions = {},
+  ): Promise<unknown> {
     const call = limitOptionsOf(options, {
       defaults: "other",
+      schema: "other",
       validate: "function",
       onError: "function",
     });
     const hasSeparator = /(^|[/.:_-])$/.test(string(prefix, "prefix"));
     const source = keysUnder(client, hasSeparator ? prefix : `${prefix}/`);
+    const fields = new ConfigFields(source.prefix, options);
     const report = reporter(client, { recipe: "Config", key: source.prefix }, options);
-    const fields = Object.keys(options.defaults);
-    let known = new Set(fields);
-    const view = (keys: Keys): T => {
-      const unknown = [...keys.keys()].filter((name) => !known.has(name));
-      known = new Set([...fields, ...keys.keys()]);
-      if (unknown.length > 0) report(unknownKeysError(unknown, source.prefix, fields));
-      return parse(keys, source.prefix, options);
+    let reported = new Set<string>();
+    const reportUnknown = (keys: Keys, names: string[]): void => {
+      const unknown = [...keys.keys()].filter((key) => !names.includes(key) && !reported.has(key));
+      reported = new Set(keys.keys());
+      if (unknown.length > 0) report(unknownKeysError(unknown, source.prefix, names));
     };
-    return new Config(client, { source, view, first: await source.read(call) }, options);
+    const view = (keys: Keys): object => {
+      // A misspelt key may be why the configuration is invalid, but only its output shows the
+      // fields of a schema.
+      if (fields.schema === undefined) reportUnknown(keys, [...fields.defaults.keys()]);
+      const config = fields.parse(valuesOf(keys));
+      reportUnknown(keys, Object.keys(config));
+      return config;
+    };
+    const start = { source, view, first: await source.read(call) };
+    return new Config<object>(client, start, fields, options);
   }
 
   /**
    * Changes fields in one transaction; `undefined` restores a field's default. With `lease`, the
    * defaults return when the lease ends. `value` follows shortly after this resolves. Rejects
-   * without writing if the stored configuration with these changes would be invalid.
+   * without writing if a value would not read back, or the configuration would be invalid.
    */
   async set(
-    changes: { readonly [K in keyof T]?: T[K] | undefined },
+    changes: { readonly [K in keyof Input]?: (Immutable<Input[K]> & Json<Input[K]>) | undefined },
     options: Pick<PutOptions, "lease"> & CallOptions = {},
   ): Promise<void> {
     const call = callOptionsOf(options, { lease: "other" });
-    const defaults = this.#options.defaults as Record<string, unknown>;
-    const next: Record<string, unknown> = {};
-    const success = Object.entries(changes).map(([field, value]: [string, unknown]): Op => {
-      const key = this.#prefix + field;
-      if (!Object.hasOwn(defaults, field)) {
-        throw new TypeError(`${describe(field)} is not a field; add it to the defaults`);
-      }
-      next[field] = value === undefined ? defaults[field] : checked(key, value, defaults[field]);
-      if (value === undefined) return ops.delete(key);
-      const text = typeof defaults[field] === "string" ? (value as string) : jsonText(value, key);
-      return ops.put(key, text, { lease: options.lease ?? 0n });
-    });
+    const { lease = 0n } = options;
     const client = this.#client;
-    if (this.#options.validate === undefined) {
+    const key = this.#prefix;
+    const fields = this.#fields;
+    const writes = new Map<string, Uint8Array | null>();
+    for (const [field, value] of Object.entries(changes as object)) {
+      writes.set(field, fields.encode(field, value));
+    }
+    const success = [...writes].map(([field, bytes]) =>
+      bytes === null ? ops.delete(key + field) : ops.put(key + field, bytes, { lease }),
+    );
+    if (fields.validate === undefined && fields.schema === undefined) {
       await client.kv.runTxn({ success }, call);
       return;
     }
-    const key = this.#prefix;
     const explain = waitingFor(`the configuration "${key}"`, client);
     const limits = { ...call, platform: client.platform, explain, call: "Config.set", key };
-    const kept = Object.keys(defaults).filter((field) => !Object.hasOwn(next, field));
     await within(limits, async (signal) => {
       // `value` lags behind the store, even behind this object's own last change.
       for (;;) {
-        const { state } = await keysUnder(client, key).read({ signal });
-        const stored = kept.map((field) => [field, this.#storedValue(field, state)]);
-        validate({ ...Object.fromEntries(stored), ...next } as T, this.#options);
-        const unchanged = kept.map((field) =>
-          compare.modRevision(key + field, "=", state.get(field)?.modRevision ?? 0),
-        );
+        const { state, revision } = await keysUnder(client, key).read({ signal });
+        const unchanged = Object.keys(this.#preview(state, writes, lease !== 0n))
+          .filter((field) => !writes.has(field))
+          .map((field) =>
+            compare.modRevision(key + field, "=", state.get(field)?.modRevision ?? 0),
+          );
+        if (fields.schema !== undefined) {
+          // The output does not show an optional field that is absent.
+          const isOld = compare.createRevision(key || "\0", "<", revision + 1);
+          unchanged.push(compare.withRange(isOld, prefixEnd(key)));
+        }
         if ((await client.kv.runTxn({ compare: unchanged, success }, { signal })).succeeded) return;
       }
     });
   }
 
-  /**
-   * A field of the wrong type counts with its last good value, so that each can be repaired alone.
-   */
-  #storedValue(field: string, keys: Keys): unknown {
-    const name = field as keyof T;
-    try {
-      return valueOf(this.#prefix + field, keys.get(field), this.#options.defaults[name]);
-    } catch (error) {
-      if (error instanceof TypeError || error instanceof SyntaxError) return this.value[name];
-      throw error;
+  /** What readers will see after `writes`. @throws if it is invalid, now or when a lease ends. */
+  #preview(keys: Keys, writes: Map<string, Uint8Array | null>, isLeased: boolean): object {
+    const kept = new Map([...valuesOf(keys)].filter(([field]) => !writes.has(field)));
+    const puts = [...writes].filter((write): write is [string, Uint8Array] => write[1] !== null);
+    const writing = { changed: puts.map(([field]) => field), lastGood: this.value as object };
+    const config = this.#fields.parse(new Map([...kept, ...puts]), writing);
+    const dropped = writing.changed.find((field) => !Object.hasOwn(config, field));
+    if (dropped !== undefined) {
+      throw new TypeError(`${describe(dropped)} is not a field; add it to the schema`);
     }
+    try {
+      if (isLeased) this.#fields.parse(kept, writing);
+    } catch (cause) {
+      throw new RangeError(`after the end of the lease: ${(cause as Error).message}`, { cause });
+    }
+    return config;
   }
+}
+
+function valuesOf(keys: Keys): Map<string, Uint8Array> {
+  return new Map([...keys].map(([field, { value }]) => [field, value]));
 }
 
 function unknownKeysError(names: string[], prefix: string, fields: string[]): RangeError {
   const keys = names.slice(0, KEYS_NAMED_MAX).map((name) => JSON.stringify(prefix + name));
   if (names.length > keys.length) keys.push(`and ${names.length - keys.length} more`);
   return new RangeError(`Config ignores ${keys.join(", ")}; its fields are ${fields.join(", ")}`);
-}
-
-function parse<T extends object>(keys: Keys, prefix: string, options: ConfigOptions<T>): T {
-  const fields = Object.entries(options.defaults).map(([field, fallback]: [string, unknown]) => [
-    field,
-    valueOf(prefix + field, keys.get(field), fallback),
-  ]);
-  const config = Object.freeze(Object.fromEntries(fields)) as T;
-  validate(config, options);
-  return config;
-}
-
-function valueOf(key: string, kv: KeyValue | undefined, fallback: unknown): unknown {
-  if (kv === undefined) return fallback;
-  return typeof fallback === "string" ? kv.text() : checked(key, kv.json(), fallback);
-}
-
-function validate<T>(config: T, options: ConfigOptions<T>): void {
-  const result = options.validate?.(config);
-  if (result === false) throw new RangeError("validate refused the configuration");
-  if (!(result instanceof Promise)) return;
-  // Its verdict would come too late, and a rejection would end the process.
-  result.catch(() => {});
-  throw new TypeError("validate must be synchronous, but returned a promise");
-}
-
-/** A default of null or undefined says nothing about the type, and allows any JSON value. */
-function checked(key: string, value: unknown, fallback: unknown): unknown {
-  if (fallback === null || fallback === undefined || kindOf(value) === kindOf(fallback))
-    return value;
-  throw wrongType(`the value of "${key}"`, kindOf(fallback), value);
-}
-
-function kindOf(value: unknown): string {
-  // JSON would turn NaN and Infinity into null.
-  if (value === null || (typeof value === "number" && !Number.isFinite(value))) return "null";
-  if (Array.isArray(value)) return "an array";
-  return typeof value === "object" ? "an object" : `a ${typeof value}`;
 }

@@ -2,6 +2,7 @@ import { pause } from "../transport/pause.ts";
 import { within } from "../transport/within.ts";
 import type { ClientView } from "../view.ts";
 import { follow, type Keys, type Snapshot, type Source } from "./follow.ts";
+import { frozenCopy, isSameValue } from "./values.ts";
 import { byteText } from "../../base/text.ts";
 
 /** Pause after the server refused a read or watch, in ms. An administrator may repair that. */
@@ -38,7 +39,7 @@ export function reporter(
 export interface LiveStart<T> {
   readonly source: Source<Keys>;
   readonly first: Snapshot<Keys>;
-  /** Computes the value from the keys. Changes are detected by comparing the results as JSON. */
+  /** Computes the value from the keys. Changes are detected by comparing the results. */
   readonly view: (keys: Keys) => T;
 }
 
@@ -65,7 +66,7 @@ export class Live<T> implements AsyncIterable<T>, Disposable, AsyncDisposable {
   ) {
     const { source, view } = start;
     let first: Snapshot<Keys> | undefined = start.first;
-    this.#value = view(first.state);
+    this.#value = frozenCopy(view(first.state));
     const report = reporter(client, { recipe, key: source.prefix }, options);
     const fail = (error: unknown): void => void (this.#error = report(error));
     const limits = {
@@ -90,7 +91,7 @@ export class Live<T> implements AsyncIterable<T>, Disposable, AsyncDisposable {
     within(limits, run).then(close, close);
   }
 
-  /** The newest value that this process has seen. Reading it makes no call. */
+  /** The newest value that this process has seen, deeply frozen. Reading it makes no call. */
   get value(): T {
     return this.#value;
   }
@@ -129,8 +130,8 @@ export class Live<T> implements AsyncIterable<T>, Disposable, AsyncDisposable {
     try {
       const value = compute();
       this.#error = null;
-      if (JSON.stringify(value) === JSON.stringify(this.#value)) return;
-      this.#value = value;
+      if (isSameValue(value, this.#value)) return;
+      this.#value = frozenCopy(value);
       this.#version += 1;
       this.#wake();
     } catch (error) {

@@ -1,7 +1,7 @@
-import { jsonText, nonEmpty } from "../arguments.ts";
+import { nonEmpty, positive } from "../arguments.ts";
 import { EtcdError, NotOwnerError } from "../errors.ts";
 import { Ownership } from "../concurrency/ownership.ts";
-import { retry } from "../concurrency/retry.ts";
+import { ATTEMPT_MS, isOutage, retry } from "../concurrency/retry.ts";
 import {
   closeOwnSession,
   type Session,
@@ -12,10 +12,15 @@ import { readPoint } from "../concurrency/watch-after.ts";
 import { prefixEnd } from "../keys.ts";
 import { compare, type Condition, type Op, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
+import { pause } from "../transport/pause.ts";
+import { within } from "../transport/within.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { keysOf } from "./create.ts";
+import { attemptsOf, BACKOFF_FROM_ATTEMPTS, Delivery, type ItemKeys } from "./delivery.ts";
 import { changes } from "./follow.ts";
+import { type BackgroundOptions, reporter } from "./live.ts";
+import { exactJson, frozenCopy, type Immutable, type Json } from "./values.ts";
 import {
   checkLimitOptions,
   checkCallOptions,
@@ -30,18 +35,20 @@ const CANDIDATES = 16;
 const RADIX = 36;
 /** The value of a claim whose item has been acknowledged. */
 const DONE = "done";
+/** The pause before a loop tries again during an outage, in ms. */
+const OUTAGE_PAUSE_MS = 500;
 
-/** The keys of one item. */
-interface ItemKeys {
-  readonly id: string;
-  readonly item: string;
-  readonly claim: string;
+/** `onError` learns of each dead letter, and of the outages that a loop outlasts. */
+export interface QueueOptions extends TtlOptions, BackgroundOptions {
+  /** Deliveries without `ack` after which an item moves to `NAME/dead/`. Default: no limit. */
+  readonly maxAttempts?: number;
 }
 
 /**
  * A FIFO work queue of JSON values, with at-least-once delivery. An item stays in `NAME/items/`
  * until it is acknowledged. A consumer hides it from others with a leased key in `NAME/claims/`,
- * so the item returns to its place if the consumer dies.
+ * so the item returns if the consumer dies. From its second failure on, an item waits for a backoff
+ * and for the items pushed meanwhile. An item that is not JSON moves to `NAME/dead/`.
  * @example
  * ```ts
  * const queue = new Queue<string>(client, "mail");
@@ -50,26 +57,37 @@ interface ItemKeys {
  * await job.ack();
  * ```
  */
-export class Queue<T = unknown> {
+export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
   readonly #client: ClientView;
   readonly #name: string;
   readonly #items: string;
   readonly #claims: string;
+  readonly #attempts: string;
   readonly #options: TtlOptions;
+  readonly #maxAttempts: number;
+  readonly #report: (error: unknown) => void;
 
   /** All keys under `NAME/` belong to the queue. */
-  constructor(client: ClientView, name: string, options: TtlOptions = {}) {
+  constructor(client: ClientView, name: string, options: QueueOptions = {}) {
+    checkOptions(options, { ttl: "other", maxAttempts: "other", onError: "function" });
+    const { ttl, maxAttempts = Infinity } = options;
     this.#client = client;
     this.#name = nonEmpty(name, "name");
     this.#items = `${name}/items/`;
     this.#claims = `${name}/claims/`;
-    this.#options = checkOptions(options, TTL_OPTIONS);
+    this.#attempts = `${name}/attempts/`;
+    this.#options = ttl === undefined ? {} : { ttl };
+    this.#maxAttempts = maxAttempts === Infinity ? Infinity : positive(maxAttempts, "maxAttempts");
+    this.#report = reporter(client, { recipe: "Queue", key: name }, options);
   }
 
-  /** Appends a value and returns its id. It comes after all values whose push has resolved. */
-  async push(value: T, options: CallOptions = {}): Promise<string> {
+  /**
+   * Appends a value and returns its id. It comes after all values whose push has resolved. Rejects
+   * with TypeError if the value would not read back from JSON, like a Date or NaN.
+   */
+  async push(value: Immutable<T> & Json<T>, options: CallOptions = {}): Promise<string> {
     checkCallOptions(options);
-    const text = jsonText(value);
+    const text = exactJson(value);
     const { kv, platform } = this.#client;
     // The revision orders the items without a counter that producers would contend for.
     const { header } = await kv.range(this.#items, { ...options, countOnly: true });
@@ -89,7 +107,7 @@ export class Queue<T = unknown> {
     return id;
   }
 
-  /** The number of items that are not acknowledged, including those being worked on. */
+  /** The number of items that wait or are being worked on. Dead letters do not count. */
   async size(options: CallOptions = {}): Promise<number> {
     return this.#client.kv.count(this.#items, checkCallOptions(options));
   }
@@ -102,6 +120,32 @@ export class Queue<T = unknown> {
   /** The oldest free item, or null if there is none. */
   tryTake(options: CallOptions = {}): Promise<Job<T> | null> {
     return this.#take(false, options);
+  }
+
+  /**
+   * Takes one job after another, outlasts outages, and ends when the client closes. A job that is
+   * not acknowledged by the end of its iteration is released.
+   */
+  async *[Symbol.asyncIterator](): AsyncGenerator<Job<T>, void, undefined> {
+    const { platform, closed } = this.#client;
+    while (!closed.aborted) {
+      let job: Job<T>;
+      try {
+        job = await this.take();
+      } catch (error) {
+        if (closed.aborted) return;
+        if (!isOutage(error)) throw error;
+        this.#report(error);
+        await pause(platform, OUTAGE_PAUSE_MS, closed);
+        continue;
+      }
+      try {
+        yield job;
+      } finally {
+        // If this fails, the lease expires.
+        await job.release().catch(() => {});
+      }
+    }
   }
 
   async #take(waits: boolean, options: CallOptions): Promise<Job<T> | null> {
@@ -118,14 +162,14 @@ export class Queue<T = unknown> {
       { ...this.#options, ...checkLimitOptions(options, TTL_OPTIONS) },
       async (session, signal) => {
         for (;;) {
-          const { ids, revision } = await retry(client.platform, signal, (attempt) =>
+          const { free, revision } = await retry(client.platform, signal, (attempt) =>
             this.#free(session, attempt),
           );
-          for (const id of ids) {
-            const job = await this.#claim(id, session, signal);
+          for (const keys of free) {
+            const job = await this.#claim(keys, session, signal);
             if (job !== null) return job;
           }
-          if (ids.length > 0) continue;
+          if (free.length > 0) continue;
           if (!waits) return null;
           const read = readPoint(client, revision);
           for await (const _ of changes(client, `${this.#name}/`, read, signal)) break;
@@ -135,32 +179,59 @@ export class Queue<T = unknown> {
   }
 
   /**
-   * The oldest items without a claim. If there is none, any later change may free one. A claim of
+   * The next items without a claim. If there is none, any later change may free one. A claim of
    * `session` that has arrived after its attempt was given up comes first.
    */
-  async #free(session: Session, signal: AbortSignal): Promise<{ ids: string[]; revision: number }> {
+  async #free(
+    session: Session,
+    signal: AbortSignal,
+  ): Promise<{ free: ItemKeys[]; revision: number }> {
     const { kv } = this.#client;
-    const { header, kvs } = await kv.range(this.#claims, { prefix: true, signal });
-    const idOf = (claim: KeyValue): string => claim.keyText().slice(this.#claims.length);
-    const own = kvs.find(({ lease }) => lease === session.id);
-    if (own !== undefined) return { ids: [idOf(own)], revision: header.revision };
-    const claimed = new Set(kvs.map(idOf));
-    const items = await kv.keys(this.#items, { limit: claimed.size + CANDIDATES, signal });
-    const ids = items.map((key) => key.slice(this.#items.length));
-    return { ids: ids.filter((id) => !claimed.has(id)), revision: header.revision };
+    const [{ header, kvs: claims }, attempts] = await Promise.all([
+      kv.range(this.#claims, { prefix: true, signal }),
+      kv.range(this.#attempts, { prefix: true, signal }),
+    ]);
+    const { revision } = header;
+    const own = claims.find(({ lease }) => lease === session.id);
+    if (own !== undefined) return { free: [this.#keysOf(idOf(own, this.#claims))], revision };
+    const claimed = new Set(claims.map((claim) => idOf(claim, this.#claims)));
+    const failedAt = new Map(
+      attempts.kvs
+        .filter((record) => attemptsOf(record) >= BACKOFF_FROM_ATTEMPTS)
+        .map((record) => [idOf(record, this.#attempts), record.modRevision]),
+    );
+    const limit = claimed.size + failedAt.size + CANDIDATES;
+    const { kvs } = await kv.range(this.#items, { prefix: true, keysOnly: true, limit, signal });
+    const items = kvs
+      .map((item) => ({ item, id: idOf(item, this.#items) }))
+      .filter(({ id }) => !claimed.has(id));
+    // A failing item goes behind those pushed before its last failure. With a backoff alone, two
+    // slow failing items could take turns for ever.
+    const head = items.find(({ id }) => !failedAt.has(id))?.item.createRevision ?? 0;
+    items.sort((a, b) => (failedAt.get(a.id) ?? head) - (failedAt.get(b.id) ?? head));
+    return { free: items.map(({ id, item }) => this.#keysOf(id, item.key)), revision };
   }
 
-  async #claim(id: string, session: Session, signal: AbortSignal): Promise<Job<T> | null> {
+  /** `item` is given as bytes where another program may have written a key that is not UTF-8. */
+  #keysOf(id: string, item: ItemKeys["item"] = this.#items + id): ItemKeys {
+    const dead = `${this.#name}/dead/${id}`;
+    return { id, item, claim: this.#claims + id, attempts: this.#attempts + id, dead };
+  }
+
+  async #claim(keys: ItemKeys, session: Session, signal: AbortSignal): Promise<Job<T> | null> {
     const { kv, platform } = this.#client;
-    const keys = { id, item: this.#items + id, claim: this.#claims + id };
     // Invariant: a session has at most one claim, however late an earlier attempt arrives.
     const hasNoClaim = compare.withRange(
       compare.lease(this.#claims, "!=", session),
       prefixEnd(this.#claims),
     );
+    const countFirst = ops.txn({
+      compare: [compare.version(keys.attempts, "=", 0)],
+      success: [ops.put(keys.attempts, 1)],
+    });
     const ifFree = ops.txn({
       compare: [compare.version(keys.claim, "=", 0), hasNoClaim],
-      success: [ops.put(keys.claim, "", { lease: session })],
+      success: [ops.put(keys.claim, "", { lease: session }), countFirst],
     });
     const dropOwn = ops.txn({
       compare: [compare.lease(keys.claim, "=", session)],
@@ -172,15 +243,23 @@ export class Queue<T = unknown> {
       failure: [dropOwn],
     });
     // The claim is read back, because an attempt whose response was lost may have written it.
-    const parts = { success: [claiming, ops.get(keys.claim), ops.get(keys.item)] };
+    const reads = [keys.claim, keys.item, keys.attempts].map((key) => ops.get(key));
+    const parts = { success: [claiming, ...reads] };
     const { responses } = await retry(platform, signal, (attempt) =>
       kv.runTxn(parts, { signal: attempt }),
     );
-    const [claim, item] = responses.slice(1).map((each) => keysOf(each)[0]);
+    const [claim, item, attempts] = responses.slice(1).map((each) => keysOf(each)[0]);
     if (claim?.lease !== session.id || item === undefined) return null;
+    const policy = { maxAttempts: this.#maxAttempts, report: this.#report };
+    const delivery = new Delivery(session, keys, { claim, item, attempts }, policy);
+    if (!(await delivery.begin(signal))) return null;
     const held = { key: keys.claim, revision: claim.createRevision };
-    return new Job(new Ownership(this.#client, session, held).ifAlive().adoptSession(), keys, item);
+    return new Job(new Ownership(this.#client, session, held).ifAlive().adoptSession(), delivery);
   }
+}
+
+function idOf(kv: KeyValue, prefix: string): string {
+  return kv.keyText().slice(prefix.length);
 }
 
 function digitsOf(position: number): string {
@@ -192,14 +271,15 @@ export class Job<T> implements AsyncDisposable {
   readonly #claim: Ownership;
   readonly #session: Session;
   readonly #keys: ItemKeys;
-  readonly #item: KeyValue;
+  readonly #delivery: Delivery;
   #acknowledged: Promise<void> | null = null;
+  #setAside: Promise<void> | null = null;
 
-  constructor(claim: Ownership, keys: ItemKeys, item: KeyValue) {
+  constructor(claim: Ownership, delivery: Delivery) {
     this.#claim = claim.watch();
     this.#session = claim.session;
-    this.#keys = keys;
-    this.#item = item;
+    this.#keys = delivery.keys;
+    this.#delivery = delivery;
   }
 
   /** The id that `push` returned. It is the same on every delivery. */
@@ -207,9 +287,14 @@ export class Job<T> implements AsyncDisposable {
     return this.#keys.id;
   }
 
-  /** The pushed value. @throws SyntaxError if another program wrote an item that is not JSON. */
-  get value(): T {
-    return this.#item.json<T>();
+  /** The pushed value, deeply frozen. */
+  get value(): Immutable<T> {
+    return frozenCopy(this.#delivery.item.json<Immutable<T>>());
+  }
+
+  /** How often any consumer has taken the item, including this time. */
+  get attempts(): number {
+    return this.#delivery.attempts;
   }
 
   /** Aborts when the job's claim or lease is gone. Another consumer may then take the item. */
@@ -237,22 +322,27 @@ export class Job<T> implements AsyncDisposable {
       await this.#ack(operations);
     } finally {
       // If this fails, the lease expires.
-      await this.release().catch(() => {});
+      await closeOwnSession(this.#session).catch(() => {});
     }
   }
 
   async #ack(operations: readonly Op[]): Promise<void> {
     const { client, signal } = this.#session;
-    const lost = new NotOwnerError(`${this.#keys.item} is no longer held by this consumer`);
+    const lost = new NotOwnerError(
+      `${this.#delivery.item.keyText()} is no longer held by this consumer`,
+    );
     if (signal.aborted) throw lost;
     // The claim stays until the lease is revoked. By its value, a repeated attempt knows whether
     // the missing item is its own work, or was deleted by someone else.
-    const { item, claim } = this.#keys;
+    const { item, claim, attempts } = this.#keys;
     const once = ops.txn({
       compare: [compare.version(item, ">", 0)],
       success: [ops.delete(item), ops.put(claim, DONE, { lease: this.#session }), ...operations],
     });
-    const parts = { compare: [this.isOwner()], success: [once, ops.get(claim)] };
+    const parts = {
+      compare: [this.isOwner()],
+      success: [once, ops.get(claim), ops.delete(attempts)],
+    };
     let doubt: EtcdError | undefined;
     const { succeeded, responses } = await retry(client.platform, signal, (attempt) =>
       client.kv.runTxn(parts, { signal: attempt }).catch((error: unknown) => {
@@ -265,9 +355,20 @@ export class Job<T> implements AsyncDisposable {
     throw succeeded ? lost : (doubt ?? lost);
   }
 
-  /** Returns the item to the queue, unless it was acknowledged. Idempotent. */
-  release(): Promise<void> {
-    return closeOwnSession(this.#session);
+  /**
+   * Ends the attempt as a failure, unless the item was acknowledged. The item returns to the queue:
+   * at once the first time, and then after a backoff. After `maxAttempts` it becomes a dead letter.
+   * Idempotent.
+   */
+  async release(): Promise<void> {
+    if (this.#acknowledged === null && this.#delivery.isSetAsideOnFailure) {
+      const { client, signal } = this.#session;
+      const limits = { platform: client.platform, parent: signal, timeoutMs: ATTEMPT_MS };
+      // If this fails, the next consumer sets the item aside.
+      this.#setAside ??= within(limits, (own) => this.#delivery.setAside(own)).catch(() => {});
+      await this.#setAside;
+    }
+    await closeOwnSession(this.#session);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -8,6 +8,7 @@ import { pause } from "../transport/pause.ts";
 import { orAborted, within } from "../transport/within.ts";
 import type { ClientView } from "../view.ts";
 import { type BackgroundOptions, reporter } from "./live.ts";
+import { failureOf } from "./verdict.ts";
 
 /** Outlasts an election, but clients soon stop calling a dead instance. */
 const TTL_S = 10;
@@ -22,8 +23,8 @@ export interface HealthOptions extends BackgroundOptions {
   /** Seconds after which the instance is removed when this process has died. Default: 10. */
   readonly ttl?: number;
   /**
-   * A health check. It fails if it returns false or a response whose `ok` is false, if it throws,
-   * or if it takes longer than the interval, which aborts `signal`.
+   * A health check. It fails if it throws, if it returns false, an error or a result such as
+   * `{ ok: false }`, or if it takes longer than the interval, which aborts `signal`.
    */
   readonly check?: (signal: AbortSignal) => unknown;
   /** Pause between checks, in ms. Default: 3000. */
@@ -178,10 +179,13 @@ export class Registration implements AsyncDisposable {
           Promise.resolve(this.#options.check?.(signal)),
           signal,
         );
-        if (result === false || (result as { ok?: unknown } | null)?.ok === false) {
+        const failure = failureOf(result);
+        if (failure !== null) {
           const { status } = result as { status?: unknown };
           const detail = typeof status === "number" ? ` with status ${status}` : "";
-          throw new Error(`the health check of ${this.key} failed${detail}`);
+          throw new Error(
+            `the health check of ${this.key} failed${detail}${failure && `: ${failure}`}`,
+          );
         }
       });
       this.#failures = 0;

@@ -2,7 +2,7 @@
  * A service registry in the format of etcd's Go package `naming/endpoints`: the key is
  * `PREFIX + SERVICE/ID`, and the value `{"Op":0,"Addr":"host:port","Metadata":…}`.
  */
-import { describe, jsonText, nonEmpty, string } from "../arguments.ts";
+import { describe, nonEmpty, string } from "../arguments.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
@@ -10,6 +10,7 @@ import { children } from "./children.ts";
 import { followChanges, type Keys, keysUnder, type Source } from "./follow.ts";
 import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
 import { type HealthOptions, Registration } from "./registration.ts";
+import { exactJson, type Json } from "./values.ts";
 import {
   limitOptionsOf,
   checkLimitOptions,
@@ -35,7 +36,7 @@ export interface RegisterOptions<M = unknown> extends HealthOptions, CallOptions
   /** Unique among the service's instances. Default: the address. */
   readonly id?: string;
   /** Any JSON value, such as a version or zone. */
-  readonly metadata?: M;
+  readonly metadata?: M & Json<M>;
 }
 
 const REGISTER_OPTIONS: OptionTypes<Omit<RegisterOptions, keyof CallOptions>> = {
@@ -78,10 +79,8 @@ export class Registry<M = unknown> {
     const address = nonEmpty(options?.address, "address");
     checkLimitOptions(options, REGISTER_OPTIONS);
     const key = this.#directory(service) + nonEmpty(options.id ?? address, "id");
-    const value = jsonText(
-      { Op: 0, Addr: address, Metadata: options.metadata ?? null },
-      "metadata",
-    );
+    const metadata = exactJson(options.metadata ?? null, "metadata");
+    const value = `{"Op":0,"Addr":${JSON.stringify(address)},"Metadata":${metadata}}`;
     const failureKey = `${this.#prefix}${FAILING}/${key.slice(this.#prefix.length)}`;
     return Registration.open(this.client, { key, value, failureKey, address }, options);
   }

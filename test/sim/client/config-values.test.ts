@@ -1,0 +1,219 @@
+/** What `Config` and the other recipes accept, they read back. */
+import assert from "node:assert/strict";
+import { z } from "zod";
+import { fc } from "../../../src/base/testing/fast-check.ts";
+import { Config, Queue, Registry } from "../../../src/client/index.ts";
+import { scenario } from "./scenario.ts";
+
+const silent = (): void => {};
+/** Compiles only if the two types are the same. */
+type Same<A, B> =
+  (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+
+const sized = z.object({ size: z.number().min(1) });
+const VALIDATORS: Record<string, (config: { size: number }) => unknown> = {
+  parse: (config) => sized.parse(config),
+  safeParse: (config) => sized.safeParse(config),
+  "a standard result": (config) => sized["~standard"].validate(config),
+  "an error": (config) => sized.safeParse(config).error,
+  "a list of issues": (config) => sized.safeParse(config).error?.issues ?? [],
+  "a list of messages": ({ size }) => (size > 0 ? [] : ["too small"]),
+  "a message": ({ size }) => size > 0 || "too small",
+  success: ({ size }) => ({ success: size > 0 }),
+  ok: ({ size }) => ({ ok: size > 0 }),
+  valid: ({ size }) => ({ valid: size > 0 }),
+  "error and value": (value) => ({ value, error: value.size > 0 ? null : "too small" }),
+};
+
+scenario("config: a failure that validate returns never goes live", async ({ world, connect }) => {
+  const client = connect();
+  for (const [name, validate] of Object.entries(VALIDATORS)) {
+    const options = { defaults: { size: 1 }, validate, onError: silent };
+    using config = await Config.open(client, name, options);
+    await config.set({ size: 2 });
+    await assert.rejects(config.set({ size: 0 }), Error, name);
+    await client.kv.put(`${name}/size`, 0);
+    await world.sleep(100);
+    assert.equal(config.value.size, 2, name);
+    await assert.rejects(Config.open(client, name, options), Error, name);
+  }
+});
+
+scenario("config: what a parser returns is no failure", async ({ connect }) => {
+  const client = connect();
+  const defaults = { success: false, error: "log", urls: ["pg://x"] };
+  const parsers: ((config: typeof defaults) => unknown)[] = [
+    (config) => structuredClone(config),
+    ({ error }) => z.string().parse(error),
+    ({ urls }) => urls.map((url) => new URL(url)),
+  ];
+  for (const validate of parsers) {
+    assert.deepEqual((await Config.open(client, "c", { defaults, validate })).value, defaults);
+  }
+});
+
+scenario("a value that would not read back is refused when it is written", async ({ connect }) => {
+  const client = connect();
+  const defaults = { at: new Date(0), any: null as unknown };
+  const config = await Config.open(client, "c", { defaults });
+  // @ts-expect-error A Date has no JSON form of its own.
+  await assert.rejects(config.set({ at: new Date(1) }), /"c\/at" has a Date/);
+  const dates = new Queue<{ at: Date[] }>(client, "q");
+  // @ts-expect-error The same holds at any depth.
+  await assert.rejects(dates.push({ at: [new Date(1)] }), /a Date at \.at\[0\]/);
+  const lossy = [NaN, 1n, /a/, new Uint8Array(1), new Map(), new URL("a:b"), silent, [undefined]];
+  for (const value of lossy.flatMap((each): unknown[] => [each, { nested: [each] }])) {
+    await assert.rejects(config.set({ any: value }), TypeError);
+    await assert.rejects(new Queue(client, "q").push(value), TypeError);
+    const options = { address: "a:1", metadata: value };
+    await assert.rejects(new Registry(client).register("web", options), TypeError);
+  }
+  assert.equal(await client.kv.count(""), 0);
+});
+
+scenario("config: an optional field takes plain text, but no broken JSON", async ({ connect }) => {
+  const client = connect();
+  const open = () =>
+    Config.open(client, "c", { defaults: { url: undefined as string | undefined } });
+  assert.equal((await open()).value.url, undefined);
+  for (const text of ["pg://x", "[::1]:5432", "", "数据库"]) {
+    await client.kv.put("c/url", text);
+    assert.equal((await open()).value.url, text);
+  }
+  for (const broken of ['{"a":1', "[1,", '"pg://x', Uint8Array.of(0xff)]) {
+    await client.kv.put("c/url", broken);
+    await assert.rejects(open(), /"c\/url" is not (JSON|valid UTF-8)/);
+  }
+});
+
+scenario("values are immutable snapshots", async ({ connect }) => {
+  const client = connect();
+  const defaults = { db: { hosts: ["a"] } };
+  const config = await Config.open(client, "c", { defaults });
+  // @ts-expect-error The type is read-only too.
+  assert.throws(() => config.value.db.hosts.push("b"), TypeError);
+  defaults.db.hosts.push("c");
+  assert.deepEqual(config.value, { db: { hosts: ["a"] } });
+  const queue = new Queue<typeof defaults>(client, "q");
+  await queue.push(config.value);
+  assert.ok(Object.isFrozen((await queue.take()).value.db.hosts));
+  const registry = new Registry<typeof defaults>(client);
+  await registry.register("web", { address: "a:1", metadata: defaults });
+  assert.ok(Object.isFrozen((await registry.discover("web")).pick().metadata!.db.hosts));
+});
+
+scenario("registry: a check that returns a failure has failed", async ({ connect }) => {
+  const registry = new Registry(connect());
+  for (const result of [{ success: false }, { error: "down" }, new Error("down"), "PONG"]) {
+    const options = { address: "a:1", check: () => result, onError: silent };
+    await using registration = await registry.register("web", options);
+    assert.equal(registration.status, result === "PONG" ? "registered" : "unhealthy");
+  }
+});
+
+scenario("config: a schema gives the fields and their types", async ({ world, connect }) => {
+  const client = connect();
+  const schema = z.object({
+    url: z.url(),
+    pin: z.string().min(4).optional(),
+    port: z.number().max(65_535).default(80),
+    tags: z
+      .array(z.string())
+      .transform((tags) => new Set(tags))
+      .optional(),
+    big: z.coerce.bigint().optional(),
+  });
+  const errors: string[] = [];
+  const open = () => Config.open(client, "c", { schema, onError: (e) => errors.push(e.message) });
+  await assert.rejects(open(), /"c\/url": .*expected string/);
+  await client.kv.put("c/url", "pg://x");
+  await client.kv.put("c/pin", "1234");
+  await client.kv.put("c/prot", Uint8Array.of(0xff));
+  const config = await open();
+  true satisfies Same<typeof config.value.port, number>;
+  true satisfies Same<typeof config.value.pin, string | undefined>;
+  assert.deepEqual({ ...config.value }, { url: "pg://x", pin: "1234", port: 80 });
+  await world.sleep(100);
+  assert.match(errors.join(), /ignores "c\/prot"/);
+  // @ts-expect-error The PIN is a string.
+  await assert.rejects(config.set({ pin: 1234 }), /"c\/pin": .*expected string/);
+  // @ts-expect-error The schema has no such field.
+  await assert.rejects(config.set({ prot: 1 }), /"prot" is not a field/);
+  await assert.rejects(config.set({ pin: "123" }), /"c\/pin": Too small/);
+  await assert.rejects(config.set({ url: undefined }), /"c\/url"/);
+  const lease = await client.lease.grant(60);
+  await assert.rejects(config.set({ url: "pg://y" }, { lease }), /end of the lease.*"c\/url"/);
+  for (const tag of ["a", "b"]) {
+    await config.set({ tags: [tag], big: "5" });
+    await world.sleep(100);
+    assert.deepEqual(config.value.tags, new Set([tag]));
+  }
+  await client.kv.put("c/port", 70_000);
+  await world.sleep(100);
+  assert.equal(config.value.port, 80);
+  assert.match(config.error!.message, /"c\/port": Too big/);
+  const slow = z.object({}).refine(() => Promise.resolve(true));
+  await assert.rejects(Config.open(client, "d", { schema: slow }), /must be synchronous/);
+});
+
+scenario("config: concurrent sets of absent fields cannot break a schema", async ({ connect }) => {
+  const schema = z
+    .object({ a: z.number().optional(), b: z.number().optional() })
+    .refine(({ a, b }) => a === undefined || b === undefined);
+  const one = await Config.open(connect(), "", { schema });
+  const two = await Config.open(connect(), "", { schema });
+  const results = await Promise.allSettled([one.set({ a: 1 }), two.set({ b: 1 })]);
+  assert.deepEqual(results.map(({ status }) => status).sort(), ["fulfilled", "rejected"]);
+});
+
+const json = fc.jsonValue({ maxDepth: 2, stringUnit: "binary" });
+const text = fc.oneof(
+  fc.string({ unit: "binary" }),
+  json.map((value) => JSON.stringify(value)),
+);
+const FIELDS = fc.record({
+  text,
+  number: fc.double({ noNaN: true, noDefaultInfinity: true }),
+  list: fc.array(json, { maxLength: 3 }),
+  optional: fc.oneof(text, json),
+});
+const DEFAULTS = { text: "", number: 0, list: [] as unknown[], optional: undefined as unknown };
+const SCHEMA = z.object({
+  text: z.string().default(""),
+  number: z.number().default(0),
+  list: z.array(z.unknown()).default([]),
+  optional: z.unknown().optional(),
+});
+
+scenario("config: generated values read back (vary with SEED)", async ({ connect }) => {
+  const client = connect();
+  const plain = () => Config.open(client, "plain", { defaults: DEFAULTS });
+  const typed = () => Config.open(client, "typed", { schema: SCHEMA });
+  using plainWriter = await plain();
+  using typedWriter = await typed();
+  const property = fc.property(FIELDS, async (generated) => {
+    // The clone has ordinary prototypes, as parsed JSON has.
+    const fields = structuredClone(generated);
+    await Promise.all([plainWriter.set(fields), typedWriter.set(fields)]);
+    for (const open of [plain, typed]) {
+      using reader = await open();
+      assert.deepEqual(reader.value, fields);
+    }
+  });
+  await fc.assert(property);
+});
+
+scenario("config: values in the format of 0.1.0 read back (vary with SEED)", async (scene) => {
+  const client = scene.connect();
+  const property = fc.property(FIELDS, async (fields) => {
+    const expected: Record<string, unknown> = { text: fields.text };
+    await client.kv.put("c/text", fields.text);
+    for (const field of ["number", "list", "optional"] as const) {
+      await client.kv.put(`c/${field}`, JSON.stringify(fields[field]));
+      expected[field] = JSON.parse(JSON.stringify(fields[field]));
+    }
+    using config = await Config.open(client, "c", { defaults: DEFAULTS });
+    assert.deepEqual(config.value, expected);
+  });
+  await fc.assert(property);
+});
