@@ -218,7 +218,7 @@ test("mutual TLS on both sides; a certificate with a common name is refused", (t
     ]);
     t.after(() => plain.kill("SIGKILL"));
     assert.equal((await plain.exited).code, 1);
-    assert.match(plain.stderr, /would serve keys without TLS and client certificates/);
+    assert.match(plain.stderr, /TLS settings do not apply to http:/);
     const proxy = await startProxy("grpc-proxy", flags);
     t.after(() => proxy.kill());
     const caFile = ca.own.certFile;
