@@ -24,7 +24,7 @@ const ROOT = path.join(import.meta.dirname, "..", "..");
  * Guards against hangs, several times the usual durations. A shared machine can need two and a half
  * times as long as usual for hours.
  */
-const TEST_TIMEOUT_MS = 2_400_000;
+const TEST_TIMEOUT_MS = 3_600_000;
 const SUITE_TIMEOUT_MS = 1_200_000;
 /** Suites at a time: two for each core, because most wait for servers for half of their time. */
 const JOBS = Math.min(8, 2 * availableParallelism());
