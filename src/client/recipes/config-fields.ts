@@ -40,6 +40,7 @@ interface Writing {
   readonly lastGood: object;
 }
 
+/** The codec and the validation that readers and writers of one configuration share. */
 export class ConfigFields {
   readonly defaults: ReadonlyMap<string, unknown>;
   readonly schema: StandardSchema | undefined;

@@ -45,6 +45,7 @@ export function attemptsOf(record: KeyValue | undefined): number {
   return Number.parseInt(record?.text() ?? "", 10) || 0;
 }
 
+/** One claim of an item by one session. */
 export class Delivery {
   readonly keys: ItemKeys;
   readonly item: KeyValue;
