@@ -53,5 +53,6 @@ export {
   unavailable as nodePlatform,
   unavailable as processVars,
   unavailable as readAsset,
+  unavailable as readFileSync,
   unavailable as statSync,
 };

@@ -56,7 +56,7 @@ test("a wrong argument is named, and nothing is sent", async () => {
 });
 
 test("wrong options of the client are named", () => {
-  assert.throws(() => new Client(wrong("a:1")), /options must be an object such as/);
+  assert.throws(() => new Client(wrong(["a:1"])), /options must be a URL, or an object such as/);
   assert.throws(() => new Client(wrong({ hosts: "a:1" })), /option "hosts"; .* are endpoints,/);
   assert.throws(() => new Client({ endpoints: wrong(2379) }), /endpoints must be a string or/);
   assert.throws(() => new Client({ endpoints: "" }), /no endpoints given/);
@@ -65,17 +65,17 @@ test("wrong options of the client are named", () => {
 
 test("endpoints have a default, and may be one string", () => {
   const cases = [
-    [undefined, ["127.0.0.1:2379"]],
-    ["a:1, b:2", ["a:1", "b:2"]],
+    [{}, ["127.0.0.1:2379"]],
+    [{ endpoints: "a:1, b:2" }, ["a:1", "b:2"]],
   ] as const;
-  for (const [endpoints, expected] of cases) {
+  for (const [options, expected] of cases) {
     const dialled: string[] = [];
     const platform = new FakeCluster(0);
     platform.connect = (target) => {
       if (target.kind === "tcp") dialled.push(`${target.host}:${target.port}`);
       return { write: () => true, pause() {}, resume() {}, destroy() {} };
     };
-    new Client({ endpoints, platform }).close();
+    new Client({ ...options, platform }).close();
     assert.deepEqual(dialled, expected);
   }
 });

@@ -1,4 +1,5 @@
 /** Checks of what callers pass in. Every error names the argument and what it was. */
+import { redactUrls } from "../base/secrets.ts";
 import type { Bytes, Id, LeaseRef, Value } from "./types.ts";
 
 const ENCODER = new TextEncoder();
@@ -11,8 +12,9 @@ const ID_MAX = 2n ** 64n - 1n;
 /** Describes a value for an error message. */
 export function describe(value: unknown): string {
   if (typeof value === "string") {
-    const isLong = value.length > QUOTE_LENGTH_MAX;
-    return JSON.stringify(isLong ? `${value.slice(0, QUOTE_LENGTH_MAX)}…` : value);
+    const text = redactUrls(value);
+    const isLong = text.length > QUOTE_LENGTH_MAX;
+    return JSON.stringify(isLong ? `${text.slice(0, QUOTE_LENGTH_MAX)}…` : text);
   }
   if (typeof value === "bigint") return `${value}n`;
   if (typeof value === "function") return "a function";

@@ -1,5 +1,7 @@
+import { loginProblem } from "../base/secrets.ts";
 import { trimAscii } from "../base/text.ts";
 import { encodeMemberListRequestToBytes } from "../proto/gen/etcdserverpb.ts";
+import { resolveAddress } from "./address-options.ts";
 import { checkLimits, string, wrongType } from "./arguments.ts";
 import { Auth } from "./admin/auth.ts";
 import { Channel, closedError } from "./transport/channel.ts";
@@ -29,6 +31,7 @@ import { KeepAlives } from "./lease/keep-alives.ts";
 import type { Lease } from "./lease/lease.ts";
 import { Maintenance } from "./admin/maintenance.ts";
 import { loadCertificates } from "./tls.ts";
+import { type Environment, optionsFromEnv } from "./node-environment.ts";
 import { sharedAbortController } from "./node-signal.ts";
 import { nodePlatform } from "./node-socket.ts";
 import type { ClientPlatform, TlsOptions } from "./platform.ts";
@@ -62,8 +65,13 @@ const CHECK_ATTEMPTS_MAX = 2;
 /** Where and how to connect. */
 export interface ClientOptions {
   /**
+   * Instead of `endpoints` and `auth`: `https://user:password@host1:2379,host2:2379`. The login is
+   * optional and percent-encoded.
+   */
+  readonly url?: string | undefined;
+  /**
    * `host:port`, `http://…`, `https://…` or `unix:…`, in an array or separated by commas. Default:
-   * `127.0.0.1:2379`.
+   * `127.0.0.1:2379`. An undefined or empty value, as from an unset variable, is an error.
    */
   readonly endpoints?: readonly string[] | string | undefined;
   /**
@@ -121,6 +129,7 @@ export interface ClientOptions {
 
 const CLIENT_OPTIONS: OptionTypes<ClientOptions> = {
   endpoints: "other",
+  url: "string",
   clusters: "other",
   readReplicas: "other",
   tls: "other",
@@ -152,7 +161,11 @@ const TLS_OPTIONS: OptionTypes<TlsOptions> = {
 
 function checkClientOptions(options: ClientOptions): void {
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
-    throw wrongType("options", `an object such as { endpoints: "${DEFAULT_ENDPOINT}" }`, options);
+    throw wrongType(
+      "options",
+      `a URL, or an object such as { endpoints: "${DEFAULT_ENDPOINT}" }`,
+      options,
+    );
   }
   checkLimits(options);
   const { tls, keepalive } = checkOptions(options, CLIENT_OPTIONS);
@@ -175,15 +188,16 @@ function endpointTexts(
   endpoints: readonly string[] | string,
   name = "endpoints",
 ): readonly string[] {
-  if (typeof endpoints === "string") return endpoints.split(",").map(trimAscii).filter(Boolean);
-  if (!Array.isArray(endpoints)) throw wrongType(name, "a string or an array", endpoints);
-  return endpoints.map((text: string) => string(text, "an endpoint"));
+  const texts =
+    typeof endpoints === "string" ? endpoints.split(",").map(trimAscii).filter(Boolean) : endpoints;
+  if (!Array.isArray(texts)) throw wrongType(name, "a string or an array", texts);
+  const problem = loginProblem("an endpoint", texts.join());
+  if (problem !== null) throw new RangeError(`${problem}; use the option url or auth, or --user`);
+  return texts.map((text: string) => string(text, "an endpoint"));
 }
 
 /** The endpoints of each cluster. No list is empty. */
 function endpointsByCluster({ endpoints, clusters, tls }: ClientOptions): Endpoint[][] {
-  if (clusters !== undefined && endpoints !== undefined)
-    throw new TypeError("give either endpoints or clusters, not both");
   if (clusters !== undefined && !Array.isArray(clusters))
     throw wrongType("clusters", "an array with the endpoints of each cluster", clusters);
   const lists = (clusters ?? [endpoints === undefined ? DEFAULT_ENDPOINT : endpoints]).map((list) =>
@@ -237,9 +251,26 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
   readonly #listeners: ConnectionListeners;
   readonly #closing = sharedAbortController();
 
-  /** @throws TypeError or RangeError for a wrong option; TlsConfigError for bad certificates. */
-  constructor(options: ClientOptions = {}) {
+  /**
+   * Connects as etcdctl would with the same `ETCDCTL_*` variables: endpoints, certificates, login
+   * and timeouts. `options` take precedence. Throws like the constructor, also for a bad variable.
+   */
+  static fromEnv(options: ClientOptions = {}, env?: Environment): Client {
     checkClientOptions(options);
+    return new Client(optionsFromEnv(options, env));
+  }
+
+  /**
+   * A string stands for the option `url`.
+   * @throws TypeError or RangeError for a wrong option; TlsConfigError for bad certificates.
+   */
+  constructor(urlOrOptions?: ClientOptions | string);
+  constructor(...args: [(ClientOptions | string | undefined)?]) {
+    // `new Client(process.env.UNSET)` must not mean the default endpoint.
+    const [first] = args.length === 0 ? [{}] : args;
+    const given = typeof first === "string" || first === undefined ? { url: first } : first;
+    checkClientOptions(given);
+    const options = resolveAddress(given);
     const clusters = endpointsByCluster(options);
     const replicas = replicaEndpoints(options);
     if (options.tls !== undefined && options.platform === undefined) loadCertificates(options.tls);

@@ -33,6 +33,7 @@ export type { SessionOptions, TtlOptions } from "./concurrency/session.ts";
 export { transact } from "./concurrency/stm.ts";
 export type { Isolation, Transacted, TransactOptions, Transaction } from "./concurrency/stm.ts";
 export { CODE_NAMES } from "../wire/grpc/status.ts";
+export type { CallEvent } from "./diagnostics.ts";
 export { encodeResult } from "./encode-result.ts";
 export { ClusterHistoryError, EtcdError, GrpcCode, NotOwnerError } from "./errors.ts";
 export type { ErrorCode } from "./errors.ts";

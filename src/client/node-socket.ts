@@ -1,3 +1,4 @@
+import { tracingChannel } from "node:diagnostics_channel";
 import { connect as netConnect, type LookupFunction, Socket } from "node:net";
 import { connectVerified, socketErrorText } from "./tls.ts";
 import type {
@@ -125,6 +126,7 @@ export function nodePlatform(lookup?: LookupFunction): ClientPlatform {
       setImmediate(callback);
     },
     warn: (message) => process.emitWarning(message, "SkeinWarning"),
+    tracer: tracingChannel("skeindb:call"),
     random: () => Math.random(),
     connect: (target, tls, handler) =>
       tls === null

@@ -1,3 +1,5 @@
+import type { CallTracer } from "./diagnostics.ts";
+
 /** Names one pending timer. */
 export type TimerHandle = number;
 
@@ -58,6 +60,8 @@ export interface ClientPlatform {
   defer(callback: () => void): void;
   /** Reports a background error of a recipe that has no `onError` callback. */
   warn?(message: string): void;
+  /** Where calls are published. */
+  readonly tracer?: CallTracer;
   /** Returns a random number, uniform over [0, 1). */
   random(): number;
   /** Begins to connect, and returns at once. If `tls` is null, the connection is plain text. */

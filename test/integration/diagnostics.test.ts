@@ -1,15 +1,17 @@
 // Logs, traces and profiles of a real server, with the examples of docs/reference/diagnostics.md.
 
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import http2 from "node:http2";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
+import { promisify } from "node:util";
 import { gunzipSync } from "node:zlib";
 import { Profile } from "pprof-format";
 import { Client } from "../../src/client/index.ts";
 import { parseLines } from "../../src/rpc/testing/audit-rig.ts";
-import { ROOT, withTempDir } from "./program.ts";
+import { cleanEnv, ROOT, withTempDir } from "./program.ts";
 import { freePort, ServerProcess } from "./server-process.ts";
 
 const SECRET = "top-secret";
@@ -69,7 +71,8 @@ test("the log has etcd's events and slow requests, and no secrets", async () => 
   assert.deepEqual(values("request stats", "request content"), contents);
 });
 
-test("only sampled calls reach the collector, with keys and without values", async (t) => {
+/** Returns the flags that send spans to a new collector, and the bytes that it gets. */
+async function startCollector(t: TestContext): Promise<{ flags: string; chunks: Buffer[] }> {
   const chunks: Buffer[] = [];
   const port = await freePort();
   const collector = http2.createServer((request, response) => {
@@ -78,9 +81,44 @@ test("only sampled calls reach the collector, with keys and without values", asy
   });
   await once(collector.listen(port, "127.0.0.1"), "listening");
   t.after(() => collector.close());
+  return { flags: TRACES.replace("4317", String(port)), chunks };
+}
+
+/** What an application's own setup of OpenTelemetry does. It prints the spans that end. */
+const SDK_SETUP = `
+import * as api from "@opentelemetry/api";
+import { W3CTraceContextPropagator } from "@opentelemetry/core";
+import { TracerProvider } from "@opentelemetry/sdk-trace";
+const onEnd = (span) => console.log(span.name, span.spanContext().traceId, span.spanContext().spanId);
+api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [{ onStart() {}, onEnd }] }));
+api.propagation.setGlobalPropagator(new W3CTraceContextPropagator());
+`;
+
+test("in the tracing example, a span of the client is the parent of the member's", async (t) => {
+  const { flags, chunks } = await startCollector(t);
+  let output = "";
+  await serve(flags, async (_client, url) => {
+    const example = readFileSync(`${ROOT}/examples/tracing.ts`, "utf8");
+    const source = SDK_SETUP + example.replace("new Client()", `new Client("${url}")`);
+    const args = ["--conditions=skein-source", "--input-type=module-typescript", "--eval", source];
+    const options = { cwd: ROOT, env: cleanEnv() };
+    output = (await promisify(execFile)(process.execPath, args, options)).stdout;
+  });
+  const sent = Buffer.concat(chunks).toString("hex");
+  for (const method of ["Put", "Range"]) {
+    const span = new RegExp(`^KV.${method} (\\w{32}) (\\w{16})$`, "m").exec(output);
+    assert.ok(span, output);
+    // OTLP's Span begins with trace_id, span_id, trace_state, parent_span_id and name.
+    const name = Buffer.from(`etcdserverpb.KV/${method}`).toString("hex");
+    assert.match(sent, new RegExp(`0a10${span[1]}1208.{16}(1a00)?2208${span[2]}2a..${name}`));
+  }
+});
+
+test("only sampled calls reach the collector, with keys and without values", async (t) => {
+  const { flags, chunks } = await startCollector(t);
   const traceId = "ab".repeat(16);
   const parent = `00-${traceId}-${"cd".repeat(8)}-01`;
-  await serve(TRACES.replace("4317", String(port)), async (client, url) => {
+  await serve(flags, async (client, url) => {
     await client.kv.put("unsampled", SECRET);
     await post(`${url}/v3/kv/txn`, TXN, parent);
     await post(`${url}/v3/kv/range`, { key: btoa("wanted") }, parent);

@@ -23,6 +23,7 @@ const OUTPUT: Readonly<Record<string, string>> = {
   "registry.ts": "hello from 1 instance\n",
   "semaphore.ts": "a third permit: null\n",
   "service.ts": "leading\nstopped\n",
+  "tracing.ts": "hello\n",
   "transfer.ts": "left: 70\n",
   "watch.ts": "put lights/hall on\ndelete lights/hall \nstopped\n",
 };

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { Client } from "../../src/client/index.ts";
+import { Client, type ClientOptions } from "../../src/client/index.ts";
 import { testCluster } from "../../src/embed/testing.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import { waitFor } from "../until.ts";
@@ -22,7 +22,7 @@ async function withLearner(t: TestContext, learnerReads: boolean) {
     const { stdout, stderr } = await runHere({ args }, args);
     return /^Member +\w+ demoted in cluster|learner already/u.test(`${stdout}${stderr}`);
   });
-  const connect = (options: Partial<ConstructorParameters<typeof Client>[0]> = {}): Client => {
+  const connect = (options: ClientOptions = {}): Client => {
     const own = new Client({ endpoints: [endpoints[0]], ...options });
     t.after(() => own.close());
     return own;

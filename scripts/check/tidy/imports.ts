@@ -133,7 +133,7 @@ const NODE_HOMES = [
 ];
 /** The socket adapters, files named `node-…`: of Node's modules only these. */
 const SOCKET_HOMES = [/^src\/(client|edge)\/([\w-]+\/)*node-[\w-]+\.ts$/];
-const SOCKET_MODULES = ["node:events", "node:net"];
+const SOCKET_MODULES = ["node:diagnostics_channel", "node:events", "node:net"];
 /** This file takes a pure function from Node, which does not reach the outside world. */
 const CHECKSUM_HOME = "src/storage/bolt/checksums/value-checksum.ts";
 /** Packages of the registry are for programs and for the real platform. */

@@ -12,8 +12,8 @@ import { FORWARDED_FOR } from "../../wire/grpc/metadata.ts";
 import { REDIRECTS_KEY, withoutRedirect } from "../../wire/grpc/redirect.ts";
 
 /**
- * The options of a call. Streams, and recipes such as locks, take only `timeoutMs` and `signal`.
- * They refuse the other options with a TypeError.
+ * The options of a call. Recipes such as locks take only `timeoutMs` and `signal`, and streams also
+ * `traceparent`. They refuse the other options with a TypeError.
  */
 export interface CallOptions {
   /** Ends the call with `DeadlineExceeded` after this time, retries included. Can be `Infinity`. */
@@ -25,6 +25,8 @@ export interface CallOptions {
    * through a client that has no credentials of its own.
    */
   readonly token?: string | undefined;
+  /** A W3C trace context, which becomes the parent of the server's span. Ignored if malformed. */
+  readonly traceparent?: string | undefined;
   /** For a proxy: the `host:port` of the client of this unary call; see `--trusted-proxies`. */
   readonly forwardedFor?: string;
   /**
@@ -43,6 +45,8 @@ export interface CallSpec {
   readonly key: Uint8Array | string | undefined;
   /** Has the caller's stack, which is gone by the time a response arrives. */
   readonly origin: Error;
+  /** Called once when the call has ended, with its error if it has failed. */
+  readonly onDone?: (error: EtcdError | null) => void;
 }
 
 /** Describes a failed attempt that will be retried. */
@@ -86,6 +90,9 @@ export interface ChannelOptions {
   /** The credentials that calls carry, or null for none. */
   readonly credentials: Credentials | null;
 }
+
+/** W3C Trace Context §3.2. It often comes from a stranger's request, and must not fail the call. */
+const TRACEPARENT = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}$/;
 
 /** Backoff between rounds of attempts, and its jitter, as in etcd's client. */
 const BACKOFF_MS = 25;
@@ -141,6 +148,7 @@ export class Channel {
       readonly isRouted?: boolean;
       readonly token?: string | undefined;
       readonly forwardedFor?: string | undefined;
+      readonly traceparent?: string | undefined;
     },
     handler: CallHandler,
   ): LiveCall | null {
@@ -157,6 +165,9 @@ export class Channel {
     const token = how.token ?? this.options.credentials?.token;
     if (token !== undefined) extraFields.push(["token", token]);
     if (how.forwardedFor !== undefined) extraFields.push([FORWARDED_FOR, how.forwardedFor]);
+    if (how.traceparent !== undefined && TRACEPARENT.test(how.traceparent)) {
+      extraFields.push(["traceparent", how.traceparent]);
+    }
     const { path, isOpen = false, maxReceiveBytes } = method;
     // With one endpoint, a redirect still tells a call its cause, but a stream would gain nothing.
     const mayMove = how.moves !== null && method.connection === undefined;

@@ -1,3 +1,4 @@
+import { loginProblem } from "../../base/secrets.ts";
 import type { Target } from "../platform.ts";
 
 /** A parsed client endpoint. */
@@ -25,6 +26,8 @@ export function parseEndpoint(text: string, tlsByDefault: boolean): Endpoint {
     const tls = unix[1] === "unixs" || tlsByDefault;
     return { text, target: { kind: "unix", path }, tls, authority: "localhost" };
   }
+  const problem = loginProblem("an endpoint", text);
+  if (problem !== null) throw new RangeError(problem);
   const scheme = /^(https?):\/\//.exec(text);
   const rest = (scheme === null ? text : text.slice(scheme[0].length)).replace(/\/.*$/, "");
   const parts = /^(\[[0-9a-fA-F:.%]+\]|[^:[\]]*)(?::([0-9]+))?$/.exec(rest);

@@ -14,6 +14,7 @@ const LIMIT_OPTIONS = { timeoutMs: "other", signal: "other" } as const;
 export const CALL_OPTIONS = {
   ...LIMIT_OPTIONS,
   token: "string",
+  traceparent: "string",
   forwardedFor: "string",
   admitsResponse: "function",
 } as const;

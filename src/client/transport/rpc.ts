@@ -1,4 +1,5 @@
 import { checkLimitOptions, checkCallOptions } from "./options.ts";
+import { traceCall } from "../diagnostics.ts";
 import type { Bytes } from "../types.ts";
 import type { CallOptions, Channel } from "./channel.ts";
 import { DuplexCall } from "./duplex-call.ts";
@@ -35,14 +36,20 @@ export class Rpc {
     return new Promise((resolve, reject) => {
       checkCallOptions(options, method.options);
       const onReply = this.#channel.options.rewindCheck?.observe(method, resolve) ?? resolve;
-      new UnaryCall(this.#channel, { method, request, options, key, origin }, onReply, reject);
+      const spec = { method, request, options, key, origin };
+      const { tracer } = this.#channel.options.platform;
+      if (tracer?.hasSubscribers !== true) new UnaryCall(this.#channel, spec, onReply, reject);
+      else traceCall(tracer, spec, (each) => new UnaryCall(this.#channel, each, onReply, reject));
     });
   }
 
   /** One request, many replies. The iterator throws EtcdError. */
   stream(method: Method, request: Uint8Array, options: CallOptions, key?: Bytes): StreamCall {
-    checkLimitOptions(options, method.options);
-    return new StreamCall(this.#channel, { method, request, options, key, origin: new Error() });
+    checkLimitOptions(options, { ...method.options, traceparent: "string" });
+    const spec = { method, request, options, key, origin: new Error() };
+    const { tracer } = this.#channel.options.platform;
+    if (tracer?.hasSubscribers !== true) return new StreamCall(this.#channel, spec);
+    return traceCall(tracer, spec, (each) => new StreamCall(this.#channel, each));
   }
 
   /** Starts a bidirectional call. */

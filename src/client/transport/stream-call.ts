@@ -49,17 +49,21 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   #moves = 0;
   #key: CallSpec["key"];
   #origin: Error;
+  readonly #onDone: CallSpec["onDone"];
+  readonly #traceparent: string | undefined;
   #endpoint: string | undefined;
   /** Ends a call without a time limit when no endpoint can be reached. */
   #giveUp: ((error: EtcdError) => void) | null = null;
   #forget: (() => void)[] = [];
 
-  constructor(channel: Channel, { method, request, options, key, origin }: CallSpec) {
+  constructor(channel: Channel, { method, request, options, key, origin, onDone }: CallSpec) {
     this.#channel = channel;
     this.#method = method;
     this.#request = request;
     this.#key = key;
     this.#origin = origin;
+    this.#onDone = onDone;
+    this.#traceparent = options.traceparent;
     this.#signal = options.signal;
     const refusal = channel.refusal(request, options.signal);
     if (refusal !== null) {
@@ -207,7 +211,8 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     if (credentials?.ready === false) return this.#renew(credentials);
     const canRetry = this.#attempts + 1 < this.#channel.options.retriesMax;
     const moves = canRetry || this.#method.isOpen === true ? this.#moves : null;
-    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true, moves };
+    const traceparent = this.#traceparent;
+    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true, moves, traceparent };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     this.connection = this.#live?.connection ?? null;
     this.isAtReplica = this.#live?.isAtReplica === true;
@@ -235,13 +240,15 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     for (const forget of this.#forget) forget();
     this.#forget.length = 0;
     // One caller gets the error, the others the end of the iteration.
-    if (reason !== null) {
+    if (reason === null) this.#onDone?.(null);
+    else {
       const error = withContext(reason, {
         call: nameOf(this.#method),
         key: this.#key,
         endpoint: this.#endpoint,
         origin: this.#origin,
       });
+      this.#onDone?.(error);
       const reader = this.#readers.shift();
       if (reader === undefined) this.#error = error;
       else reader.reject(error);

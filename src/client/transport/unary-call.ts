@@ -38,6 +38,7 @@ export class UnaryCall implements CallHandler {
   #failure = "";
   #key: CallSpec["key"];
   #origin: Error;
+  #onDone: CallSpec["onDone"];
   #endpoint: string | undefined;
   #moves = 0;
   /** The attempts that were sent, without those that the server has certainly refused. */
@@ -58,6 +59,7 @@ export class UnaryCall implements CallHandler {
     this.#options = what.options;
     this.#key = what.key;
     this.#origin = what.origin;
+    this.#onDone = what.onDone;
     this.#resolve = resolve;
     this.#reject = reject;
     const refusal = channel.refusal(what.request, what.options.signal);
@@ -135,7 +137,7 @@ export class UnaryCall implements CallHandler {
     if (this.#done) return;
     const { credentials } = this.#channel.options;
     if (credentials?.ready === false) return this.#renew(credentials);
-    const { token, forwardedFor } = this.#options;
+    const { token, forwardedFor, traceparent } = this.#options;
     const moves = this.#attempt + 1 < this.#channel.options.retriesMax ? this.#moves : null;
     const how = {
       deadlineMs: this.#deadlineMs,
@@ -144,6 +146,7 @@ export class UnaryCall implements CallHandler {
       isRouted: this.#attempt === 0,
       token,
       forwardedFor,
+      traceparent,
     };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live !== null) {
@@ -205,21 +208,22 @@ export class UnaryCall implements CallHandler {
 
   #succeed(reply: Uint8Array): void {
     this.#finish();
+    this.#onDone?.(null);
     this.#resolve(reply);
   }
 
   #fail(error: EtcdError): void {
     if (this.#done) return;
     this.#finish();
-    this.#reject(
-      withContext(error, {
-        call: nameOf(this.#method),
-        key: this.#key,
-        endpoint: this.#endpoint,
-        mayHaveApplied: this.#method.policy !== "read" && this.#attemptsInDoubt > 0,
-        origin: this.#origin,
-      }),
-    );
+    const described = withContext(error, {
+      call: nameOf(this.#method),
+      key: this.#key,
+      endpoint: this.#endpoint,
+      mayHaveApplied: this.#method.policy !== "read" && this.#attemptsInDoubt > 0,
+      origin: this.#origin,
+    });
+    this.#onDone?.(described);
+    this.#reject(described);
   }
 
   #finish(): void {

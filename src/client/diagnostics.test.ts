@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { tracingChannel } from "node:diagnostics_channel";
+import { test } from "node:test";
+import { type CallEvent, Client } from "./index.ts";
+import { FakeCluster, type SeenCall } from "./testing/fake-cluster.ts";
+import { answer, outcome } from "./testing/rig.ts";
+
+const PARENT = `00-${"ab".repeat(16)}-${"cd".repeat(8)}-01`;
+const CHILD = `00-${"ab".repeat(16)}-${"ef".repeat(8)}-01`;
+
+/** A client with a channel of its own. The member answers puts, and refuses all other calls. */
+function tracedClient(name: string) {
+  const tracer = tracingChannel<CallEvent, CallEvent>(name);
+  const cluster = Object.assign(new FakeCluster(1), { tracer });
+  const parents: (string | undefined)[] = [];
+  cluster.servers[0]!.behaviour = (call: SeenCall): void => {
+    if (call.path.includes(".KV/")) parents.push(call.headers.get("traceparent"));
+    if (call.path.endsWith("/Put")) answer(call);
+    else call.connection.fail(call.streamId, 7, "etcdserver: permission denied");
+  };
+  const client = new Client({ endpoints: cluster.endpoints, platform: cluster });
+  return { tracer, cluster, client, parents };
+}
+
+test("a caller's traceparent is sent, and a malformed one fails no call", async () => {
+  const { tracer, cluster, client, parents } = tracedClient("test:unobserved");
+  tracer.tracePromise = () => assert.fail("nobody has subscribed");
+  const calls = [PARENT, "a\nb", undefined].map((traceparent) =>
+    outcome(client.kv.put("k", "v", { traceparent })),
+  );
+  outcome(client.kv.rangeStream("k", { traceparent: PARENT }).next());
+  await cluster.run();
+  client.close();
+  assert.deepEqual(parents, [PARENT, undefined, undefined, PARENT]);
+  for (const { state } of calls) assert.equal(state, "done");
+});
+
+test("a subscriber sees each call start and end, sets its parent, and gets no value", async () => {
+  const { tracer, cluster, client, parents } = tracedClient("test:observed");
+  const started: CallEvent[] = [];
+  const ended: string[] = [];
+  tracer.start.subscribe((message) => {
+    const event = message as CallEvent;
+    started.push({ ...event });
+    event.traceparent = CHILD;
+  });
+  tracer.asyncEnd.subscribe((message) => {
+    const { call, error, ...others } = message as CallEvent;
+    assert.doesNotMatch(JSON.stringify(others), /secret|"result"/);
+    ended.push(`${call} ${error?.code}`);
+  });
+  outcome(client.kv.put("键", "secret", { traceparent: PARENT }));
+  const get = outcome(client.kv.get("b"));
+  outcome(client.kv.rangeStream("c").next());
+  await cluster.run();
+  client.close();
+  assert.deepEqual(started, [
+    { call: "KV.Put", key: "键", traceparent: PARENT },
+    { call: "KV.Range", key: "b", traceparent: undefined },
+    { call: "KV.RangeStream", key: "c", traceparent: undefined },
+  ]);
+  assert.deepEqual(ended, [
+    "KV.Put undefined",
+    "KV.Range PermissionDenied",
+    "KV.RangeStream PermissionDenied",
+  ]);
+  assert.deepEqual(parents, [CHILD, CHILD, CHILD]);
+  assert.match(get.state!, /^PermissionDenied/);
+});
