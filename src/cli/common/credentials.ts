@@ -1,6 +1,7 @@
 // Decodes names and passwords. With replacement, different passwords would become the same one.
 // The errors never quote their input, which may contain a password.
 
+import { readPasswordFile } from "../../base/node/text-file.ts";
 import { exactText } from "../../base/text.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 
@@ -27,4 +28,18 @@ export function passwordText(bytes: string): string {
   const reset =
     "Log in as root, or with those characters, and reset it with 'skeinctl user passwd NAME'.";
   return decoded(bytes, "the password", reset);
+}
+
+/** The password in `file`, which the flag `name` has given. @throws ToolError */
+export function readPassword(file: string, name = "--password-file"): string {
+  return readFlagFile(file, name, readPasswordFile);
+}
+
+/** What `read` finds in `file`, which the flag `name` has given. @throws ToolError */
+export function readFlagFile(file: string, name: string, read: (path: string) => string): string {
+  try {
+    return read(file);
+  } catch (error) {
+    throw new ToolError(Exit.error, `cannot read ${name}: ${(error as Error).message}`);
+  }
 }

@@ -1,4 +1,5 @@
 import { goDuration, goQuote } from "../../base/go/go-text.ts";
+import { loginProblem } from "../../base/secrets.ts";
 import { parseBool, parseFlagDurationMs, parseInt64 } from "../../base/go/go-number.ts";
 import type { Parsed } from "../../base/go/go-number.ts";
 import { trimAscii } from "../../base/text.ts";
@@ -30,6 +31,9 @@ export class UsageError extends Error {
 export class HelpRequest extends Error {
   override readonly name = "HelpRequest";
 }
+
+/** The flags that name servers to connect to. Programs print their values in errors and logs. */
+const ENDPOINT_FLAG = /^(?:(?:dest-)?endpoints?|peers|node|metrics-urls)$/;
 
 function parseValue(spec: FlagSpec, text: string): Parsed<FlagValue> {
   const quoted = goQuote(text);
@@ -70,6 +74,8 @@ export class FlagSet {
   set(name: string, text: string): string | null {
     const spec = this.specs.find((candidate) => candidate.name === name);
     if (spec === undefined) return `no such flag -${name}`;
+    const login = ENDPOINT_FLAG.test(name) ? loginProblem(`--${name}`, text) : null;
+    if (login !== null) return `${login}; see --help for the flags of a login`;
     const parsed = parseValue(spec, text);
     if ("error" in parsed) {
       const shown = spec.short === undefined ? `--${name}` : `-${spec.short}, --${name}`;

@@ -3,7 +3,7 @@ import type { ClientOptions, TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet } from "../common/flags.ts";
 import { fromByteString, toByteString } from "../../base/text.ts";
-import { nameText, passwordText } from "../common/credentials.ts";
+import { nameText, passwordText, readPassword } from "../common/credentials.ts";
 import type { Io } from "./io.ts";
 
 /** Paths such as those of `<(…)`, which can be read only once. */
@@ -53,8 +53,8 @@ export function certificates(flags: FlagSet, prefix = ""): TlsOptions | undefine
 }
 
 /**
- * The login from the flags `user` and `password`, whose names begin with `prefix`. Asks for the
- * password if it is missing.
+ * The login from the flags `user`, `password` and `password-file`, whose names begin with `prefix`.
+ * Asks for the password if it is missing.
  */
 export async function identity(
   flags: FlagSet,
@@ -63,6 +63,11 @@ export async function identity(
 ): Promise<Pick<ClientOptions, "auth">> {
   const user = flags.text(`${prefix}user`);
   if (user === "") return {};
+  const file = flags.text(`${prefix}password-file`);
+  if (file !== "") {
+    const password = passwordIn(file, `--${prefix}password-file`);
+    return { auth: { username: nameText(user), password } };
+  }
   let username = user;
   let password = flags.text(`${prefix}password`);
   if (password === "") {
@@ -77,4 +82,14 @@ export async function identity(
   // Like etcd's client, do not log in with an empty password.
   if (password === "") return {};
   return { auth: { username: nameText(username), password: passwordText(password) } };
+}
+
+/** Like `readPassword`, but its argument and its error are byte strings. */
+function passwordIn(file: string, flag: string): string {
+  try {
+    return readPassword(fromByteString(file), flag);
+  } catch (error) {
+    if (!(error instanceof ToolError)) throw error;
+    throw new ToolError(Exit.badArgs, toByteString(error.message));
+  }
 }

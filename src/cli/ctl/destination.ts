@@ -19,6 +19,12 @@ export const DESTINATION_FLAGS: readonly FlagSpec[] = [
   },
   { name: "dest-user", type: "string", fallback: "", usage: "--user for the destination" },
   { name: "dest-password", type: "string", fallback: "", usage: "--password for the destination" },
+  {
+    name: "dest-password-file",
+    type: "string",
+    fallback: "",
+    usage: "--password-file for the destination",
+  },
 ];
 
 /** A client that the caller must close. @throws ToolError for bad endpoints or certificates. */

@@ -1,3 +1,4 @@
+import { redactUrls } from "../../base/secrets.ts";
 import { toByteString } from "../../base/text.ts";
 import type { Io } from "./io.ts";
 import { plainLogLine } from "../common/terminal-errors.ts";
@@ -12,8 +13,9 @@ export function log(
   message: string,
   fields: Readonly<Record<string, string | number>> = {},
 ): void {
-  if (io.isReadByPerson === true) return io.err(toByteString(plainLogLine(level, message, fields)));
   const ts = new Date(io.wallMs()).toISOString();
   const line = { level, ts, logger: "skeinctl", msg: message, ...fields };
-  io.err(toByteString(`${JSON.stringify(line)}\n`));
+  const text =
+    io.isReadByPerson === true ? plainLogLine(level, message, fields) : `${JSON.stringify(line)}\n`;
+  io.err(toByteString(redactUrls(text)));
 }

@@ -4,6 +4,7 @@ import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
 import type { Command, Io } from "./io.ts";
 import { ALLOW_DAMAGED_FLAG, checkSnapshotFlag } from "./snapshot/flags.ts";
+import { redactUrls } from "../../base/secrets.ts";
 import { toByteString } from "../../base/text.ts";
 import { maskControls } from "../../base/terminal/escape.ts";
 import { remedyLine } from "../common/terminal-errors.ts";
@@ -48,7 +49,7 @@ export async function runCtl(
   }
   const text = errorLine + [...causes].join("");
   if (text === "") return exitCode;
-  io.err(text);
+  io.err(redactUrls(text));
   // The user has pressed Ctrl-C, and needs no advice.
   if (text === "Error: context canceled\n") return exitCode;
   if (io.isReadByPerson === true) {
@@ -78,7 +79,7 @@ async function runCommand(
   const exitCode = await execute(root, argv, {
     out: (text) => io.out(text),
     isReadByPerson: io.isReadByPerson,
-    usageError: (line, help) => io.err(line + (V2_ONLY.test(line) ? V2_HINT : help)),
+    usageError: (line, help) => io.err(redactUrls(line) + (V2_ONLY.test(line) ? V2_HINT : help)),
     invocation: (args, flags) => {
       refuseFlagsTakenByNpm("skeinctl", flags, io.env);
       checkSnapshotFlag(flags);

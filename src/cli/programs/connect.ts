@@ -1,12 +1,11 @@
 // How a tool connects to its cluster.
 
 import { X509Certificate } from "node:crypto";
-import { readFileSync } from "node:fs";
-import { bufferText, trimAscii } from "../../base/text.ts";
+import { trimAscii } from "../../base/text.ts";
 import { loadCertificates } from "../../client/tls.ts";
 import { Client, type ClientOptions, TlsConfigError, type TlsOptions } from "../../client/index.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
-import { passwordText } from "../common/credentials.ts";
+import { readPassword } from "../common/credentials.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { logOutages } from "../common/outage.ts";
 import type { ProgramContext } from "./run-program.ts";
@@ -67,15 +66,6 @@ function login(flags: FlagSet): Pick<ClientOptions, "auth"> {
   const colon = user.indexOf(":");
   if (colon < 0) throw new ToolError(Exit.error, "--user needs --password or --password-file");
   return { auth: { username: user.slice(0, colon), password: user.slice(colon + 1) } };
-}
-
-/** The password in `file`, which the flag `name` has given. @throws ToolError */
-export function readPassword(file: string, name = "--password-file"): string {
-  try {
-    return passwordText(bufferText(readFileSync(file))).replace(/\r?\n$/, "");
-  } catch (error) {
-    throw new ToolError(Exit.error, `cannot read ${name}: ${(error as Error).message}`);
-  }
 }
 
 /**

@@ -18,7 +18,8 @@ import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { type FlagSet, UsageError } from "../common/flags.ts";
 import { CLIENT_FLAGS } from "./client-flags.ts";
 import { flag, type ProgramCommand } from "./command.ts";
-import { clientOptions, connect, readPassword } from "./connect.ts";
+import { readPassword } from "../common/credentials.ts";
+import { clientOptions, connect } from "./connect.ts";
 import {
   CORS_FLAG,
   getRoutes,

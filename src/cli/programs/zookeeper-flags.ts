@@ -8,7 +8,8 @@ import { RETENTION_MS_MIN } from "../../programs/zookeeper/store/space.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
 import { parseSize } from "../common/size.ts";
 import { flag } from "./command.ts";
-import { readPassword } from "./connect.ts";
+import { readFlagFile } from "../common/credentials.ts";
+import { readTextFile } from "../../base/node/text-file.ts";
 
 /** A confirmation must fit a third of a timeout, and the protocol has 31 bits for it. */
 const TIMEOUT_MS = { min: 1000, max: 2 ** 31 - 1 } as const;
@@ -126,7 +127,8 @@ function superUserOf(text: string): Identity | null {
 function usersOf(file: string): Map<string, string> {
   const users = new Map<string, string>();
   if (file === "") return users;
-  for (const [at, line] of readPassword(file, "--users-file").split(/\r?\n/).entries()) {
+  const text = readFlagFile(file, "--users-file", readTextFile);
+  for (const [at, line] of text.split(/\r?\n/).entries()) {
     if (/^[ \t]*(?:#|$)/.test(line)) continue;
     const [, name, password] = /^([^:]+):(.+)$/s.exec(line) ?? [];
     check(name !== undefined, `line ${at + 1} of --users-file must be name:password`);

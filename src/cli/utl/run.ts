@@ -1,6 +1,7 @@
 import type { World } from "../../offline/world.ts";
 import { commandNameOf, execute } from "../common/command-tree.ts";
 import { refuseFlagsTakenByNpm } from "../common/npm-flags.ts";
+import { redactUrls } from "../../base/secrets.ts";
 import { fromByteString, lossyText } from "../../base/text.ts";
 import { toolErrorOf } from "../../offline/failure.ts";
 import { rootCommand } from "./command/root.ts";
@@ -24,7 +25,8 @@ export async function runUtl(
       out: (text) => world.out(lossyText(text)),
       isReadByPerson,
       // etcdutl repeats the error after the help.
-      usageError: (line, help) => world.err(lossyText(line + help + (isReadByPerson ? "" : line))),
+      usageError: (line, help) =>
+        world.err(redactUrls(lossyText(line + help + (isReadByPerson ? "" : line)))),
       invocation: (args, flags) => {
         refuseFlagsTakenByNpm("skeinutl", flags, world.env);
         refuseAmbiguousDirs(flags, world);
@@ -33,7 +35,7 @@ export async function runUtl(
     });
   } catch (error) {
     const { exitCode, message } = toolErrorOf(error);
-    world.err(`Error: ${message}\n`);
+    world.err(`Error: ${redactUrls(message)}\n`);
     if (isReadByPerson) {
       world.err(remedyLine(message, await commandNameOf(rootCommand(version), argv), REMEDIES));
     }

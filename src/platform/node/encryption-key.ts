@@ -1,7 +1,7 @@
 import { createHmac } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { trimAscii } from "../../base/text.ts";
-import { decodeTextFile } from "./system.ts";
+import { decodeTextFile } from "../../base/node/text-file.ts";
 import { clearTimeout, setTimeout } from "../../base/node/real-time.ts";
 
 /** Bytes of an AES-256 key. */

@@ -45,12 +45,6 @@ export function withSlashes(path: string): string {
   return IS_WINDOWS ? path.replaceAll("\\", "/") : path;
 }
 
-/** The text of a file in UTF-8, or in UTF-16 with a byte order mark, as PowerShell writes it. */
-export function decodeTextFile(bytes: Buffer): string {
-  const mark = bytes.toString("hex", 0, 2);
-  return new TextDecoder({ fffe: "utf-16le", feff: "utf-16be" }[mark]).decode(bytes);
-}
-
 /** The absolute form of `path`, with slashes. */
 export function absolutePath(path: string): string {
   return withSlashes(resolve(path));

@@ -3,12 +3,10 @@
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { parse, TomlError } from "smol-toml";
+import { exactFileText, hasExtension } from "../../base/node/text-file.ts";
 import { toByteString } from "../../base/text.ts";
 import type { Logger } from "../../platform/logger.ts";
 import { cleanPath } from "./key-functions.ts";
-
-/** TOML must be UTF-8. With a replaced byte, a path or a key would name something else. */
-const STRICT_UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 const SETTINGS = "src dest keys prefix uid gid mode check_cmd reload_cmd".split(" ");
 /** The largest id that chown(2) takes. */
@@ -41,7 +39,7 @@ export class ConfigError extends Error {
 /** Reads a TOML file. As in confd, the case of names is ignored. @throws ConfigError */
 export async function readToml(file: string): Promise<Map<string, unknown>> {
   try {
-    return lowerCased(parse(STRICT_UTF8.decode(await readFile(file))));
+    return lowerCased(parse(exactFileText(await readFile(file))));
   } catch (error) {
     const line = error instanceof TomlError ? `:${error.line}` : "";
     throw new ConfigError(`${file}${line}: ${(error as Error).message.split("\n", 1)[0]}`);
@@ -66,7 +64,9 @@ export async function loadResources(
     throw new ConfigError(`${error.message}; set --confdir to the directory that has conf.d`);
   });
   // A mounted ConfigMap holds every file a second time, in a directory such as `..data`.
-  const files = names.filter((name) => name.endsWith(".toml") && !name.startsWith("..")).sort();
+  const files = names
+    .filter((name) => hasExtension(name, ".toml") && !name.startsWith(".."))
+    .sort();
   if (files.length === 0) logger.log("warn", "found no template resources", { directory });
   const resources: Resource[] = [];
   for (const file of files.map((name) => join(directory, name))) {

@@ -120,7 +120,7 @@ export const FLAG_CASES: readonly FlagCase[] = [
   file("feature-gates: X=true"),
   file("max-txn-ops: x"),
   file("pre-vote: 3"),
-  file("grpc-keepalive-interval: 10m"),
+  file("grpc-keepalive-interval: 10 minutes"),
   file("name: [a]"),
   file("log-outputs: stderr"),
   file("log-format: x"),

@@ -97,6 +97,9 @@ export const COMMAND_LINES: Reader<string[]> = {
     if (new Set(groups).size < groups.length && "value" in ours && "value" in theirs) {
       return "of a repeated AllAlpha or AllBeta, etcd takes the first and Skein the last";
     }
+    if ("value" in ours && theirs.error !== undefined && /[\d.]d/u.test(argv.join())) {
+      return "Skein's durations also take days";
+    }
     return roundingReason(ours, theirs);
   },
 };

@@ -186,8 +186,13 @@ test("--to-time leaves out later changes, and warns if it may lack earlier ones"
   assert.equal((await at(end.timeMs))[0], "good");
   assert.deepEqual(await at(Date.now() + HOUR_MS), ["bad", true]);
   assert.match(await rig.failure("restore", "--to-time=2001-01-01T00:00:00Z"), /that old/);
-  for (const time of ["2031-01-01T00:00:00", "2031-02-30T00:00:00Z", "yesterday"]) {
-    assert.match(await rig.failure("restore", `--to-time=${time}`), /a time with a zone/);
+  assert.match(await rig.failure("restore", "--to-time=9000d"), /that old/);
+  for (const time of ["2031-02-30T00:00:00Z", "yesterday"]) {
+    assert.match(await rig.failure("restore", `--to-time=${time}`), /must be a time such as/);
+  }
+  const several = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2381";
+  for (const time of ["2031-01-01T00:00:00", "03:12Z", "10m"]) {
+    assert.match(await rig.failure("restore", several, `--to-time=${time}`), /a time with a zone/);
   }
 });
 

@@ -6,7 +6,7 @@ import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import type { Span } from "../../../offline/backup/span.ts";
 import { boundedFlag } from "../command/key-args.ts";
-import { lacksDate, parsePeriod, type Period } from "./times.ts";
+import { lacksDate, parsePeriod, type Period, TIME_FORMS } from "../../../offline/backup/times.ts";
 
 function text(name: string, usage: string, fallback = ""): FlagSpec {
   return { name, type: "string", fallback, usage };
@@ -44,8 +44,7 @@ function periodOf(flags: FlagSet, nowMs: number): Period {
       const remedy = "Add --from with the target of a skein backup, or use --from-revision.";
       refuse(`--${name} needs a backup, because a cluster stores no times. ${remedy}`);
     }
-    const forms = "a time such as 03:12 or 2026-01-02T03:12:30Z, a day, or an age such as 10m";
-    return parsePeriod(flags.text(name), nowMs) ?? refuse(`--${name} must be ${forms}`);
+    return parsePeriod(flags.text(name), nowMs) ?? refuse(`--${name} must be ${TIME_FORMS}`);
   });
   if (at && (since || until)) refuse("give either --at, or --since and --until");
   if (at && at[0] === at[1]) refuse("--at takes a time or a day; for an age, use --since");

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { localTime, parsePeriod, timeFields, timeWord } from "./times.ts";
+import { parsePeriod } from "../../../offline/backup/times.ts";
+import { localTime, timeFields, timeWord } from "./times.ts";
 
 const NOW = Date.parse("2026-03-02T10:30:00Z");
 

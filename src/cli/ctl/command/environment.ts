@@ -1,4 +1,5 @@
 import type { FlagSet } from "../../common/flags.ts";
+import { REDACTED } from "../../../base/secrets.ts";
 import { lossyText } from "../../../base/text.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Io } from "../io.ts";
@@ -31,9 +32,11 @@ export function applyEnvironment(flags: FlagSet, io: Io): void {
   const inherited = [...GLOBAL_FLAGS, ...flags.specs.filter((spec) => spec === CLUSTER_FLAG)];
   const known = new Map(inherited.map((spec) => [environmentName(spec.name), spec.name]));
   const given = [...known.values()].filter((name) => flags.changed(name));
+  const hasPassword = given.includes("password") || flags.text("user").includes(":");
   for (const [variable, name] of known) {
     const value = io.env[variable] ?? "";
     if (value === "" || given.includes(name)) continue;
+    if (name === "password-file" && hasPassword) continue;
     const problem = flags.set(name, value);
     // An invalid value is ignored, as by etcdctl. But the default endpoint is another cluster.
     if (problem !== null && name === "endpoints")
@@ -54,8 +57,13 @@ export function applyEnvironment(flags: FlagSet, io: Io): void {
   }
 }
 
-/** For `--debug`: prints every global flag as a variable. */
+/** For `--debug`: prints every global flag as a variable, without secrets. */
 export function dumpSettings(flags: FlagSet, io: Io): void {
   const names = GLOBAL_FLAGS.map((spec) => spec.name).sort();
-  for (const name of names) io.err(`${environmentName(name)}=${flags.shown(name)}\n`);
+  for (const name of names) {
+    let value = flags.shown(name);
+    if (name === "user") value = value.replace(/:.+/s, `:${REDACTED}`);
+    if (name === "password" || name === "auth-jwt-token") value &&= REDACTED;
+    io.err(`${environmentName(name)}=${value}\n`);
+  }
 }

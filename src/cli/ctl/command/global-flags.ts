@@ -93,6 +93,12 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     usage: "password; --user is then the whole name",
   },
   {
+    name: "password-file",
+    type: "string",
+    fallback: "",
+    usage: "file with the password, which keeps it out of `ps`",
+  },
+  {
     name: "discovery-srv",
     short: "d",
     type: "string",

@@ -11,7 +11,8 @@ import type { Session } from "../command/session.ts";
 import type { Invocation } from "../io.ts";
 
 /** The flags that a printed command repeats. A flag that is not listed may hold a secret. */
-const REPEATED = /^(endpoints|cacert|cert|key|user|dial-timeout|insecure-.*|discovery-srv.*)$/;
+const REPEATED =
+  /^(endpoints|cacert|cert|key|user|password-file|dial-timeout|insecure-.*|discovery-srv.*)$/;
 
 /** The flag `--metrics-urls`. */
 export const METRICS_FLAG: FlagSpec = {
@@ -22,7 +23,7 @@ export const METRICS_FLAG: FlagSpec = {
 };
 
 /**
- * The flags that lead another command to the same cluster. It will ask for the password. For
+ * The flags that lead another command to the same cluster. It may ask for the password. For
  * another shell they include those of the environment, or a command could reach another cluster.
  */
 export function connectionFlags(
@@ -33,7 +34,8 @@ export function connectionFlags(
   const inEnvironment = names.filter((name) => io.env[environmentName(name)] !== undefined);
   const textOf = (name: string): string => {
     if (name === "endpoints") return flags.list(name).join(",");
-    const hasPassword = name === "user" && flags.text("password") === "";
+    const hasPassword =
+      name === "user" && flags.text("password") + flags.text("password-file") === "";
     return hasPassword ? flags.text(name).split(":")[0]! : flags.shown(name);
   };
   const given = names

@@ -6,8 +6,13 @@ import { errorText, type Session, withSession } from "../command/session.ts";
 import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
 import type { FlagReport } from "../../server/flags/report.ts";
-import { etcdReleaseIn, type MemberFacts, migrationPlan } from "./migration-plan.ts";
-import { hasV2Store, isBefore, type Obstacle } from "../../../base/old-etcd.ts";
+import {
+  type DirectoryReport,
+  etcdReleaseIn,
+  type MemberFacts,
+  migrationPlan,
+} from "./migration-plan.ts";
+import { hasV2Store, isBefore } from "../../../base/old-etcd.ts";
 import { parseEndpoint } from "../../../client/transport/endpoint.ts";
 import { sendHttp } from "../../../programs/common/http-client.ts";
 import { directoryObstacle } from "../../utl/old-directory.ts";
@@ -74,9 +79,13 @@ async function v2PathsAt(url: string, session: Session): Promise<string[] | null
   ];
 }
 
-function inspectDirectory(invocation: Invocation): Promise<Obstacle | null> {
-  if (invocation.flags.text("data-dir") === "") return Promise.resolve(null);
-  return asUtl(invocation, (offline) => Promise.resolve(directoryObstacle(offline)));
+async function inspectDirectory(invocation: Invocation): Promise<DirectoryReport | null> {
+  const path = lossyText(invocation.flags.text("data-dir"));
+  if (path === "") return null;
+  const obstacle = await asUtl(invocation, (offline) =>
+    Promise.resolve(directoryObstacle(offline)),
+  );
+  return { path, obstacle };
 }
 
 async function inspectFlags({ args, io }: Invocation): Promise<FlagReport | null> {

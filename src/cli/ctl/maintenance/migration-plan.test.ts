@@ -111,7 +111,21 @@ test("etcd 3.5 moves member by member, etcd 3.4 all at once, and both can return
 test("a single member may keep --enable-v2, unless its directory blocks the move", () => {
   const members = [{ ...old("3.5.35"), v2Paths: [] }];
   assert.equal(migrationPlan(members).isBlocked, false);
-  assert.equal(migrationPlan(members, { message: "v2 data", remedy: "Go." }).isBlocked, true);
+  const blocked = migrationPlan(members, { path: "d", obstacle: { message: "v2", remedy: "Go." } });
+  assert.equal(blocked.isBlocked, true);
+  assert.doesNotMatch(blocked.text, /Checked/u);
+});
+
+test("a check that has passed is reported, and is not asked for again", () => {
+  const member = old("3.5.35");
+  const directory = { path: "/data", obstacle: null };
+  const flags = checkFlags(["etcd", "--name=a"], {});
+  assert.match(migrationPlan([member]).text, /-- etcd FLAGS[^]*--data-dir DIR/u);
+  const { text } = migrationPlan([member], directory, flags);
+  assert.match(text, /Checked:\n {2}\/data has no v2 data.*\n {2}Skein accepts these flags/u);
+  assert.doesNotMatch(text, /--data-dir|FLAGS|other members/u);
+  const several = migrationPlan([member, { ...member, name: "b" }], directory);
+  assert.match(several.text, /Check the files of the other members/u);
 });
 
 test("the plan has the server's warnings about a member's flags and variables", () => {

@@ -30,6 +30,9 @@ const ALARM_WARNING =
   "etcd 3.5 checks no permissions during an alarm, so its members can then apply what Skein " +
   "refuses. Stay well below the quota until all members run the same program.";
 
+const V2_WARNING =
+  "Skein refuses data of the v2 API. Only a check with --data-dir finds all of it.";
+
 /** What one voting member reports about itself. */
 export interface MemberFacts {
   readonly name: string;
@@ -49,6 +52,12 @@ export interface MemberFacts {
   readonly v2Paths: readonly string[] | null;
   /** Whether the member serves Skein's v2 keys, or only stores some. Null if it does neither. */
   readonly ownV2: "served" | "stored" | null;
+}
+
+/** What a check of one member's data directory has found. */
+export interface DirectoryReport {
+  readonly path: string;
+  readonly obstacle: Obstacle | null;
 }
 
 /**
@@ -71,7 +80,7 @@ const majorMinor = (version: string): string => version.split(".", 2).join(".");
  */
 export function migrationPlan(
   reports: readonly (MemberFacts | string)[],
-  directory: Obstacle | null = null,
+  directory: DirectoryReport | null = null,
   flags: FlagReport | null = null,
   backTo: string | null = null,
 ): {
@@ -86,7 +95,7 @@ export function migrationPlan(
   const mixes = isRolling && reports.length > 1;
   const blockers = new Set([
     ...reports.flatMap((each) => (typeof each === "string" ? [each] : blockersOf(each, mixes))),
-    ...textsOf([directory, differingUsers(members)]),
+    ...textsOf([directory?.obstacle ?? null, differingUsers(members)]),
   ]);
   if (backTo !== null) {
     for (const blocker of members.flatMap((each) => blockersBack(each, majorMinor(backTo)))) {
@@ -96,7 +105,10 @@ export function migrationPlan(
     blockers.add("A downgrade is enabled. Finish it, or run: skeinctl downgrade cancel");
   }
   if (flags?.refusal) blockers.add(`Skein would not start with these flags: ${flags.refusal}`);
-  const warnings = [...warningsOf(members, isRolling, reports.length), ...(flags?.warnings ?? [])];
+  const warnings = [...warningsOf(isRolling, reports.length), ...(flags?.warnings ?? [])];
+  if (directory === null && members.some(({ version }) => hasV2Store(version))) {
+    warnings.push(V2_WARNING);
+  }
   const versions = [backTo ?? EMULATED_VERSION, ...members.map(({ version }) => version)];
   const mixesWithAuth = mixes && members.some(({ hasAuth }) => hasAuth);
   if (mixesWithAuth && versions.some((version) => isBefore(version, "3.6")))
@@ -114,11 +126,19 @@ export function migrationPlan(
     warnings.push(V2_PROXY_STEP);
   }
   const etcds = members.filter(({ features }) => features === null);
+  const passed = [
+    ...(directory?.obstacle === null
+      ? [`${directory.path} has no v2 data that Skein refuses.`]
+      : []),
+    ...(flags !== null && !flags.refusal ? ["Skein accepts these flags."] : []),
+  ];
+  const checks = checksOf(etcds, directory !== null, flags !== null);
   const sections = [
     section("Members", members.map(describe)),
+    ...(passed.length > 0 ? [section("Checked", passed)] : []),
     section("Blockers", [...blockers]),
     section("Warnings", warnings),
-    section("To Skein", numbered([...checksOf(etcds), ...replacements(etcds, "skein", isRolling)])),
+    section("To Skein", numbered([...checks, ...replacements(etcds, "skein", isRolling)])),
     section("Back to etcd", numbered(stepsBack(members, backTo && majorMinor(backTo)))),
   ];
   return { text: sections.join("\n"), isBlocked: blockers.size > 0 };
@@ -153,27 +173,33 @@ function textsOf(obstacles: readonly (Obstacle | null)[]): string[] {
   return obstacles.flatMap((each) => (each === null ? [] : [`${each.message}. ${each.remedy}`]));
 }
 
-function warningsOf(members: readonly MemberFacts[], isRolling: boolean, count: number): string[] {
+function warningsOf(isRolling: boolean, count: number): string[] {
   const warnings: string[] = [];
   if (!isRolling) {
     warnings.push("The cluster is unavailable during the move: its etcd cannot run beside Skein.");
   } else if (count < ROLLING_MEMBERS_MIN) {
     warnings.push("The cluster is unavailable while a member restarts: it has fewer than three.");
   }
-  if (members.some(({ version }) => hasV2Store(version))) {
-    warnings.push(
-      "Skein refuses data of the v2 API. Only a check with --data-dir finds all of it.",
-    );
-  }
   return warnings;
 }
 
-function checksOf(members: readonly MemberFacts[]): string[] {
+/** The checks that are left, if the directory or the flags of one member have been given. */
+function checksOf(
+  members: readonly MemberFacts[],
+  hasDirectory: boolean,
+  hasFlags: boolean,
+): string[] {
   if (members.length === 0) return [];
+  const ofOthers = (what: string, count: number): string[] =>
+    count > 1 ? [`Check the ${what} of the other members in the same way.`] : [];
+  const flags = ["Check the flags of each member: skeinctl migrate plan -- etcd FLAGS"];
   const files = members
     .filter(({ version }) => hasV2Store(version))
     .map(({ name }) => `Check the files on ${name}'s host: skeinctl migrate plan --data-dir DIR`);
-  return ["Check the flags of each member: skeinctl migrate plan -- etcd FLAGS", ...files];
+  return [
+    ...(hasFlags ? ofOthers("flags", members.length) : flags),
+    ...(hasDirectory ? ofOthers("files", files.length) : files),
+  ];
 }
 
 /** `mixes` is true if the member will run beside Skein members that have the same flags. */

@@ -204,7 +204,8 @@ function applyEnvironment(flags: FlagSet, env: Invocation["io"]["env"]): void {
   for (const { name, type } of GLOBAL_FLAGS) {
     const value = env[`ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`];
     if (!value || flags.changed(name) || !FROM_ENVIRONMENT.test(name)) continue;
-    flags.set(name, type === "bool" ? "true" : value);
+    const problem = flags.set(name, type === "bool" ? "true" : value);
+    if (problem !== null) throw failure(V2Exit.badArgs, problem);
   }
 }
 

@@ -2,7 +2,7 @@ import { type Parsed, parseInt64 } from "../../../base/go/go-number.ts";
 import { withoutUnit } from "../../common/size.ts";
 import type { FlagKind, FlagSyntax } from "../flag-table/flag-spec.ts";
 import { isLongGone, SETTINGS } from "../flag-table/flag-table.ts";
-import { parseGoYaml, type YamlValue } from "./go-yaml.ts";
+import { parseGoYaml, type YamlFile, type YamlValue } from "./go-yaml.ts";
 import type { Note } from "./note.ts";
 import type { Value } from "./values.ts";
 import { parseValue } from "./values.ts";
@@ -36,28 +36,41 @@ const URL_LABELS: Readonly<Record<string, string>> = {
 
 /**
  * Reads etcd's configuration file: YAML (or JSON), keys in any case, durations as integer
- * nanoseconds, URLs as comma separated strings. Of a repeated key, the last counts. An unknown key
- * gets a warning.
+ * nanoseconds or as in a flag, URLs as comma separated strings. Of a repeated key, the last counts.
+ * An unknown key gets a warning. Errors begin with `name` and the line.
  */
-export function readConfigFile(text: string): FileResult {
-  let root: YamlValue;
+export function readConfigFile(text: string, name = "the configuration file"): FileResult {
+  let file: YamlFile;
   try {
-    root = parseGoYaml(text);
+    file = parseGoYaml(text);
   } catch (error) {
-    const reason = error instanceof Error ? error.message.split("\n")[0] : String(error);
-    return { error: `error converting YAML to JSON: yaml: ${reason}`, plain: false };
+    // The further lines quote the file, which may have a password.
+    const reason = (error as Error).message.split(/:?\n/u)[0];
+    const remedy = 'Write "key: value" lines, indent with spaces, and quote special characters';
+    return { error: `${name} is not valid YAML: ${reason}. ${remedy}`, plain: false };
   }
+  const { root, lines } = file;
+  const refusal = (path: readonly string[], problem: string, plain = false): FileResult => {
+    const keys = path.map((_, depth) =>
+      path
+        .slice(0, depth + 1)
+        .join(".")
+        .toLowerCase(),
+    );
+    const line = keys.map((key) => lines.get(key)).findLast(Boolean) ?? 1;
+    return { error: `${name}, line ${line}: ${problem}`, plain };
+  };
   const values = new Map<string, Value>();
   const unread = unknownKeys(root);
-  const isKeySetting = (name: string): boolean => name.startsWith("encryption-key-");
+  const isKeySetting = (key: string): boolean => key.startsWith("encryption-key-");
   let blankKey: string | undefined;
   for (const flag of SETTINGS) {
     if (flag.fileKey === null || flag.name === "config-file") continue;
     const all = lookUp(root, flag.fileKey);
-    if ("error" in all) return { error: all.error, plain: false };
-    const isString = GO_TYPES[flag.kind] === "string" || COMMA_STRINGS.has(flag.name);
+    if ("error" in all) return refusal(flag.fileKey, all.error);
+    const isString = STRING_KINDS.has(flag.kind) || COMMA_STRINGS.has(flag.name);
     for (const found of all.value) {
-      if (found === null && !isString && GO_TYPES[flag.kind] === "[]string")
+      if (found === null && !isString && (flag.kind === "list" || flag.kind === "sortedList"))
         values.delete(flag.name);
       if (found === null && isKeySetting(flag.name)) blankKey = flag.name;
       if (found === null || (found === "" && flag.kind !== "string" && isString)) continue;
@@ -66,8 +79,8 @@ export function readConfigFile(text: string): FileResult {
       else if (isLongGone(flag.name)) unread.push(flag.name);
       else if (flag.kind === "urls" && typeof found === "string") {
         const label = URL_LABELS[flag.name] ?? flag.name;
-        return { error: `unexpected error setting up ${label}: ${parsed.error}`, plain: true };
-      } else return { error: parsed.error, plain: false };
+        return refusal(flag.fileKey, `unexpected error setting up ${label}: ${parsed.error}`, true);
+      } else return refusal(flag.fileKey, parsed.error);
     }
   }
   // An unset variable of a template leaves a blank. It must not mean that nothing is encrypted.
@@ -77,7 +90,8 @@ export function readConfigFile(text: string): FileResult {
     const remedy =
       "Use the keys of client-transport-security and peer-transport-security, such as " +
       "allowed-cn, or cipher-suites, tls-min-version and host-whitelist.";
-    return { error: `${restriction} is a field of etcd's Go structures. ${remedy}`, plain: false };
+    const problem = `${restriction} is a field of etcd's Go structures. ${remedy}`;
+    return refusal(restriction.split("."), problem);
   }
   const message = "ignored an unrecognized key of the configuration file";
   return { values, notes: unread.map((key) => ({ level: "warn", message, fields: { key } })) };
@@ -103,8 +117,8 @@ function lookUp(root: YamlValue, path: readonly string[]): Parsed<YamlValue[]> {
   for (const [depth, step] of path.entries()) {
     const wrong = found.find((each) => each !== null && !(each instanceof Map));
     if (wrong !== undefined) {
-      if (depth === 0) return { error: mismatch(wrong, null, "embed.configYAML") };
-      return { error: `${path.slice(0, depth).join(".")} must be a block of "key: value" lines` };
+      const block = path.slice(0, depth).join(".") || "the file";
+      return { error: `${block} must be a block of "key: value" lines` };
     }
     found = found
       .filter((each) => each instanceof Map)
@@ -116,58 +130,42 @@ function lookUp(root: YamlValue, path: readonly string[]): Parsed<YamlValue[]> {
   return { value: found };
 }
 
-const GO_TYPES: Readonly<Record<FlagKind, string>> = {
-  string: "string",
-  bool: "bool",
-  uint: "uint",
-  uint32: "uint32",
-  uint64: "uint64",
-  int: "int",
-  int64: "int64",
-  duration: "time.Duration",
-  size: "string",
-  urls: "string",
-  list: "[]string",
-  sortedList: "[]string",
-  enum: "string",
-  gates: "string",
+/** The kinds that etcd reads from a string. */
+const STRING_KINDS: ReadonlySet<FlagKind> = new Set(["string", "size", "urls", "enum", "gates"]);
+
+const COMMA_STRING = "one string with commas, not a list";
+const SIGNED = "a whole number of up to 64 bits, without quotes";
+const UNSIGNED = "a whole number from 0 to 2^64 - 1, without quotes";
+const STRING = "a string; put a value such as 1 or no in quotes";
+const LIST = 'a list of strings, such as ["a", "b"]';
+
+/** How to write a value of each kind. */
+const FORMS: Readonly<Record<FlagKind, string>> = {
+  string: STRING,
+  bool: "true or false, without quotes",
+  uint: UNSIGNED,
+  uint32: "a whole number from 0 to 2^32 - 1, without quotes",
+  uint64: UNSIGNED,
+  int: SIGNED,
+  int64: SIGNED,
+  duration: "a duration such as 5s or 1h30m, or a whole number of nanoseconds",
+  size: "a size such as 512MiB",
+  urls: COMMA_STRING,
+  list: LIST,
+  sortedList: LIST,
+  enum: STRING,
+  gates: COMMA_STRING,
 };
 
-/** Keys that are in a separate structure in etcd, whose name appears in its errors. */
-const JSON_BLOCK: ReadonlySet<string> = new Set([
-  "listen-peer-urls",
-  "listen-client-urls",
-  "listen-client-http-urls",
-  "initial-advertise-peer-urls",
-  "advertise-client-urls",
-  "cors",
-  "host-whitelist",
-  "feature-gates",
-]);
-
-/** Go's name of a field, as its errors show it. */
-function fieldOf(key: readonly string[]): string {
-  const path = key.join(".");
-  if (path.includes("-transport-security.")) return `securityConfig.configJSON.${path}`;
-  if (key[0] === "socket-options") return `SocketOpts.Config.${path}`;
-  if (key[0] === "discovery-config") return `DiscoveryConfig.Config.${path}`;
-  return `configYAML.${JSON_BLOCK.has(path) ? "configJSON" : "Config"}.${path}`;
-}
-
-/** Go's error for a value of the wrong type; `key` is null for the whole file. */
-function mismatch(value: unknown, key: readonly string[] | null, type: string): string {
-  let what: string = typeof value;
-  if (Array.isArray(value)) what = "array";
-  else if (typeof value === "boolean") what = "bool";
-  else if (isNumber(value)) what = /int/.test(type) ? `number ${value}` : "number";
-  const where = key === null ? "value" : `struct field ${fieldOf(key)}`;
-  const text = `cannot unmarshal ${what} into Go ${where} of type ${type}`;
-  return `error unmarshaling JSON: while decoding JSON: json: ${text}`;
+/** The error for a value of the wrong form. It does not quote the value, which may be a password. */
+function mismatch({ name, kind, fileKey }: FlagSyntax): { error: string } {
+  const form = COMMA_STRINGS.has(name) ? COMMA_STRING : FORMS[kind];
+  return { error: `${fileKey?.join(".")} must be ${form}` };
 }
 
 function fileValue(flag: FlagSyntax, found: unknown): Parsed<Value> {
   if (NUMERIC_STRINGS.has(flag.name) && isNumber(found)) return { value: String(found) };
-  const wrong = { error: mismatch(found, flag.fileKey, GO_TYPES[flag.kind]) };
+  const wrong = mismatch(flag);
   switch (flag.kind) {
     case "bool":
       return typeof found === "boolean" ? { value: found } : wrong;
@@ -176,6 +174,10 @@ function fileValue(flag: FlagSyntax, found: unknown): Parsed<Value> {
       return "value" in parsed ? parsed : { error: `${flag.name}: ${parsed.error}` };
     }
     case "duration":
+      if (typeof found === "string" && /[a-z]$/u.test(found)) {
+        const parsed = parseValue(flag, found);
+        return "value" in parsed ? parsed : wrong;
+      }
       return isInteger(found) && "value" in parseInt64(String(found), 10, "")
         ? { value: Number(found) / NS_PER_MS }
         : wrong;
@@ -191,9 +193,7 @@ function fileValue(flag: FlagSyntax, found: unknown): Parsed<Value> {
     case "list":
     case "sortedList":
       if (COMMA_STRINGS.has(flag.name)) {
-        return typeof found === "string"
-          ? parseValue(flag, found)
-          : { error: mismatch(found, flag.fileKey, "string") };
+        return typeof found === "string" ? parseValue(flag, found) : wrong;
       }
       return Array.isArray(found) ? listValue(flag, found) : wrong;
     case "enum":
@@ -208,8 +208,7 @@ function fileValue(flag: FlagSyntax, found: unknown): Parsed<Value> {
 /** Go reads an empty item as an empty string. */
 function listValue(flag: FlagSyntax, found: readonly unknown[]): Parsed<Value> {
   const items = found.map((item) => item ?? "");
-  const wrong = items.find((item) => typeof item !== "string");
-  if (wrong !== undefined) return { error: mismatch(wrong, flag.fileKey, "string") };
+  if (items.some((item) => typeof item !== "string")) return mismatch(flag);
   return { value: flag.kind === "list" ? (items as string[]) : (items as string[]).sort() };
 }
 

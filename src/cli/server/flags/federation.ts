@@ -1,8 +1,8 @@
 /** Reads `--standby-of`, and the flags that begin with `--federation` or `--witness`. */
-import { existsSync, readFileSync } from "node:fs";
-import { bufferText } from "../../../base/text.ts";
+import { existsSync } from "node:fs";
+import { readPasswordFile } from "../../../base/node/text-file.ts";
+import { loginProblem } from "../../../base/secrets.ts";
 import type { MemberConfig } from "../../../replica/config.ts";
-import { passwordText } from "../../common/credentials.ts";
 import type { Settings } from "./settings.ts";
 
 const CLIENT_URL = /^(?:https?:\/\/[^/\t-\r ]+\/?|unixs?:.+)$/u;
@@ -16,6 +16,8 @@ const PAIRS = [
 /** What is wrong with these flags, or null. */
 export function checkFederation(settings: Settings): string | null {
   for (const flag of ["standby-of", "federation-advertise-urls"]) {
+    const login = loginProblem(`--${flag}`, settings.list(flag).join());
+    if (login !== null) return `${login}; use --federation-user`;
     const bad = settings.list(flag).find((url) => !CLIENT_URL.test(url));
     if (bad !== undefined) return `--${flag}: "${bad}" is not a URL such as https://host:2379`;
   }
@@ -55,7 +57,5 @@ export function federationConfig(settings: Settings): MemberConfig["federation"]
 }
 
 function passwordOf(file: string): { readPassword?: () => string } {
-  const readPassword = (): string =>
-    passwordText(bufferText(readFileSync(file))).replace(/\r?\n$/u, "");
-  return file === "" ? {} : { readPassword };
+  return file === "" ? {} : { readPassword: () => readPasswordFile(file) };
 }

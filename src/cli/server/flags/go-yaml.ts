@@ -15,6 +15,13 @@ export type YamlValue =
   | YamlValue[]
   | Map<string, YamlValue>;
 
+/** A YAML document. */
+export interface YamlFile {
+  readonly root: YamlValue;
+  /** The line of each key, by its path with dots and in lower case. Merged keys have none. */
+  readonly lines: ReadonlyMap<string, number>;
+}
+
 const TAG_PREFIX = "tag:yaml.org,2002:";
 const FLOAT = /^[-+]?(?:\.\d+|\d+(?:\.\d*)?)(?:[eE][-+]?\d+)?$/u;
 /** The library's errors for a line inside quotes or brackets that is not indented. */
@@ -23,39 +30,53 @@ const NEEDS_INDENT = /^Missing closing .quote|must be sufficiently indented/u;
 const INDENT = " ".repeat(40);
 
 /** The first document of `text`. @throws Error if it is malformed. */
-export function parseGoYaml(text: string): YamlValue {
+export function parseGoYaml(text: string): YamlFile {
   // Loaded lazily: the parser's seventy modules would slow down every start.
   const yaml = loadModule("yaml") as typeof Yaml;
-  const document = firstDocument(yaml, text.replace(/^\ufeff/u, "").replace(/\r\n?/gu, "\n"));
+  const { document, lineCounter } = firstDocument(
+    yaml,
+    text.replace(/^\ufeff/u, "").replace(/\r\n?/gu, "\n"),
+  );
   const anchors = new Map<string, YamlValue>();
-  const convert = (node: unknown): YamlValue => {
+  const lines = new Map<string, number>();
+  const lineOf = (node: Yaml.Node): number => lineCounter.linePos(node.range![0]).line;
+  const convertPair = ({ key, value }: Yaml.Pair, prefix: string): [string, YamlValue][] => {
+    const name = convert(key, prefix);
+    const path = prefix + (typeof name === "string" ? name.toLowerCase() : "");
+    if (yaml.isNode(key)) lines.set(path, lineOf(key));
+    return entries(name, convert(value, `${path}.`));
+  };
+  const convert = (node: unknown, prefix: string): YamlValue => {
     if (yaml.isAlias(node)) {
-      if (!anchors.has(node.source)) throw new Error(`unknown anchor '${node.source}' referenced`);
-      return anchors.get(node.source)!;
+      if (anchors.has(node.source)) return anchors.get(node.source)!;
+      throw new Error(`unknown anchor at line ${lineOf(node)}; quote a value that begins with *`);
     }
     let value: YamlValue;
     if (yaml.isScalar(node)) value = scalarValue(node);
-    else if (yaml.isSeq(node)) value = node.items.map(convert);
+    else if (yaml.isSeq(node)) value = node.items.map((item) => convert(item, prefix));
     else if (yaml.isMap(node)) {
-      value = new Map(
-        node.items.flatMap((pair) => entries(convert(pair.key), convert(pair.value))),
-      );
+      value = new Map(node.items.flatMap((pair) => convertPair(pair, prefix)));
     } else return null;
     if (node.anchor !== undefined) anchors.set(node.anchor, value);
     return value;
   };
-  return convert(document?.contents);
+  return { root: convert(document?.contents, ""), lines };
 }
 
 /**
  * Go needs no space before a comment, and no indentation inside quotes or brackets. Indentation has
  * no meaning there, so it is added where the library misses it.
  */
-function firstDocument(yaml: typeof Yaml, text: string): Yaml.Document | undefined {
-  const [document] = yaml.parseAllDocuments(text, { schema: "failsafe", uniqueKeys: false });
+function firstDocument(
+  yaml: typeof Yaml,
+  text: string,
+): { document: Yaml.Document | undefined; lineCounter: Yaml.LineCounter } {
+  const lineCounter = new yaml.LineCounter();
+  const options = { schema: "failsafe", uniqueKeys: false, lineCounter };
+  const [document] = yaml.parseAllDocuments(text, options);
   const errors = document?.errors.filter(({ message }) => !message.startsWith("Comments must be"));
   const error = errors?.[0];
-  if (error === undefined) return document;
+  if (error === undefined) return { document, lineCounter };
   // The error is at the start of that line, or at the end of an earlier one.
   const next = error.pos[0] + text.slice(error.pos[0]).search(/[^ \t\n]|$/u);
   const before = text.slice(0, next);

@@ -439,3 +439,39 @@ test("a configuration file does not drop an encryption key in silence", () => {
     "run",
   );
 });
+
+test("a duration in the file may be written as in a flag", () => {
+  const file = "watch-progress-notify-interval: 5s\ngrpc-keepalive-interval: 1d";
+  const flags = ["--watch-progress-notify-interval=5s", "--grpc-keepalive-interval=24h"];
+  const config = configOf(["--config-file=f"], { file });
+  assert.equal(config.grpcKeepaliveIntervalMs, 86_400_000);
+  assert.equal(config.watchProgressNotifyIntervalMs, configOf(flags).watchProgressNotifyIntervalMs);
+});
+
+test("an error in the file has its line and the expected form, and quotes no value", () => {
+  for (const [text, expected] of [
+    ["watch-progress-notify-interval: 5 seconds", /^f, line 3: .*interval must be .* such as 5s/],
+    ["Pre-Vote: 3", /^f, line 3: pre-vote must be true or false/],
+    ["listen-client-urls: [http://a:1]", /^f, line 3: .* one string with commas/],
+    ["listen-client-urls: foo", /^f, line 3: .*URL scheme must be/],
+    ["log-outputs: [a,\nb]\nmax-wals: x", /^f, line 5: max-wals must be a whole number/],
+    [
+      "discovery-config:\n  client:\n    auth: {password: 424242}",
+      /^f, line 5: .*password must be a string/,
+    ],
+    ["a: &a {cert-file: 3}\npeer-transport-security: *a", /^f, line 4: .*cert-file must be/],
+    ["peer-transport-security: true", /^f, line 3: .* must be a block/],
+    ["a: b: 424242", /^f is not valid YAML: .* at line 3, column \d+\. Write/],
+    ["cors: *424242", /^f is not valid YAML: .* at line 3; quote/],
+  ] as const) {
+    const reason = reasonOf(["--config-file=f"], { file: `# A comment\r\nname: a\r\n${text}` });
+    assert.match(reason, expected);
+    assert.doesNotMatch(reason, /424242|unmarshal/);
+  }
+});
+
+test("a login in the URL of a primary is refused, and not printed", () => {
+  const reason = reasonOf(["--standby-of=app:hunter2@a:2379"]);
+  assert.match(reason, /must not contain a user/);
+  assert.doesNotMatch(reason, /hunter2/);
+});

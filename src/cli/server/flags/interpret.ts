@@ -123,7 +123,7 @@ function fromFile(
   } catch (error) {
     return invalid(error instanceof Error ? error.message : String(error), []);
   }
-  const read = readConfigFile(text);
+  const read = readConfigFile(text, file);
   if ("error" in read) {
     return read.plain ? { kind: "plain", message: read.error } : invalid(read.error, []);
   }

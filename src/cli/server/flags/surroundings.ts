@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { decodeTextFile } from "../../../platform/node/system.ts";
+import { decodeTextFile } from "../../../base/node/text-file.ts";
 import { defaultRouteHost } from "../../../platform/node/host.ts";
 import type { Surroundings } from "./interpret.ts";
 

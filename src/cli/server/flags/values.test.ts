@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { SETTINGS } from "../flag-table/flag-table.ts";
 import { parseValue } from "./values.ts";
 
-test("Skein's long periods take days, and the time-outs of etcd refuse them as etcd does", () => {
+test("every duration takes days, as in the other programs", () => {
   const parse = (name: string) =>
     parseValue(
       SETTINGS.find((each) => each.name === name)!,
@@ -11,5 +11,5 @@ test("Skein's long periods take days, and the time-outs of etcd refuse them as e
     );
   for (const name of ["audit-log-max-age", "self-repair-interval", "shard-replace-after"])
     assert.deepEqual(parse(name), { value: 86_400_000 });
-  assert.deepEqual(parse("grpc-keepalive-timeout"), { error: "parse error" });
+  assert.deepEqual(parse("grpc-keepalive-timeout"), { value: 86_400_000 });
 });

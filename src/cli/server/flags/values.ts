@@ -4,7 +4,6 @@ import { DEFAULT_FEATURE_GATES } from "../../../replica/config.ts";
 import type { Parsed } from "../../../base/go/go-number.ts";
 import {
   parseBool,
-  parseDurationMs,
   parseFlagDurationMs,
   parseInt64,
   parseUint64,
@@ -12,13 +11,6 @@ import {
 import type { FlagKind, FlagSyntax } from "../flag-table/flag-spec.ts";
 import { parseSize, withoutUnit } from "../../common/size.ts";
 import { parseUrls } from "../../common/urls.ts";
-
-/** Skein's own long periods. The time-outs and intervals of etcd are read exactly as by Go. */
-const TAKES_DAYS: ReadonlySet<string> = new Set([
-  "audit-log-max-age",
-  "self-repair-interval",
-  "shard-replace-after",
-]);
 
 /** The value of a flag. Durations are milliseconds, and feature gates are their checked text. */
 export type Value = string | number | boolean | readonly string[] | readonly MemberUrl[];
@@ -57,8 +49,7 @@ export function parseValue(flag: FlagSyntax, text: string): Parsed<Value> {
     case "uint64":
       return parseInteger(flag.kind, withoutUnit(flag.name, text));
     case "duration": {
-      const parse = TAKES_DAYS.has(flag.name) ? parseFlagDurationMs : parseDurationMs;
-      const parsed = parse(toByteString(text), text);
+      const parsed = parseFlagDurationMs(toByteString(text), text);
       return "value" in parsed ? parsed : { error: "parse error" };
     }
     case "size":

@@ -1,11 +1,10 @@
 // Reads keys from a backup without restoring a member, for `skeinctl undo --from`.
 
 import { tmpdir } from "node:os";
-import { parseFlagDurationMs } from "../../../base/go/go-number.ts";
 import { compareBytes } from "../../../base/text.ts";
 import { choose, hasDoubtfulTimes, recordsRevision } from "../../../offline/backup/restore.ts";
 import { withScratchKey } from "../../../offline/backup/scratch-key.ts";
-import { parseTime } from "../../../offline/backup/times.ts";
+import { parsePeriod, TIME_FORMS } from "../../../offline/backup/times.ts";
 import { Creations } from "../../../offline/creations.ts";
 import { newProgress } from "../../../offline/world.ts";
 import { type Backup, hasGap } from "../../../programs/backup/catalog.ts";
@@ -35,12 +34,9 @@ export interface BackupKeys {
 function goalOf(flags: FlagSet, nowMs: number): Goal {
   if (flags.changed("to-revision"))
     return { ...END, revision: Number(flags.number("to-revision")) };
-  const text = textFlag(flags, "to-time");
-  const age = parseFlagDurationMs(text, text);
-  const timeMs = "value" in age ? nowMs - age.value : parseTime(text);
-  if (timeMs !== null && !text.startsWith("-")) return { ...END, timeMs };
-  const forms = "an age such as 10m or 1h30m, or a time with a zone such as 2026-01-02T15:04:05Z";
-  throw new ToolError(Exit.badArgs, `--to-time must be ${forms}`);
+  const period = parsePeriod(textFlag(flags, "to-time"), nowMs);
+  if (period !== null) return { ...END, timeMs: period[0] };
+  throw new ToolError(Exit.badArgs, `--to-time must be ${TIME_FORMS}`);
 }
 
 /** Unlike a restore, a read can also use the history in a later snapshot, such as one of etcd. */

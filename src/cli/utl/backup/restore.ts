@@ -6,7 +6,12 @@ import {
   revisionBeyond,
   historyWarning,
 } from "../../../offline/backup/restore.ts";
-import { parseTime, timeText } from "../../../offline/backup/times.ts";
+import {
+  isAbsoluteTime,
+  parsePeriod,
+  TIME_FORMS,
+  timeText,
+} from "../../../offline/backup/times.ts";
 import { newProgress } from "../../../offline/world.ts";
 import { isAhead } from "../../../programs/backup/catalog.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
@@ -34,7 +39,7 @@ const FLAGS: readonly FlagSpec[] = [
     name: "to-time",
     type: "string",
     fallback: "",
-    usage: "stop at this time, such as 2026-01-02T15:04:05Z",
+    usage: "stop at this time, such as 2026-01-02T15:04:05Z; for one member also 03:12 or 10m",
   },
   {
     name: "bump-revision",
@@ -62,19 +67,31 @@ const FLAGS: readonly FlagSpec[] = [
   },
 ];
 
-function goalOf(flags: FlagSet): Goal {
+function goalOf(flags: FlagSet, nowMs: number): Goal {
   if (flags.changed("to-revision")) {
     if (flags.changed("to-time")) throw new UsageError("give --to-revision or --to-time, not both");
     return { ...END, revision: positive(flags, "to-revision") };
   }
   if (!flags.changed("to-time")) return END;
-  return { ...END, timeMs: timeOf(flags, "to-time") };
+  return { ...END, timeMs: timeOf(flags, "to-time", nowMs) };
 }
 
-function timeOf(flags: FlagSet, name: string): number {
-  const timeMs = parseTime(textFlag(flags, name));
-  if (timeMs !== null) return timeMs;
-  throw new UsageError(`--${name} must be a time with a zone, such as 2026-01-02T15:04:05Z`);
+function timeOf(flags: FlagSet, name: string, nowMs: number): number {
+  const period = parsePeriod(textFlag(flags, name), nowMs);
+  if (period !== null) return period[0];
+  throw new UsageError(`--${name} must be ${TIME_FORMS}`);
+}
+
+/** The hosts of several members differ in their clocks and zones, but must restore one state. */
+function refuseRelativeTimes(invocation: Invocation): void {
+  const { flags } = invocation;
+  const name = ["to-time", "bump-time"].find(
+    (each) => flags.changed(each) && !isAbsoluteTime(textFlag(flags, each)),
+  );
+  if (name === undefined || clusterOfFlags(invocation).members.length === 1) return;
+  throw new UsageError(
+    `for several members, --${name} must be a time with a zone, such as 2026-01-02T15:04:05Z`,
+  );
 }
 
 /** The amount that the flags ask for; null for none, and `by time` if they name no amount. */
@@ -88,8 +105,8 @@ function bumpOf(flags: FlagSet): number | null | "by time" {
 /** All members need the same revision, so each must not read its own clock. */
 function bumpTimeOf(invocation: Invocation): number {
   const { flags, world } = invocation;
-  if (flags.changed("bump-time")) return timeOf(flags, "bump-time");
   const nowMs = world.clock.wallMs();
+  if (flags.changed("bump-time")) return timeOf(flags, "bump-time", nowMs);
   if (clusterOfFlags(invocation).members.length === 1) return nowMs;
   throw new UsageError(
     `restore each of several members with the same --bump-time=${new Date(nowMs).toISOString()}, ` +
@@ -117,7 +134,8 @@ const BUMP_WARNING =
 
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
-  const goal = goalOf(flags);
+  refuseRelativeTimes(invocation);
+  const goal = goalOf(flags, world.clock.wallMs());
   const bump = bumpOf(flags);
   const bumpTimeMs = bump === "by time" ? bumpTimeOf(invocation) : Infinity;
   const place = destinationOf(invocation);
@@ -185,7 +203,7 @@ export const RESTORE: Command = {
   required: ["from"],
   argCount: 0,
   checkFlags: (flags) => {
-    goalOf(flags);
+    goalOf(flags, 0);
     bumpOf(flags);
   },
   run,

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { mkdtempDisposableSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { testNode } from "../testing/node.ts";
-import { AgentDirectory } from "./files.ts";
+import { AgentDirectory, readDefinitions } from "./files.ts";
 
 test("a directory gives back what was saved, and refuses foreign and damaged files", async () => {
   using dir = mkdtempDisposableSync(`${tmpdir()}/skein-agent-`);
@@ -34,4 +34,15 @@ test("a directory gives back what was saved, and refuses foreign and damaged fil
   rmSync(`${dir.path}/node-name`);
   assert.equal(await load(), null);
   assert.deepEqual(readdirSync(dir.path), []);
+});
+
+test("definitions are read whatever the case of their extension, and never misread", async () => {
+  using dir = mkdtempDisposableSync(`${tmpdir()}/skein-agent-`);
+  const json = '{"service": {"name": "web", "tags": ["é"]}}';
+  writeFileSync(`${dir.path}/web.JSON`, `\ufeff${json}`, "utf16le");
+  assert.equal((await readDefinitions([dir.path])).services[0]?.ID, "web");
+  writeFileSync(`${dir.path}/db.HCL`, "");
+  await assert.rejects(readDefinitions([dir.path]), /HCL is not supported/);
+  writeFileSync(`${dir.path}/web.JSON`, json, "latin1");
+  await assert.rejects(readDefinitions([dir.path]), /web.JSON is not valid UTF-8/);
 });

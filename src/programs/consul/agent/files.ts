@@ -3,6 +3,7 @@
 import { hash } from "node:crypto";
 import fs from "node:fs/promises";
 import path from "node:path";
+import { exactFileText, hasExtension } from "../../../base/node/text-file.ts";
 import { syncDirectoryInPool } from "../../../platform/node/disk/posix.ts";
 import { type Definitions, parseDefinitions } from "../local/config.ts";
 import { SAVED_INSTANCE, type SavedInstance } from "../local/records.ts";
@@ -20,9 +21,12 @@ const fileOf = (id: string): string => `instance-${hash("sha256", id)}.json`;
 export async function readDefinitions(dirs: readonly string[]): Promise<Definitions> {
   const files = new Map<string, string>();
   for (const dir of dirs) {
-    const names = (await fs.readdir(dir)).filter((name) => /\.(json|hcl)$/.test(name));
+    const names = (await fs.readdir(dir)).filter(
+      (name) => hasExtension(name, ".json") || hasExtension(name, ".hcl"),
+    );
     for (const file of names.sort().map((name) => path.join(dir, name)))
-      if ((await fs.stat(file)).isFile()) files.set(file, await fs.readFile(file, "utf8"));
+      if ((await fs.stat(file)).isFile())
+        files.set(file, exactFileText(await fs.readFile(file), file));
   }
   return parseDefinitions(files);
 }

@@ -1,6 +1,7 @@
 // The definitions of services and checks in the files of `--config-dir`.
 
 import { isDeepStrictEqual } from "node:util";
+import { hasExtension } from "../../../base/node/text-file.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";
 import {
   AGENT_SERVICE_BODY,
@@ -39,9 +40,9 @@ export interface Definitions {
 
 function parseFile(name: string, json: string): Definitions {
   try {
-    if (name.endsWith(".hcl"))
+    if (hasExtension(name, ".hcl"))
       throw new Error("HCL is not supported; write the definitions in JSON");
-    // Text: the file was decoded as UTF-8, and may begin with a BOM.
+    // Text: the file was decoded as text.
     const value: unknown = JSON.parse(json.trim() || "{}", unwrapBlock);
     const file = FILE(value, "the file");
     const other = Object.keys(value ?? {}).find((key) => !Object.hasOwn(file, key.toLowerCase()));

@@ -1,6 +1,7 @@
 // The framing of ZooKeeper's snapshots and transaction logs, as version 3.9 writes them.
 
 import { gunzipSync } from "node:zlib";
+import { hasExtension } from "../../../base/node/text-file.ts";
 import { bufferText } from "../../../base/text.ts";
 import { JuteReader } from "../protocol/jute.ts";
 import { unsnappy } from "./snappy.ts";
@@ -36,8 +37,8 @@ export function adler32(bytes: Uint8Array, before = 1): number {
 /** The content of a snapshot after its header. @throws Error if it is damaged or incomplete. */
 export function openSnapshot(name: string, file: Buffer): JuteReader {
   let bytes = file;
-  if (name.endsWith(".gz")) bytes = gunzipSync(file);
-  if (name.endsWith(".snappy")) bytes = unsnappy(file);
+  if (hasExtension(name, ".gz")) bytes = gunzipSync(file);
+  if (hasExtension(name, ".snappy")) bytes = unsnappy(file);
   checkMagic(bytes, SNAPSHOT_MAGIC);
   const seal = new JuteReader(bytes.subarray(-SEAL_BYTES));
   if (seal.long() !== adler32(bytes.subarray(0, -SEAL_BYTES)))
