@@ -22,8 +22,8 @@ export function redactUrls(text: string): string {
 }
 
 /**
- * Why the comma-separated endpoints in `list` are refused; null if none has a login. Check the whole
- * list before its elements, because a password may contain a comma.
+ * Why the comma-separated endpoints in `list` are refused; null if none has a login. Check the
+ * whole list before its elements, because a password may contain a comma.
  */
 export function loginProblem(name: string, list: string): string | null {
   const hasLogin = list.split(",").some((each) => each.includes("@") && !/^ *unixs?:/.test(each));

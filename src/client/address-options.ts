@@ -1,7 +1,7 @@
 // The options that say where the cluster is. A URL may hold a password, so no error quotes it.
 
 import { trimAscii } from "../base/text.ts";
-import type { ClientOptions } from "./client.ts";
+import type { ClientOptions } from "./client-options.ts";
 
 const ADDRESS_OPTIONS = ["url", "endpoints", "clusters"] as const;
 /** The login ends at the last `@`, so a password needs escapes only for `%`. */

@@ -20,7 +20,7 @@ export type {
   PositionedSnapshot,
 } from "./admin/changes.ts";
 export { Client } from "./client.ts";
-export type { ClientOptions } from "./client.ts";
+export type { ClientOptions } from "./client-options.ts";
 export type { CallOptions, RetryNotice } from "./transport/channel.ts";
 export type { Cluster } from "./admin/cluster.ts";
 export type { Keepalive } from "./transport/connection.ts";
@@ -33,7 +33,6 @@ export type { SessionOptions, TtlOptions } from "./concurrency/session.ts";
 export { transact } from "./concurrency/stm.ts";
 export type { Isolation, Transacted, TransactOptions, Transaction } from "./concurrency/stm.ts";
 export { CODE_NAMES } from "../wire/grpc/status.ts";
-export type { CallEvent } from "./diagnostics.ts";
 export { encodeResult } from "./encode-result.ts";
 export { ClusterHistoryError, EtcdError, GrpcCode, NotOwnerError } from "./errors.ts";
 export type { ErrorCode } from "./errors.ts";
@@ -74,6 +73,7 @@ export { loadCertificates, TlsConfigError } from "./tls.ts";
 export { compare, ops } from "./ops.ts";
 export type { Condition, Op, Relation, TxnParts } from "./ops.ts";
 export type {
+  CallEvent,
   ClientPlatform,
   ClientSocket,
   SocketHandler,

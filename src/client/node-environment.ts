@@ -3,7 +3,7 @@
 import { type Parsed, parseBool, parseFlagDurationMs } from "../base/go/go-number.ts";
 import { readPasswordFile } from "../base/node/text-file.ts";
 import { toByteString, undecodedProblem } from "../base/text.ts";
-import type { ClientOptions } from "./client.ts";
+import type { ClientOptions } from "./client-options.ts";
 
 /** Environment variables by name. */
 export type Environment = Readonly<Record<string, string | undefined>>;

@@ -1,4 +1,4 @@
-import type { CallTracer } from "./diagnostics.ts";
+import type { EtcdError } from "./errors.ts";
 
 /** Names one pending timer. */
 export type TimerHandle = number;
@@ -47,6 +47,24 @@ export interface ClientSocket {
   resume(): void;
   /** Closes at once; `onClose` follows. */
   destroy(): void;
+}
+
+/** The message of the tracing channel `skeindb:call`. All events of a call get the same object. */
+export interface CallEvent {
+  /** The gRPC method, such as `KV.Put`. */
+  readonly call: string;
+  /** The key or prefix as text, if the call has one. */
+  readonly key: string | undefined;
+  /** The W3C trace context that the server gets. A subscriber of `start` may set it. */
+  traceparent: string | undefined;
+  /** Why the call has failed, from the event `error` on. */
+  readonly error?: EtcdError;
+}
+
+/** What the client needs of Node's `TracingChannel`. */
+export interface CallTracer {
+  readonly hasSubscribers: boolean;
+  tracePromise(run: () => Promise<void>, event: CallEvent): Promise<void>;
 }
 
 /** The client's access to sockets, time and randomness. `node-socket.ts` implements it. */

@@ -1,4 +1,4 @@
-import type { ClientOptions } from "../client/client.ts";
+import type { ClientOptions } from "../client/client-options.ts";
 import { grpcLimits } from "../edge/grpc/limits.ts";
 import { GrpcServer } from "../edge/grpc/server.ts";
 import { localClientOptions } from "../member/local-client.ts";

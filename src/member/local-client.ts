@@ -1,4 +1,5 @@
-import { Client, type ClientOptions } from "../client/client.ts";
+import { Client } from "../client/client.ts";
+import type { ClientOptions } from "../client/client-options.ts";
 import { nodePlatform } from "../client/node-socket.ts";
 import type { ClientPlatform, ClientSocket, SocketHandler } from "../client/platform.ts";
 import type { Member } from "./member.ts";

@@ -89,8 +89,12 @@ const SDK_SETUP = `
 import * as api from "@opentelemetry/api";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { TracerProvider } from "@opentelemetry/sdk-trace";
-const onEnd = (span) => console.log(span.name, span.spanContext().traceId, span.spanContext().spanId);
-api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [{ onStart() {}, onEnd }] }));
+function onEnd(span) {
+  const { traceId, spanId } = span.spanContext();
+  console.log(span.name, traceId, spanId);
+}
+const spanProcessors = [{ onStart() {}, onEnd }];
+api.trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors }));
 api.propagation.setGlobalPropagator(new W3CTraceContextPropagator());
 `;
 

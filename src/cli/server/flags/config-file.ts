@@ -157,7 +157,7 @@ const FORMS: Readonly<Record<FlagKind, string>> = {
   gates: COMMA_STRING,
 };
 
-/** The error for a value of the wrong form. It does not quote the value, which may be a password. */
+/** The error for a value of the wrong form. It omits the value, which may be a password. */
 function mismatch({ name, kind, fileKey }: FlagSyntax): { error: string } {
   const form = COMMA_STRINGS.has(name) ? COMMA_STRING : FORMS[kind];
   return { error: `${fileKey?.join(".")} must be ${form}` };
