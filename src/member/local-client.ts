@@ -5,7 +5,7 @@ import type { ClientPlatform, ClientSocket, SocketHandler } from "../client/plat
 import type { Member } from "./member.ts";
 
 /** The options of `Client`, without those that say where and how to connect. */
-export type LocalClientOptions = Omit<ClientOptions, "endpoints" | "clusters" | "tls">;
+export type LocalClientOptions = Omit<ClientOptions, "url" | "endpoints" | "clusters" | "tls">;
 
 /**
  * A client that reaches `member` in memory. It speaks gRPC like any other client, so permissions,
