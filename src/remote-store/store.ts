@@ -1,6 +1,8 @@
 // The part of etcd's API that an undo needs. skeinctl implements it with gRPC, and the console
 // with the JSON gateway.
 
+import { isErrorNamed } from "../wire/grpc/error-names.ts";
+
 /** One character per byte, as `atob` returns it. Such strings compare like the store's keys. */
 export type ByteString = string;
 
@@ -95,4 +97,15 @@ export interface Store {
   txn(expected: readonly KeyRevision[], writes: readonly Write[]): Promise<TxnOutcome>;
   /** The gRPC status of an error of these methods, if it has one. */
   statusOf(error: unknown): number | undefined;
+}
+
+/**
+ * The gRPC statuses that prove that a transaction had no effect: InvalidArgument, NotFound,
+ * PermissionDenied, FailedPrecondition and Unauthenticated. NOSPACE can follow an applied write.
+ */
+const REFUSALS: ReadonlySet<number | undefined> = new Set([3, 5, 7, 9, 16]);
+
+/** True if the error of a transaction proves that it had no effect. */
+export function isRefusal(store: Pick<Store, "statusOf">, error: unknown): boolean {
+  return REFUSALS.has(store.statusOf(error)) || isErrorNamed(error, "PrefixQuotaExceeded");
 }

@@ -5,15 +5,9 @@
 import { assert } from "../base/assert.ts";
 import { isErrorNamed } from "../wire/grpc/error-names.ts";
 import { firstOf } from "../remote-store/scan.ts";
-import { type ByteString, oneKey } from "../remote-store/store.ts";
+import { type ByteString, isRefusal, oneKey } from "../remote-store/store.ts";
 import { isTooLarge, TXN_BYTES_MAX, txnBytesOf, type UndoPlan } from "./undo-plan.ts";
 import { type Change, UndoError } from "./undo-types.ts";
-
-/**
- * The gRPC statuses that prove that a transaction had no effect: InvalidArgument, NotFound,
- * PermissionDenied, FailedPrecondition and Unauthenticated. NOSPACE can follow an applied write.
- */
-const REFUSALS: ReadonlySet<number | undefined> = new Set([3, 5, 7, 9, 16]);
 
 /** Why a key does not have its past value after the undo. */
 export type SkipReason = "changed" | "leaseGone" | "tooLarge" | "collected";
@@ -142,10 +136,7 @@ class UndoWriter {
     } catch (error) {
       if (isTooLarge(error)) return this.#split(batch, error);
       if (isErrorNamed(error, "LeaseNotFound")) return this.#dropExpired(batch, error);
-      const isRefused =
-        error instanceof UndoError ||
-        REFUSALS.has(store.statusOf(error)) ||
-        isErrorNamed(error, "PrefixQuotaExceeded");
+      const isRefused = error instanceof UndoError || isRefusal(store, error);
       if (!isRefused) this.#result.uncertain = batch.length;
       throw error;
     }

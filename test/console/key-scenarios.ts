@@ -130,28 +130,36 @@ async function exportAndImport(world: World): Promise<void> {
   const page = await world.open("keys?prefix=from/");
   await press(page, "Export");
   const file = await downloaded(page);
-  assert.equal((JSON.parse(readFileSync(file, "utf8")) as { kvs: [] }).kvs.length, 451);
+  assert.ok(readFileSync(file, "utf8").includes('\n{"key":"from/7","value":"v"}\n'));
   for (const overwrites of [false, true]) {
     await press(page, "Import");
-    await page.getByLabel("File").setInputFiles(file);
+    await page.getByLabel("File", { exact: true }).setInputFiles(file);
     await page.getByLabel("Overwrite").setChecked(overwrites);
-    await confirm(page, { "New prefix": "to/" });
-    await see(page, overwrites ? "Wrote 451 keys, skipped 0" : "Wrote 450 keys, skipped 1");
+    await submit(page, { "New prefix": "to" });
+    await see(page, overwrites ? "To overwrite (1)" : "To create (450)");
+    await page.getByRole("cell", { name: "to/7", exact: true }).waitFor();
+    assert.equal(await world.get("to/7"), "kept");
+    await world.look(page, "import-preview");
+    await confirm(page);
+    await see(page, overwrites ? "Wrote 1 key, left out 0" : "Wrote 450 keys, left out 1");
     assert.equal(await world.get("to/7"), overwrites ? "v" : "kept");
   }
   assert.equal(await world.get(Buffer.from("to/\xff", "latin1")), "\0\xff");
 
-  const key = btoa("to/7");
-  for (const partial of [{ kvs: [{ key }] }, { kvs: [{ key, value: btoa("x") }], more: true }]) {
-    const buffer = Buffer.from(JSON.stringify(partial));
+  const choose = async (contents: object): Promise<void> => {
+    const buffer = Buffer.from(JSON.stringify(contents));
     await press(page, "Import");
-    await page.getByLabel("File").setInputFiles({ name: "a.json", mimeType: "text/plain", buffer });
-    await page.getByLabel("Overwrite").check();
-    await page.getByRole("dialog").getByRole("button", { name: "Import" }).click();
-    await see(page, "The file lacks values or keys");
-    await page.keyboard.press("Escape");
-  }
-  assert.equal(await world.get("to/7"), "v");
+    const chosen = { name: "a.json", mimeType: "text/plain", buffer };
+    await page.getByLabel("File", { exact: true }).setInputFiles(chosen);
+  };
+  await choose({ kvs: [{ key: "app/name", value: "shop" }] });
+  await submit(page);
+  await see(page, "file is ambiguous");
+  await page.keyboard.press("Escape");
+  await choose({ kvs: [{ key: btoa("staging/name"), mod_revision: 2, value: btoa("shop") }] });
+  await submit(page, { "New prefix": "prod/" });
+  await page.getByRole("row", { name: "prod/name shop" }).waitFor();
+  assert.equal(await world.get("prod/name"), undefined);
 }
 
 async function paging(world: World, isFull: boolean): Promise<void> {

@@ -1,42 +1,71 @@
-/** Export and import of a prefix, in the JSON format of `skeinctl get --prefix -w json`. */
-import { call } from "../api/gateway.ts";
-import { range } from "../api/kv.ts";
+/** The dialogs for export and import. `src/key-file` does the work, and is loaded on demand. */
+import type { Entry } from "../../../src/key-file/fields.ts";
+import type { ImportResult, ImportTarget, Outcome } from "../../../src/key-file/import.ts";
+import type { KeyFile } from "../../../src/key-file/open.ts";
+import { scanPages } from "../../../src/remote-store/scan.ts";
+import { ApiError, call } from "../api/gateway.ts";
+import { decodeKv, type Kv, range, type WireKv } from "../api/kv.ts";
 import { type ByteString, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
-import { t } from "../lib/i18n.ts";
+import { number, t, type Text } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
-import { download, Field } from "../ui/parts.tsx";
+import { download, Field, Table } from "../ui/parts.tsx";
 
 /** Values can be large, and each response must fit in one string. */
 const EXPORT_PAGE_KEYS = 200;
-/** Below the defaults of --max-txn-ops and --max-request-bytes, also with nested transactions. */
-const BATCH = { keys: 64, bytes: 512 * 1024 };
+/** The preview shows this many keys of each outcome, so that new keys hide no overwritten one. */
+const PREVIEW_KEYS = 20;
+const PREVIEW_VALUE_BYTES = 200;
+/** In the order of the preview. */
+const HEADINGS: Readonly<Record<Outcome, Text>> = {
+  overwritten: "To overwrite",
+  created: "To create",
+  conflict: "Left out: exists with another value or a lease",
+  leased: "Left out: had a lease",
+  tooLarge: "Left out: too large",
+  unchanged: "Already up to date",
+};
 
-type Pair = readonly [key: ByteString, value: ByteString];
+const TARGET: ImportTarget = {
+  async read(keys) {
+    const success = keys.map((key) => ({ request_range: { key: btoa(key) } }));
+    type Result = { responses: { response_range: { kvs?: WireKv[] } }[] };
+    const { responses } = await call<Result>("kv/txn", { success });
+    return responses.map((each) => each.response_range.kvs?.map(decodeKv)[0]);
+  },
+  async write(entries, onlyIfAbsent) {
+    const puts = entries.map(({ key, value }) => ({ key: btoa(key), value: btoa(value) }));
+    const { succeeded = false } = await call<{ succeeded?: boolean }>("kv/txn", {
+      compare: onlyIfAbsent ? puts.map(({ key }) => ({ key, target: "MOD", mod_revision: 0 })) : [],
+      success: puts.map((put) => ({ request_put: put })),
+    });
+    return succeeded;
+  },
+  statusOf: (error) => (error instanceof ApiError ? error.code : undefined),
+};
+
+async function* kvsOf(ranges: readonly KeyRange[], revision: number): AsyncGenerator<Kv> {
+  for (const keys of ranges) {
+    yield* scanPages<Kv>(async (last, limit) => {
+      const rest = last ? { ...keys, start: `${last.key}\0` } : keys;
+      const page = await range(rest, { limit: Math.min(limit, EXPORT_PAGE_KEYS), revision });
+      return { kvs: page.kvs, more: page.count > page.kvs.length };
+    });
+  }
+}
 
 /** Exports `ranges`, the readable parts of `prefix`, at one revision. */
 export function exportPrefix(prefix: ByteString, ranges: readonly KeyRange[]): void {
   const submit = async (form: Form): Promise<string> => {
+    const { writeKeyFile } = await import("../../../src/key-file/lines.ts");
+    const { revision } = await range(ranges[0]!, { count_only: true });
     const parts: Blob[] = [];
-    let count = 0;
-    let revision = 0;
-    for (const { start: first, end } of ranges) {
-      for (let start = first; ;) {
-        const page = await range({ start, end }, { limit: EXPORT_PAGE_KEYS, revision });
-        form.signal.throwIfAborted();
-        revision = page.revision;
-        const lines = page.kvs.map(
-          ({ key, value }) =>
-            `${count++ === 0 ? "" : ","}\n{"key":"${btoa(key)}","value":"${btoa(value)}"}`,
-        );
-        parts.push(new Blob(lines));
-        form.progress(t("{count|key|keys}", { count }));
-        if (page.count === page.kvs.length) break;
-        start = `${page.kvs.at(-1)!.key}\0`;
-      }
-    }
-    const head = `{"prefix":"${btoa(prefix)}","header":{"revision":${revision}},"kvs":[`;
-    download(`skein-export-${revision}.json`, [head, ...parts, "\n]}\n"]);
-    return t("Exported {count|key|keys}", { count });
+    const total = await writeKeyFile(prefix, kvsOf(ranges, revision), (text, count) => {
+      form.signal.throwIfAborted();
+      parts.push(new Blob([text]));
+      form.progress(t("{count|key|keys}", { count }));
+    });
+    download(`skein-export-${revision}.jsonl`, parts);
+    return t("Exported {count|key|keys}", { count: total });
   };
   const body = (
     <p>{t("Saves the keys that you may read, at one revision, without history or leases.")}</p>
@@ -44,89 +73,119 @@ export function exportPrefix(prefix: ByteString, ranges: readonly KeyRange[]): v
   openDialog({ title: t("Export"), body, action: t("Export"), submit });
 }
 
-/** A file of skeinctl has no prefix, and omits empty values. */
-interface KeyFile {
-  readonly prefix?: string;
-  readonly more?: boolean;
-  readonly kvs: readonly { readonly key: string; readonly value?: string }[];
+async function chosenFile(form: Form): Promise<KeyFile> {
+  const { openKeyFile } = await import("../../../src/key-file/open.ts");
+  const { commonFolder, renamed } = await import("../../../src/key-file/rename.ts");
+  const blob = form.data.get("file") as File;
+  const file = await openKeyFile(
+    async (offset, length) =>
+      new Uint8Array(await blob.slice(offset, offset + length).arrayBuffer()),
+  );
+  if (form.text("from") === "" && form.text("to") === "") return file;
+  if (form.text("to") === "") throw new Error(t("Enter the new prefix too."));
+  // The preview shows the resulting names, so the console may suggest the prefix to replace.
+  const from = unescaped(form.text("from")) || (file.prefix ?? commonFolder(file));
+  return renamed(file, from, unescaped(form.text("to")));
 }
 
-/** Moves the keys from the file's prefix to `target`. */
-function pairsOf(text: string, target: ByteString | null): Pair[] {
-  let file: KeyFile;
-  let pairs: Pair[];
-  try {
-    file = JSON.parse(text) as KeyFile;
-    const prefix = atob(file.prefix ?? "");
-    pairs = file.kvs.map(({ key, value = "" }) => {
-      if (!atob(key).startsWith(prefix)) throw new Error("a key outside the prefix");
-      return [(target ?? prefix) + atob(key).slice(prefix.length), atob(value)];
+function summaryOf({ counts, uncertain }: ImportResult): string {
+  const summary = t("Wrote {written|key|keys}, left out {leftOut}, {unchanged} unchanged.", {
+    written: counts.created + counts.overwritten,
+    leftOut: counts.conflict + counts.leased + counts.tooLarge,
+    unchanged: counts.unchanged,
+  });
+  if (uncertain === 0) return summary;
+  const doubt = t("The outcome for {uncertain|more key|more keys} is unknown.", { uncertain });
+  return `${summary} ${doubt}`;
+}
+
+function Sample(props: { outcome: Outcome; entries: readonly Entry[]; count: number }) {
+  const { outcome, entries, count } = props;
+  if (count === 0) return null;
+  return (
+    <section>
+      <h3>{`${t(HEADINGS[outcome])} (${number(count)})`}</h3>
+      <Table head={[t("Key"), t("Value")]}>
+        {entries.map(({ key, value }) => (
+          <tr class="mono" style={{ overflowWrap: "anywhere" }}>
+            <td>{escaped(key)}</td>
+            <td>
+              {escaped(value.slice(0, PREVIEW_VALUE_BYTES))}
+              {value.length > PREVIEW_VALUE_BYTES && "…"}
+            </td>
+          </tr>
+        ))}
+      </Table>
+      {count > entries.length && (
+        <p class="muted">{t("and {count} more", { count: count - entries.length })}</p>
+      )}
+    </section>
+  );
+}
+
+/** Shows what an import would write, in a dialog that then writes it. */
+async function preview(choices: Form): Promise<void> {
+  const { importKeys } = await import("../../../src/key-file/import.ts");
+  const file = await chosenFile(choices);
+  const samples: Partial<Record<Outcome, Entry[]>> = {};
+  const run = (form: Form, isDryRun: boolean): Promise<ImportResult> => {
+    let count = 0;
+    return importKeys(file, {
+      target: TARGET,
+      overwrites: choices.text("overwrite") !== "",
+      includesLeased: choices.text("leased") !== "",
+      isDryRun,
+      signal: form.signal,
+      onKey(entry, outcome) {
+        const sample = (samples[outcome] ??= []);
+        if (isDryRun && sample.length < PREVIEW_KEYS) sample.push(entry);
+        if (++count % 100 === 0) form.progress(t("{count|key|keys}", { count }));
+      },
     });
-  } catch {
-    throw new Error(t("Choose a file from Export, or from skeinctl get -w json."));
-  }
-  const lacksValues = pairs.length > 0 && file.kvs.every(({ value }) => value === undefined);
-  if (lacksValues || file.more === true) {
-    throw new Error(t("The file lacks values or keys. Make it without --keys-only and --limit."));
-  }
-  return pairs;
-}
-
-function* batches(pairs: readonly Pair[]): Generator<Pair[]> {
-  let batch: Pair[] = [];
-  let bytes = 0;
-  for (const pair of pairs) {
-    const size = 2 * pair[0].length + pair[1].length;
-    if (batch.length === BATCH.keys || (batch.length > 0 && bytes + size > BATCH.bytes)) {
-      yield batch;
-      batch = [];
-      bytes = 0;
-    }
-    batch.push(pair);
-    bytes += size;
-  }
-  if (batch.length > 0) yield batch;
-}
-
-async function importFile(form: Form): Promise<string> {
-  const target = form.text("target") === "" ? null : unescaped(form.text("target"));
-  const pairs = pairsOf(await (form.data.get("file") as File).text(), target);
-  const overwrites = form.text("overwrite") !== "";
-  const counts = { written: 0, skipped: 0 };
-  const summary = () => t("Wrote {written|key|keys}, skipped {skipped} existing", counts);
-  for (const batch of batches(pairs)) {
-    if (form.signal.aborted) break;
-    const success = batch.map(([name, value]) => {
-      const key = btoa(name);
-      const compare = overwrites ? [] : [{ key, target: "VERSION", version: 0 }];
-      return { request_txn: { compare, success: [{ request_put: { key, value: btoa(value) } }] } };
-    });
-    type Result = { responses: { response_txn: { succeeded?: boolean } }[] };
-    const { responses } = await call<Result>("kv/txn", { success });
-    for (const { response_txn } of responses)
-      counts[response_txn.succeeded ? "written" : "skipped"]++;
-    form.progress(summary());
-  }
-  return summary();
+  };
+  const { counts, error } = await run(choices, true);
+  if (error !== null) throw error;
+  choices.signal.throwIfAborted();
+  const submit = async (form: Form): Promise<string> => {
+    const result = await run(form, false);
+    if (result.error === null) return summaryOf(result);
+    form.progress(summaryOf(result));
+    throw result.error;
+  };
+  const body = (
+    <>
+      {(Object.keys(HEADINGS) as Outcome[]).map((outcome) => (
+        <Sample outcome={outcome} entries={samples[outcome] ?? []} count={counts[outcome]} />
+      ))}
+      <p class="muted">
+        {t("Keys are written in batches. If the import stops, the keys written so far remain.")}
+      </p>
+    </>
+  );
+  openDialog({ title: t("Import"), body, action: t("Import"), submit });
 }
 
 export function importPrefix(example: ByteString): void {
   const body = (
     <>
       <Field label={t("File")}>
-        <input type="file" name="file" accept=".json" required />
+        <input type="file" name="file" accept=".jsonl,.json" required />
       </Field>
       <Field label={t("New prefix (leave empty to keep the keys' names)")}>
-        <input class="mono" name="target" placeholder={escaped(example)} />
+        <input class="mono" name="to" placeholder={escaped(example)} />
+      </Field>
+      <Field label={t("Prefix to replace (leave empty for that of the file)")}>
+        <input class="mono" name="from" />
       </Field>
       <label>
         <input type="checkbox" name="overwrite" />{" "}
         {t("Overwrite existing keys, which lose their values and leases")}
       </label>
-      <p class="muted">
-        {t("Keys are written in batches. If the import stops, the keys written so far remain.")}
-      </p>
+      <label>
+        <input type="checkbox" name="leased" />{" "}
+        {t("Import keys that had a lease, as permanent keys")}
+      </label>
     </>
   );
-  openDialog({ title: t("Import"), body, action: t("Import"), submit: importFile });
+  openDialog({ title: t("Import"), body, action: t("Preview"), submit: preview });
 }

@@ -21,7 +21,7 @@ const BY_COMMAND: readonly (readonly [commands: RegExp, names: string])[] = [
   // `certificates` refuses the three files with etcdctl's text. Endpoints may come from DNS.
   [/^skeinctl/u, `cert key cacert endpoints ${DISCOVERY}`],
   // The arguments are keys, values, names that the cluster checks, or those of another program.
-  [/^skeinctl (get|put|del|watch|diff|changes|history|tree|undo|lock|elect)$/u, POSITIONALS],
+  [/^skeinctl (get|put|del|watch|diff|export|changes|history|tree|undo|lock|elect)$/u, POSITIONALS],
   [/^skeinctl (role|user|migrate plan)\b/u, POSITIONALS],
   // These refuse or ignore an empty argument by themselves, with etcdctl's text and exit code.
   [/^skeinctl (member (add|remove|update|promote)|move-leader|compaction|txn)$/u, POSITIONALS],

@@ -1,9 +1,18 @@
 // The commands that etcdctl 3.7 lacks, and the measurements of `check`, against Skein and etcd.
 import assert from "node:assert/strict";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import {
+  existsSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { after, before, describe, test } from "node:test";
+import { has } from "../../../src/base/testing/needs.ts";
 import type { Io } from "../../../src/cli/ctl/io.ts";
 import { Client, ops } from "../../../src/client/index.ts";
 import { oraclePath } from "../oracles/oracles.ts";
@@ -67,6 +76,35 @@ function jsonLines(text: string): Record<string, unknown>[] {
     .trimEnd()
     .split("\n")
     .map((line) => JSON.parse(line) as Record<string, unknown>);
+}
+
+function fileTests(rig: Rig): void {
+  test("an export and the output of get -w json import as the same keys", async (t) => {
+    const dir = mkdtempSync(path.join(tmpdir(), "skein-ctl-"));
+    t.after(() => rmSync(dir, { recursive: true, force: true }));
+    await rig.fill("x/from/", 300);
+    await rig.put("x/from/名字", "商店\r\n");
+    await rig.put("x/from/empty", "");
+    await rig.put(Buffer.from("x/from/\xff", "latin1"), Buffer.alloc(1_000_000, 0xfe));
+    assert.match((await rig.run(`export x/from/ -o ${dir}/ö`)).err, /^Exported 303 keys/);
+    if (has("POSIX file modes")) assert.equal(statSync(`${dir}/ö`).mode & 0o777, 0o600);
+    assert.match(await rig.out(`import ${dir}/ö --to-prefix x/copy`), /303 created/);
+    assert.equal(await rig.out("diff x/from/ x/copy/"), "");
+    writeFileSync(`${dir}/get.json`, await rig.out("get x/from/ --prefix -w json"));
+    const again = `import ${dir}/get.json --from-prefix x/from/ --to-prefix x/copy/`;
+    assert.match(await rig.out(again), /0 created, 0 overwritten, 303 unchanged/);
+  });
+
+  test("a failed export leaves the earlier file, and no other", async (t) => {
+    const dir = mkdtempSync(path.join(tmpdir(), "skein-ctl-"));
+    t.after(() => rmSync(dir, { recursive: true, force: true }));
+    await rig.put("x/large", "v".repeat(10_000));
+    writeFileSync(`${dir}/keys`, "earlier");
+    const { code } = await rig.run(`export x/large -o ${dir}/keys --max-recv-bytes 1000`);
+    assert.equal(code, 1);
+    assert.deepEqual(readdirSync(dir), ["keys"]);
+    assert.equal(readFileSync(`${dir}/keys`, "utf8"), "earlier");
+  });
 }
 
 function exploreTests(rig: Rig): void {
@@ -234,6 +272,7 @@ describe("against Skein", { timeout: TIMEOUT_MS }, () => {
   const rig = new Rig(skeinProgram());
   exploreTests(rig);
   loadTests(rig);
+  fileTests(rig);
 
   test("check datascale reports the memory for 10,000 keys", async () => {
     const earlier = await rig.put("mark", "");
@@ -264,4 +303,5 @@ describe("against etcd", { skip, timeout: TIMEOUT_MS }, () => {
   const rig = new Rig(ETCD);
   exploreTests(rig);
   loadTests(rig);
+  fileTests(rig);
 });
