@@ -89,7 +89,7 @@ function read({ sent, roots, usage, host, nowMs }: Chain): string {
 }
 
 /** Invariant: each reason needs a refusal by Skein, so none lets it trust more than Go. */
-function reasonFor({ error = "" }: Answer, _theirs: Answer, chain: Chain): string | undefined {
+function reasonFor({ error = "" }: Answer, theirs: Answer, chain: Chain): string | undefined {
   const bytes = [...chain.sent, ...chain.roots].map(atob).join("");
   if (/asn1 encoding routines|PEM routines/u.test(error))
     return "OpenSSL cannot parse the certificate";
@@ -98,6 +98,13 @@ function reasonFor({ error = "" }: Answer, _theirs: Answer, chain: Chain): strin
   }
   if (/this name: 127\./u.test(error) && bytes.includes("\x7f\0\0\x05\xff")) {
     return "Go overlooks a part of an excluded network whose address has host bits";
+  }
+  // Skein follows Go 1.26, with which etcd 3.7 is released. The oracle is built with Go 1.27.
+  if (theirs.error?.endsWith("IPv4-mapped IPv6 address") === true) {
+    return "Go 1.27 refuses IPv4-mapped addresses, which Go 1.26 accepts";
+  }
+  if (error.endsWith("unsupported string type in a name")) {
+    return "Go 1.27 accepts any type in a name, which Go 1.26 refuses";
   }
   if (error.endsWith("attempts limit reached"))
     return "Go keeps the paths that it found before its limit";

@@ -56,7 +56,9 @@ export function asInGo(name: string, value: Value): unknown {
   if (kind === "gates") {
     const gates = parseGates(value as string);
     if ("error" in gates) assert.fail(`the parser has accepted invalid gates: ${gates.error}`);
-    return gates.value;
+    // etcd 3.7 lacks this gate.
+    const { NonBlockingDefrag: _, ...shared } = gates.value;
+    return shared;
   }
   if (kind !== "urls") return value;
   return (value as MemberUrl[]).map(({ text }) => text);
