@@ -335,10 +335,11 @@ export class ReplicaHost {
 
   #servePeers(): void {
     const { replica } = this;
+    const { identity } = this.#options.transport;
     const routes = this.#newRoutes();
     this.#options.peerPort.attach(
       (exchange, connection) =>
-        refuseFork(exchange, replica.start.clusterId, replica.forks) ??
+        refuseFork(exchange, identity, replica.forks) ??
         this.keySpaces.servePeer(exchange, connection) ??
         routes.serve(exchange, connection),
     );

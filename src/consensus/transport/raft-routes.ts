@@ -28,7 +28,7 @@ import {
   type ReceivedSnapshot,
   SnapshotReceiver,
 } from "./snapshot-receiver.ts";
-import type { HttpRequest } from "../../platform/http.ts";
+import type { HttpReply, HttpRequest } from "../../platform/http.ts";
 import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 
 /** The limit for a posted message: several times the largest client request. */
@@ -103,7 +103,7 @@ export class RaftRoutes {
     const server = headers.get("x-server-version");
     const refuse = (text: string): boolean => {
       const refusal = errorReply(412, text);
-      reply({ ...refusal, headers: [this.#clusterField(), ...refusal.headers] });
+      reply({ ...refusal, headers: [clusterField(this.#identity), ...refusal.headers] });
       return false;
     };
     if (!isCompatible(this.#identity, server, headers.get("x-min-cluster-version"))) {
@@ -111,15 +111,6 @@ export class RaftRoutes {
     }
     const isOurs = headers.get("x-etcd-cluster-id") === clusterId.toString(16);
     return isOurs || refuse("cluster ID mismatch");
-  }
-
-  #clusterField(): HeadField {
-    return ["X-Etcd-Cluster-ID", this.#identity.clusterId.toString(16)];
-  }
-
-  /** Names this member to a removed caller, which may have expected another one at this URL. */
-  #fromField(): HeadField {
-    return ["X-Server-From", this.#identity.memberId.toString(16)];
   }
 
   /** Accepts callers that this member does not know yet: the others may already have added them. */
@@ -162,7 +153,7 @@ export class RaftRoutes {
       if (typeof result === "string") {
         this.#refuse(exchange, 400, `failed to decode raft message (${result})`);
       } else if (isAccepted) {
-        exchange.reply({ status: 204, headers: [this.#clusterField()], body: "" });
+        exchange.reply({ status: 204, headers: [clusterField(this.#identity)], body: "" });
         onSnapshot({ ...result, history: historyOf(exchange.request) });
       } else {
         // If that fails, the next start removes it.
@@ -225,7 +216,7 @@ export class RaftRoutes {
         if (refusal !== null) return this.#refuse(exchange, 409, refusal);
         this.#transport.receive(message, supportsFailover(exchange));
       }
-      exchange.reply({ status: 204, headers: [this.#clusterField()], body: "" });
+      exchange.reply({ status: 204, headers: [clusterField(this.#identity)], body: "" });
     }
   }
 
@@ -236,7 +227,11 @@ export class RaftRoutes {
       const json = JSON.stringify({ message: REMOVED_TEXTS[403] });
       exchange.reply({
         status: 403,
-        headers: [this.#clusterField(), this.#fromField(), ["Content-Type", "application/json"]],
+        headers: [
+          clusterField(this.#identity),
+          fromField(this.#identity),
+          ["Content-Type", "application/json"],
+        ],
         body: json,
       });
       return false;
@@ -262,7 +257,7 @@ export class RaftRoutes {
     if (!isKnown || from === null) {
       this.#refuse(exchange, 404, isKnown ? "invalid from" : "invalid path");
     } else if (this.#isRemoved(from)) {
-      this.#refuse(exchange, 410, REMOVED_TEXTS[410], [this.#fromField()]);
+      exchange.reply(removedReply(this.#identity));
     } else if (to !== this.#identity.memberId.toString(16)) {
       const wantedId = hexId(to);
       if (wantedId !== null) this.#transport.noteMisdirected(from, wantedId);
@@ -279,7 +274,7 @@ export class RaftRoutes {
     const { serverVersion } = this.#identity;
     const body = exchange.stream([
       ["X-Server-Version", serverVersion],
-      this.#clusterField(),
+      clusterField(this.#identity),
       CAPABILITIES_FIELD,
       ...failoverFields(this.#identity),
     ]);
@@ -289,15 +284,38 @@ export class RaftRoutes {
     return body;
   }
 
-  #refuse(exchange: Exchange, status: number, text: string, fields: HeadField[] = []): void {
-    const { headers, body } = errorReply(status, text);
-    const version: HeadField = ["X-Server-Version", this.#identity.serverVersion];
-    exchange.reply({
-      status,
-      headers: [version, this.#clusterField(), ...fields, ...headers],
-      body,
-    });
+  #refuse(exchange: Exchange, status: number, text: string): void {
+    exchange.reply(refusalReply(this.#identity, status, text));
   }
+}
+
+/** The part of its identity that a member puts into a refusal. */
+export type Responder = Pick<Identity, "memberId" | "clusterId" | "serverVersion">;
+
+/** The answer to a removed member that dials a stream. */
+export function removedReply(own: Responder): HttpReply {
+  return refusalReply(own, 410, REMOVED_TEXTS[410], [fromField(own)]);
+}
+
+/** etcd checks the version before the status, and ignores an answer without one. */
+function refusalReply(
+  own: Responder,
+  status: number,
+  text: string,
+  fields: HeadField[] = [],
+): HttpReply {
+  const { headers, body } = errorReply(status, text);
+  const version: HeadField = ["X-Server-Version", own.serverVersion];
+  return { status, headers: [version, clusterField(own), ...fields, ...headers], body };
+}
+
+function clusterField({ clusterId }: Responder): HeadField {
+  return ["X-Etcd-Cluster-ID", clusterId.toString(16)];
+}
+
+/** Names this member to a removed caller, which may have expected another one at this URL. */
+function fromField({ memberId }: Responder): HeadField {
+  return ["X-Server-From", memberId.toString(16)];
 }
 
 function messageOf(body: Uint8Array): ReturnType<typeof decodeMessage> {

@@ -1,6 +1,10 @@
 import { HISTORY_FIELD, readVoters } from "../../consensus/transport/identity.ts";
-import { callerOf, FORKED } from "../../consensus/transport/raft-routes.ts";
-import { REMOVED_TEXTS } from "../../consensus/transport/removal.ts";
+import {
+  callerOf,
+  FORKED,
+  removedReply,
+  type Responder,
+} from "../../consensus/transport/raft-routes.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
@@ -21,32 +25,37 @@ export interface HistoryJudge {
  */
 export function refuseFork(
   exchange: Exchange,
-  clusterId: bigint,
+  own: Responder,
   guard: HistoryJudge,
 ): ReturnType<Serve> | null {
   const { target, headers } = exchange.request;
   const cluster = headers.get("x-etcd-cluster-id");
-  if (!isRelatedCluster(cluster, clusterId)) return null;
   const id = callerOf(exchange.request) ?? 0n;
-  const history = headers.get(HISTORY_FIELD);
   const isDial = target === `/raft/stream/message/${id.toString(16)}`;
-  const hasOtherId = cluster !== clusterId.toString(16);
+  const peerUrls = headers.get("x-peerurls") ?? "";
+  if (!isRelatedCluster(cluster, own.clusterId)) {
+    // A restore with another list of members keeps this member's id, but not the cluster's.
+    const dialsUs = isDial && headers.get("x-raft-to") === own.memberId.toString(16);
+    if (dialsUs) guard.noteCaller(id, peerUrls, guard.hasRemoved(id));
+    return null;
+  }
+  const history = headers.get(HISTORY_FIELD);
+  const hasOtherId = cluster !== own.clusterId.toString(16);
   const isNamesake = guard.isNamesake(id, history ?? "", hasOtherId);
   // etcd presents no history, but it dials the streams only of its cluster's members.
   if (history === undefined && isDial) guard.dialledBy(id);
   const fits =
     !guard.hasLeftBehind(id) && (!history || guard.hear(id, history, readVoters(headers)));
-  if (isDial) guard.noteCaller(id, headers.get("x-peerurls") ?? "", isNamesake);
+  if (isDial) guard.noteCaller(id, peerUrls, isNamesake);
   if (isNamesake) return refuse(exchange);
-  if (isDial && hasOtherId && guard.hasRemoved(id)) return tellRemoved(exchange, cluster!);
+  if (isDial && hasOtherId && guard.hasRemoved(id)) return tellRemoved(exchange, own, cluster!);
   // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
   return fits || target.startsWith("/raft") ? null : refuse(exchange);
 }
 
 /** For a member from before a restore, which believes a removal only under its own cluster id. */
-function tellRemoved(exchange: Exchange, cluster: string): ReturnType<Serve> {
-  const reply = errorReply(410, REMOVED_TEXTS[410]);
-  exchange.reply({ ...reply, headers: [["X-Etcd-Cluster-ID", cluster], ...reply.headers] });
+function tellRemoved(exchange: Exchange, own: Responder, cluster: string): ReturnType<Serve> {
+  exchange.reply(removedReply({ ...own, clusterId: BigInt(`0x${cluster}`) }));
   return { onBody: () => {}, onEnd: () => {} };
 }
 

@@ -2,8 +2,6 @@
 // run, it has forgotten votes and acknowledgements on which the peers rely.
 
 import { comparableUrl } from "../../base/address.ts";
-import type { PeerResponse } from "../../consensus/transport/http-client.ts";
-import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
@@ -19,7 +17,7 @@ import {
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import type { Joining } from "../../replica/bootstrap/joining.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
-import { readMemberList } from "../../replica/bootstrap/member-list.ts";
+import { readCluster, type ReportedCluster } from "../../replica/bootstrap/member-list.ts";
 import { DEFAULT_URL } from "../moved-urls.ts";
 import type { CallingMember } from "./callers.ts";
 
@@ -32,20 +30,6 @@ const GONE_AFTER_MS = 15_000;
 
 type PeerPlatform = Pick<Platform, "clock" | "network">;
 type Done = (error: StartError | null) => void;
-
-/** A peer's answer to `/members`. */
-export interface ReportedCluster extends Omit<Joining, "memberId"> {
-  /** See `MembershipRules.layout`; empty without shards. */
-  readonly layout: string;
-}
-
-/** Parses the answer to `/members`; null if it is malformed. */
-export function readCluster({ fields, body }: PeerResponse): ReportedCluster | null {
-  const id = fields.get("x-etcd-cluster-id") ?? "";
-  const members = readMemberList(new TextDecoder().decode(body));
-  if (members === null || !/^[0-9a-f]{1,16}$/u.test(id)) return null;
-  return { clusterId: BigInt(`0x${id}`), members, layout: fields.get(LAYOUT_FIELD) ?? "" };
-}
 
 /**
  * For `--initial-cluster-state new`. `done` gets null if the member may bootstrap. It waits while a

@@ -12,7 +12,6 @@ import type { FormerCluster } from "../../replica/bootstrap/forced-cluster.ts";
 import { RequestScope } from "../../replica/bootstrap/request-scope.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.ts";
-import { hasMajorityWithout } from "../../replica/repair/damage.ts";
 import { Marks } from "../../replica/repair/marks.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { StartError } from "../../replica/start-error.ts";
@@ -45,8 +44,11 @@ export function* checkForce(context: ForceCheckContext, former: FormerCluster): 
   if (marks.has("force-refused") && marks.read("force-refused") === REPEATED) {
     throw refusal("the other members had a quorum at earlier starts", marks);
   }
-  const callers = yield* callersUnlessCopy(context, former);
-  if (marks.has("forced") && !mayForceAgain(former, callers ?? [])) {
+  // Even a single other voter may have been forced since, and have writes that this member lacks.
+  const hasOtherVoters = former.members.some(
+    ({ id, isLearner }) => id !== former.memberId && !isLearner,
+  );
+  if (marks.has("forced") && hasOtherVoters) {
     throw new StartError(
       "--force-new-cluster is refused, because this member has already started with it, and its " +
         "cluster now has other voters",
@@ -55,6 +57,7 @@ export function* checkForce(context: ForceCheckContext, former: FormerCluster): 
         `members and delete the file ${marks.pathOf("forced")}`,
     );
   }
+  const callers = yield* callersUnlessCopy(context, former);
   // Nobody reaches a copy that runs elsewhere, so it stops nobody.
   if (callers === null) return;
   // The callers may have joined after this member's log ends.
@@ -64,21 +67,6 @@ export function* checkForce(context: ForceCheckContext, former: FormerCluster): 
   const isRepeated = marks.has("force-refused");
   marks.set("force-refused", isRepeated ? REPEATED : "");
   throw refusal(`the member at ${live.join()} has a quorum`, isRepeated ? marks : null);
-}
-
-/**
- * Whether a flag that may have been forgotten can lose no write, and stops no running voter. One of
- * two voters has every committed entry. Two-node fencing relies on that: it forces the survivor
- * after each failure of its peer, with no ordinary start in between.
- */
-export function mayForceAgain(
-  { memberId, members, isChanging }: FormerCluster,
-  callers: readonly Pick<CallingMember, "id">[],
-): boolean {
-  const otherVoters = members.filter(({ id, isLearner }) => id !== memberId && !isLearner);
-  if (otherVoters.length === 0) return true;
-  if (isChanging === true || hasMajorityWithout(members, memberId)) return false;
-  return !callers.some((caller) => otherVoters.some(({ id }) => id === caller.id));
 }
 
 function refusal(reason: string, marks: Marks | null): StartError {

@@ -9,12 +9,8 @@ import {
   StartError,
 } from "../../replica/start-error.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
-import {
-  checkFirstJoin,
-  checkFirstStart,
-  readCluster,
-  type ReportedCluster,
-} from "./first-start.ts";
+import { readCluster, type ReportedCluster } from "../../replica/bootstrap/member-list.ts";
+import { checkFirstJoin, checkFirstStart } from "./first-start.ts";
 import { checkVersions } from "./cluster-version.ts";
 import { type Joining, saveJoining } from "../../replica/bootstrap/joining.ts";
 import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";

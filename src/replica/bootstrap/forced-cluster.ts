@@ -25,8 +25,6 @@ export interface FormerCluster {
   readonly clusterId: bigint;
   /** The member itself is among them, unless its log ends before its addition. */
   readonly members: readonly ClusterMember[];
-  /** True if `members` reflects a change that may not be committed. */
-  readonly isChanging?: boolean;
 }
 
 /** Ends an opening with `MemberConfig.stopsBeforeForce`, before it has changed the log. */
@@ -39,10 +37,7 @@ export class PendingForceError extends Error {
     const { membership } = keptLog(log, schema, config);
     const reported = log.joining?.members.filter(({ id }) => membership.get(id) === undefined);
     const members = [...membership.list(), ...(reported ?? [])];
-    const isChanging = changesIn(schema, log.entries).some(
-      ({ index }) => index > log.hardState.commit,
-    );
-    this.former = { memberId: log.memberId, clusterId: log.clusterId, members, isChanging };
+    this.former = { memberId: log.memberId, clusterId: log.clusterId, members };
   }
 }
 

@@ -1,3 +1,5 @@
+import type { PeerResponse } from "../../consensus/transport/http-client.ts";
+import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 
 /** An unvalidated element of `/members`, with its id converted to a string. */
@@ -8,6 +10,22 @@ interface MemberJson {
   readonly clientURLs?: unknown;
   readonly isLearner?: unknown;
   readonly isDemoted?: unknown;
+}
+
+/** A peer's answer to `/members`. */
+export interface ReportedCluster {
+  readonly clusterId: bigint;
+  readonly members: readonly ClusterMember[];
+  /** See `MembershipRules.layout`; empty without shards. */
+  readonly layout: string;
+}
+
+/** Parses the answer to `/members`; null if it is malformed. */
+export function readCluster({ fields, body }: PeerResponse): ReportedCluster | null {
+  const id = fields.get("x-etcd-cluster-id") ?? "";
+  const members = readMemberList(new TextDecoder().decode(body));
+  if (members === null || !/^[0-9a-f]{1,16}$/u.test(id)) return null;
+  return { clusterId: BigInt(`0x${id}`), members, layout: fields.get(LAYOUT_FIELD) ?? "" };
 }
 
 /** Parses the JSON response of `/members`; null if it is malformed. */

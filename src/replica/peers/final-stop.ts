@@ -9,8 +9,8 @@ import { RemovedError, StartError } from "../start-error.ts";
 
 /**
  * - `removed`: a peer has answered that this member was removed.
- * - `rival`: this member was forced or restored, and another cluster with its id serves too
- *   (`rivals.ts`).
+ * - `rival`: this member was forced or restored, and another cluster with its cluster id or
+ *   its member id serves too (`rivals.ts`).
  */
 export type FinalStop = "removed" | "rival";
 
@@ -51,7 +51,7 @@ function errorOf(marks: Marks, stop: FinalStop, peer: string): StartError {
   // Not etcd's text for a removal, after which some start scripts delete the data.
   return new StartError(
     `this member was restored or has run with --force-new-cluster, but member ${peer} belongs ` +
-      "to another cluster with the same id, which has a quorum too",
+      "to another cluster with the same id or with this member, which has a quorum too",
     remedy,
   );
 }

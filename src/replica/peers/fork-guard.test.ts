@@ -14,6 +14,7 @@ import { ForkGuard } from "./fork-guard.ts";
 import { noteNewCluster } from "./lone-member.ts";
 
 const REMOVED = 8n;
+const OWN = { memberId: 1n, clusterId: 0xc1n, serverVersion: "3.7.1" };
 const UNKNOWN = 9n;
 const THREE = [member(1), member(2), member(3)];
 const LONE = [member(1), member(2, { isLearner: true })];
@@ -121,7 +122,8 @@ test("the only voter follows no unknown etcd member, and stops when one dials it
     ]);
     for (const target of ["/raft", `/raft/stream/message/${from}`]) {
       const request: Partial<Exchange["request"]> = { target, headers };
-      for (const clusterId of [0xc1n, 0xc2n]) refuseFork({ request } as Exchange, clusterId, guard);
+      for (const clusterId of [0xc1n, 0xc2n])
+        refuseFork({ request } as Exchange, { ...OWN, clusterId }, guard);
     }
     assert.deepEqual([...accepted, ...actions], outcome);
   }
@@ -250,7 +252,7 @@ test("a member that a force has left behind reaches only Raft's routes, which st
     const request: Partial<Exchange["request"]> = { target, headers };
     let status = 0;
     const reply: Exchange["reply"] = (answer) => void (status = answer.status);
-    return refuseFork({ request, reply } as Exchange, 0xc1n, guard) && status;
+    return refuseFork({ request, reply } as Exchange, OWN, guard) && status;
   };
   for (const id of [3n, 7n]) {
     assert.equal(statusOf(id, "/raft", FORK), null);

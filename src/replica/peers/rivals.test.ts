@@ -114,3 +114,12 @@ test("a restored member finds a forced peer by itself, if their cluster ids diff
   assert.equal(findsRival("c1"), false, "that peer reports the removal");
   assert.equal(findsRival("c2"), false, "another cluster");
 });
+
+test("a quorum with an unrelated cluster id is a rival only if it lists this member's id", () => {
+  const findsRival = (...theirs: ClusterMember[]): boolean =>
+    forced(theirs, { theirId: "c2" }).findsRival(CALLER, 2, true);
+  assert.equal(findsRival(member(1), member(9), member(10)), true);
+  assert.equal(findsRival(member(1), member(8), member(9)), true, "no removal reaches member 8");
+  assert.equal(findsRival(member(9), member(10), member(11, { peerUrls: [OWN_URL] })), false);
+  assert.equal(findsRival(member(1), member(9)), false, "no quorum without this member");
+});

@@ -9,6 +9,7 @@
 // The forced member looks for both kinds, and gives way to one that has a quorum (ADR 0108).
 // A restored one may lack writes that only the forced member has, so it is told to stop as well.
 // A forced etcd ignores a cluster whose id a restore has changed, so that cluster looks for it.
+// After a restore with another list of members, only the member's id shows its former quorum.
 
 import {
   type Identity,
@@ -26,8 +27,7 @@ import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { FormerCluster } from "../bootstrap/forced-cluster.ts";
-import type { Joining } from "../bootstrap/joining.ts";
-import { readMemberList } from "../bootstrap/member-list.ts";
+import { readCluster, readMemberList, type ReportedCluster } from "../bootstrap/member-list.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
 import { Marks } from "../repair/marks.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
@@ -156,14 +156,14 @@ export class Rivals {
   /** Whether a restore separates `peer` from this member. It then may not report a removal. */
   *#hasOtherClusterId(routine: Routine, { peerUrls }: PeerMember): Steps<boolean> {
     if (peerUrls.some(this.#options.isConnectedTo)) return false;
-    const theirs = yield* this.#clusterAt(routine, peerUrls);
+    const theirs = yield* this.#relatedClusterAt(routine, peerUrls);
     return theirs !== null && theirs.clusterId !== this.#options.identity().clusterId;
   }
 
   /** Whether `peer` has a quorum, and has removed this member. */
   *#servesWithoutUs(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
     if (peerUrls.some(this.#options.isConnectedTo)) return false;
-    const theirs = yield* this.#clusterAt(routine, peerUrls);
+    const theirs = yield* this.#relatedClusterAt(routine, peerUrls);
     if (theirs === null) return false;
     // A peer reports a removal only under its own cluster id, and not to a later history.
     const own = this.#options.identity();
@@ -173,8 +173,8 @@ export class Rivals {
     if (theirs.members.some(isUs) || this.#isCopy(theirs.members, { id, peerUrls })) return false;
     // This member may be the copy, at another address than the original.
     const formerUrls = this.#former!.find(isUs)?.peerUrls ?? [];
-    if (!(yield* this.#clusterAt(routine, formerUrls))?.members.some(isUs)) return false;
-    if (!(yield* this.#hasQuorum(routine, peerUrls))) return false;
+    if (!(yield* this.#relatedClusterAt(routine, formerUrls))?.members.some(isUs)) return false;
+    if (!(yield* this.#hasQuorum(routine, peerUrls, clusterId))) return false;
     // The list alone proves nothing: the peer may have been wiped, and never have known us.
     const path = `/raft/stream/message/${identity.memberId.toString(16)}`;
     const fields: HeadField[] = [...identityFields(identity), ["X-Raft-To", id.toString(16)]];
@@ -236,17 +236,25 @@ export class Rivals {
 
   /** Whether the caller counts this member in, and has a quorum of members that nothing stops. */
   *#outlastsOurAnswer(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
-    const { knows } = this.#options;
-    const theirs = (yield* this.#clusterAt(routine, peerUrls))?.members ?? [];
-    const us = this.#ownPlaceIn(theirs, { id, peerUrls });
+    const { knows, identity } = this.#options;
+    const cluster = yield* clusterAt(routine, peerUrls);
+    if (cluster === null) return false;
+    const { clusterId, members: theirs } = cluster;
+    const isRelated = this.#isRelated(clusterId);
+    // An unrelated cluster may have been given this member's URL by mistake, so only the id counts.
+    const us = isRelated
+      ? this.#ownPlaceIn(theirs, { id, peerUrls })
+      : theirs.find((member) => member.id === identity().memberId);
     if (us === undefined) return false;
     const others = theirs.filter((member) => member !== us);
     // The caller's URL may lead to another member by now, even to one of this cluster.
     if (!theirs.some((member) => member.id === id)) return false;
     // Known members hear that they were removed, and their quorum may end with them. But a known
     // caller is examined only if its whole cluster was restored, and then none of them hears it.
-    const staying = others.filter((each) => !each.isLearner && (knows(id) || !knows(each.id)));
-    return staying.length >= quorumOf(theirs) && (yield* this.#hasQuorum(routine, peerUrls));
+    const hearsRemovals = isRelated && !knows(id);
+    const staying = others.filter((each) => !each.isLearner && !(hearsRemovals && knows(each.id)));
+    if (staying.length < quorumOf(theirs)) return false;
+    return yield* this.#hasQuorum(routine, peerUrls, clusterId);
   }
 
   /** This member in the list of `peer`. A cluster that has replaced it has only its address. */
@@ -258,19 +266,25 @@ export class Rivals {
   }
 
   /** The cluster of the peer at `urls`; null if it is silent, or has an unrelated cluster id. */
-  *#clusterAt(routine: Routine, urls: readonly string[]): Steps<Omit<Joining, "memberId"> | null> {
-    const answer = yield* get(routine, urls, "/members", []);
-    const id = answer?.fields.get("x-etcd-cluster-id");
-    if (!answer || !isRelatedCluster(id, this.#options.identity().clusterId)) return null;
-    const members = readMemberList(new TextDecoder().decode(answer.body));
-    return members === null ? null : { clusterId: BigInt(`0x${id}`), members };
+  *#relatedClusterAt(routine: Routine, urls: readonly string[]): Steps<ReportedCluster | null> {
+    const cluster = yield* clusterAt(routine, urls);
+    return cluster !== null && this.#isRelated(cluster.clusterId) ? cluster : null;
   }
 
-  *#hasQuorum(routine: Routine, urls: readonly string[]): Steps<boolean> {
-    const { clusterId } = this.#options.identity();
+  #isRelated(clusterId: bigint): boolean {
+    return isRelatedCluster(clusterId.toString(16), this.#options.identity().clusterId);
+  }
+
+  *#hasQuorum(routine: Routine, urls: readonly string[], clusterId: bigint): Steps<boolean> {
     const query = { clusterId, timeoutMs: quorumAnswerMs(this.#options.electionTimeoutMs) };
     return yield* routine.request((scoped, done) => confirmQuorum(scoped, urls, query, done));
   }
+}
+
+/** The cluster of the peer at `urls`; null if it is silent, or its answer is malformed. */
+function* clusterAt(routine: Routine, urls: readonly string[]): Steps<ReportedCluster | null> {
+  const answer = yield* get(routine, urls, "/members", []);
+  return answer === null ? null : readCluster(answer);
 }
 
 function* get(

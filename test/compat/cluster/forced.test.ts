@@ -75,6 +75,28 @@ async function addAgain(cluster: ProcessCluster, member: Process, others: Proces
   await requireData(member);
 }
 
+/** Saves a snapshot of `source`, and stops the three members. Returns the snapshot's path. */
+async function saveAndStop(cluster: ProcessCluster, source: Process): Promise<string> {
+  const file = `${source.dataDir}.db`;
+  await call(source, async ({ maintenance }) => {
+    rmSync(file, { force: true });
+    for await (const { blob } of maintenance.snapshot()) appendFileSync(file, blob);
+  });
+  for (const member of cluster.members.slice(0, 3)) await cluster.end(member, "SIGTERM");
+  return file;
+}
+
+/** Replaces the directory of `member` by a default restore of `file`. */
+async function restore(member: Process, file: string): Promise<void> {
+  const { id, dataDir, peerUrl, initialCluster } = member;
+  rmSync(dataDir, { recursive: true });
+  const { error } = await skeinutl()([
+    ...["snapshot", "restore", file, `--data-dir=${dataDir}`, `--name=${id}`],
+    ...[`--initial-cluster=${initialCluster}`, `--initial-advertise-peer-urls=${peerUrl}`],
+  ]);
+  assert.equal(error, "");
+}
+
 for (const [forced, left] of [
   ["skein", "skein"],
   ["skein", "etcd"],
@@ -115,6 +137,8 @@ test("two nodes fence each other in turn, and one node twice in a row", OPTIONS,
     ] as const) {
       await cluster.end(fenced, "SIGKILL");
       await cluster.end(survivor, "SIGTERM");
+      // The agent's step before each force.
+      rmSync(`${survivor.dataDir}/member/forced`, { force: true });
       cluster.launch(survivor, [FORCE]);
       await addAgain(cluster, fenced, [survivor]);
     }
@@ -167,20 +191,8 @@ test("the flag is refused beside a quorum of etcd, but not on a copy elsewhere",
 test("a restored majority takes no writes alongside a forced etcd", OPTIONS, () =>
   withCluster(["etcd", "skein", "skein"], async (cluster) => {
     const [a, b, c] = cluster.members as Three;
-    const file = `${a.dataDir}.db`;
-    await call(b, async ({ maintenance }) => {
-      rmSync(file, { force: true });
-      for await (const { blob } of maintenance.snapshot()) appendFileSync(file, blob);
-    });
-    for (const member of [a, b, c]) await cluster.end(member, "SIGTERM");
-    for (const { id, dataDir, peerUrl, initialCluster } of [b, c]) {
-      rmSync(dataDir, { recursive: true });
-      const { error } = await skeinutl()([
-        ...["snapshot", "restore", file, `--data-dir=${dataDir}`, `--name=${id}`],
-        ...[`--initial-cluster=${initialCluster}`, `--initial-advertise-peer-urls=${peerUrl}`],
-      ]);
-      assert.equal(error, "");
-    }
+    const file = await saveAndStop(cluster, b);
+    for (const member of [b, c]) await restore(member, file);
     for (const member of [b, c]) cluster.launch(member);
     await call(b, ({ kv }) => kv.put("restored", "1"));
     for (const member of [b, c]) await cluster.end(member, "SIGTERM");
@@ -189,5 +201,30 @@ test("a restored majority takes no writes alongside a forced etcd", OPTIONS, () 
     for (const member of [b, c]) cluster.launch(member);
     const put = () => ask(b, CALL_MS, ({ kv }) => kv.put("second", "writer"));
     await eventually(() => assert.rejects(put, /corrupt cluster/u));
+  }),
+);
+
+test("old etcd members stop alongside a member that was restored, and then forced", OPTIONS, () =>
+  withCluster(["skein", "etcd", "etcd"], async (cluster) => {
+    const [a, b, c] = cluster.members as Three;
+    await restore(a, await saveAndStop(cluster, a));
+    cluster.launch(a, [FORCE]);
+    await requireData(a);
+    for (const member of [b, c]) cluster.launch(member);
+    for (const member of [b, c]) await ends(member, REMOVED);
+    await requireData(a);
+  }),
+);
+
+test("a member that was restored alone gives way to its old quorum of etcd", OPTIONS, () =>
+  withCluster(["skein", "etcd", "etcd"], async (cluster) => {
+    const [a, b, c] = cluster.members as Three;
+    a.initialCluster = `${a.id}=${a.peerUrl}`;
+    await restore(a, await saveAndStop(cluster, a));
+    cluster.launch(a);
+    await requireData(a);
+    for (const member of [b, c]) cluster.launch(member);
+    assert.equal(await ends(a, /has a quorum too.*member.rival/su), 1);
+    await requireData(b);
   }),
 );

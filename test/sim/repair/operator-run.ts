@@ -159,7 +159,7 @@ export class OperatorSimulation {
         return this.#deleteFiles(host, prng);
       case "force":
         this.#checks.hasGoneBack = true;
-        host.flags = { forceNewCluster: true };
+        operator.force(host);
         return () => void (host.flags = {});
     }
   }

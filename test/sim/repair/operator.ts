@@ -104,6 +104,13 @@ export class Operator {
     host.flags = { rejoin: true };
   }
 
+  /** Sets --force-new-cluster deliberately, and so deletes the mark of an earlier force first. */
+  force(host: RepairHost): void {
+    host.crash("kill");
+    if (host.marks.has("forced")) host.marks.clear("forced");
+    host.flags = { forceNewCluster: true };
+  }
+
   /** Follows the remedy for a member that is not listed. Returns false if the cluster refuses. */
   add(host: RepairHost): boolean {
     const { machines, world } = this.#cluster;

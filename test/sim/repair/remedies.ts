@@ -38,7 +38,7 @@ export class Remedies {
     const { machines } = this.#cluster;
     const intact = machines.find((host) => !damaged.includes(host))!;
     for (const host of machines) host.crash("kill");
-    intact.flags = { forceNewCluster: true };
+    this.#operator.force(intact);
     this.#start(intact);
     for (const host of damaged) this.#add(host);
   }

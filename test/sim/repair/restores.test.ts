@@ -8,7 +8,7 @@ import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
 import type { StartError } from "../../../src/replica/start-error.ts";
 import { ClusterWorld, peerUrl } from "../cluster/world.ts";
 import { Accidents } from "./accidents.ts";
-import { RepairCluster } from "./cluster.ts";
+import { RepairCluster, replicaOf } from "./cluster.ts";
 import { DIRECTORIES } from "./files.ts";
 import type { RepairHost } from "./host.ts";
 
@@ -116,14 +116,71 @@ test("a forced member gives way to a restored cluster that has removed it", () =
   assert.match(String(forced.exit), /another cluster with the same id/u);
 });
 
-/** Forces the first member, and adds the others again. All keep the flag, as in one unit file. */
-function regrown() {
+/** Restores the first member as a cluster of one, which has an unrelated cluster id. */
+function restoredAlone(rig = founded()) {
+  const [host] = rig.hosts;
+  host.machine.cluster = [host.name];
+  rig.restore(host);
+  start(host);
+  rig.accidents.requireWrites([host]);
+  return rig;
+}
+
+test("a member that was restored alone outlasts one old member, but not their quorum", () => {
+  const { cluster, accidents, hosts, refusalOf } = restoredAlone();
+  const [restored, ...others] = hosts;
+  start(others[0]);
+  cluster.run(SETTLE_MS);
+  accidents.requireWrites([restored]);
+  start(others[1]);
+  cluster.run(SETTLE_MS);
+  assert.match(String(restored.exit), /has a quorum too/u);
+  accidents.requireWrites(others);
+  for (const host of others) host.crash("kill");
+  assert.match(refusalOf(restored, {}), /delete the file data\/member\/rival/u);
+});
+
+test("a cluster that has regrown from a lone restore raises CORRUPT for the old quorum", () => {
+  const { world, cluster, accidents, hosts } = restoredAlone();
+  const [restored, ...others] = hosts;
+  const fresh = world.newMachine([restored.name, "m3"]);
+  const addition = { peerURLs: [peerUrl(fresh.name)], isLearner: false };
+  const request = pb.encodeMemberAddRequestToBytes(addition);
+  assert.ok(world.call(restored.machine, "Cluster/MemberAdd", request).ok);
+  assert.equal(world.join(fresh), undefined);
+  accidents.requireWrites([restored]);
+  for (const host of others) start(host);
+  cluster.run(SETTLE_MS);
+  assert.equal(replicaOf(restored)!.forks.mayLackWrites, true);
+  accidents.requireWrites(others);
+});
+
+test("an unrelated cluster that lists only its URL does not stop a restored member", () => {
+  const rig = founded();
+  const { world, cluster, accidents, hosts } = rig;
+  const [restored, ...others] = hosts;
+  for (const host of hosts) start(host);
+  cluster.run(SETTLE_MS);
+  const removal = pb.encodeMemberRemoveRequestToBytes({ id: restored.id });
+  assert.ok(world.call(others[0].machine, "Cluster/MemberRemove", removal).ok);
+  cluster.run(SETTLE_MS);
+  restoredAlone(rig);
+  const addition = { peerURLs: [peerUrl(restored.name)], isLearner: false };
+  const request = pb.encodeMemberAddRequestToBytes(addition);
+  assert.ok(world.call(others[0].machine, "Cluster/MemberAdd", request).ok);
+  cluster.run(SETTLE_MS);
+  accidents.requireWrites([restored]);
+  accidents.requireWrites(others);
+});
+
+/** Forces the first member, and regrows to `size`. All keep the flag, as in one unit file. */
+function regrown(size = 3) {
   const rig = founded();
   const { world, cluster, accidents, hosts } = rig;
   const [forced] = hosts;
   start(forced, FORCE);
   accidents.requireWrites([forced]);
-  for (const [at, host] of hosts.entries()) {
+  for (const [at, host] of hosts.slice(0, size).entries()) {
     if (host === forced) continue;
     accidents.operator.mount(host);
     cluster.run(SETTLE_MS);
@@ -147,6 +204,17 @@ test("a forgotten flag loses no write when all members restart", () => {
   for (const host of hosts) start(host);
   accidents.requireWrites(hosts);
   accidents.requireKeys(hosts[0]);
+});
+
+test("a forgotten flag serves no stale data after the other of two voters was forced", () => {
+  const { accidents, hosts, refusalOf } = regrown(2);
+  const [fenced, survivor] = hosts;
+  fenced.crash("power");
+  accidents.operator.force(survivor);
+  survivor.start();
+  accidents.requireWrites([survivor]);
+  survivor.crash("power");
+  assert.match(refusalOf(fenced, FORCE), /has already started with it.*member\/forced$/u);
 });
 
 for (const remedy of ["a start without the flag", "deleting the file that the refusal names"]) {
