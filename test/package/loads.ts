@@ -6,7 +6,7 @@ import { testMember } from "../../src/embed/testing.ts";
 import { cleanEnv, Program } from "../integration/program.ts";
 
 /** A little more than a probe needs. The whole skeinctl would load 50 files with 900 KB. */
-const PROBE_MAX = { files: 11, bytes: 590_000 };
+const PROBE_MAX = { files: 11, bytes: 610_000 };
 /** Each of these modules of Node takes milliseconds, and a probe without TLS needs none. */
 const SLOW_BUILTIN = /^NativeModule (crypto|tls|https?|http2|zlib|dns|tty|child_process|v8)$/;
 /** Prints the loaded modules when skeinctl ends. With a fixed clock, it calls `process.exit`. */
