@@ -15,7 +15,7 @@ import {
 
 const DECISIONS = "docs/decisions/README.md";
 /** Readers find less in longer docs, so a new passage must replace an old one. */
-const USER_WORDS_MAX = 91_500;
+const USER_WORDS_MAX = 90_000;
 /** The words that a reader who does not know Raft or etcd must look up. */
 const LESSON_WORDS = {
   en:
