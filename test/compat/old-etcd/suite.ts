@@ -24,12 +24,7 @@ import { refuseAtStart, refuseFromPeers, refuseSnapshot, V2_USES } from "./v2-us
 const PLACES = { snap: ["--snapshot-count=4"], wal: [] } as const;
 const V2 = "--enable-v2";
 /** CI runs one scenario of each of these kinds. None depends on the timing of an election. */
-const CI_KINDS = [
-  /^etcd-3\.5 grown/u,
-  /^etcd-3\.[45] restored/u,
-  /^etcd-3\.[45] v2-data/u,
-  /kept-out/u,
-];
+const CI_KINDS = [/^etcd-3\.[45] restored/u, /^etcd-3\.[45] v2-data/u, /kept-out/u];
 
 function scenariosOf(maker: Maker, random: Prng): [string, () => Promise<void>][] {
   const scenarios: [string, () => Promise<void>][] = [];
