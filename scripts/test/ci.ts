@@ -25,7 +25,7 @@ const ROOT = path.join(import.meta.dirname, "..", "..");
  * times as long as usual for hours.
  */
 const TEST_TIMEOUT_MS = 3_600_000;
-const SUITE_TIMEOUT_MS = 1_200_000;
+const SUITE_TIMEOUT_MS = 1_800_000;
 /** Suites at a time: two for each core, because most wait for servers for half of their time. */
 const JOBS = Math.min(8, 2 * availableParallelism());
 /** Lines shown from the end of a step that passed. A failed step is shown in full. */

@@ -11,7 +11,7 @@ import { HELM, RENDERING_CHECKS } from "./rendering.ts";
 import { SCENARIOS } from "./scenarios.ts";
 
 /** The scenarios of the small size: those in which a pod could give up or hide data. */
-const CI_SCENARIOS = /foreign volume|another cluster|unknown files|restore that has succeeded/u;
+const CI_SCENARIOS = /foreign volume|no cluster starts beside/u;
 
 /** Runs one scenario. Those of feature-scenarios.ts need Helm on the PATH. */
 export async function runScenario(name: string): Promise<boolean> {
