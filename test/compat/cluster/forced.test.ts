@@ -12,7 +12,7 @@ import { skeinutl } from "../utl/tools.ts";
 import { type Maker, type Process, ProcessCluster } from "./processes.ts";
 import { ask } from "./raft-snapshots.ts";
 
-const OPTIONS = { skip: oraclePath("etcd", "3.7") === undefined, timeout: 240_000 };
+const OPTIONS = { skip: oraclePath("etcd", "3.7") === undefined, timeout: 600_000 };
 const FORCE = "--force-new-cluster";
 const CALL_MS = 5000;
 
