@@ -13,7 +13,7 @@ const open = (options: ClientOptions): Client =>
   new Client({ ...options, platform: new FakeCluster(0) });
 
 test("a URL has one scheme, one login and several hosts", () => {
-  assert.deepEqual(resolveAddress({ url: "HTTPS://a%40b:p@s,/s:%25密@a:1, [::1]:2,c/" }), {
+  assert.deepEqual(resolveAddress({ url: "HTTPS://a%40b:p@s%2C/s:%25密@a:1, [::1]:2,c/" }), {
     endpoints: ["https://a:1", "https://[::1]:2", "https://c"],
     auth: { username: "a@b", password: "p@s,/s:%密" },
   });
@@ -36,6 +36,9 @@ test("no error has the password of a URL or of an endpoint", () => {
     [{ url: `${url},` }, /must have the form/],
     [{ url: `${url}:0` }, /no valid port/],
     [{ url: "https://app:hunter2%@host" }, /%25/],
+    [{ url: `${url},${url}` }, /only once/],
+    [{ url: `${url},app:hunter2@b` }, /only once/],
+    [{ url: `https://a:1,${url}` }, /only once/],
     [{ url, endpoints: "a:1" }, /not both/],
     [{ url, auth: { username: "a", password: "b" } }, /not both/],
   ];
@@ -89,4 +92,21 @@ test("the variables can name a password file", () => {
   writeFileSync(`${dir.path}/password`, "\ufeffsecret\r\n");
   const env = { ETCDCTL_USER: "a:b", ETCDCTL_PASSWORD_FILE: `${dir.path}/password` };
   assert.deepEqual(optionsFromEnv({}, env), { auth: { username: "a:b", password: "secret" } });
+});
+
+test("a URL object is refused with the remedy", () => {
+  const url = new URL("http://app:hunter2@127.0.0.1:1");
+  assert.throws(() => new Client(url as never).close(), /^TypeError: pass the URL as a string$/);
+});
+
+test("options that are undefined or partial keep the variables' TLS and login", () => {
+  const env = { ETCDCTL_USER: "ann:secret", ETCDCTL_CACERT: "ca", ETCDCTL_COMMAND_TIMEOUT: "1s" };
+  const unset = { tls: undefined, auth: undefined, timeoutMs: undefined };
+  assert.deepEqual(optionsFromEnv(unset as never, env), optionsFromEnv({}, env));
+  const tls = { serverName: "db", caFile: undefined };
+  assert.deepEqual(optionsFromEnv({ tls } as never, env).tls, { caFile: "ca", serverName: "db" });
+  const unverified = { ...env, ETCDCTL_INSECURE_SKIP_TLS_VERIFY: "true" };
+  assert.deepEqual(optionsFromEnv({ tls: { ca: "pem" } }, unverified).tls, { ca: "pem" });
+  assert.deepEqual(optionsFromEnv({ tls: {} }, {}), { tls: {} });
+  assert.ok("endpoints" in optionsFromEnv({ endpoints: undefined } as never, env));
 });

@@ -3,8 +3,9 @@
 import { trimAscii } from "../base/text.ts";
 import type { ClientOptions } from "./client-options.ts";
 
-const ADDRESS_OPTIONS = ["url", "endpoints", "clusters"] as const;
-/** The login ends at the last `@`, so a password needs escapes only for `%`. */
+/** At most one of these may be given. */
+export const ADDRESS_OPTIONS = ["url", "endpoints", "clusters"] as const;
+/** The login ends at the last `@`, so a password needs escapes only for `%` and `,`. */
 const URL_PARTS = /^(https?):\/\/(?:([^:]+):(.+)@)?([^/?#@]+)\/?$/is;
 const HOST = /^(?:\[[\da-f:.%]+\]|[^:[\] ]+)(?::\d+)?$/i;
 const URL_FORM = "url must have the form http[s]://[user:password@]host[:port][,host[:port]…]";
@@ -30,6 +31,9 @@ export function resolveAddress(options: ClientOptions): ClientOptions {
   const endpoints = hosts.map((host) => `${scheme.toLowerCase()}://${host}`);
   if (username === undefined) return { ...others, endpoints };
   if (options.auth !== undefined) throw new TypeError("give a login in url or in auth, not both");
+  if (`${username}${password}`.includes(",")) {
+    throw new RangeError("url takes the scheme and login only once; in a login, write , as %2C");
+  }
   const auth = { username: unescaped(username), password: unescaped(password) };
   return { ...others, endpoints, auth };
 }

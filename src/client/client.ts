@@ -95,6 +95,7 @@ const TLS_OPTIONS: OptionTypes<TlsOptions> = {
 };
 
 function checkClientOptions(options: ClientOptions): void {
+  if (options instanceof URL) throw new TypeError("pass the URL as a string");
   if (typeof options !== "object" || options === null || Array.isArray(options)) {
     throw wrongType(
       "options",

@@ -3,6 +3,7 @@
 import { type Parsed, parseBool, parseFlagDurationMs } from "../base/go/go-number.ts";
 import { readPasswordFile } from "../base/node/text-file.ts";
 import { toByteString, undecodedProblem } from "../base/text.ts";
+import { ADDRESS_OPTIONS } from "./address-options.ts";
 import type { ClientOptions } from "./client-options.ts";
 
 /** Environment variables by name. */
@@ -18,11 +19,19 @@ export function optionsFromEnv(own: ClientOptions, env: Environment = process.en
   return {
     ...(hasAddress ? {} : addressOf(variables)),
     ...(hasLogin ? {} : loginOf(variables)),
-    ...tlsOf(variables),
     ...(connectTimeoutMs ? { connectTimeoutMs } : {}),
     ...(timeoutMs ? { timeoutMs } : {}),
-    ...own,
+    ...definedOf(own),
+    ...tlsOf(variables, own.tls),
   };
+}
+
+/** An undefined address stays, because it is an error. */
+function definedOf<T extends object>(options: T): T {
+  const given = Object.entries(options).filter(
+    ([name, value]) => value !== undefined || ADDRESS_OPTIONS.some((each) => each === name),
+  );
+  return Object.fromEntries(given) as T;
 }
 
 /** The variables `ETCDCTL_NAME`. As in etcdctl, an empty one counts as unset. */
@@ -72,16 +81,18 @@ function loginOf(variables: Variables): ClientOptions {
   throw new RangeError("ETCDCTL_USER needs ETCDCTL_PASSWORD or ETCDCTL_PASSWORD_FILE");
 }
 
-function tlsOf(variables: Variables): ClientOptions {
-  const caFile = variables.text("CACERT");
-  const certFile = variables.text("CERT");
-  const keyFile = variables.text("KEY");
+function tlsOf(variables: Variables, own: ClientOptions["tls"]): ClientOptions {
+  const hasCa = (own?.ca ?? own?.caFile) !== undefined;
+  const caFile = hasCa ? "" : variables.text("CACERT");
+  const certFile = own?.cert === undefined ? variables.text("CERT") : "";
+  const keyFile = own?.key === undefined ? variables.text("KEY") : "";
   const skips = variables.parsed("INSECURE_SKIP_TLS_VERIFY", parseBool) === true;
   const tls = {
     ...(caFile === "" ? {} : { caFile }),
     ...(certFile === "" ? {} : { certFile }),
     ...(keyFile === "" ? {} : { keyFile }),
-    ...(skips ? { insecureSkipVerify: true } : {}),
+    ...(skips && !hasCa ? { insecureSkipVerify: true } : {}),
+    ...definedOf(own ?? {}),
   };
   const isPlainAllowed = variables.parsed("INSECURE_TRANSPORT", parseBool) ?? true;
   return Object.keys(tls).length === 0 && isPlainAllowed ? {} : { tls };
