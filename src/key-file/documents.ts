@@ -15,6 +15,8 @@ import {
 const STRING = String.raw`"[^"\\]*(?:\\.[^"\\]*)*"`;
 /** A name in valid JSON, and its value or the start of it. */
 const MEMBER = new RegExp(`(${STRING})[\t-\r ]*:[\t-\r ]*(${STRING}|[^\t-\r ,}]+)`, "g");
+/** A field of one key, in an export or in the JSON of etcdctl or the client. */
+const ENTRY_FIELD = /^((key|value)(_base64)?|leased?|version|(create|mod)_?revision)$/i;
 const FORMATS = 'Use an export, the output of etcdctl get -w json, or {"KEY": "TEXT", ...}';
 
 /** The contents of a file. */
@@ -88,9 +90,10 @@ export function readDocument(text: string): KeyDocument {
   if (Array.isArray(kvs) || (isObject(header) && "revision" in header)) {
     return rangeResponse(fields);
   }
-  const names = Object.keys(fields).toSorted().join();
-  if (/^key(_base64)?,(leased,)?value(_base64)?$/.test(names)) {
-    const cause = `it could be one key with its value, or the keys ${names}`;
+  const names = Object.keys(fields).toSorted();
+  const hasKey = "key" in fields || "key_base64" in fields;
+  if (hasKey && names.length > 1 && names.every((name) => ENTRY_FIELD.test(name))) {
+    const cause = `it could be one key with its value, or the keys ${names.join()}`;
     throw new KeyFileError(`the file is ambiguous: ${cause}. ${FORMATS}`);
   }
   return flatObject(text);

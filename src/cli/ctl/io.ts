@@ -74,6 +74,8 @@ export interface ProgramEnd {
 export interface NewFile {
   /** Its name until then. */
   readonly temporaryPath: string;
+  /** True if a file that is not empty has the final name. */
+  wouldReplace(): boolean;
   write(bytes: Uint8Array): void;
   /** Makes the file durable and gives it its name. */
   finish(): void;

@@ -67,6 +67,7 @@ export function newFile(path: string): NewFile {
   for (const signal of STOP_SIGNALS) process.on(signal, stop);
   return {
     temporaryPath: path + suffix,
+    wouldReplace: () => (statSync(target, { throwIfNoEntry: false })?.size ?? 0) > 0,
     write: (bytes) => {
       for (let at = 0; at < bytes.length;) at += writeSync(file!, bytes, at);
     },

@@ -43,6 +43,10 @@ async function exportKeys({ args, flags, io }: Invocation, session: Session): Pr
       } else onFile(() => file.write(Buffer.from(text)));
       progress.show("exporting keys", done, keys.count);
     });
+    if (count === 0 && onFile(() => file?.wouldReplace()) === true) {
+      const remedy = "Check the prefix, or delete the file first";
+      throw new ToolError(Exit.error, `found no keys, so the output file was kept. ${remedy}`);
+    }
     onFile(() => file?.finish());
     progress.end();
     io.err(`Exported ${count} ${count === 1 ? "key" : "keys"} at revision ${keys.revision}.\n`);

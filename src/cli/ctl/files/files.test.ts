@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
+import { mkdtempDisposableSync, readdirSync, readFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
 import { startMember } from "../../../embed/embedded-member.ts";
+import { newFile } from "../new-file.ts";
 import { ctl } from "../testing/ctl.ts";
 
 async function cluster(t: TestContext, flags = {}) {
@@ -12,7 +15,8 @@ async function cluster(t: TestContext, flags = {}) {
   t.after(() => member.close());
   const connection = [`--endpoints=${member.clientUrls[0]}`, "--command-timeout=60s"];
   const run = async (line: string, exitCode: number, stdin = ""): Promise<string> => {
-    const { code, out, err } = await ctl([...connection, ...line.split(" ")], stdin);
+    const argv = [...connection, ...line.split(" ")];
+    const { code, out, err } = await ctl(argv, stdin, {}, undefined, false, newFile);
     assert.equal(code, exitCode, `${line}: ${out}${err}`);
     return out || err;
   };
@@ -71,6 +75,18 @@ test("an export is of one revision, and equal keys give equal files", async (t) 
   assert.equal(await run("export", 0), first);
   await kv.compact(4);
   assert.match(await run("export --rev=2", 1), /compacted/);
+});
+
+test("an export of no keys replaces no file", async (t) => {
+  const { kv, run } = await cluster(t);
+  using dir = mkdtempDisposableSync(`${tmpdir()}/skein-export-`);
+  const path = `${dir.path}/keys.jsonl`;
+  await kv.put("a/name", "shop");
+  await run(`export typo/ -o ${path}`, 0);
+  await run(`export a/ -o ${path}`, 0);
+  assert.match(await run(`export typo/ -o ${path}`, 1), /no keys.*Check the prefix/);
+  assert.match(readFileSync(path, "utf8"), /shop/);
+  assert.deepEqual(readdirSync(dir.path), ["keys.jsonl"]);
 });
 
 test("a user needs permission only for the keys that are exported or imported", async (t) => {

@@ -8,6 +8,9 @@ export async function ctl(
   env: Io["env"] = {},
   nodeRoot?: string,
   isReadByPerson = false,
+  newFile: Io["newFile"] = () => {
+    throw new Error("no files here");
+  },
 ): Promise<{ code: number; out: string; err: string }> {
   let out = "";
   let err = "";
@@ -34,9 +37,7 @@ export async function ctl(
     sleep: () => Promise.resolve(),
     nowMs: () => 0,
     wallMs: () => 0,
-    newFile: () => {
-      throw new Error("no files here");
-    },
+    newFile,
     promptSecret: () => Promise.resolve("secret"),
     runProgram: () => Promise.resolve({ exitCode: 0, error: "" }),
     interruption: () => new AbortController().signal,
