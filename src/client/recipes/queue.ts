@@ -273,6 +273,8 @@ export class Job<T> implements AsyncDisposable {
   readonly #keys: ItemKeys;
   readonly #delivery: Delivery;
   #acknowledged: Promise<void> | null = null;
+  /** Separate from `#acknowledged`, so that `release` does not handle the caller's rejection. */
+  #removal: Promise<void> | null = null;
   #setAside: Promise<void> | null = null;
 
   constructor(claim: Ownership, delivery: Delivery) {
@@ -319,7 +321,8 @@ export class Job<T> implements AsyncDisposable {
 
   async #ackAndRelease(operations: readonly Op[]): Promise<void> {
     try {
-      await this.#ack(operations);
+      this.#removal = this.#ack(operations);
+      await this.#removal;
     } finally {
       // If this fails, the lease expires.
       await closeOwnSession(this.#session).catch(() => {});
@@ -358,9 +361,10 @@ export class Job<T> implements AsyncDisposable {
   /**
    * Ends the attempt as a failure, unless the item was acknowledged. The item returns to the queue:
    * at once the first time, and then after a backoff. After `maxAttempts` it becomes a dead letter.
-   * Idempotent.
+   * It waits for a pending `ack`. Idempotent.
    */
   async release(): Promise<void> {
+    await this.#removal?.catch(() => {});
     if (this.#acknowledged === null && this.#delivery.isSetAsideOnFailure) {
       const { client, signal } = this.#session;
       const limits = { platform: client.platform, parent: signal, timeoutMs: ATTEMPT_MS };

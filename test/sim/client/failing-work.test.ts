@@ -105,6 +105,19 @@ scenario("queue: an item that is too large to move blocks nothing", async ({ con
   assert.equal(await queue.size(), 2);
 });
 
+scenario("queue: a loop waits for an ack that its body did not await", async (scene) => {
+  const client = scene.connect();
+  const queue = new Queue<string>(client, "q", { maxAttempts: 2 });
+  for (const value of ["a", "b"]) await queue.push(value);
+  const acks: Promise<void>[] = [];
+  for await (const job of queue) {
+    acks.push(job.ack(ops.put(`done/${job.value}`, job.attempts)));
+    if (job.value === "b") break;
+  }
+  await Promise.all(acks);
+  assert.deepEqual(await client.kv.getAllText(""), { "done/a": "1", "done/b": "1" });
+});
+
 for (let seed = SEED; seed < SEED + ROUNDS; seed += 1) {
   scenario(
     `queue: no job is lost, or starved by a failing one (SEED=${seed} ROUNDS=1)`,
