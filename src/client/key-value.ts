@@ -12,9 +12,10 @@ const DECIMAL = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 export function parseJson(value: Uint8Array, key: Uint8Array): unknown {
   try {
     return JSON.parse(toText(value));
-  } catch (cause) {
-    const reason = (cause as Error).message;
-    throw new SyntaxError(`the value of "${toText(key)}" is not JSON: ${reason}`, { cause });
+  } catch (error) {
+    // The rest of the parser's message would quote the value, which may be a secret.
+    const place = / at position \d+/.exec(String(error))?.[0] ?? "";
+    throw new SyntaxError(`the value of "${toText(key)}" is not JSON${place}`);
   }
 }
 

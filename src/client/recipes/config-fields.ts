@@ -1,4 +1,6 @@
 /** How `Config` stores its fields, and how it turns stored fields into a valid configuration. */
+import { REDACTED, redactUrls } from "../../base/secrets.ts";
+import { trimAscii } from "../../base/text.ts";
 import { describe, jsonText, toBytes, wrongType } from "../arguments.ts";
 import { jsonBytes } from "../json.ts";
 import { parseJson } from "../key-value.ts";
@@ -7,6 +9,10 @@ import { refusalOf } from "./verdict.ts";
 
 /** Text that begins like this is taken for JSON with a mistake. `[::1]:80` is an address. */
 const JSON_START = /^[\t-\r ]*(["{\ufeff]|\[(?![\da-f]*:))/i;
+const NUMBER = String.raw`(\d[\d,_]*(\.\d*)?|\.\d+)`;
+const AMOUNT = `[+-]?(${NUMBER}|(${NUMBER} ?([num]s|[shd%]|[kmgt]i?b?))+)`;
+/** Text that was probably meant as a number, a boolean or null, such as `30s` or `False`. */
+const MISTYPED = new RegExp(`^(${AMOUNT}|true|false|yes|no|on|off|none|null|nil|)$`, "i");
 
 interface Issue {
   readonly message: string;
@@ -71,13 +77,15 @@ export class ConfigFields {
     const fallback = this.defaults.get(field);
     checkKind(name, value, fallback);
     const isText = hasDefault ? typeof fallback === "string" : readsAsText(value);
-    return toBytes(isText ? (value as string) : exactJson(value, name), name);
+    const text = isText ? (value as string) : exactJson(value, name);
+    const isAmbiguous = this.schema !== undefined && isUntyped(fallback) && isLossy(value, text);
+    return toBytes(isAmbiguous ? numberText(value as number) : text, name);
   }
 
   /** The frozen configuration with these stored values. @throws if it is invalid. */
   parse(stored: ReadonlyMap<string, Uint8Array>, writing?: Writing): object {
     const input = new Map(this.defaults);
-    const texts = new Map<string, unknown>();
+    const retries = new Map<string, unknown>();
     for (const [field, bytes] of stored) {
       if (this.schema === undefined && !this.defaults.has(field)) continue;
       try {
@@ -87,12 +95,19 @@ export class ConfigFields {
         input.set(field, Reflect.get(writing.lastGood, field));
       }
       const mayBeText = typeof input.get(field) !== "string" && !writing?.changed.includes(field);
-      if (mayBeText) texts.set(field, textOf(bytes));
+      if (!mayBeText) continue;
+      const value = input.get(field);
+      const text = textOf(bytes);
+      const isOpen = this.schema !== undefined && isUntyped(this.defaults.get(field));
+      const isTextFirst = isOpen && isLossy(value, text);
+      if (isTextFirst) input.set(field, text);
+      retries.set(field, isTextFirst ? value : text);
     }
-    const config = frozenCopy(this.#applySchema(input, texts));
+    const config = frozenCopy(this.#applySchema(input, retries));
     const refusal = refusalOf(synchronous("validate", this.validate?.(config as never)), config);
     if (refusal === null) return config;
-    throw new RangeError(`validate refused the configuration${refusal && `: ${refusal}`}`);
+    const reason = refusal && `: ${withoutValues(refusal, config)}`;
+    throw new RangeError(`validate refused the configuration${reason} (to accept, return nothing)`);
   }
 
   #decode(field: string, bytes: Uint8Array): unknown {
@@ -107,19 +122,22 @@ export class ConfigFields {
     }
     if (typeof fallback === "string") return text;
     const mayBeText = this.schema !== undefined || !JSON_START.test(text);
-    if (isUntyped(fallback) && mayBeText && readsAsText(text)) return text;
+    if (isUntyped(fallback) && mayBeText && readsAsText(text)) {
+      if (this.schema !== undefined || !MISTYPED.test(trimAscii(text))) return text;
+      throw new SyntaxError(`${name} is not JSON; if it is meant as text, put it in double quotes`);
+    }
     const value = parseJson(bytes, toBytes(key));
-    checkKind(name, value, fallback);
+    checkKind(name, value, fallback, kindOf);
     return value;
   }
 
   /**
    * A Standard Schema does not tell its types, and a stored `1234` may be a port or a PIN. So a
-   * field that the schema refuses as JSON gets a second chance with its entry in `texts`.
+   * field that the schema refuses gets a second chance with its other reading, in `retries`.
    */
-  #applySchema(input: Map<string, unknown>, texts: Map<string, unknown>): object {
+  #applySchema(input: Map<string, unknown>, retries: Map<string, unknown>): object {
     if (this.schema === undefined) return Object.fromEntries(input);
-    const asJson = new Map<string, string>();
+    const refused = new Map<string, string>();
     for (;;) {
       const given = Object.fromEntries([...input].filter(([, value]) => value !== undefined));
       const verdict = synchronous("schema", this.schema["~standard"].validate(given));
@@ -131,20 +149,46 @@ export class ConfigFields {
         const names = Array.from(path, (step) =>
           String(typeof step === "object" ? step.key : step),
         );
-        return { field: names[0] ?? "", place: `"${this.#prefix}${names.join(".")}"`, message };
+        const field = names[0] ?? "";
+        const place = `"${this.#prefix}${names.join(".")}"`;
+        return { field, place, message: withoutValues(message, given[field] ?? given) };
       });
-      const retried = issues.find(({ field }) => texts.has(field));
+      const retried = issues.find(({ field }) => retries.has(field));
       if (retried === undefined) {
         const reasons = issues.map(({ field, place, message }) =>
-          asJson.has(field) ? `${asJson.get(field)} (as text: ${message})` : `${place}: ${message}`,
+          refused.has(field) ? `${refused.get(field)} (or: ${message})` : `${place}: ${message}`,
         );
         throw new RangeError(`the schema refused the configuration: ${reasons.join("; ")}`);
       }
-      asJson.set(retried.field, `${retried.place}: ${retried.message}`);
-      input.set(retried.field, texts.get(retried.field));
-      texts.delete(retried.field);
+      refused.set(retried.field, `${retried.place}: ${retried.message}`);
+      input.set(retried.field, retries.get(retried.field));
+      retries.delete(retried.field);
     }
   }
+}
+
+/** Schema libraries quote what they refuse, and a configuration holds secrets. */
+function withoutValues(message: string, value: unknown): string {
+  const hide = (text: string, part: unknown): string => {
+    if (typeof part === "object") return Object.values(part ?? {}).reduce<string>(hide, text);
+    if (typeof part !== "string") return text;
+    return text.replaceAll(JSON.stringify(part), REDACTED).replaceAll(`"${part}"`, REDACTED);
+  };
+  // Valibot and arktype end with the value, which the schema may have transformed by then.
+  const cut = message.replace(/(received |\(was )["\d{[-].*?(\)?)$/is, `$1${REDACTED}$2`);
+  return redactUrls(hide(cut, value));
+}
+
+/** Beyond 2^53 it has an exponent, because plain digits there may be a 64-bit id. */
+function numberText(value: number): string {
+  if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return value.toExponential();
+  return exactJson(value);
+}
+
+/** True if `value` is a number that does not give `text` back, like that of `1.10`. */
+function isLossy(value: unknown, text: string | Uint8Array): boolean {
+  if (typeof value !== "number" || typeof text !== "string") return false;
+  return numberText(value) !== trimAscii(text);
 }
 
 /** The text of `bytes`, or the bytes themselves if they are not UTF-8. */
@@ -176,11 +220,12 @@ function isUntyped(fallback: unknown): boolean {
   return fallback === null || fallback === undefined;
 }
 
-function checkKind(name: string, value: unknown, fallback: unknown): void {
+function checkKind(name: string, value: unknown, fallback: unknown, show = describe): void {
   if (isUntyped(fallback) || kindOf(value) === kindOf(fallback)) return;
   // A default of Infinity is a number too.
   if (typeof fallback === "number" && Number.isFinite(value)) return;
-  throw wrongType(name, typeof fallback === "number" ? "a number" : kindOf(fallback), value);
+  const expected = typeof fallback === "number" ? "a number" : kindOf(fallback);
+  throw new TypeError(`${name} must be ${expected}, but is ${show(value)}`);
 }
 
 function kindOf(value: unknown): string {

@@ -18,15 +18,25 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
   /**
    * The fields, with the values that apply while their keys do not exist. A field with a string
    * default is stored as plain text. Any other is stored as JSON, and must have its default's type.
-   * A field whose default is null or undefined is optional, and takes any JSON or plain text.
+   * A field whose default is null or undefined is optional, and takes any JSON or plain text, so
+   * its type must include `string`. For an optional number or boolean, use a schema.
    */
   readonly defaults: T;
   /**
    * Refuses a configuration by throwing, or by returning false, an error, a message, a list of
-   * these, or a result such as `{ success: false }`. It must be synchronous.
+   * these, or a result such as `{ success: false }`. To accept, return nothing. It is synchronous.
    */
   readonly validate?: (config: T) => unknown;
 }
+
+type OptionalNonText<T> = {
+  [K in keyof T]-?: string extends T[K] ? never : T[K] extends NonNullable<T[K]> ? never : K;
+}[keyof T];
+
+/** An optional field has no default to check a stored value against, so it may get any text. */
+type CheckedOptionals<T> = [OptionalNonText<T>] extends [never]
+  ? unknown
+  : { readonly "use a schema, or add string to the type of": OptionalNonText<T> };
 
 export interface ConfigSchemaOptions<Input, Output> extends Omit<
   ConfigOptions<Output>,
@@ -77,7 +87,7 @@ export class Config<T extends object, Input = T> extends Live<Immutable<T>> {
   static open<T extends object>(
     client: ClientView,
     prefix: string,
-    options: ConfigOptions<T>,
+    options: ConfigOptions<T> & NoInfer<CheckedOptionals<T>>,
   ): Promise<Config<T>>;
   static async open(
     client: ClientView,

@@ -1,5 +1,6 @@
 /** What `Config` and the other recipes accept, they read back. */
 import assert from "node:assert/strict";
+import { inspect } from "node:util";
 import { z } from "zod";
 import { fc } from "../../../src/base/testing/fast-check.ts";
 import { Config, Queue, Registry } from "../../../src/client/index.ts";
@@ -18,6 +19,9 @@ const VALIDATORS: Record<string, (config: { size: number }) => unknown> = {
   "an error": (config) => sized.safeParse(config).error,
   "a list of issues": (config) => sized.safeParse(config).error?.issues ?? [],
   "a list of messages": ({ size }) => (size > 0 ? [] : ["too small"]),
+  "a list of objects": ({ size }) => (size > 0 ? [] : [{ path: "size", msg: "too small" }]),
+  "messages by field": ({ size }) => (size > 0 ? {} : { size: "too small" }),
+  "an unknown flag": ({ size }) => ({ isValid: size > 0 }),
   "a message": ({ size }) => size > 0 || "too small",
   success: ({ size }) => ({ success: size > 0 }),
   ok: ({ size }) => ({ ok: size > 0 }),
@@ -44,12 +48,17 @@ scenario("config: what a parser returns is no failure", async ({ connect }) => {
   const defaults = { success: false, error: "log", urls: ["pg://x"] };
   const parsers: ((config: typeof defaults) => unknown)[] = [
     (config) => structuredClone(config),
+    (config) => z.object({ success: z.boolean(), urls: z.array(z.string()) }).safeParse(config),
+    (config) => z.object({ urls: z.array(z.string()) }).parse(config),
     ({ error }) => z.string().parse(error),
     ({ urls }) => urls.map((url) => new URL(url)),
   ];
   for (const validate of parsers) {
     assert.deepEqual((await Config.open(client, "c", { defaults, validate })).value, defaults);
   }
+  // This cannot be told from a message.
+  const validate = (): string => new URL(defaults.urls[0]!).host;
+  await assert.rejects(Config.open(client, "c", { defaults, validate }), /: x .*return nothing/);
 });
 
 scenario("a value that would not read back is refused when it is written", async ({ connect }) => {
@@ -76,13 +85,70 @@ scenario("config: an optional field takes plain text, but no broken JSON", async
   const open = () =>
     Config.open(client, "c", { defaults: { url: undefined as string | undefined } });
   assert.equal((await open()).value.url, undefined);
-  for (const text of ["pg://x", "[::1]:5432", "", "数据库"]) {
+  for (const text of ["pg://x", "[::1]:5432", "10.0.0.1", "3f2a", "node", "数据库"]) {
     await client.kv.put("c/url", text);
     assert.equal((await open()).value.url, text);
   }
   for (const broken of ['{"a":1', "[1,", '"pg://x', Uint8Array.of(0xff)]) {
     await client.kv.put("c/url", broken);
     await assert.rejects(open(), /"c\/url" is not (JSON|valid UTF-8)/);
+  }
+});
+
+scenario("config: a mistyped number or boolean is no optional text", async ({ connect }) => {
+  const client = connect();
+  const options = { defaults: { f: null as boolean | null } };
+  // @ts-expect-error Nothing would keep a string out of this field.
+  const open = () => Config.open(client, "c", options);
+  for (const text of ["False", "off", "None", "30s", "1h30m", "1,000", "007", ".5", "5 MB", ""]) {
+    await client.kv.put("c/f", text);
+    await assert.rejects(open(), /"c\/f" .*in double quotes/, text);
+  }
+  const config = await Config.open(client, "d", { defaults: { f: null as string | null } });
+  await config.set({ f: "30s" });
+  assert.equal(await client.kv.getText("d/f"), '"30s"');
+});
+
+scenario("config: an error does not quote the stored value", async ({ connect }) => {
+  const client = connect();
+  const refusing = (message: (db: string) => string) => ({
+    schema: z.object({
+      db: z.string().refine(() => false, { error: (i) => message(String(i.input)) }),
+    }),
+  });
+  const cases: [string, object][] = [
+    ['{"password":hunter2}', { defaults: { db: {} } }],
+    ['"hunter2"', { defaults: { db: {} } }],
+    ["pg://app:hunter2@db", refusing((db) => `Invalid URL: Received "${db}"`)],
+    [" hunter2", refusing((db) => `db must be a URL string (was "${db.trim()}")`)],
+    ["hunter2\\", refusing((db) => `${JSON.stringify(db)} is too short`)],
+    ["hunter2", { defaults: { db: "" }, validate: () => ({ issues: ['bad db "hunter2"'] }) }],
+  ];
+  for (const [stored, options] of cases) {
+    await client.kv.put("c/db", stored);
+    await assert.rejects(
+      Config.open(client, "c", options as { defaults: object }),
+      (error) => String(error).includes("db") && !inspect(error).includes("hunter2"),
+      stored,
+    );
+  }
+});
+
+scenario("config: a schema gets the digits that JSON would change", async ({ connect }) => {
+  const client = connect();
+  const schema = z.object({
+    id: z.coerce.bigint().optional(),
+    version: z.coerce.string().optional(),
+    ratio: z.number().optional(),
+    any: z.unknown().optional(),
+  });
+  await (await Config.open(client, "c", { schema })).set({ any: 2 ** 60 });
+  await client.kv.put("c/version", "1.10");
+  await client.kv.put("c/ratio", "0.50");
+  for (const id of [1234567890123456789n, 1234567890123456800n]) {
+    await client.kv.put("c/id", String(id));
+    const { value } = await Config.open(client, "c", { schema });
+    assert.deepEqual({ ...value }, { id, version: "1.10", ratio: 0.5, any: 2 ** 60 });
   }
 });
 
