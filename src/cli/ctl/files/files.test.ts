@@ -3,7 +3,6 @@ import { mkdtempDisposableSync, readdirSync, readFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
 import { startMember } from "../../../embed/embedded-member.ts";
-import { newFile } from "../new-file.ts";
 import { ctl } from "../testing/ctl.ts";
 
 async function cluster(t: TestContext, flags = {}) {
@@ -15,8 +14,7 @@ async function cluster(t: TestContext, flags = {}) {
   t.after(() => member.close());
   const connection = [`--endpoints=${member.clientUrls[0]}`, "--command-timeout=60s"];
   const run = async (line: string, exitCode: number, stdin = ""): Promise<string> => {
-    const argv = [...connection, ...line.split(" ")];
-    const { code, out, err } = await ctl(argv, stdin, {}, undefined, false, newFile);
+    const { code, out, err } = await ctl([...connection, ...line.split(" ")], stdin);
     assert.equal(code, exitCode, `${line}: ${out}${err}`);
     return out || err;
   };

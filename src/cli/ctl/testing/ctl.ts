@@ -1,4 +1,5 @@
 import type { Io } from "../io.ts";
+import { newFile } from "../new-file.ts";
 import { runCtl } from "../run.ts";
 
 /** Runs the tool in this process. Its pauses take no time. */
@@ -8,9 +9,6 @@ export async function ctl(
   env: Io["env"] = {},
   nodeRoot?: string,
   isReadByPerson = false,
-  newFile: Io["newFile"] = () => {
-    throw new Error("no files here");
-  },
 ): Promise<{ code: number; out: string; err: string }> {
   let out = "";
   let err = "";
