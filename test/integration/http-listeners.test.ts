@@ -59,7 +59,7 @@ test("the peer port tells an etcd that joins the members, the versions, and of n
       // A member that is alone keeps the port closed.
       await client.cluster.memberAdd([`http://127.0.0.1:${other}`], { isLearner: true });
       assert.match(await textOf("/members"), /^\[\{"id":\d+,"peerURLs":/);
-      assert.match(await textOf("/version"), /^\{"etcdserver":"3\.7\.4","etcdcluster":/);
+      assert.match(await textOf("/version"), /^\{"etcdserver":"3\.7\.5","etcdcluster":/);
       assert.equal(await textOf("/downgrade/enabled"), "false");
       const { headers } = await fetch(`${url}/downgrade/enabled`);
       const { header } = await client.maintenance.status();

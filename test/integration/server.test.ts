@@ -125,7 +125,7 @@ const SHORT: readonly {
   {
     argv: ["--version"],
     ending: "exit 0",
-    stdout: /^Skein Version: \d+\.\d+\.\d+\netcd Version: 3\.7\.4\nGit SHA: .*\nNode Version: v/,
+    stdout: /^Skein Version: \d+\.\d+\.\d+\netcd Version: 3\.7\.5\nGit SHA: .*\nNode Version: v/,
     stderr: /^$/,
   },
   {

@@ -56,7 +56,7 @@ export const ONLY_THE_IMAGE: Steps = {
   async "the way back stops at its first step"(plane) {
     const output = await refused(plane, plane.guide.commands("go-back-to-etcd/1"));
     assert.match(output, /Run: skeinctl downgrade enable 3\.6/);
-    assert.match(await plane.run(plane.first, "cluster_config"), /imageTag: 3\.7\.4/);
+    assert.match(await plane.run(plane.first, "cluster_config"), /imageTag: 3\.7\.5/);
   },
 
   async "an upgrade with kubeadm's own etcd keeps the API"(plane) {

@@ -220,7 +220,8 @@ describe("the holder of a lease", OPTIONS, () => {
           dir,
         );
         await called.status();
-        assert.match(called.shell.stderr, /exit status 7/);
+        // The two outputs arrive on separate sockets, in any order.
+        await called.shell.saw(/exit status 7/);
         assert.match(called.shell.stdout, /^flags:\s*02$/m, "the job's output blocks");
       }));
   }
