@@ -35,6 +35,7 @@ export const TOOLS: readonly Tool[] = [
   { line: "skeinutl recover --data-dir ./stopped @", may: "create" },
   { line: "skeinutl shard export --data-dir ./sharded @", may: "create" },
   { line: "skeinctl snapshot save @", may: "replace" },
+  { line: "skeinctl export --output @", may: "replace" },
   { line: "skeinutl defrag --timeout 1ms --data-dir @", may: "change", good: "stopped" },
   {
     line: "skeinutl migrate --timeout 1ms --force --target-version 3.6 --data-dir @",
@@ -78,6 +79,7 @@ export const SERVICES: readonly Service[] = [
 /** The other commands that take a file or a directory, with the reason why they have no row. */
 export const OTHERS: Readonly<Record<string, string>> = {
   "skeinctl defrag": "runs skeinutl defrag, and waits ten seconds for each lock",
+  "skeinctl import": "only reads",
   "skeinctl migrate plan": "only prints",
   "skeinctl snapshot status": "only reads",
   "skeinutl check": "only reads",
