@@ -76,7 +76,8 @@ export function restoreSharded(work: Restore, { routing, replicas }: RestoredSha
   // Until `restore` removes this mark, no member starts on the directory. It precedes all syncs,
   // because a restore that is killed while it waits for one must leave the mark too.
   beginRestore(disk, control.dataDir);
-  makeDurableDirectory(disk, `${dir}/control/member`);
+  // The mark has synced the directories below the data directory.
+  makeDurableDirectory(disk, work.dataDir);
   writeLayout(disk, dir, { shards, replicas, members, isRestored: true });
   const source = `${dir}/control.tmp`;
   const file = work.sourceFile ?? disk.openSync(work.source, {});
