@@ -352,7 +352,8 @@ test("a member with a damaged log goes on serving while it could not rejoin", FU
   const config = { snapshotCount: 1000, strictReconfigCheck: false };
   const { world, hosts } = started(config, 3, { walSegmentBytes: 32 * 1024 });
   const [leader, damaged] = hosts;
-  const addition = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("new")], isLearner: true });
+  // With a fourth voter that never starts, the others have no quorum without the damaged member.
+  const addition = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("new")], isLearner: false });
   assert.ok(world.call(leader.machine, "Cluster/MemberAdd", addition).ok);
   for (let at = 0; at < 20; at += 1) world.put(leader.machine, "k", "x".repeat(5000));
   const { disk } = damaged.machine;
