@@ -117,11 +117,15 @@ export class InsightService {
       const caller = dispatcher.calls.find(stream.callId)?.caller;
       if (++visited % WATCHERS_PER_STEP === 0) yield;
       if (caller === undefined) continue;
-      for (const watcher of stream.watchersUnlessAllLive()) {
+      const queued = stream.backlog.oldestRevisions();
+      const others = Iterator.from(stream.watchersUnlessAllLive()).filter((w) => !queued.has(w));
+      for (const watcher of [queued.keys(), others].values().flatMap((each) => each)) {
         if (++visited % WATCHERS_PER_STEP === 0) yield;
-        if (!["behind", "waiting", "parked"].includes(watcher.state)) continue;
+        const isBehind = ["behind", "waiting", "parked"].includes(watcher.state);
+        if (!isBehind && !queued.has(watcher)) continue;
         const { key, end } = watcher.spec;
-        const sent = Math.max(watcher.from - 1, watcher.deliveredRevision);
+        const delivered = Math.max(watcher.from - 1, watcher.deliveredRevision);
+        const sent = Math.min(delivered, (queued.get(watcher) ?? Infinity) - 1);
         const revisionsBehind = store.currentRevision - sent;
         if (revisionsBehind <= (worst[ITEMS_MAX - 1]?.revisionsBehind ?? 0)) continue;
         worst.push({

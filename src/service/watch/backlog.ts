@@ -49,6 +49,8 @@ export class WatchBacklog {
   readonly #onQueued: (watcher: StreamWatcher, lastRevision: number) => void;
   readonly #responses = new Queue<readonly Uint8Array[]>();
   readonly #batches = new Map<StreamWatcher, Batch>();
+  /** The watcher and the header's revision of each queued response with events. */
+  readonly #headers = new WeakMap<object, { watcher: StreamWatcher; revision: number }>();
   /** True while the front end reads a response from a source. */
   #isPulled = false;
 
@@ -66,6 +68,16 @@ export class WatchBacklog {
   /** The number of complete responses. */
   get size(): number {
     return this.#responses.size;
+  }
+
+  /** For each watcher with queued events, the revision of its oldest response. */
+  oldestRevisions(): ReadonlyMap<StreamWatcher, number> {
+    const oldest = new Map<StreamWatcher, number>();
+    for (let at = this.size - 1; at >= 0; at -= 1) {
+      const header = this.#headers.get(this.#responses.at(at)!);
+      if (header !== undefined) oldest.set(header.watcher, header.revision);
+    }
+    return oldest;
   }
 
   hasBatch(watcher: StreamWatcher): boolean {
@@ -187,14 +199,18 @@ export class WatchBacklog {
     const { responses, fragmentBytes } = this.#context;
     responses.head(revision, watcher, false);
     const parts = [responses.out.bytes.slice(0, responses.out.length), ...events];
-    if (!watcher.fragment || lengthOf(parts) < fragmentBytes) return this.push(parts);
+    const push = (response: readonly Uint8Array[]): void => {
+      this.#headers.set(response, { watcher, revision });
+      this.push(response);
+    };
+    if (!watcher.fragment || lengthOf(parts) < fragmentBytes) return push(parts);
     for (const fragment of responses.fragments(
       revision,
       watcher,
       joinBytes(events),
       fragmentBytes,
     )) {
-      this.push([fragment]);
+      push([fragment]);
     }
   }
 

@@ -59,7 +59,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   #hasCapacity = true;
   #large: LargeDelivery | null = null;
   /** It waits until all fragments of `#large` are sent: nothing comes between them, as in etcd. */
-  readonly #backlog: WatchBacklog;
+  readonly backlog: WatchBacklog;
   /** Ends the call in a later step, after a response was refused. Nothing is sent meanwhile. */
   #refusal: Task | null = null;
   /** True until the connection has taken the backlog. Other output goes behind it. */
@@ -75,7 +75,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   constructor(context: WatchStreamContext, callId: CallId) {
     this.#context = context;
     this.callId = callId;
-    this.#backlog = new WatchBacklog(context, callId, (watcher, revision) =>
+    this.backlog = new WatchBacklog(context, callId, (watcher, revision) =>
       this.setLastResponse(watcher, "event", revision),
     );
   }
@@ -192,7 +192,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (!this.#hasCapacity) {
       const missed = missedEvents(delivery, this.#watchers.size === 1);
       // Missed events are sent directly, so they would overtake a batch.
-      this.#parked.set(own, this.#backlog.hasBatch(own) ? null : missed);
+      this.#parked.set(own, this.backlog.hasBatch(own) ? null : missed);
       return false;
     }
     this.#sendEvents(own, delivery);
@@ -266,7 +266,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const fragments = this.#large === null ? [] : this.#large.drain(reserve);
     if (fragments === null || this.#refusal !== null) return null;
     if (this.#delayed?.isEmpty === false) return null;
-    const unsent = [...fragments, ...this.#backlog.takeAll()];
+    const unsent = [...fragments, ...this.backlog.takeAll()];
     const watchers = Array.from(this.#watchers.values(), (watcher) => {
       const { id, spec, startRevision, fragment, progressNotify, isCompacted } = watcher;
       // The hub does not advance `from` while a watcher is in a group.
@@ -290,7 +290,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
       this.setLastResponse(watcher, suspended.last.kind, suspended.last.revision);
       hub.add(watcher, suspended.from);
     }
-    for (const response of unsent) this.#backlog.push([response]);
+    for (const response of unsent) this.backlog.push([response]);
     this.#isSendingBacklog = true;
     this.#fillUp();
     if (!isBlocked) this.#sendBacklog();
@@ -303,7 +303,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#large?.stop();
     this.#large = null;
     if (this.#refusal !== null) this.#context.scheduler.drop(this.#refusal);
-    this.#backlog.clear();
+    this.backlog.clear();
     this.#delayed?.clear();
     this.#parked.clear();
     this.#future.clear();
@@ -377,14 +377,14 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#isSendingBacklog = true;
     // Events that were gathered before have to be sent first.
     this.#context.batch.flush();
-    if (!this.#backlog.send()) return;
+    if (!this.backlog.send()) return;
     this.#isSendingBacklog = false;
     this.#ensureCapacity();
   }
 
   /** Call after responses may have been added to the backlog. */
   #startBacklog(): void {
-    if (this.#backlog.size === 0) return;
+    if (this.backlog.size === 0) return;
     this.#isSendingBacklog = true;
     if (!this.#hasCapacity) return;
     this.#fillUp();
@@ -392,7 +392,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   }
 
   #endBatch(watcher: StreamWatcher, headerRevision?: number): void {
-    this.#backlog.endBatch(watcher, headerRevision);
+    this.backlog.endBatch(watcher, headerRevision);
     this.#startBacklog();
   }
 
@@ -400,7 +400,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   #tryKeep(watcher: StreamWatcher, delivery: Delivery): boolean {
     const { held } = delivery;
     if (held === null) return false;
-    const backlog = this.#backlog;
+    const backlog = this.backlog;
     const isKept =
       watcher.state === "live"
         ? backlog.size < BACKLOG_RESPONSES_MAX + this.#watchers.size &&
@@ -423,7 +423,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const watcher = this.#watchers.get(id);
     if (watcher === undefined) return;
     this.#watchers.delete(id);
-    this.#backlog.dropBatch(watcher);
+    this.backlog.dropBatch(watcher);
     this.#parked.delete(watcher);
     this.#future.delete(watcher);
     memory.releaseFor(this.callId, watcherBytes(watcher.spec));
@@ -521,7 +521,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const { bytes, length } = responses.out;
     if (this.#large === null && !this.#isSendingBacklog) this.#send(bytes, length);
     // The client can send a megabyte of requests before backpressure reaches it.
-    else if (!this.#backlog.tryPush(bytes.slice(0, length))) {
+    else if (!this.backlog.tryPush(bytes.slice(0, length))) {
       this.#refuse({ code: Code.resourceExhausted, message: TOO_MANY_ANSWERS });
     }
   }
