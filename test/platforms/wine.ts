@@ -124,6 +124,7 @@ const SCENARIOS: Readonly<Record<string, (machine: WineMachine) => Promise<void>
     assert.match(report, /file modes.*consistent/is);
     const [, printed] = /^ {2}node .*bin.skeinutl"? (snapshot restore .*?)\r?$/m.exec(report)!;
     await machine.succeeds(`run skeinutl -- ${printed}`);
+    await machine.succeeds(`run skeinutl -- check "${windowsPath(database)}"`);
     await damaged.withEtcd(() => assert.equal(damaged.get("key-19"), "value-19"));
   },
 

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
+import { needs } from "../../base/testing/needs.ts";
 import { FULL_TIER } from "../../base/testing/tier.ts";
 import type { World } from "../../offline/world.ts";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
@@ -166,7 +167,10 @@ test("hashes of revisions; a negative one hashes nothing but the name", async ()
   assert.notEqual(await hash(3), await hash(4));
 });
 
-test("restore makes a directory, then refused; nothing is left of one that failed", async () => {
+/** `check` makes a member's path absolute, and the virtual disk has no drive letters. */
+const POSIX = needs("POSIX paths");
+
+test("restore makes a directory, then refused; a failed one leaves nothing", POSIX, async () => {
   const machine = new Machine();
   const flags = ["--data-dir=/data", "--initial-cluster-token=t"];
   const bad = bytesOf(machine.disk, "/snap");
@@ -312,7 +316,7 @@ function flipValue({ disk }: Machine): void {
   disk.flip(MEMBER_DB, Buffer.from(bytesOf(disk, MEMBER_DB)).indexOf("precious"), 1);
 }
 
-test("no command takes a changed value from a directory that Skein wrote last", async () => {
+test("no command takes a changed value from a directory that Skein wrote last", POSIX, async () => {
   for (const isDefragmented of [false, true]) {
     const machine = await restoredMachine();
     if (isDefragmented) assert.equal((await machine.run("defrag", "--data-dir=/data")).code, 0);
@@ -335,7 +339,7 @@ test("no command takes a changed value from a directory that Skein wrote last", 
   }
 });
 
-test("checksums that cannot be used are warned of", async () => {
+test("checksums that cannot be used are warned of", POSIX, async () => {
   const machine = await restoredMachine();
   machine.disk.flip("/data/member/db.sums", 100, 1);
   const restoring = ["snapshot", "restore", "--skip-hash-check", "--data-dir=/again"];
