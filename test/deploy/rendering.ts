@@ -41,6 +41,7 @@ const REFUSED = [
   "readReplicas=1,extraEnv[0].name=ETCD_LEARNER_AUTO_PROMOTE",
   "readReplicas=1,extraEnv[0].name=ETCD_FEDERATION_NAME",
   "rememberCluster=null",
+  "serviceAccount.name=own,serviceAccount.annotations.role=a",
   "storage.size=8GB",
   "storage.existingClaim=shared",
   "image.repository=skein:1",
@@ -268,6 +269,21 @@ export const RENDERING_CHECKS: Record<string, () => void | Promise<void>> = {
     assert.deepEqual(variables("readReplicas=1"), ['"80"', '"80"']);
     assert.equal(variables("shards=8"), null);
     assert.equal(variables("quotaPrefixPercent=0"), null);
+  },
+  "the backup, and the members that restore it, run under the configured service account"() {
+    for (const [values, name, created] of [
+      ["serviceAccount=null", "skein", [{}]],
+      ["serviceAccount.annotations.role=a", "skein", [{ role: "a" }]],
+      ["serviceAccount.annotations.role=a,rememberCluster=false", "skein", [{ role: "a" }]],
+      ["serviceAccount.name=own", "own", []],
+    ] as const) {
+      const all = render(["skein", CHART, `--set=${OWN_SECRETS},backup.to=s3://b/a,${values}`]);
+      const named = (pattern: RegExp) => JSON.stringify(all).match(pattern) ?? [];
+      assert.deepEqual(named(/(?<="serviceAccountName":")\w+/g), [name, name], values);
+      for (const bound of named(/(?<="ServiceAccount","name":")\w+/g)) assert.equal(bound, name);
+      const annotations = ofKind(all, "ServiceAccount").map(({ metadata }) => metadata.annotations);
+      assert.deepEqual(annotations, created, values);
+    }
   },
   "helm lint accepts the chart, and Argo CD gets the same objects each time"() {
     const withoutKeys = [OWN_SECRETS, EVERYTHING, `${EVERYTHING},tls.certManager.issuerRef.name=a`];

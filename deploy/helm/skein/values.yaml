@@ -87,7 +87,7 @@ backup:
   # Runs a continuous backup to s3://BUCKET/PREFIX, or to a directory in `extraVolumeMounts`.
   to: ""
   # A Secret with variables for S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION and
-  # perhaps AWS_ENDPOINT_URL. A restore uses it too.
+  # perhaps AWS_ENDPOINT_URL. A restore uses it too. With a role (see serviceAccount), it is optional.
   credentialsSecret: ""
   # A Secret with the key `key`, which encrypts the backups. A restore uses it too.
   # encryption.keySecret requires it.
@@ -100,6 +100,13 @@ backup:
       memory: 256Mi
     limits:
       memory: 512Mi
+
+# The account of the backup, and of the members, in whose pods a restore runs.
+serviceAccount:
+  # An account that you have created. Default: the chart creates one with the release's full name.
+  name: ""
+  # For the chart's account, such as {eks.amazonaws.com/role-arn: ARN}. A change restarts the pods.
+  annotations: {}
 
 consul:
   # Serves Consul's HTTP API (port 8500) and DNS (port 53) at the Service NAME-consul.

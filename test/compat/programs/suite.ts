@@ -4,6 +4,7 @@
 import { rmSync } from "node:fs";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
+import { HELM } from "../../deploy/rendering.ts";
 import { SHAPE_OPTIONS } from "../cluster/cluster-shape.ts";
 import { coredns } from "./coredns.ts";
 import { events } from "./events.ts";
@@ -14,6 +15,7 @@ import { kubernetes } from "./kubernetes.ts";
 import { patroni } from "./patroni.ts";
 import { prometheus } from "./prometheus.ts";
 import { restore } from "./restore.ts";
+import { rollout } from "./rollout.ts";
 import { tooz } from "./tooz.ts";
 import { vault } from "./vault.ts";
 
@@ -27,6 +29,7 @@ const SCENARIOS = [
   { scenario: restore, packages: PACKAGES.kubernetes },
   { scenario: flood, packages: PACKAGES.kubernetes },
   { scenario: events, packages: PACKAGES.kubernetes },
+  { scenario: rollout, packages: { conda: [...PACKAGES.kubernetes.conda, ...HELM.conda] } },
 ];
 
 /**

@@ -209,6 +209,18 @@ tls/{{ . }}: {{ get $.Values.tls (print . "Secret") | default (printf "%s-%s-tls
     secretKeyRef: { name: {{ last . | quote }}, key: password }
 {{- end }}
 
+{{/* Not empty if a pod is ready. Takes the pod. */}}
+{{- define "skein.isReady" -}}
+{{- range dig "status" "conditions" list . }}{{ if and (eq .type "Ready") (eq .status "True") }}true{{ end }}{{ end }}
+{{- end }}
+
+{{/* The service account of the members and the backup. Empty for the namespace's default. */}}
+{{- define "skein.serviceAccount" -}}
+{{- if (.Values.serviceAccount).name }}{{ .Values.serviceAccount.name }}
+{{- else if or .Values.rememberCluster (.Values.serviceAccount).annotations }}{{ include "skein.name" . }}
+{{- end }}
+{{- end }}
+
 {{/* Pod fields that all pods share. */}}
 {{- define "skein.pod" -}}
 automountServiceAccountToken: false

@@ -4,8 +4,8 @@
 {{- $secrets := list . "tls/server" "tls/peer" "tls/client" "keys/data" "keys/backup" -}}
 spec:
   {{- include "skein.pod" . | nindent 2 }}
-  {{- if .Values.rememberCluster }}
-  serviceAccountName: {{ include "skein.name" . }}
+  {{- with include "skein.serviceAccount" . }}
+  serviceAccountName: {{ quote . }}
   {{- end }}
   priorityClassName: {{ .Values.priorityClassName | quote }}
   topologySpreadConstraints: {{ toJson .Values.topologySpreadConstraints }}
@@ -136,7 +136,7 @@ spec:
     {{- include "skein.volumes" $secrets | trim | nindent 4 }}
 {{- end }}
 
-{{/* Differs between two releases if their members' pods differ. */}}
+{{/* Differs between two releases if their members' pods differ. A cloud adds its role to new pods only. */}}
 {{- define "skein.checksum" -}}
-{{ list (include "skein.member" . | fromYaml) (include "skein.podLabels" (list . "member")) .Values.podAnnotations | toJson | sha256sum }}
+{{ list (include "skein.member" . | fromYaml) (include "skein.podLabels" (list . "member")) .Values.podAnnotations | concat (compact (list (.Values.serviceAccount).annotations)) | toJson | sha256sum }}
 {{- end }}

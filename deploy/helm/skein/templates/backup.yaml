@@ -12,9 +12,11 @@ spec:
   template:
     metadata:
       labels: {{ include "skein.podLabels" (list . "backup") }}
-      annotations: {{ toJson .Values.podAnnotations }}
+      # A cloud adds the service account's role to new pods only.
+      annotations: {{ merge (dict "skein/checksum" (toJson .Values.serviceAccount | sha256sum)) (.Values.podAnnotations | default dict) | toJson }}
     spec:
       {{- include "skein.pod" . | nindent 6 }}
+      serviceAccountName: {{ include "skein.serviceAccount" . | default "default" | quote }}
       containers:
         - name: backup
           command:

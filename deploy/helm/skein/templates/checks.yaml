@@ -74,6 +74,8 @@
     {{- fail "volumePermissions.enabled needs podSecurityContext.runAsUser, the new owner of the volume" }}
   {{- else if and .storage.existingClaim (gt (int .replicas) 1) }}
     {{- fail (printf "members cannot share storage.existingClaim. Set replicas=1, or name your claims data-%s-0, data-%s-1 and so on" $name $name) }}
+  {{- else if and (.serviceAccount).name (.serviceAccount).annotations }}
+    {{- fail "the chart does not change your own service account. Annotate it yourself, or remove serviceAccount.name" }}
   {{- else if and .service.nodePort (eq .service.type "ClusterIP") }}
     {{- fail "service.nodePort needs the service.type NodePort or LoadBalancer" }}
   {{- end }}

@@ -4,6 +4,7 @@
 {{- /* A read replica neither creates the cluster nor its users, so it gets no rights for that. */}}
 {{- $values := deepCopy .Values }}
 {{- $_ := set $values "rememberCluster" false }}
+{{- $_ := unset $values "serviceAccount" }}
 {{- $_ := set $values.storage "existingClaim" "" }}
 {{- $_ := set $values.auth "users" list }}
 {{- $_ := set $values.backup "credentialsSecret" "" }}

@@ -5,10 +5,6 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "skein.metadata" (list . "-record") | nindent 2 }}
 ---
-apiVersion: v1
-kind: ServiceAccount
-metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
----
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
@@ -29,5 +25,5 @@ kind: RoleBinding
 metadata: {{- include "skein.metadata" (list . "") | nindent 2 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects:
-  - { kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }} }
+  - { kind: ServiceAccount, name: {{ include "skein.serviceAccount" . | quote }}, namespace: {{ quote .Release.Namespace }} }
 {{- end }}

@@ -14,11 +14,7 @@ interrupts the service too.
 {{- $isStuck := false }}
 {{- range until (dig "spec" "replicas" 0 $live | int) }}
   {{- with lookup "v1" "Pod" $.Release.Namespace (print $name "-" .) }}
-    {{- $isReady := false }}
-    {{- range dig "status" "conditions" list . }}
-      {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
-    {{- end }}
-    {{- if $isReady }}
+    {{- if include "skein.isReady" . }}
       {{- $ready = add1 $ready }}
     {{- else if ne (dig "metadata" "annotations" "skein/checksum" "" .) (include "skein.checksum" $) }}
       {{- $isStuck = true }}
