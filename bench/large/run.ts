@@ -140,8 +140,8 @@ export class LargeRun implements AsyncDisposable {
   }
 
   #freeDiskBytes(): number {
-    const { bavail, bsize } = statfsSync(this.options.dir);
-    return bavail * bsize;
+    const { bavail, frsize } = statfsSync(this.options.dir);
+    return bavail * frsize;
   }
 
   #check(): void {

@@ -11,7 +11,7 @@ const failing = (fields: object) => (): never => {
 
 test("the reserved blocks of ext4 are free for root, and for nobody else", () => {
   const free = (type: number, isRoot: boolean): number => {
-    const statfs = () => ({ type, blocks: 100_000, bavail: 0, bfree: 5096, bsize: 1 });
+    const statfs = () => ({ type, blocks: 100_000, bavail: 0, bfree: 5096, bsize: 1, frsize: 1 });
     return spaceOf("/", statfs, () => isRoot).freeBytes;
   };
   assert.equal(free(0xef53, true), 1000);
@@ -19,9 +19,16 @@ test("the reserved blocks of ext4 are free for root, and for nobody else", () =>
   assert.equal(free(0x9123683e, true), 0, "btrfs has no such reserve");
 });
 
+test("blocks count in frsize, which virtiofs reports 256 times smaller than bsize", () => {
+  const statfs = () => ({ type: 0, blocks: 4, bavail: 1, bfree: 1, bsize: 2 ** 20, frsize: 4096 });
+  assert.deepEqual(spaceOf("/", statfs), { capacityBytes: 16_384, freeBytes: 4096 });
+});
+
 test("a file system that reports no size is not full", () => {
   const space = (blocks: number, bavail: number, bsize: number) =>
-    Object.values(spaceOf("/", () => ({ type: 0, blocks, bavail, bfree: bavail, bsize })));
+    Object.values(
+      spaceOf("/", () => ({ type: 0, blocks, bavail, bfree: bavail, bsize, frsize: 0 })),
+    );
   assert.deepEqual(space(4, 1, 512), [2048, 512]);
   assert.deepEqual(space(4, 0, 512), [2048, 0]);
   for (const found of [

@@ -195,15 +195,17 @@ const EXT4 = { type: 0xef53, ownBlocksMax: 4096 } as const;
  */
 export function spaceOf(
   path: string,
-  statfs: (path: string) => Omit<fs.StatsFs, "files" | "ffree" | "frsize"> = fs.statfsSync,
+  statfs: (path: string) => Omit<fs.StatsFs, "files" | "ffree"> = fs.statfsSync,
   mayUseReserve = isRootOfHost,
 ): { readonly capacityBytes: number; readonly freeBytes: number } {
   const unknown = { capacityBytes: Infinity, freeBytes: Infinity };
   try {
-    const { type, blocks, bavail, bfree, bsize } = statfs(path);
+    const { type, blocks, bavail, bfree, bsize, frsize } = statfs(path);
+    // bsize is the preferred size of a transfer. It stands in where a runtime reports no frsize.
+    const blockBytes = frsize || bsize;
     const forRoot = type === EXT4.type && mayUseReserve() ? bfree - EXT4.ownBlocksMax : 0;
-    const freeBytes = Math.max(bavail, forRoot) * bsize;
-    const capacityBytes = blocks * bsize;
+    const freeBytes = Math.max(bavail, forRoot) * blockBytes;
+    const capacityBytes = blocks * blockBytes;
     return capacityBytes > 0 ? { capacityBytes, freeBytes } : unknown;
   } catch {
     return unknown;
