@@ -16,6 +16,11 @@ import { clearTimeout, setTimeout } from "../../../base/node/real-time.ts";
 
 /** Also the longest time that a silent collector delays a shutdown. */
 const EXPORT_TIMEOUT_MS = 5000;
+/** The pauses before a batch is sent again. With the timeouts, they fit into the SDK's 30 s. */
+const RETRY_DELAYS_MS = [1000, 2000, 4000];
+/** The gRPC statuses that OTLP's specification calls retryable, such as UNAVAILABLE (14). */
+const RETRYABLE_STATUSES = ["1", "4", "10", "11", "14", "15"];
+const RESPONSE_BYTES_MAX = 16 * 1024;
 const GRPC_PREFIX_BYTES = 5;
 const EXPORT_HEADERS = {
   ":method": "POST",
@@ -49,8 +54,11 @@ export function openTracer(config: TracingConfig, logger: Logger): Tracer {
       const span = tracer.startSpan(name, { kind: api.SpanKind.SERVER }, parent);
       return span.isRecording() ? wrap(tracer, span) : null;
     },
-    // The exporter has logged the failure.
-    close: () => provider.shutdown().catch(() => {}),
+    close() {
+      exporter.stopRetrying();
+      // The exporter has logged the failure.
+      return provider.shutdown().catch(() => {});
+    },
   };
 }
 
@@ -67,11 +75,16 @@ function wrap(tracer: api.Tracer, span: api.Span): TraceSpan {
   };
 }
 
-/** OpenTelemetry's own gRPC exporter depends on a package with an install script. */
+/** The collector has answered, and the same spans must not be sent again. */
+class RefusedError extends Error {}
+
+/** OpenTelemetry's own gRPC exporter depends on protobufjs, which has an install script. */
 class GrpcExporter implements sdk.SpanExporter {
   readonly #address: string;
   readonly #logger: Logger;
   #isFailing = false;
+  #isClosing = false;
+  #endPause = (): void => {};
 
   constructor(address: string, logger: Logger) {
     this.#address = address;
@@ -84,37 +97,74 @@ class GrpcExporter implements sdk.SpanExporter {
         this.#logger.log("warn", "failed to export traces", {
           address: this.#address,
           error: error.message,
-          remedy: "Point --distributed-tracing-address at a collector's OTLP/gRPC port.",
+          remedy: "Check the collector, and that --distributed-tracing-address is its gRPC port.",
         });
       }
       this.#isFailing = error !== undefined;
       done({ code: this.#isFailing ? ExportResultCode.FAILED : ExportResultCode.SUCCESS });
     };
-    this.#send(spans).then(() => finish(), finish);
+    this.#sendWithRetries(spans).then(() => finish(), finish);
   }
 
   shutdown(): Promise<void> {
     return Promise.resolve();
   }
 
-  /** One connection for each batch, which is up to 512 spans or 5 s. */
-  async #send(spans: sdk.ReadableSpan[]): Promise<void> {
+  /** A batch that is waiting gets its last attempt now. */
+  stopRetrying(): void {
+    this.#isClosing = true;
+    this.#endPause();
+  }
+
+  async #sendWithRetries(spans: sdk.ReadableSpan[]): Promise<void> {
     const message = ProtobufTraceSerializer.serializeRequest(spans)!;
     const frame = Buffer.concat([Buffer.alloc(GRPC_PREFIX_BYTES), message]);
     frame.writeUInt32BE(message.length, 1);
+    for (const delayMs of RETRY_DELAYS_MS) {
+      try {
+        return await this.#send(frame);
+      } catch (error) {
+        if (error instanceof RefusedError || this.#isClosing) throw error;
+      }
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const timer = setTimeout(resolve, delayMs);
+      this.#endPause = resolve;
+      await promise;
+      clearTimeout(timer);
+    }
+    return this.#send(frame);
+  }
+
+  /** One connection for each batch, which is up to 512 spans or 5 s. */
+  async #send(frame: Buffer): Promise<void> {
     const session = http2.connect(`http://${this.#address}`);
     const { promise, resolve, reject } = Promise.withResolvers<void>();
     const timer = setTimeout(() => reject(new Error("timed out")), EXPORT_TIMEOUT_MS);
     const onHeaders = ({ "grpc-status": status }: http2.IncomingHttpHeaders): void => {
-      if (status === "0") resolve();
-      else if (status !== undefined) reject(new Error(`gRPC status ${String(status)}`));
+      // The trailers can overtake the message.
+      if (status === "0") stream.once("end", resolve);
+      else if (status !== undefined) {
+        const Failure = RETRYABLE_STATUSES.includes(String(status)) ? Error : RefusedError;
+        reject(new Failure(`gRPC status ${String(status)}`));
+      }
     };
     const stream = session.on("error", reject).request(EXPORT_HEADERS);
     stream.on("response", onHeaders).on("trailers", onHeaders).on("error", reject);
-    stream.resume().end(frame);
+    let response = Buffer.alloc(0);
+    stream.on("data", (chunk: Buffer) => {
+      response = Buffer.concat([response, chunk]);
+      if (response.length > RESPONSE_BYTES_MAX) reject(new RefusedError("the answer is too large"));
+    });
+    stream.end(frame);
     await promise.finally(() => {
       clearTimeout(timer);
       session.destroy();
     });
+    const message = response.subarray(GRPC_PREFIX_BYTES);
+    const { rejectedSpans = 0, errorMessage = "" } =
+      ProtobufTraceSerializer.deserializeResponse(message).partialSuccess ?? {};
+    if (rejectedSpans > 0 || errorMessage !== "") {
+      throw new RefusedError(`the collector has rejected ${rejectedSpans} spans: ${errorMessage}`);
+    }
   }
 }
