@@ -88,7 +88,8 @@ export function anchorOf(heading: string): string {
     .replaceAll(" ", "-");
 }
 
-function headings(text: string): ReadonlySet<string> {
+/** The anchors of a page's headings. */
+export function headings(text: string): ReadonlySet<string> {
   return new Set(Array.from(text.matchAll(/^#+ +(.+)$/gm), (match) => anchorOf(match[1]!)));
 }
 

@@ -27,6 +27,7 @@ interface Rule {
 
 /** Prometheus loads our rules and raises their alerts, and every dashboard query returns data. */
 export async function prometheus(harness: Harness): Promise<void> {
+  await harness.run("promtool", "test", "rules", path.join(import.meta.dirname, "alerts.yaml"));
   const api = await start(harness);
   const { kv, auth, maintenance } = harness.client;
   const hasData = async (query: string): Promise<boolean> => {
@@ -46,7 +47,7 @@ export async function prometheus(harness: Harness): Promise<void> {
       (await rules()).some((rule) => rule.name === name && rule.state !== "inactive"),
     );
   await raised("SkeinCertificateExpiresSoon");
-  const quiet = /Logins|ExpiresNow|MemberDown|Majority|Alarm|Quota|Audit|Damaged/;
+  const quiet = /Logins|ExpiresNow|MemberDown|Majority|Alarm|Quota|Audit|Damaged|KeyReload/;
   for (const { name, state } of await rules()) {
     if (quiet.test(name)) assert.equal(state, "inactive", name);
   }
@@ -111,12 +112,14 @@ async function start(harness: Harness): Promise<<T>(path: string) => Promise<T>>
   const root = await ca.issue("root");
   const [port, backupPort, ...metricsPorts] = await freePorts(5);
   const targets = metricsPorts.map((each) => `127.0.0.1:${each}`);
+  harness.write("key", btoa("k".repeat(32)));
   const endpoints = await harness.startCluster({
     scheme: "https",
     flags: [...ca.serverFlags(server, ""), ...ca.serverFlags(server, "peer-")],
     memberFlags: targets.map((target, at) => [
       `--listen-metrics-urls=http://${target}`,
       `--audit-log=${harness.dir}/audit-${at}.log`,
+      `--encryption-key-file=${harness.dir}/key`,
       "--metrics=extensive",
       "--quota-backend-bytes=32000000",
       "--quota-prefix-percent=80",
