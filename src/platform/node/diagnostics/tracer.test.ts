@@ -16,12 +16,14 @@ async function exportBatch(t: TestContext, statuses: number[], message: number[]
   const requests: Buffer[] = [];
   const events = new EventEmitter();
   const answer = async (stream: http2.ServerHttp2Stream): Promise<void> => {
+    const session = stream.session!;
     const chunks = stream.on("error", () => {}).iterator({ destroyOnReturn: false });
     const status = statuses[requests.push(await buffer(chunks)) - 1];
     stream.respond({ "content-type": "application/grpc" }, { waitForTrailers: true });
     stream.on("wantTrailers", () => stream.sendTrailers({ "grpc-status": String(status) }));
     stream.end(Buffer.from([0, 0, 0, 0, message.length, ...message]));
-    if (requests.length === statuses.length) events.emit("answered");
+    // The exporter closes the connection when it has read the answer.
+    if (requests.length === statuses.length) session.on("close", () => events.emit("answered"));
   };
   const server = http2.createServer().on("stream", (stream) => void answer(stream));
   t.after(() => void server.close());
