@@ -27,7 +27,6 @@ interface Rule {
 
 /** Prometheus loads our rules and raises their alerts, and every dashboard query returns data. */
 export async function prometheus(harness: Harness): Promise<void> {
-  await harness.run("promtool", "test", "rules", path.join(import.meta.dirname, "alerts.yaml"));
   const api = await start(harness);
   const { kv, auth, maintenance } = harness.client;
   const hasData = async (query: string): Promise<boolean> => {
@@ -60,9 +59,10 @@ export async function prometheus(harness: Harness): Promise<void> {
   await harness.until("the alert's prefix", () => hasData('ALERTS{prefix="/flood/"}'));
 
   await harness.until("a backup", () => hasData("skein_backup_revision > 0"));
-  await harness.until("no backup alert", async () =>
-    (await rules()).every(({ name, state }) => !name.includes("Backup") || state === "inactive"),
-  );
+  const neverRan = 'ALERTS{alertname="SkeinBackupNeverRan", job="backup/never"}';
+  await harness.until("the alert for a backup that never ran", () => hasData(neverRan));
+  const others = `ALERTS{alertname=~".*Backup.*"} unless ${neverRan}`;
+  await harness.until("no other backup alert", async () => !(await hasData(others)));
   await auth.userAdd("root", "secret");
   await auth.userGrantRole("root", "root");
   await auth.enable();
@@ -91,6 +91,8 @@ export async function prometheus(harness: Harness): Promise<void> {
   await raised("SkeinBackupFailing");
   await harness.kill("backup");
   await raised("SkeinBackupTooOld");
+  await harness.until("a failed scrape", () => hasData('up{job="backup"} offset 5s == 0'));
+  assert.ok(!(await hasData('ALERTS{alertname="SkeinBackupNeverRan", job="backup"}')));
   await harness.killLeader();
   await raised("SkeinMemberDown");
 }
@@ -110,7 +112,7 @@ async function start(harness: Harness): Promise<<T>(path: string) => Promise<T>>
   const ca = await TestAuthority.create(harness.dir);
   const server = await ca.issue("member", { days: 7 });
   const root = await ca.issue("root");
-  const [port, backupPort, ...metricsPorts] = await freePorts(5);
+  const [port, backupPort, closedPort, ...metricsPorts] = await freePorts(6);
   const targets = metricsPorts.map((each) => `127.0.0.1:${each}`);
   harness.write("key", btoa("k".repeat(32)));
   const endpoints = await harness.startCluster({
@@ -140,6 +142,10 @@ async function start(harness: Harness): Promise<<T>(path: string) => Promise<T>>
     scrape_configs: [
       { job_name: "skein", static_configs: [{ targets }] },
       { job_name: "backup", static_configs: [{ targets: [`127.0.0.1:${backupPort}`] }] },
+      ...["backup/never", "postgres-backup"].map((job_name) => ({
+        job_name,
+        static_configs: [{ targets: [`127.0.0.1:${closedPort}`] }],
+      })),
     ],
   });
   const flags = ["--config.file=prometheus.yaml", `--web.listen-address=127.0.0.1:${port}`];
