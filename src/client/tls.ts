@@ -167,6 +167,7 @@ export function connectVerified(
   tls: TlsOptions,
   protocol: "h2" | "http/1.1",
   lookup?: LookupFunction,
+  tunnel?: Tls.ConnectionOptions["socket"],
 ): Tls.TLSSocket & { readonly commonName: string | undefined } {
   const name = withoutZone(tls.serverName ?? hostOf(target));
   const roots = readRoots(tls);
@@ -175,6 +176,7 @@ export function connectVerified(
     ...(target.kind === "unix" ? { path: target.path } : { host: target.host, port: target.port }),
     ...(pair && { cert: pair.cert, key: pair.key }),
     lookup,
+    socket: tunnel,
     ALPNProtocols: [protocol],
     // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
     servername: isIP(name) === 0 ? name.replace(/\.$/, "") : "",

@@ -14,14 +14,14 @@ const HOMES: ReadonlyMap<string, readonly string[]> = new Map([
       "src/platform/node/tls/handshake.ts",
     ],
   ],
-  // It replaces the function with which a request connects.
-  ["https", ["src/programs/common/http-client.ts"]],
+  // They replace the function with which a request connects.
+  ["https", ["src/programs/common/http-client.ts", "src/programs/common/proxy-agent.ts"]],
   // Traces are exported without TLS, as by etcd.
   ["http2", ["src/platform/node/diagnostics/tracer.ts"]],
 ]);
 const DIALER = "src/x509/handshake/dial.ts";
-/** Node's globals, and the classes of our packages, that open their own connections. */
-const DIALING_NAMES = new Set(["fetch", "WebSocket", "AwsClient"]);
+/** Node's globals that open their own connections. */
+const DIALING_NAMES = new Set(["fetch", "WebSocket"]);
 const REMEDY = "dial with sendHttp or connectVerified, which bound the handshake";
 
 /** Refuses every way to open a TLS connection in `src`, except `dialTls`. */

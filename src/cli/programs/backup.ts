@@ -23,6 +23,7 @@ export const COMMAND: ProgramCommand = {
   summary: "Stores snapshots and every committed change, for point-in-time restore.",
   flags: [
     flag("to", "string", "", "directory, or s3://BUCKET/PREFIX"),
+    flag("once", "bool", "false", "store one snapshot, apply --retention and exit, as for cron"),
     flag("snapshot-interval", "duration", "6h", "time between full snapshots"),
     flag("flush-interval", "duration", "2s", "longest time that a change waits to be stored"),
     flag("retention", "duration", "168h", "how far back a restore can go (0: keep everything)"),
@@ -55,11 +56,11 @@ async function run(context: ProgramContext, flags: FlagSet): Promise<void> {
     client: connect(context, { ...options, endpoints: endpoint }),
   });
   const members = new Members(endpoints.map(memberAt), probeTimeoutMs);
-  const repository = await openRepository(
-    flags.text("to"),
-    (name) => flags.text(name),
-    process.env,
-  );
+  const repository = await openRepository(flags.text("to"), (name) => flags.text(name), {
+    env: process.env,
+    signal: context.signal,
+    warn: (message) => logger.log("warn", message),
+  });
   // Opening takes the target over from a running backup, so a start must not fail after that.
   let problem: HealthCheck = () => "the backup is starting";
   await serveMetrics(context, flags, () => problem());
@@ -68,7 +69,7 @@ async function run(context: ProgramContext, flags: FlagSet): Promise<void> {
   const { target, isEncrypted } = repository;
   logger.log("info", "backing up", { target: target.location, encrypted: isEncrypted });
   const ready = Promise.withResolvers<void>();
-  void context.serve(ready.promise);
+  if (!settings.isOnce) void context.serve(ready.promise);
   await service.run(context.signal, ready.resolve);
 }
 
@@ -88,6 +89,8 @@ function settingsOf(flags: FlagSet) {
     retentionMs: duration("retention", true),
     hashIntervalMs: duration("hash-interval", true),
     probeTimeoutMs: duration("command-timeout"),
-    statusKey: flags.text("status-key"),
+    isOnce: flags.flag("once"),
+    // The console would report the backup as late between two runs.
+    statusKey: flags.flag("once") ? "" : flags.text("status-key"),
   };
 }

@@ -54,6 +54,8 @@ export interface BackupServiceOptions extends MonitorOptions {
   readonly hashIntervalMs: number;
   /** The key that tells the console about the last backup; empty for none. */
   readonly statusKey: string;
+  /** Makes `run` end after one snapshot, and fail instead of trying again. */
+  readonly isOnce?: boolean;
 }
 
 interface Recording {
@@ -142,11 +144,12 @@ export class BackupService {
       this.#options.logger.log("info", "continuing the last backup", fields);
     }
     const logging = setInterval(() => {
-      this.monitor.logHealth();
+      if (!this.#options.isOnce) this.monitor.logHealth();
+      else if (this.monitor.storeFailures > 0) this.#fail(onceError("the target cannot be used"));
       void this.#options.repository.keyCheck?.run(performance.now()).catch(this.#fail);
     }, HEALTH_INTERVAL_MS);
     const loops = [
-      this.#schedule(),
+      this.#options.isOnce ? this.#backUpOnce() : this.#schedule(),
       this.#watchTarget(),
       this.#watchEndpoints(),
       this.#reportStatus(),
@@ -180,6 +183,14 @@ export class BackupService {
     this.#fatal ??= { error };
     this.#stopping.abort();
   };
+
+  async #backUpOnce(): Promise<void> {
+    if (!(await this.#beginBackup())) throw onceError("no snapshot was stored");
+    if (!this.#current?.recorder.backup.isWatched) await this.#hash();
+    const isPruned = await this.#runOrReport("retention", () => this.#prune());
+    if (!isPruned) throw onceError("the snapshot is stored, but old backups were not deleted");
+    this.#stopping.abort();
+  }
 
   async #schedule(): Promise<void> {
     const { signal } = this.#stopping;
@@ -499,6 +510,10 @@ export class BackupService {
     if (!mayPass) throw error;
     if (!this.#stopping.signal.aborted) this.monitor.failed(operation, error as Error, endpoint);
   }
+}
+
+function onceError(outcome: string): BackupError {
+  return new BackupError(`${outcome}; the warnings above give the reason`);
 }
 
 /** The oldest time that must stay restorable, in ms since the Unix epoch. */

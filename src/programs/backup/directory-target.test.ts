@@ -63,7 +63,7 @@ test("an empty file and a dangling link count as lost", OPTIONS, async () => {
 });
 
 test("a mistyped URL is not taken for a directory", async () => {
-  const open = (location: string) => openRepository(location, () => "", {});
+  const open = (location: string) => openRepository(location, () => "", { env: {} });
   for (const location of ["s3:/bucket/prod", "s3:bucket", "S3://bucket", "gs:/bucket"])
     await assert.rejects(open(location), /must be a directory or s3:/, location);
   for (const location of ["C:/backups", "s3/backups", "./s3:"]) await open(location);

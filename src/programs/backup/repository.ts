@@ -14,8 +14,7 @@ import {
 import { DirectoryTarget } from "./directory-target.ts";
 import { type BackupKeys, DamagedBackupError, keyIdOf, seal, unseal } from "./envelope.ts";
 import { KeyCheck } from "./key-check.ts";
-import type { Environment } from "./s3-target.ts";
-import { BackupError, type Target } from "./target.ts";
+import { BackupError, type Target, type TargetOptions } from "./target.ts";
 
 /** The file with the `Catalog`. */
 export const CATALOG = "catalog";
@@ -85,7 +84,7 @@ export function* decodeBatches(content: Buffer): Generator<StoredBatch, void, un
 export async function openRepository(
   location: string,
   flag: (name: string) => string,
-  env: Environment,
+  options: TargetOptions,
 ): Promise<Repository> {
   const [file, command] = BACKUP_KEY_FLAGS.map(({ name }) => flag(name));
   if (file && command) throw new BackupError("give --backup-key-file or --backup-key-command");
@@ -95,7 +94,7 @@ export async function openRepository(
   const keyCheck = keys && new KeyCheck({ file, command }, keyId(keys[0]!), performance.now());
   if (location.startsWith("s3://")) {
     const { S3Target } = await import("./s3-target.ts");
-    return new Repository(new S3Target(location, env), keys, keyCheck);
+    return new Repository(await S3Target.open(location, options), keys, keyCheck);
   }
   // A mistyped URL must not become a local directory. A single letter is a drive of Windows.
   if (location === "" || /^(s3:|\w+:\/\/|\w{2,}:\/)/i.test(location)) {

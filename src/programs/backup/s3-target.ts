@@ -1,180 +1,179 @@
-import { createHash } from "node:crypto";
-import type { Agent } from "node:http";
-import { setTimeout as sleep } from "node:timers/promises";
-import { AwsV4Signer } from "aws4fetch";
-import { socketErrorText } from "../../client/tls.ts";
-import { keepAliveAgent, sendHttp } from "../common/http-client.ts";
-import { BackupError, type Target, TargetError } from "./target.ts";
+import { hash } from "node:crypto";
+import * as s3 from "@aws-sdk/client-s3";
+import { isThrottlingError, isTransientError } from "@smithy/core/retry";
+import { backoffMs } from "../../platform/sched/retry.ts";
+import type { sendHttp } from "../common/http-client.ts";
+import { pause } from "../common/pause.ts";
+import { openS3Client } from "./s3-client.ts";
+import { BackupError, type Target, TargetError, type TargetOptions } from "./target.ts";
 
-/** Enough for the largest file, about 8 MiB, at 150 kB/s. */
-const REQUEST_TIMEOUT_MS = 60_000;
-/** Pauses before a request is repeated. S3 expects its clients to repeat after a 500 or 503. */
-const RETRY_DELAYS_MS = [100, 1000];
+/** A request fails after this long without any traffic. Its total duration has no limit. */
+const SILENCE_MS = 30_000;
+/** How long one request is retried. It outlasts a minute of throttling. */
+const RETRY_WINDOW_MS = 120_000;
+/** S3 expects its clients to retry now and then, which is not worth a warning. */
+const WARN_AFTER_MS = 3000;
 /** Deletions in flight. Not every server has the call that deletes many objects. */
 const DELETIONS_MAX = 8;
-const XML_ENTITIES: Readonly<Record<string, string>> = {
-  amp: "&",
-  lt: "<",
-  gt: ">",
-  quot: '"',
-  apos: "'",
-};
 
-/** The variables of a process. */
-export type Environment = Readonly<Record<string, string | undefined>>;
-
-interface Reply {
-  readonly status: number;
-  readonly body: Buffer;
+/** Tests replace the last three. */
+export interface S3Options extends TargetOptions {
+  readonly silenceMs?: number;
+  readonly pause?: typeof pause;
+  readonly send?: typeof sendHttp;
 }
+
+/** Only a response gives an error a status. */
+type Failure = Parameters<typeof isTransientError>[0];
 
 /** A prefix in a bucket of Amazon S3 or a compatible server. */
 export class S3Target implements Target {
   readonly location: string;
-  /** Without a slash at the end. */
-  readonly #bucketUrl: string;
+  readonly #bucket: string;
   /** Empty, or with a slash at the end. */
   readonly #prefix: string;
-  readonly #agent: Agent;
-  readonly #credentials: { accessKeyId: string; secretAccessKey: string; region: string };
+  readonly #client: s3.S3Client;
+  readonly #options: S3Options;
+  #hasAnswered = false;
 
-  /** `url` is `s3://BUCKET/PREFIX`. The rest comes from AWS's variables. @throws BackupError */
-  constructor(url: string, env: Environment) {
+  /** `url` is `s3://BUCKET/PREFIX`. Sends no request. @throws BackupError */
+  static async open(url: string, options: S3Options): Promise<S3Target> {
+    const { env, silenceMs = SILENCE_MS, send } = options;
+    return new S3Target(url, await openS3Client(env, silenceMs, send), options);
+  }
+
+  private constructor(url: string, client: s3.S3Client, options: S3Options) {
     const [bucket = "", ...folders] = url.slice("s3://".length).split("/");
     if (!/^[\w.-]+$/.test(bucket))
       throw new BackupError("write an S3 target as s3://BUCKET/PREFIX");
-    const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env;
-    if (!accessKeyId || !secretAccessKey) {
-      throw new BackupError("for an S3 target, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
-    }
-    const region = env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || "us-east-1";
-    const sessionToken = env["AWS_SESSION_TOKEN"];
-    const session = sessionToken ? { sessionToken } : {};
-    this.#credentials = { accessKeyId, secretAccessKey, region, ...session };
+    this.#bucket = bucket;
     this.#prefix = folders.map((folder) => (folder === "" ? "" : `${folder}/`)).join("");
-    this.#bucketUrl = bucketUrl(bucket, region, env);
-    this.#agent = keepAliveAgent(this.#bucketUrl);
+    this.#client = client;
+    this.#options = options;
     this.location = `s3://${bucket}/${this.#prefix}`.slice(0, -1);
   }
 
   /** The bucket must exist, and S3 has no folders to create. */
-  prepare(): Promise<void> {
-    return Promise.resolve();
-  }
+  async prepare(): Promise<void> {}
 
-  async get(name: string): Promise<Uint8Array | null> {
-    const reply = await this.#request("GET", name);
-    if (reply.status === 404 && texts(reply, "Code")[0] !== "NoSuchBucket") return null;
-    return this.#checked(reply, `read ${name} from`).body;
+  get(name: string): Promise<Uint8Array | null> {
+    return this.#retry(`read ${name} from`, async () => {
+      const command = new s3.GetObjectCommand(this.#object(name));
+      const reply = await this.#client.send(command).catch(ifMissing);
+      return reply && Buffer.from(await reply.Body!.transformToByteArray());
+    });
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
-    this.#checked(await this.#request("PUT", name, bytes), `write ${name} to`);
+    const { AWS_S3_SSE: algorithm, AWS_S3_SSE_KMS_KEY_ID: keyId } = this.#options.env;
+    const encryption = algorithm || (keyId && "aws:kms");
+    const input = {
+      ...this.#object(name),
+      Body: bytes,
+      // A bucket with Object Lock requires it.
+      ContentMD5: hash("md5", bytes, "base64"),
+      ...(encryption && { ServerSideEncryption: encryption as s3.ServerSideEncryption }),
+      ...(keyId && { SSEKMSKeyId: keyId }),
+    };
+    await this.#retry(`write ${name} to`, () => this.#client.send(new s3.PutObjectCommand(input)));
   }
 
   async folders(): Promise<string[]> {
-    const prefixes = await this.#list("", "Prefix");
-    return prefixes.filter((name) => name !== "").map((name) => name.slice(0, -1));
+    const names = await this.#list("", (page) => page.CommonPrefixes?.map((each) => each.Prefix!));
+    return names.map((name) => name.slice(0, -1));
   }
 
   files(folder: string): Promise<string[]> {
-    return this.#list(`${folder}/`, "Key");
+    return this.#list(`${folder}/`, (page) => page.Contents?.map((each) => each.Key!));
   }
 
   async removeFolder(folder: string): Promise<void> {
     const names = await this.files(folder);
-    const remove = async (name: string): Promise<void> => {
-      const reply = await this.#request("DELETE", name);
-      if (reply.status !== 404) this.#checked(reply, `delete ${name} from`);
-    };
+    const remove = (name: string) =>
+      this.#retry(`delete ${name} from`, () =>
+        this.#client.send(new s3.DeleteObjectCommand(this.#object(name))).catch(ifMissing),
+      );
     while (names.length > 0) await Promise.all(names.splice(-DELETIONS_MAX).map(remove));
   }
 
-  /** The `tag` elements of all pages of a listing, without the target's own prefix. */
-  async #list(folder: string, tag: "Key" | "Prefix"): Promise<string[]> {
+  #object(name: string) {
+    return { Bucket: this.#bucket, Key: this.#prefix + name };
+  }
+
+  /** The names on all pages of a listing, without the target's own prefix. */
+  async #list(folder: string, namesOf: (page: s3.ListObjectsV2Output) => string[] | undefined) {
     const names: string[] = [];
-    const first = `?list-type=2&delimiter=%2F&prefix=${encode(this.#prefix + folder)}`;
-    for (let query = first; ;) {
-      const reply = this.#checked(await this.#send("GET", `/${query}`), "list");
-      names.push(...texts(reply, tag).map((name) => name.slice(this.#prefix.length)));
-      const [next] = texts(reply, "NextContinuationToken");
-      if (!next) return names;
-      query = `${first}&continuation-token=${encode(next)}`;
+    const first = { Bucket: this.#bucket, Prefix: this.#prefix + folder, Delimiter: "/" };
+    for (let input: s3.ListObjectsV2Request = first; ;) {
+      const list = () => this.#client.send(new s3.ListObjectsV2Command(input));
+      const page = await this.#retry("list", list);
+      names.push(...(namesOf(page) ?? []).map((name) => name.slice(this.#prefix.length)));
+      if (!page.NextContinuationToken) return names;
+      input = { ...first, ContinuationToken: page.NextContinuationToken };
     }
   }
 
-  #request(method: string, name: string, body?: Uint8Array): Promise<Reply> {
-    return this.#send(method, `/${(this.#prefix + name).split("/").map(encode).join("/")}`, body);
-  }
-
-  async #send(method: string, path: string, body?: Uint8Array): Promise<Reply> {
-    for (const delayMs of RETRY_DELAYS_MS) {
-      const reply = await this.#sendOnce(method, path, body).catch(() => null);
-      if (reply !== null && reply.status < 500 && reply.status !== 429) return reply;
-      await sleep(delayMs);
-    }
-    return this.#sendOnce(method, path, body);
-  }
-
-  async #sendOnce(method: string, path: string, body?: Uint8Array): Promise<Reply> {
-    // With the body's hash in the signature, the server refuses an upload that was damaged.
-    const hash = createHash("sha256").update(body ?? "");
-    const { url, headers } = await new AwsV4Signer({
-      ...this.#credentials,
-      service: "s3",
-      method,
-      url: this.#bucketUrl + path,
-      headers: { "x-amz-content-sha256": hash.digest("hex") },
-    }).sign();
-    try {
-      return await sendHttp(url, {
-        method,
-        headers: Object.fromEntries(headers),
-        body,
-        agent: this.#agent,
-        timeout: REQUEST_TIMEOUT_MS,
-        signal: AbortSignal.timeout(REQUEST_TIMEOUT_MS),
-      });
-    } catch (error) {
-      const message = socketErrorText(((error as Error).cause ?? error) as Error);
-      throw new TargetError(`cannot reach ${url.origin}: ${message}`, { cause: error });
+  /** @throws TargetError; BackupError if the credentials have expired and cannot be renewed. */
+  async #retry<T>(action: string, request: () => Promise<T>): Promise<T> {
+    const { signal = new AbortController().signal, pause: wait = pause, warn } = this.#options;
+    for (let failures = 0, waitedMs = 0; ; failures += 1) {
+      const startMs = performance.now();
+      try {
+        const result = await request();
+        this.#hasAnswered = true;
+        return result;
+      } catch (cause) {
+        const message = `cannot ${action} ${this.location}: ${reasonOf(cause as Failure)}`;
+        if (await this.#hasExpired(cause as Failure)) {
+          const remedy = "renew AWS_SESSION_TOKEN and its keys and start again, or use a role";
+          throw new BackupError(`${message}: the credentials have expired; ${remedy}`);
+        }
+        // A long transfer that breaks near its end still gets its retries.
+        waitedMs += Math.min(performance.now() - startMs, SILENCE_MS);
+        const canWait = waitedMs < RETRY_WINDOW_MS && !signal.aborted;
+        if (!canWait || !this.#mayPass(cause as Failure)) throw new TargetError(message, { cause });
+        const delayMs = backoffMs("background", failures);
+        if (waitedMs >= WARN_AFTER_MS) warn?.(`${message}; retrying`);
+        waitedMs += delayMs;
+        await wait(delayMs, signal);
+      }
     }
   }
 
-  #checked(reply: Reply, action: string): Reply {
-    const { status } = reply;
-    if (status >= 200 && status < 300) return reply;
-    const reason = [status, ...texts(reply, "Code"), ...texts(reply, "Message")].join(" ");
-    const remedy = status < 500 ? " (check the bucket, the credentials and AWS_REGION)" : "";
-    throw new TargetError(`cannot ${action} ${this.location}: ${reason}${remedy}`);
+  /** The SDK renews credentials with an expiration time. STS refuses a role's source keys. */
+  async #hasExpired(error: Failure): Promise<boolean> {
+    if (!/^(ExpiredToken|SecurityTokenExpired|TokenRefreshRequired)$/.test(error.name))
+      return false;
+    if (!(error instanceof s3.S3ServiceException)) return true;
+    const credentials = await this.#client.config.credentials().catch(() => null);
+    return credentials !== null && credentials.expiration === undefined;
+  }
+
+  #mayPass(error: Failure): boolean {
+    const status = error.$metadata?.httpStatusCode;
+    // A full target (507) must fail at once, so that retention can make room.
+    if (status)
+      return status === 408 || status > 507 || isThrottlingError(error) || isTransientError(error);
+    // Before the first answer, a wrong address, CA or login is likelier than an outage.
+    const cause = error.cause as NodeJS.ErrnoException | undefined;
+    return this.#hasAnswered || /^(ECONNRESET|EPIPE|ETIMEDOUT)$/.test(cause?.code ?? "");
   }
 }
 
-function bucketUrl(bucket: string, region: string, env: Environment): string {
-  const endpoint = env["AWS_ENDPOINT_URL_S3"] || env["AWS_ENDPOINT_URL"];
-  if (!endpoint) {
-    const host = `s3.${region}.amazonaws.com`;
-    // Amazon's certificate does not cover a host name with more dots.
-    return bucket.includes(".") ? `https://${host}/${bucket}` : `https://${bucket}.${host}`;
-  }
-  if (!/^https?:\/\//.test(endpoint) || !URL.canParse(endpoint)) {
-    throw new BackupError("AWS_ENDPOINT_URL must be a URL that begins with http:// or https://");
-  }
-  return `${endpoint.replace(/\/+$/, "")}/${bucket}`;
+function ifMissing(error: unknown): null {
+  const isMissing =
+    error instanceof s3.S3ServiceException && error.$metadata.httpStatusCode === 404;
+  if (isMissing && error.name !== "NoSuchBucket") return null;
+  throw error;
 }
 
-/** Percent-encodes as signature version 4 does. */
-function encode(text: string): string {
-  const escape = (char: string): string => `%${char.charCodeAt(0).toString(16).toUpperCase()}`;
-  return encodeURIComponent(text).replaceAll(/[!'()*]/g, escape);
-}
-
-/** The contents of all elements with this name. S3's replies need no more of XML than that. */
-function texts({ body }: Reply, tag: string): string[] {
-  const elements = body.toString().matchAll(new RegExp(`<${tag}>([^<]*)</${tag}>`, "g"));
-  const unescape = (entity: string, name: string): string =>
-    name.startsWith("#")
-      ? String.fromCodePoint(Number(`0${name.slice(1)}`))
-      : (XML_ENTITIES[name] ?? entity);
-  return [...elements].map(([, text]) => text!.replaceAll(/&(#?\w+);/g, unescape));
+/** Omits the other fields of an error, in which S3 repeats the session token. */
+function reasonOf({ name, message, $metadata }: Failure): string {
+  const [text] = message.split("\n");
+  if (name === "CredentialsProviderError")
+    return `${text} (set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or use a role or profile)`;
+  const status = $metadata?.httpStatusCode;
+  if (status === undefined) return text!;
+  const remedy = status < 500 ? " (check the bucket, the credentials and AWS_REGION)" : "";
+  return `${status} ${name} ${text}${remedy}`;
 }

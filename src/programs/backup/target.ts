@@ -1,3 +1,15 @@
+/** The variables of a process. */
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+/** What a remote target needs from its program. */
+export interface TargetOptions {
+  readonly env: Environment;
+  /** Reports a request that keeps failing, and is being retried. */
+  readonly warn?: (message: string) => void;
+  /** Ends the retries, but no request. */
+  readonly signal?: AbortSignal;
+}
+
 /** Where backups are kept: files in the root, and in folders one level below it. */
 export interface Target {
   /** The directory or URL, for messages. It contains no credentials. */

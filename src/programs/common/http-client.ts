@@ -1,13 +1,14 @@
 import http from "node:http";
 import https from "node:https";
+import { Readable } from "node:stream";
 import { urlToHttpOptions } from "node:url";
 import { ChunkQueue } from "../../base/chunk-queue.ts";
 import type { TlsOptions } from "../../client/platform.ts";
 import { httpsOptions } from "../../client/tls.ts";
 import type { Endpoint } from "../../client/transport/endpoint.ts";
 
-/** Servers commonly close an idle connection after 5 s, which could hit a new request. */
-const IDLE_MS = 4000;
+/** A body is written in pieces, because with TLS only a finished write counts as traffic. */
+const PIECE_BYTES = 64 * 1024;
 
 /** Node's request options. `timeout` limits the time without any traffic, in ms. */
 export interface HttpOptions extends Pick<
@@ -16,7 +17,7 @@ export interface HttpOptions extends Pick<
 > {
   /** Used only if the server's address asks for TLS. */
   readonly tls?: TlsOptions | undefined;
-  /** From `keepAliveAgent`. It replaces `tls`, and a reused connection calls no `onConnect`. */
+  /** From `proxyAgent`. It replaces `tls`, and a reused connection calls no `onConnect`. */
   readonly agent?: http.Agent;
   readonly body?: string | Uint8Array | undefined;
   readonly responseBytesMax?: number;
@@ -33,14 +34,6 @@ export interface HttpAnswer {
   readonly body: Buffer;
 }
 
-/** Lets requests to the server of `url` share connections. Each request needs its own `timeout`. */
-export function keepAliveAgent(url: string): http.Agent {
-  const options = { keepAlive: true, timeout: IDLE_MS };
-  if (!url.startsWith("https:")) return new http.Agent(options);
-  const { createConnection } = httpsOptions({});
-  return Object.assign(new https.Agent(options), { createConnection });
-}
-
 /**
  * Makes one HTTP/1.1 request, by default on a new connection, and verifies certificates as the
  * client library does. Follows no redirect. @throws Error unless the whole response arrives.
@@ -51,10 +44,16 @@ export async function sendHttp(server: URL | Endpoint, options: HttpOptions): Pr
   const all = { ...addressOf(server), agent: false, ...(isSecure && httpsOptions(tls)), ...given };
   const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
     const request = (isSecure ? https : http).request(all, resolve).on("error", reject);
-    request.on("timeout", () => request.destroy(new Error("timed out")));
+    request.on("timeout", () =>
+      request.destroy(Object.assign(new Error("timed out"), { code: "ETIMEDOUT" })),
+    );
     // Node reports no error if the server answers with an upgrade.
     request.on("close", () => reject(new Error("the connection was closed without a response")));
-    request.end(body).on("socket", (socket) => {
+    if (body instanceof Uint8Array && body.length > PIECE_BYTES) {
+      request.setHeader("content-length", body.length);
+      Readable.from(piecesOf(body)).pipe(request);
+    } else request.end(body);
+    request.on("socket", (socket) => {
       if (request.reusedSocket) return;
       // A socket whose certificate was refused is already destroyed.
       socket.once(isSecure ? "secureConnect" : "connect", () => socket.destroyed || onConnect?.());
@@ -69,6 +68,10 @@ export async function sendHttp(server: URL | Endpoint, options: HttpOptions): Pr
     chunks.push(chunk);
   }
   return { ...head, body: Buffer.concat(chunks.shiftAll()) };
+}
+
+function* piecesOf(body: Uint8Array): Generator<Uint8Array> {
+  for (let at = 0; at < body.length; at += PIECE_BYTES) yield body.subarray(at, at + PIECE_BYTES);
 }
 
 function addressOf(server: URL | Endpoint): http.RequestOptions {

@@ -27,8 +27,10 @@ const DIALERS: Readonly<Record<string, (url: URL, scope: Scope) => Promise<unkno
   "the client library without verification": (url) => useClient(url, UNVERIFIED),
   "an HTTPS request": (url) => sendHttp(url, {}),
   "an HTTPS request without verification": (url) => sendHttp(url, { tls: UNVERIFIED }),
-  "a backup to S3": (url) =>
-    new S3Target("s3://bucket", { ...AWS_KEYS, AWS_ENDPOINT_URL: url.origin }).get("a"),
+  "a backup to S3": async (url) => {
+    const env = { ...AWS_KEYS, AWS_ENDPOINT_URL: url.origin };
+    return (await S3Target.open("s3://bucket", { env })).get("a");
+  },
 };
 
 for (const [name, dial] of Object.entries(DIALERS)) {

@@ -40,7 +40,7 @@ export class Place {
 
   repository(): Promise<Repository> {
     const flag = (name: string): string => (name === "backup-key-file" ? this.keyFile : "");
-    return openRepository(this.location, flag, this.env);
+    return openRepository(this.location, flag, { env: this.env });
   }
 
   async backups(): Promise<readonly Backup[]> {

@@ -1,6 +1,11 @@
 /** SeaweedFS as an S3 server on loopback. It checks signatures. */
 import { mkdirSync, writeFileSync } from "node:fs";
-import { AwsClient } from "aws4fetch";
+import {
+  CreateBucketCommand,
+  DeleteObjectCommand,
+  PutObjectCommand,
+  S3Client,
+} from "@aws-sdk/client-s3";
 import { install } from "../../compat/programs/install.ts";
 import { waitFor } from "../../until.ts";
 import { cleanEnv, Program } from "../program.ts";
@@ -20,11 +25,13 @@ export class S3Server {
   readonly env: Readonly<Record<string, string>>;
   readonly #program: Program;
   readonly #url: string;
-  readonly #client = new AwsClient({ ...KEYS, service: "s3", region: "us-east-1", retries: 0 });
+  readonly #client: S3Client;
 
   private constructor(program: Program, address: string) {
     this.#program = program;
     this.#url = `http://${address}`;
+    const options = { endpoint: this.#url, region: "us-east-1", maxAttempts: 1 };
+    this.#client = new S3Client({ ...options, credentials: { ...KEYS }, forcePathStyle: true });
     this.env = {
       AWS_ENDPOINT_URL: this.#url,
       AWS_ACCESS_KEY_ID: KEYS.accessKeyId,
@@ -52,8 +59,11 @@ export class S3Server {
     ];
     const server = new S3Server(new Program(command, cleanEnv(), dir), `${ip}:${ports[0]}`);
     try {
-      await waitFor("bucket", () => server.request("PUT", "").catch(() => false));
-      await waitFor("first object", () => server.request("PUT", "/ready", "x").catch(() => false));
+      const client = server.#client;
+      const create = new CreateBucketCommand({ Bucket: BUCKET });
+      const put = new PutObjectCommand({ Bucket: BUCKET, Key: "ready", Body: "x" });
+      await waitFor("bucket", () => client.send(create).catch(() => false));
+      await waitFor("first object", () => client.send(put).catch(() => false));
     } catch (error) {
       await server.stop();
       throw new Error(server.#program.stderr.slice(-3000), { cause: error });
@@ -61,12 +71,8 @@ export class S3Server {
     return server;
   }
 
-  /** Sends a request for a path in the bucket. Resolves with true on success. */
-  async request(method: string, path: string, body?: string): Promise<boolean> {
-    const init = body === undefined ? { method } : { method, body };
-    const response = await this.#client.fetch(`${this.#url}/${BUCKET}${path}`, init);
-    await response.arrayBuffer();
-    return response.ok;
+  async delete(key: string): Promise<void> {
+    await this.#client.send(new DeleteObjectCommand({ Bucket: BUCKET, Key: key }));
   }
 
   /** SIGSTOP makes requests hang until SIGCONT. */

@@ -155,7 +155,7 @@ async function faults(context: Context): Promise<string> {
   assert.match(verified.out, /hash matches/);
   await place.assertDamageIsNamed(async (name) => {
     if (s3 === null) rmSync(`${place.location}/${name}`);
-    else assert.ok(await s3.request("DELETE", `${place.location.split(BUCKET)[1]}/${name}`));
+    else await s3.delete(`${place.location.split(`${BUCKET}/`)[1]}/${name}`);
   });
   return `${states.length} of ${last.revision} revisions restored from ${backups.length} backups`;
 }

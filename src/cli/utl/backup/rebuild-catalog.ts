@@ -1,15 +1,13 @@
 import { CatalogWriter } from "../../../programs/backup/catalog-writer.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
-import { openRepository } from "../../../programs/backup/repository.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit } from "../../../base/terminal/exit.ts";
-import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import type { Command, Invocation } from "../invocation.ts";
 import { refuseRootForOtherOwner } from "../other-owner.ts";
-import { SOURCE_FLAGS } from "./source.ts";
+import { openFrom, SOURCE_FLAGS } from "./source.ts";
 
 async function run({ flags, world }: Invocation): Promise<number> {
-  const flag = (name: string): string => textFlag(flags, name);
-  const repository = await openRepository(flag("from"), flag, world.env);
+  const repository = await openFrom({ flags, world });
   const { location } = repository.target;
   try {
     const problem = (await repository.readCatalog()) === null ? "no backup" : "an intact catalog";

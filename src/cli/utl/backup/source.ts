@@ -31,6 +31,16 @@ export interface Source {
   readonly newestEndMs: number;
 }
 
+/** Opens the target of `--from`. @throws BackupError */
+export function openFrom({
+  flags,
+  world,
+}: Pick<Invocation, "flags" | "world">): Promise<Repository> {
+  const flag = (name: string): string => textFlag(flags, name);
+  const warn = (message: string): void => world.err(`Warning: ${message}\n`);
+  return openRepository(flag("from"), flag, { env: world.env, warn });
+}
+
 /** `id` selects one backup, or all if it is empty. @throws BackupError */
 export async function openSource(
   { flags, world }: Invocation,
@@ -41,7 +51,7 @@ export async function openSource(
     const remedy = "For a snapshot, use skeinctl --snapshot FILE or skeinutl snapshot restore";
     throw new BackupError(`${flag("from")} is a file, not the --to of a skein backup. ${remedy}`);
   }
-  const repository = await openRepository(flag("from"), flag, world.env);
+  const repository = await openFrom({ flags, world });
   const listed = (await repository.readCatalog())?.backups ?? [];
   // The catalog lacks a folder that was put back, until `skein backup` starts again.
   const isListed = id === "" || listed.some((backup) => backup.id === id);

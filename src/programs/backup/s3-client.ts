@@ -1,0 +1,69 @@
+// Configures the AWS SDK from the standard variables and profiles, on top of our HTTP client.
+
+import type { Agent } from "node:http";
+import { Readable } from "node:stream";
+import { S3Client } from "@aws-sdk/client-s3";
+import { getProfileName, parseKnownFiles } from "@smithy/core/config";
+import { buildQueryString, type HttpRequest } from "@smithy/core/protocols";
+import { socketErrorText } from "../../client/tls.ts";
+import { sendHttp } from "../common/http-client.ts";
+import { proxyAgent } from "../common/proxy-agent.ts";
+import { BackupError, type Environment, TargetError } from "./target.ts";
+
+/** The SDK retries nothing: it has a budget of retries that a minute of throttling would use up. */
+export async function openS3Client(
+  env: Environment,
+  silenceMs: number,
+  send = sendHttp,
+): Promise<S3Client> {
+  const profile = (await parseKnownFiles({}))[getProfileName({})] ?? {};
+  const endpoint = env["AWS_ENDPOINT_URL_S3"] || env["AWS_ENDPOINT_URL"];
+  if (endpoint && !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint))) {
+    throw new BackupError("AWS_ENDPOINT_URL must be a URL that begins with http:// or https://");
+  }
+  const isCustom = Boolean(endpoint || profile["endpoint_url"] || profile["services"]);
+  const style = profile["s3.addressing_style"] ?? "auto";
+  const pathStyle = env["AWS_S3_FORCE_PATH_STYLE"]?.toLowerCase();
+  if (pathStyle && pathStyle !== "true" && pathStyle !== "false") {
+    throw new BackupError("AWS_S3_FORCE_PATH_STYLE must be true or false");
+  }
+  const isPathDefault = style === "auto" ? isCustom : style === "path";
+  const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env;
+  const session = env["AWS_SESSION_TOKEN"] && { sessionToken: env["AWS_SESSION_TOKEN"] };
+  const caFile = env["AWS_CA_BUNDLE"] || profile["ca_bundle"];
+  const agents = new Map<string, Agent>();
+
+  /** Also serves STS. The SDK's own handler would bypass our checks of certificates. */
+  async function handle({ protocol, hostname, port, path, query, ...request }: HttpRequest) {
+    const url = new URL(`${protocol}//${hostname}:${port ?? ""}`);
+    const search = buildQueryString(query);
+    const agent = agents.get(url.origin) ?? proxyAgent(url, env, caFile ? { caFile } : {});
+    agents.set(url.origin, agent);
+    const { status, headers, body } = await send(url, {
+      method: request.method,
+      path: search === "" ? path : `${path}?${search}`,
+      headers: request.headers,
+      body: request.body as string | Uint8Array | undefined,
+      agent,
+      timeout: silenceMs,
+    }).catch((cause: Error) => {
+      throw new TargetError(`cannot reach ${url.origin}: ${socketErrorText(cause)}`, { cause });
+    });
+    return { response: { statusCode: status, headers, body: Readable.from([body]) } };
+  }
+
+  return new S3Client({
+    // As in the AWS CLI, these keys take precedence over AWS_PROFILE. The SDK has it the other way.
+    ...(accessKeyId &&
+      secretAccessKey && { credentials: { accessKeyId, secretAccessKey, ...session } }),
+    ...(endpoint && { endpoint: endpoint.replace(/\/+$/, "") }),
+    region: env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || profile["region"] || "us-east-1",
+    forcePathStyle: pathStyle ? pathStyle === "true" : isPathDefault,
+    // Many compatible servers refuse the newer checksums.
+    requestChecksumCalculation: "WHEN_REQUIRED",
+    responseChecksumValidation: "WHEN_REQUIRED",
+    expectContinueHeader: false,
+    maxAttempts: 1,
+    requestHandler: { handle },
+  });
+}
