@@ -9,7 +9,9 @@ import { openTracer } from "./tracer.ts";
 
 /** The SDK exports this many spans at once, without waiting for its timer. */
 const BATCH_SPANS = 512;
-const [OK, INVALID_ARGUMENT, UNAVAILABLE] = [0, 3, 14];
+const OK = 0;
+const INVALID_ARGUMENT = 3;
+const UNAVAILABLE = 14;
 
 /** Traces one batch. The collector answers with `statuses` in turn, each with `message`. */
 async function exportBatch(t: TestContext, statuses: number[], message: number[] = []) {
@@ -25,7 +27,8 @@ async function exportBatch(t: TestContext, statuses: number[], message: number[]
     // The exporter closes the connection when it has read the answer.
     if (requests.length === statuses.length) session.on("close", () => events.emit("answered"));
   };
-  const server = http2.createServer().on("stream", (stream) => void answer(stream));
+  const server = http2.createServer();
+  server.on("stream", (stream: http2.ServerHttp2Stream) => void answer(stream));
   t.after(() => void server.close());
   await once(server.listen(0, "127.0.0.1"), "listening");
   const errors: unknown[] = [];
