@@ -16,6 +16,7 @@ import {
   privateKeyPem,
   secureOptions,
   SECURITY_LEVEL,
+  systemCertificates,
 } from "../x509/openssl.ts";
 import {
   parseOwnChain,
@@ -130,7 +131,7 @@ function defaultBundles(): readonly string[] {
     const extra = process.env["NODE_EXTRA_CA_CERTS"] ?? "";
     return [...rootCertificates, existsSync(extra) ? readFileSync(extra, "utf8") : ""];
   }
-  const system = getCACertificates("system");
+  const system = systemCertificates();
   const isChosen = Boolean(process.env["SSL_CERT_FILE"] || process.env["SSL_CERT_DIR"]);
   return [...system, ...getCACertificates(system.length > 0 || isChosen ? "extra" : "default")];
 }
@@ -165,7 +166,7 @@ function serverError(socket: Tls.TLSSocket, name: string, given?: Certificate[])
 export function connectVerified(
   target: Target,
   tls: TlsOptions,
-  protocol: "h2" | "http/1.1",
+  protocol: "h2" | "http/1.1" | null,
   lookup?: LookupFunction,
   tunnel?: Tls.ConnectionOptions["socket"],
 ): Tls.TLSSocket & { readonly commonName: string | undefined } {
@@ -177,7 +178,7 @@ export function connectVerified(
     ...(pair && { cert: pair.cert, key: pair.key }),
     lookup,
     socket: tunnel,
-    ALPNProtocols: [protocol],
+    ...(protocol && { ALPNProtocols: [protocol] }),
     // SNI allows neither IP addresses nor the trailing dot of SRV targets (RFC 6066 §3).
     servername: isIP(name) === 0 ? name.replace(/\.$/, "") : "",
     ciphers: nodeTls().DEFAULT_CIPHERS + (hasOpenSsl() ? `:${SECURITY_LEVEL}` : ""),

@@ -53,3 +53,13 @@ export function certificatesPem(certificates: readonly Certificate[]): string {
 export function privateKeyPem(key: Crypto.KeyObject): string {
   return String(key.export({ type: "pkcs8", format: "pem" }));
 }
+
+/**
+ * The CAs that the system trusts, as PEM texts. On macOS and Windows, Node's list may hold only
+ * those that an administrator has added, so Node's own stand in for the public ones.
+ */
+export function systemCertificates(): string[] {
+  const { getCACertificates } = nodeTls();
+  const lacksPublic = process.platform === "darwin" || process.platform === "win32";
+  return [...getCACertificates("system"), ...(lacksPublic ? getCACertificates("bundled") : [])];
+}

@@ -1,7 +1,12 @@
 import { constants } from "node:crypto";
-import { createSecureContext, getCACertificates, type SecureContext } from "node:tls";
+import { createSecureContext, type SecureContext } from "node:tls";
 import type { Certificate } from "../../../x509/certificate.ts";
-import { certificatesPem, secureOptions, SECURITY_LEVEL } from "../../../x509/openssl.ts";
+import {
+  certificatesPem,
+  secureOptions,
+  SECURITY_LEVEL,
+  systemCertificates,
+} from "../../../x509/openssl.ts";
 import { pemBlocks, usableCertificates } from "../../../x509/pem.ts";
 import type { Logger } from "../../logger.ts";
 import { CIPHER_SUITES, type TlsEndpointOptions, TlsFileError } from "../../tls.ts";
@@ -186,9 +191,7 @@ export class Credentials {
   /** The trust anchors: those of the CA file, even if it has none, or else the system's. */
   get roots(): readonly Certificate[] {
     if (this.#authorities !== undefined) return this.#authorities.value;
-    return (this.#systemRoots ??= usableCertificates(
-      getCACertificates("system").flatMap(pemBlocks),
-    ));
+    return (this.#systemRoots ??= usableCertificates(systemCertificates().flatMap(pemBlocks)));
   }
 
   /** The error if one of the certificates that the remote side sent is revoked, or null. */
