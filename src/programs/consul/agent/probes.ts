@@ -36,11 +36,11 @@ export interface Dialing {
 
 /** Calls the address of a check. Never rejects. */
 export async function runProbe(definition: Definition, dialing: Dialing): Promise<CheckResult> {
-  const { HTTP, TCP, GRPC, Method } = definition;
+  const { HTTP, TCP, TCPUseTLS, GRPC, Method } = definition;
   const [probe, title] = HTTP
     ? [probeHttp, `HTTP ${Method || "GET"} ${HTTP.replace(/(?<=\/\/)[^/]*@/, "")}`]
     : TCP
-      ? [probeTcp, `TCP connect ${TCP}`]
+      ? [probeTcp, `${TCPUseTLS ? "TCP+TLS" : "TCP"} connect ${TCP}`]
       : [probeGrpc, `gRPC check ${GRPC}`];
   const { Status, Output } = await probe(definition, dialing).catch(
     (error: NodeJS.ErrnoException) => ({
@@ -98,23 +98,30 @@ function requestOf(url: URL, { Method, Header, Body }: Definition): string {
   return toByteString(`${Method} ${path} HTTP/1.1\r\n${[...lines.values()].join("")}\r\n${Body}`);
 }
 
-async function askHttp(
-  url: URL,
-  definition: Definition,
+/** Resolves after the handshake, if there is `tls`. The caller destroys the socket. */
+async function connect(
+  address: { host: string; port: number },
+  tls: TlsOptions | null,
+  protocol: "http/1.1" | null,
   { signal, lookup }: Dialing,
-): Promise<ProbeReply> {
+): Promise<net.Socket> {
+  const socket = tls
+    ? connectVerified({ kind: "tcp", ...address }, tls, protocol, lookup)
+    : connectPlain(address, lookup);
+  addAbortSignal(signal, socket).on("error", () => {});
+  await once(socket, tls ? "secureConnect" : "connect", { signal });
+  if (socket.destroyed) throw socket.errored ?? new Error("the connection was closed");
+  return socket;
+}
+
+async function askHttp(url: URL, definition: Definition, dialing: Dialing): Promise<ProbeReply> {
   if (!(url.protocol in PORTS)) throw new Error(`the protocol ${url.protocol} is not supported`);
   const request = requestOf(url, definition);
   const host = urlToHttpOptions(url).hostname!;
   const port = Number(url.port || PORTS[url.protocol]);
-  const isSecure = url.protocol === "https:";
-  const socket = isSecure
-    ? connectVerified({ kind: "tcp", host, port }, tlsOf(definition), "http/1.1", lookup)
-    : connectPlain({ host, port }, lookup);
-  addAbortSignal(signal, socket).on("error", () => {});
+  const tls = url.protocol === "https:" ? tlsOf(definition) : null;
+  const socket = await connect({ host, port }, tls, "http/1.1", dialing);
   try {
-    await once(socket, isSecure ? "secureConnect" : "connect", { signal });
-    if (socket.destroyed) throw socket.errored ?? new Error("the connection was closed");
     socket.write(byteBuffer(request));
     return await readReply(socket, definition.Method);
   } finally {
@@ -144,9 +151,10 @@ async function probeHttp(definition: Definition, dialing: Dialing): Promise<Chec
   throw new Error(`stopped after ${REDIRECTS_MAX} redirects`);
 }
 
-async function probeTcp({ TCP }: Definition, { signal, lookup }: Dialing): Promise<CheckResult> {
-  const socket = connectPlain(hostAndPort(TCP), lookup);
-  await once(socket, "connect", { signal }).finally(() => socket.destroy());
+async function probeTcp(definition: Definition, dialing: Dialing): Promise<CheckResult> {
+  const tls = definition.TCPUseTLS ? tlsOf(definition) : null;
+  const socket = await connect(hostAndPort(definition.TCP), tls, null, dialing);
+  socket.destroy();
   return { Status: "passing", Output: "Success" };
 }
 

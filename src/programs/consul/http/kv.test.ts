@@ -96,8 +96,9 @@ test("a transaction must be well formed, and within the limits", async () => {
   for (const fields of [{ Index: -1 }, { Value: "abc" }, { Value: "!abc" }, { Value: "a===" }])
     assert.match(await ask("PUT txn", [op("set", "k", fields)]), /^400 Failed to parse body/);
   for (const [ops, answer] of [
-    [Array(64).fill(op("get-or-empty", "k")), /^200/],
-    [Array(65).fill(op("get-or-empty", "k")), /^413 .*65 > 64/],
+    [Array(128).fill(op("get-or-empty", "k")), /^200/],
+    [Array(129).fill(op("get-or-empty", "k")), /^413 .*129 > 128/],
+    [Array.from({ length: 127 }, (_, at) => op("set", `new${at}`)), /^200/],
     [Array(63).fill(op("get-tree", "k")), /^413 .* may read 10000 keys/],
     [[op("set", "k"), op("set", "k".repeat(2049))], /^413/],
     [[{ Node: {} }], /Transactions on nodes/],

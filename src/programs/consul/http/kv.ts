@@ -34,7 +34,7 @@ import { type ConsulRequest, type Endpoints } from "./request.ts";
 
 /** Consul's limits. */
 const BODY_BYTES_MAX = 512 * 1024;
-const TXN_OPS_MAX = 64;
+const TXN_OPS_MAX = 128;
 /** The end of a session names dozens of keys five times each, and must fit into one request. */
 const KEY_BYTES_MAX = 2048;
 /** A transaction is planned in one step, which takes some 20 ms for this many keys. */

@@ -34,3 +34,29 @@ test("only a check without any value counts as no check", () => {
   assert.deepEqual(checksOf({ TTL: "", Header: {}, Args: null }), []);
   assert.throws(() => checksOf({ Header: { A: ["b"] } }), /Invalid check/);
 });
+
+test("the fields of current Consul are accepted, and the default of Ports is the port", () => {
+  const Ports = [
+    { Name: "admin", Port: 81, Default: false },
+    { Name: "web", Port: 80, Default: true },
+  ];
+  const Check = { TCP: "h:1", tcp_use_tls: true, H2PingUseTLS: true, Interval: "1s" };
+  const { service, checks } = AGENT_SERVICE_BODY({ Name: "a", Ports, Check }, "");
+  assert.equal(service.Port, 80);
+  assert.deepEqual(service.Ports, Ports);
+  assert.equal(checks[0].Definition!.TCPUseTLS, true);
+  assert.deepEqual(CATALOG_SERVICE_BODY({ Service: "a", Port: 80, Ports }, ""), service);
+  assert.equal(CATALOG_SERVICE_BODY({ Port: 1, Ports: [] }, "").Port, 1);
+  assert.equal(CATALOG_SERVICE_BODY({ socket_path: "/s" }, "").SocketPath, "/s");
+  for (const fields of [
+    { Ports, Port: 81 },
+    { Ports: [Ports[0]] },
+    { Ports: [Ports[1], { ...Ports[0], Default: true }] },
+    { Ports: [Ports[1], { ...Ports[0], Name: "web" }] },
+    { Ports: [Ports[1], { ...Ports[0], Name: " " }] },
+    { Ports: [Ports[1], { ...Ports[0], Port: 0 }] },
+    { Ports: [Ports[1], { ...Ports[0], Port: 65_536 }] },
+  ]) {
+    assert.throws(() => CATALOG_SERVICE_BODY(fields, ""), /Invalid Ports/);
+  }
+});

@@ -37,7 +37,7 @@ const CHECK_FIELDS = `CheckID Name Status Notes ServiceID ${IGNORED}`;
 const DEFINITION_FIELDS = [
   ...Object.keys(DEFINITION(null, "")),
   ...Object.keys(OTHER_CHECKS(null, "")),
-  "Shell OutputMaxSize FailuresBeforeWarning",
+  "Shell H2PingUseTLS OutputMaxSize FailuresBeforeWarning",
 ].join(" ");
 
 /** Refuses all fields but those in `nested`, and in `names`, which spaces separate. */
@@ -46,6 +46,8 @@ function only(names: string, nested: Record<string, Decoder<unknown>> = {}): Dec
 }
 
 const SERVICE_PARTS = {
+  Ports: listOf(only("Name Port Default")),
+  SocketPath: text,
   Weights: only("Passing Warning"),
   TaggedAddresses: mapOf(only("Address Port")),
   Connect: only("Native SidecarService"),
@@ -73,6 +75,21 @@ export function checkNames(...names: string[]): void {
   throw new HttpError(400, `A name or id is longer than ${NAME_CHARACTERS_MAX} characters`);
 }
 
+/** Consul shows the default of `Ports` as `Port` too, so a client may write both back. */
+function portsOf({ Port, Ports }: ServiceRecord): Pick<ServiceRecord, "Port" | "Ports"> {
+  if (!Ports?.length) return { Port, Ports: null };
+  const refuse = (reason: string) => new HttpError(400, `Invalid Ports: ${reason}`);
+  // Text: the names come from JSON.
+  const names = new Set(Ports.map(({ Name }) => Name).filter((name) => name.trim() !== ""));
+  if (names.size < Ports.length) throw refuse("each needs a Name of its own");
+  if (Ports.some((each) => each.Port < 1 || each.Port > UINT16_MAX))
+    throw refuse(`the range is 1 to ${UINT16_MAX}`);
+  const defaults = Ports.filter(({ Default }) => Default);
+  if (defaults.length !== 1) throw refuse("exactly one must be the Default");
+  if (Port !== 0 && Port !== defaults[0].Port) throw refuse("Port cannot be set as well");
+  return { Port: defaults[0].Port, Ports };
+}
+
 /** An instance. The catalog calls its name `Service`, and the agent calls it `Name`. */
 const SERVICE_BODY: Decoder<ServiceRecord> = (value, name) => {
   const { Kind, Connect } = MESH(value, name);
@@ -91,6 +108,7 @@ const SERVICE_BODY: Decoder<ServiceRecord> = (value, name) => {
   checkNames(Service, service.ID);
   return {
     ...service,
+    ...portsOf(service),
     ID: service.ID || Service,
     Service,
     Weights: { Passing, Warning },

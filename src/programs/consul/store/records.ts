@@ -76,7 +76,10 @@ export const SERVICE = struct({
   Address: text,
   TaggedAddresses: mapOf(struct({ Address: text, Port: integer })),
   Meta: mapOf(text),
+  /** With `Ports`, the default one. */
   Port: integer,
+  Ports: nullable(listOf(struct({ Name: text, Port: integer, Default: boolean }))),
+  SocketPath: text,
   Weights: nullable(struct({ Passing: integer, Warning: integer })),
   Locality: nullable(struct({ Region: text, Zone: text })),
   EnableTagOverride: boolean,
@@ -99,6 +102,7 @@ export const DEFINITION = struct({
   Body: text,
   DisableRedirects: boolean,
   TCP: text,
+  TCPUseTLS: boolean,
   GRPC: text,
   GRPCUseTLS: boolean,
   TLSServerName: text,
