@@ -27,6 +27,8 @@ export interface DialogOptions {
   readonly action?: string;
   /** Does the work and may return a message. After an error, the dialog stays open. */
   readonly submit?: (form: Form) => Promise<string | void>;
+  /** True if `submit` changes nothing once `signal` aborts. Other work cannot be dismissed. */
+  readonly isCancellable?: boolean;
 }
 
 const TOAST_MS = 5000;
@@ -60,6 +62,7 @@ function Dialog({ options }: { options: DialogOptions }) {
   const element = useRef<HTMLDialogElement>(null);
   const closed = useRef(new AbortController()).current;
   const work = useAction();
+  const isLocked = work.isBusy && !options.isCancellable;
   useLayoutEffect(() => {
     element.current!.showModal();
     return () => {
@@ -87,7 +90,14 @@ function Dialog({ options }: { options: DialogOptions }) {
   };
   const onClose = () => current.peek() === options && (current.value = null);
   return (
-    <dialog ref={element} aria-labelledby="dialog-title" onClose={onClose}>
+    <dialog
+      ref={element}
+      aria-labelledby="dialog-title"
+      // Browsers let a second Escape through `onCancel`, and not all of them know `closedby`.
+      closedby={isLocked ? "none" : "closerequest"}
+      onCancel={(event) => isLocked && event.preventDefault()}
+      onClose={onClose}
+    >
       <form onSubmit={onSubmit}>
         <h2 id="dialog-title">{title}</h2>
         {loss && <p class="notice bad">{loss}</p>}
@@ -100,9 +110,9 @@ function Dialog({ options }: { options: DialogOptions }) {
         <Failure error={work.error} />
         <footer class="tools">
           <span class="muted grow" role="status">
-            {progress.value}
+            {progress.value} {isLocked && t("This can no longer be cancelled.")}
           </span>
-          <button type="button" onClick={() => element.current!.close()}>
+          <button type="button" disabled={isLocked} onClick={() => element.current!.close()}>
             {action === undefined ? t("Close") : t("Cancel")}
           </button>
           {action && (

@@ -2,12 +2,12 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { isConnected } from "../api/cluster.ts";
-import { Code, currentUser, hasCode, needsSkein } from "../api/gateway.ts";
+import { Code, currentUser, hasCode, needsSkein, revision } from "../api/gateway.ts";
 import { type ByteString, escaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
-import { Notice, type Parent, type Tone } from "./basics.tsx";
+import { Badge, Notice, type Parent, type Tone } from "./basics.tsx";
 import type { Query } from "./hooks.ts";
 import { Icon, type IconName } from "./icon.tsx";
 
@@ -171,6 +171,11 @@ export function Loaded<T>(props: {
   const keepsData = data !== undefined && !isConnected.value;
   if (error !== undefined && !keepsData) return <Unavailable error={error} />;
   return data === undefined ? <Loading /> : <>{props.children(data)}</>;
+}
+
+/** Marks a result that was read at the revision `since`, once the store has a newer one. */
+export function Outdated({ since }: { since: number }) {
+  return revision.value > since ? <Badge tone="warn">{t("May be out of date")}</Badge> : null;
 }
 
 export function KeyLink({ name }: { name: ByteString }) {
