@@ -4,15 +4,14 @@ Refuses a new pod template if its rollout would take the quorum. It renders noth
 The controller replaces pods from the highest ordinal down, and waits until each is ready. It
 ignores pods that are down further below (kubernetes/kubernetes#96218). So when a pod restarts,
 those above it are ready, and those below it are as they are now.
+MaxUnavailableStatefulSet fixes that, but no API shows whether the controller has that gate on.
 */}}
 {{- $name := include "skein.name" . }}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $checksum := include "skein.checksum" . }}
 {{- $annotations := dig "spec" "template" "metadata" "annotations" dict $live }}
-{{- $strategy := dig "spec" "updateStrategy" dict $live }}
-{{- /* Kubernetes 1.37 replaces broken pods first. The field shows that its feature gate is on. */}}
-{{- $isGuarded := and (semverCompare ">=1.37.0-0" .Capabilities.KubeVersion.Version) (dig "rollingUpdate" "maxUnavailable" 0 $strategy) }}
-{{- if and (eq (get $strategy "type") "RollingUpdate") (not $isGuarded) (ne (get $annotations "skein/checksum") $checksum) }}
+{{- $strategy := dig "spec" "updateStrategy" "type" "" $live }}
+{{- if and (eq $strategy "RollingUpdate") (ne (get $annotations "skein/checksum") $checksum) }}
   {{- /* The size of a Raft group. New pods are at the top, so they join before an old pod restarts. */}}
   {{- $voters := empty .Values.shards | ternary .Values.replicas (min .Values.replicas .Values.shardReplicas) }}
   {{- $ready := 0 }}
