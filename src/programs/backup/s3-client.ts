@@ -29,11 +29,13 @@ export async function openS3Client(
   }
   const isPathDefault = style === "auto" ? isCustom : style === "path";
   const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env;
+  if (Boolean(accessKeyId) !== Boolean(secretAccessKey))
+    throw new BackupError("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither");
   const session = env["AWS_SESSION_TOKEN"] && { sessionToken: env["AWS_SESSION_TOKEN"] };
   const caFile = env["AWS_CA_BUNDLE"] || profile["ca_bundle"];
   const agents = new Map<string, Agent>();
 
-  /** Also serves STS. The SDK's own handler would bypass our checks of certificates. */
+  /** Also serves STS and SSO. The SDK's own handler would bypass our checks of certificates. */
   async function handle({ protocol, hostname, port, path, query, ...request }: HttpRequest) {
     const url = new URL(`${protocol}//${hostname}:${port ?? ""}`);
     const search = buildQueryString(query);
@@ -52,6 +54,8 @@ export async function openS3Client(
     return { response: { statusCode: status, headers, body: Readable.from([body]) } };
   }
 
+  // The credential chain gets the client's options. Unlike STS, SSO does not inherit the handler.
+  const forSso = { clientConfig: { requestHandler: { handle } } };
   return new S3Client({
     // As in the AWS CLI, these keys take precedence over AWS_PROFILE. The SDK has it the other way.
     ...(accessKeyId &&
@@ -65,5 +69,6 @@ export async function openS3Client(
     expectContinueHeader: false,
     maxAttempts: 1,
     requestHandler: { handle },
+    ...forSso,
   });
 }

@@ -150,13 +150,14 @@ export class S3Target implements Target {
   }
 
   #mayPass(error: Failure): boolean {
+    if (error.name === "OperationAborted") return true;
     const status = error.$metadata?.httpStatusCode;
     // A full target (507) must fail at once, so that retention can make room.
     if (status)
       return status === 408 || status > 507 || isThrottlingError(error) || isTransientError(error);
     // Before the first answer, a wrong address, CA or login is likelier than an outage.
     const cause = error.cause as NodeJS.ErrnoException | undefined;
-    return this.#hasAnswered || /^(ECONNRESET|EPIPE|ETIMEDOUT)$/.test(cause?.code ?? "");
+    return this.#hasAnswered || /^(ECONNRESET|EPIPE|ETIMEDOUT|EAI_AGAIN)$/.test(cause?.code ?? "");
   }
 }
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { hash, randomBytes } from "node:crypto";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
@@ -183,9 +183,55 @@ test("without credentials, the error says how to give some", async (t) => {
   assert.equal(clock.nowMs, 0);
 });
 
+test("half a key pair is refused, instead of falling back to a role", async (t) => {
+  const s3 = await S3Mock.start(t);
+  for (const name of Object.keys(KEYS))
+    await assert.rejects(open(s3, { [name]: "a" }), /set both AWS_ACCESS_KEY_ID and/);
+});
+
+test("the login of an SSO profile uses our CA settings", async (t) => {
+  const s3 = await S3Mock.start(t);
+  const home = tempDir(t);
+  const expiration = Date.now() + s3.lifetimeMs;
+  mkdirSync(`${home}/.aws/sso/cache`, { recursive: true });
+  const token = JSON.stringify({ accessToken: "a", expiresAt: new Date(expiration) });
+  writeFileSync(`${home}/.aws/sso/cache/${hash("sha1", s3.url)}.json`, token);
+  const role = "sso_region = us-east-1\nsso_account_id = 1\nsso_role_name = backup";
+  const config = fileWith(t, `[profile sso]\nsso_start_url = ${s3.url}\n${role}\n`);
+  setVariables(t, {
+    HOME: home,
+    AWS_CONFIG_FILE: config,
+    AWS_PROFILE: "sso",
+    AWS_ENDPOINT_URL_SSO: s3.secureUrl,
+  });
+  const roleCredentials = {
+    accessKeyId: "sso",
+    secretAccessKey: "s",
+    sessionToken: "t",
+    expiration,
+  };
+  s3.secure.removeAllListeners("request");
+  s3.secure.on("request", (_, response) => response.end(JSON.stringify({ roleCredentials })));
+  await (await open(s3, { AWS_CA_BUNDLE: fileWith(t, CA) })).target.put("a", DATA);
+  assert.equal(s3.lastKeyId, "sso");
+});
+
+test("a wrong clock is corrected by the server's", async (t) => {
+  const s3 = await S3Mock.start(t);
+  s3.fault = (response) => {
+    if (String(response.req.headers["x-amz-date"]).startsWith("2100")) return false;
+    response.setHeader("date", "Tue, 01 Jun 2100 00:00:00 GMT");
+    return refuse(response, 403, "RequestTimeTooSkewed");
+  };
+  const { target } = await open(s3);
+  await Promise.all(["a", "b", "c"].map((name) => target.put(name, DATA)));
+  assert.equal(s3.objects.size, 3);
+});
+
 const FAULTS: Record<string, Fault> = {
   "503 SlowDown": (response) => refuse(response, 503, "SlowDown"),
   "400 RequestTimeout": (response) => refuse(response, 400, "RequestTimeout"),
+  "409 OperationAborted": (response) => refuse(response, 409, "OperationAborted"),
   "a gateway's error page": (response) => response.writeHead(502).end("<html><hr>Bad</html>"),
   resets: (response) => response.socket!.resetAndDestroy(),
   "truncated bodies": (response) =>
@@ -209,6 +255,14 @@ for (const [name, fault] of Object.entries(FAULTS)) {
     await assert.rejects(target.get("f/a"), { name: "TargetError" });
   });
 }
+
+test("a temporary failure of DNS is retried, also in the first request", async (t) => {
+  const send = t.mock.fn<typeof sendHttp>(async () => ({ status: 200, headers: {}, body: DATA }));
+  const error = Object.assign(new Error("getaddrinfo EAI_AGAIN"), { code: "EAI_AGAIN" });
+  send.mock.mockImplementationOnce(() => Promise.reject(error));
+  const { target } = await open(await S3Mock.start(t), KEYS, { send });
+  assert.deepEqual(await target.get("a"), DATA);
+});
 
 test("a refusal, a full target and a shutdown are not retried", async (t) => {
   const s3 = await S3Mock.start(t);
@@ -285,6 +339,12 @@ test("HTTP_PROXY is used, except for loopback and NO_PROXY", async (t) => {
   for (const list of ["", "valid", "a.b.invalid:8", "c.a.b.invalid,"])
     assert.equal(isProxied("https://a.b.invalid:9", list), true, list);
   assert.equal(isProxied("https://localhost", ""), false);
+  assert.equal(isProxied("https://a.invalid.", ""), true);
+  assert.equal(isProxied("https://a.invalid", "a.invalid:443"), false);
+  assert.equal(isProxied("https://192.0.2.1", "x/y,192.0.2.0/24"), false);
+  assert.equal(isProxied("https://192.0.2.1", "192.0.2.128/25,192.0.2.0/99"), true);
+  assert.equal(isProxied("https://[2001:db8::1]", "2001:db8::/32"), false);
+  assert.equal(isProxied("https://[2001:db8::1]", "2001:db8::1"), false);
 });
 
 test("skein backup --once stores a snapshot, applies retention, and reports failure", async (t) => {
