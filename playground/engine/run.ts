@@ -43,7 +43,7 @@ export class Run {
     this.cluster = new Cluster(this.world, from.size);
     this.#writer = new Writer(this.world);
     this.#terminals = new Map(
-      TERMINAL_NAMES.map((name) => [name, new Terminal(this.world, name, commands)]),
+      TERMINAL_NAMES.map((name) => [name, new Terminal(this.world, this.cluster, name, commands)]),
     );
   }
 

@@ -11,7 +11,9 @@ import { runCtl } from "../../src/cli/ctl/run.ts";
 import { virtualPlatform } from "../../src/sim/world/client-platform.ts";
 import { ProcessClock } from "../../src/sim/world/process-clock.ts";
 import { withoutProgram } from "../shared/actions.ts";
-import type { TerminalView } from "../shared/view.ts";
+import type { Hint, TerminalLine, TerminalView } from "../shared/view.ts";
+import type { Cluster } from "./cluster.ts";
+import { faultOf, hint, isEndless, joinWords, mistakeIn, requestOf } from "./hints.ts";
 import { CLIENT_PORT, type World } from "./world.ts";
 
 /** The commands of skeinctl that the playground has. `build.ts` leaves the others out. */
@@ -29,12 +31,12 @@ const MEANINGS: readonly (readonly [RegExp, (args: string) => string])[] = [
 /** The screen keeps this many lines, and this much of each. */
 const LINES_MAX = 200;
 const SHOWN_CHARS_MAX = 1000;
-/** Further lines that are typed while a command runs are dropped. */
+/** Further lines that are typed while a command runs are refused. */
 const TYPED_AHEAD_MAX = 20;
+/** A running command looks for a broken member at this interval. */
+const FAULT_CHECK_MS = 1000;
 /** The version is not shown, because the command `version` is left out. */
 const NO_VERSION = "";
-
-type Line = TerminalView["lines"][number];
 
 /** Loads skeinctl's code. A lazy import during a run would take real time. */
 export async function loadCommands(): Promise<Command> {
@@ -49,27 +51,35 @@ interface Process {
   interruption: AbortController | null;
   /** Set while the command waits for a line. */
   reader: ((line: string) => void) | null;
+  /** True while only Ctrl-C would end the command. */
+  isEndless: boolean;
 }
 
 /** A shell on a simulated host, which runs skeinctl's own code. */
 export class Terminal {
   readonly #world: World;
+  readonly #cluster: Cluster;
   readonly #name: string;
   readonly #root: Command;
-  readonly #lines: Line[] = [];
-  /** As in a shell, a line that the running command does not read becomes the next command. */
+  readonly #lines: TerminalLine[] = [];
+  /** As in a shell, an unread line becomes the next command, unless the running one is endless. */
   #typed: { readonly members: readonly string[]; readonly text: string }[] = [];
   #process: Process | null = null;
 
-  constructor(world: World, name: string, root: Command) {
+  constructor(world: World, cluster: Cluster, name: string, root: Command) {
     this.#world = world;
+    this.#cluster = cluster;
     this.#name = name;
     this.#root = root;
   }
 
   /** Enters a line. If it is a command, it goes to `members`, unless it has `--endpoints`. */
   type(members: readonly string[], text: string): void {
-    if (this.#typed.length < TYPED_AHEAD_MAX) this.#typed.push({ members, text });
+    if (this.#process?.isEndless || this.#typed.length >= TYPED_AHEAD_MAX) {
+      return this.#hint(hint("Busy. Press Ctrl-C, then type this again: {text}", { text }));
+    }
+    if (this.#process?.reader === null) this.#hint(hint("Busy. This runs next: {text}", { text }));
+    this.#typed.push({ members, text });
     this.#takeLine();
   }
 
@@ -77,6 +87,7 @@ export class Terminal {
   interrupt(): void {
     if (this.#process === null) return;
     const { interruption } = this.#process;
+    this.#process.isEndless = false;
     this.#typed = [];
     this.#print("input", "^C");
     if (interruption === null || interruption.signal.aborted) this.#exit();
@@ -102,26 +113,59 @@ export class Terminal {
     const { members, text } = this.#typed.shift()!;
     if (process === null) return void this.#run(members, text);
     this.#print("input", text);
+    // The requests of a transaction invite the same mistakes as commands.
+    const mistake = mistakeIn(text, requestOf(text, this.#root));
+    if (mistake !== null) {
+      this.#hint(mistake, "error");
+      return this.#takeLine();
+    }
     process.reader?.(`${toByteString(text)}\n`);
     process.reader = null;
   }
 
   async #run(members: readonly string[], text: string): Promise<void> {
     const clock = new ProcessClock(this.#world.clock);
-    const process: Process = { clock, interruption: null, reader: null };
+    const process: Process = { clock, interruption: null, reader: null, isEndless: false };
     this.#process = process;
     this.#print("input", `${members.length === 1 ? members[0] : ""}$ ${text}`);
-    const io = this.#ioOf(process);
     try {
-      const words = splitWords(toByteString(withoutProgram(text)));
-      const refusal = refusalOf(words);
-      if (refusal !== null) io.err(`${refusal} Type help for a list of the commands.\n`);
-      else if (text.trim() !== "") await runCtl(argvOf(words, members), io, NO_VERSION, this.#root);
+      const line = withoutProgram(text);
+      const words = splitWords(toByteString(line));
+      const refusal =
+        refusalOf(words.map(lossyText)) ?? mistakeIn(line, requestOf(line, this.#root));
+      if (refusal !== null) this.#hint(refusal, "error");
+      else if (text.trim() !== "") await this.#execute(process, line, argvOf(words, members));
     } catch (error) {
       if (!(error instanceof ToolError)) throw error;
-      io.err(`Error: ${error.message}\n`);
+      this.#print("error", `Error: ${error.message}`);
     }
     if (this.#process === process) this.#exit();
+  }
+
+  /** Runs skeinctl, and explains a long wait, a failure or an empty answer. */
+  async #execute(process: Process, line: string, argv: readonly string[]): Promise<void> {
+    const request = requestOf(line, this.#root);
+    process.isEndless = isEndless(request);
+    if (process.isEndless) for (const { text } of this.#typed.splice(0)) this.type([], text);
+    const endpoints = argv.filter((word, at) => `${argv[at - 1]}${word}`.includes("--endpoints"));
+    const targets = endpoints.join(" ").match(/\bm\d(?=:)/g) ?? [];
+    let explained: Hint | null = null;
+    const explainFault = (): void => {
+      const fault = faultOf(targets, this.#cluster.members());
+      if (fault !== null && fault.text !== explained?.text) this.#hint(fault);
+      explained = fault;
+      process.clock.startTimer(FAULT_CHECK_MS, explainFault);
+    };
+    process.clock.startTimer(FAULT_CHECK_MS, explainFault);
+    const startMs = this.#world.nowMs;
+    const exitCode = await runCtl(argv, this.#ioOf(process), NO_VERSION, this.#root);
+    // A command that took no time has not asked a member.
+    if (this.#process !== process || this.#world.nowMs === startMs) return;
+    if (exitCode !== 0) return explainFault();
+    const { kind, text } = this.#lines.findLast((each) => each.kind !== "hint")!;
+    if (request.name === "get" ? kind !== "output" : request.name === "del" && text === "0") {
+      this.#hint(hint('No such key. To list all keys, type: get "" --prefix'));
+    }
   }
 
   /** The process gets no more callbacks, and the members see its connections break. */
@@ -135,7 +179,7 @@ export class Terminal {
   #ioOf(process: Process): Io {
     const { clock } = process;
     const { net, prng } = this.#world;
-    const printer = (kind: Line["kind"]) => (bytes: string) => {
+    const printer = (kind: "output" | "error") => (bytes: string) => {
       if (this.#process === process && bytes !== "") this.#print(kind, lossyText(bytes));
     };
     return {
@@ -164,7 +208,13 @@ export class Terminal {
     };
   }
 
-  #print(kind: Line["kind"], text: string): void {
+  #hint({ text, values }: Hint, kind: "hint" | "error" = "hint"): void {
+    const masked = Object.entries(values).map(([name, value]) => [name, maskControls(value)]);
+    this.#lines.push({ kind, text, values: Object.fromEntries(masked) });
+    this.#lines.splice(0, this.#lines.length - LINES_MAX);
+  }
+
+  #print(kind: "input" | "output" | "error", text: string): void {
     this.#world.note(`${this.#name}: ${text}`);
     for (const line of text.replace(/\n$/, "").split("\n").slice(-LINES_MAX)) {
       const shown = line.length > SHOWN_CHARS_MAX ? `${line.slice(0, SHOWN_CHARS_MAX)}…` : line;
@@ -175,14 +225,15 @@ export class Terminal {
 }
 
 /** Why the first word is no command here, and what may have been meant. Null if it is one. */
-function refusalOf([word = "", ...args]: readonly string[]): string | null {
+function refusalOf([word = "", ...args]: readonly string[]): Hint | null {
   if (word.startsWith("-") || COMMANDS.some((name) => name.startsWith(word))) return null;
   const lower = word.toLowerCase();
-  const quoted = args.map((arg) => (/^[^ "'\\]+$/.test(arg) ? arg : JSON.stringify(arg)));
-  const example = MEANINGS.find(([pattern]) => pattern.test(lower))?.[1](quoted.join(" "));
-  if (example === undefined && isLeftOut(word)) return "The playground lacks this command.";
-  const meant = example ?? nearest(lower, COMMANDS);
-  return `Error: unknown command "${word}".${meant === undefined ? "" : ` Try '${meant}'.`}`;
+  const example = MEANINGS.find(([pattern]) => pattern.test(lower))?.[1](joinWords(args));
+  if (example === undefined && isLeftOut(word)) {
+    return hint("The playground lacks this command. Type help for a list.");
+  }
+  const meant = example ?? nearest(lower, COMMANDS) ?? "help";
+  return hint(`Error: unknown command "{word}". Try '{meant}'.`, { word, meant });
 }
 
 /** True for a command that only the installed skeinctl has. */
@@ -191,10 +242,10 @@ function isLeftOut(word: string | undefined): boolean {
   return children.some(({ name }) => name === word && !COMMANDS.includes(name));
 }
 
-/** True for a line that tells the visitor to start a server, or to run a missing command. */
+/** True for advice to start or name a server, or to run a missing command. */
 function advisesWhatIsLeftOut(text: string): boolean {
   return (
-    /^Start a server|--enable-v2|`tree`/.test(text) ||
+    /^Start a server|^Check the address|--enable-v2|`tree`/.test(text) ||
     isLeftOut(/^Run 'skeinctl (\w+)/.exec(text)?.[1])
   );
 }

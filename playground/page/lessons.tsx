@@ -9,6 +9,7 @@ import {
   type Bookmark,
   type Cast,
   castOf,
+  joinFragment,
   LESSON_SETUP,
   type LessonName,
   LESSONS,
@@ -54,9 +55,19 @@ function textsOf(name: LessonName) {
   return TEXTS[name][language.value === "zh" ? "zh" : "en"];
 }
 
+/** Gives a step its own entry in the browser's history. Null stands for the list of lessons. */
+function pushAddress(lesson: Bookmark | null): void {
+  const hash = lesson === null ? "" : `#${joinFragment(lesson, "")}`;
+  if (hash !== location.hash) history.pushState(null, "", location.pathname + hash);
+}
+
+function visit(name: LessonName, done = 0): void {
+  pushAddress({ name, done });
+  void open(name, done);
+}
+
 /** Starts a lesson on a new cluster, and quickly repeats its first `done` steps there. */
 export async function open(name: LessonName, done = 0): Promise<void> {
-  history.replaceState(null, "", `#lesson=${name}`);
   const started = start(LESSON_SETUP);
   const run = runNumber.value;
   isPaused.value = true;
@@ -106,7 +117,10 @@ async function doStep(now: Progress): Promise<void> {
 }
 
 function close(): void {
-  history.replaceState(null, "", location.pathname);
+  pushAddress(null);
+  // A lesson may leave a watch or a lock running, which would keep the visitor from typing.
+  const terminals = progress.value?.next === "offered" ? view.value!.terminals : [];
+  for (const { name, state } of terminals) if (state !== "idle") void perform("interrupt", name);
   targets.value = {};
   progress.value = null;
   play(1);
@@ -135,6 +149,7 @@ effect(() => {
   const isMissed = step.pauseAfterMs !== undefined && steps[now.done + 1].isDone(view.value!);
   if (isDone || isMissed) {
     progress.value = { ...now, done: now.done + 1, next: "offered" };
+    pushAddress(progress.value);
     if (step.pauseAfterMs === undefined) speed.value = 1;
   } else if (now.next === "waiting" && step.slowsDownAt?.(view.value!)) {
     progress.value = { ...now, next: "slowed" };
@@ -156,11 +171,11 @@ function Lesson({ now }: { now: Progress }) {
   const button = useRef<HTMLButtonElement>(null);
   useEffect(() => button.current!.focus({ preventScroll: true }), [name]);
   const goOn = (): void => {
-    if (next === "abandoned") void open(name, done);
+    if (next === "abandoned") visit(name, done);
     else if (isStalled) isPaused.value = false;
     else if (isBusy) return;
     else if (step !== undefined) void doStep(now);
-    else if (following !== undefined) void open(following);
+    else if (following !== undefined) visit(following);
     else close();
   };
   const back = (
@@ -198,7 +213,7 @@ function Lesson({ now }: { now: Progress }) {
         <a class="grow" href={`../${page}`} target="_blank">
           {t("Read more")}
         </a>
-        <button class="quiet" onClick={() => void open(name)}>
+        <button class="quiet" onClick={() => visit(name)}>
           {t("Start over")}
         </button>
         {back}
@@ -217,7 +232,7 @@ export function Lessons() {
       </p>
       <div class="lessons">
         {NAMES.map((name, at) => (
-          <button class="quiet" onClick={() => void open(name)}>
+          <button class="quiet" onClick={() => visit(name)}>
             <span class="number">{at + 1}</span>
             <span class="grow">{textsOf(name).title}</span>
             <Icon name="chevron" />

@@ -22,7 +22,7 @@ import {
 import { Lessons, offer, open, progress } from "./lessons.tsx";
 import { hasChosen } from "./picture.tsx";
 import { REPOSITORY_URL, SITE_ROOT } from "./site.ts";
-import { Terminals } from "./terminal.tsx";
+import { targets, Terminals } from "./terminal.tsx";
 import { t, type Text } from "./text.ts";
 import { WriterCard } from "./writer.tsx";
 
@@ -49,12 +49,15 @@ const isInLesson = computed(() => progress.value !== null);
 async function startFresh(size: Setup["size"]): Promise<void> {
   history.replaceState(null, "", location.pathname);
   progress.value = null;
+  targets.value = {};
   await start({ seed: crypto.getRandomValues(new Uint32Array(1))[0], size });
   await perform("writer");
 }
 
 function startFromAddress(): void {
-  const { lesson, run: fragment } = splitFragment(location.hash.slice(1));
+  const [prefix = "#", wanted] = /^#lang=(en|zh)$/.exec(location.hash) ?? [];
+  if (wanted !== undefined) language.value = wanted;
+  const { lesson, run: fragment } = splitFragment(location.hash.slice(prefix.length));
   const run = fragment === "" ? null : parseFragment(fragment, VERSION);
   offer(lesson);
   if (run !== null && typeof run !== "string") void start(run);

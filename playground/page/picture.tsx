@@ -95,7 +95,7 @@ export function shortIds(text: string): string {
 function Client({ terminal: { name, state, lines } }: { terminal: TerminalView }) {
   const at = lines.findLastIndex(({ kind, text }) => kind === "input" && /^\w*\$ /.test(text));
   if (at < 0) return null;
-  const last = lines.slice(at + 1).findLast(({ text }) => text !== "");
+  const last = lines.slice(at + 1).findLast(({ kind, text }) => kind !== "hint" && text !== "");
   const hasFailed = state === "idle" && last?.kind === "error";
   const contact = contacts.value[name];
   // The word joiner keeps a flag in one line.

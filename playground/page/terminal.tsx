@@ -118,8 +118,8 @@ function Terminal({ terminal }: { terminal: TerminalView }) {
         tabIndex={0}
         onClick={focusInput}
       >
-        {lines.map(({ kind, text }) => (
-          <div class={kind}>{text}</div>
+        {lines.map((line) => (
+          <div class={line.kind}>{"values" in line ? t(line.text, line.values) : line.text}</div>
         ))}
       </div>
       <Input terminal={terminal} member={member} />

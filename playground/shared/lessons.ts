@@ -55,7 +55,10 @@ function outputOf({ terminals }: View, terminal: string, command: string): strin
   if (at < 0) return null;
   const end = lines.findIndex(({ kind }, index) => index > at && kind === "input");
   const output = lines.slice(at + 1, end < 0 ? undefined : end);
-  return output.map(({ text }) => text).join("\n");
+  return output
+    .filter(({ kind }) => kind !== "hint")
+    .map(({ text }) => text)
+    .join("\n");
 }
 
 function prints(terminal: string, command: string, pattern: RegExp): Step["isDone"] {
@@ -192,5 +195,6 @@ export function splitFragment(fragment: string): { lesson: Bookmark | null; run:
 
 /** The inverse of `splitFragment`. */
 export function joinFragment(lesson: Bookmark | null, run: string): string {
-  return lesson === null ? run : `lesson=${lesson.name}&done=${lesson.done}&${run}`;
+  if (lesson === null) return run;
+  return `lesson=${lesson.name}&done=${lesson.done}${run && `&${run}`}`;
 }

@@ -1,4 +1,5 @@
 /** What the page shows, and how it talks to the worker. All times are virtual. */
+import type chinese from "../page/zh.json";
 import type { Action } from "./actions.ts";
 import type { Recording, Setup } from "./link.ts";
 
@@ -74,11 +75,21 @@ export interface MessageView {
   readonly sentMs: number;
 }
 
+/** A text of the playground's own, which the page translates and fills in. */
+export interface Hint {
+  readonly text: keyof typeof chinese;
+  readonly values: Readonly<Record<string, string>>;
+}
+
+export type TerminalLine =
+  | { readonly kind: "input" | "output" | "error"; readonly text: string }
+  | ({ readonly kind: "hint" | "error" } & Hint);
+
 export interface TerminalView {
   readonly name: string;
   /** `reading` means that the running command waits for a line of input. */
   readonly state: "idle" | "running" | "reading";
-  readonly lines: readonly { readonly kind: "input" | "output" | "error"; readonly text: string }[];
+  readonly lines: readonly TerminalLine[];
 }
 
 /** The puts that were sent in half a second. */

@@ -6,7 +6,7 @@ import { SEARCH } from "../search.ts";
 /** TypeDoc writes these pages. The target keeps VitePress's router from looking for them. */
 const API = { text: "Node API", link: "/api/", target: "_self" };
 /** `site/build.ts` adds this page after VitePress has run. */
-const PLAYGROUND = { link: "/playground/", target: "_self" };
+const playground = (lang: string) => ({ link: `/playground/#lang=${lang}`, target: "_self" });
 
 /** The link to the repository, if its address is known. */
 function codeLinks(text: string): { text: string; link: string }[] {
@@ -77,7 +77,7 @@ export default defineConfig({
       themeConfig: {
         sidebar: sidebarOf(INDEXES.en),
         nav: [
-          { text: "Playground", ...PLAYGROUND },
+          { text: "Playground", ...playground("en") },
           { text: "All pages", link: "/contents" },
           { text: "Runbook", link: "/guides/runbook" },
           API,
@@ -91,7 +91,7 @@ export default defineConfig({
       themeConfig: {
         sidebar: sidebarOf(INDEXES.zh),
         nav: [
-          { text: "演练场", ...PLAYGROUND },
+          { text: "演练场", ...playground("zh") },
           { text: "目录", link: "/zh/contents" },
           { text: "故障处理", link: "/zh/guides/runbook" },
           API,

@@ -25,8 +25,15 @@ async function type(run: Run, ...lines: string[]): Promise<string> {
   await run.advance(1000);
   return run
     .view()
-    .terminals[0].lines.map(({ text }) => text)
+    .terminals[0].lines.map((line) =>
+      "values" in line ? line.text.replace(/\{(\w+)\}/g, (_, key) => line.values[key]) : line.text,
+    )
     .join("\n");
+}
+
+/** What terminal A has printed a second after this line. */
+async function answerTo(run: Run, line: string): Promise<string> {
+  return (await type(run, line)).split(`$ ${line}\n`).at(-1)!;
 }
 
 test("random actions lose no write, and their replay has the same log", async () => {
@@ -246,4 +253,92 @@ test("an unknown command says so, and suggests the right one", async () => {
     const screen = await type(run, line);
     assert.match(screen.split(`$ ${line}`).at(-1)!, answer);
   }
+});
+
+test("a likely mistake gets a hint, and writes nothing", async () => {
+  const run = await Run.start(LESSON_SETUP, settle);
+  await type(run, "put color red");
+  const hints = {
+    "put color = blue": /: put color blue$/,
+    "put color=blue": /: put color blue$/,
+    'put color="blue"': /: put color blue$/,
+    "put color= blue": /: put color blue$/,
+    "put color =blue": /: put color blue$/,
+    "put color: blue": /: put color blue$/,
+    "put 颜色＝深 蓝": /: put 颜色 "深 蓝"$/,
+    "put color": /: put color blue$/,
+    "put color dark blue": /: put color "dark blue"$/,
+    "etcdctl -w json pu --ttl 5 color dark blue": /: put color "dark blue"$/,
+    'put color "dark blue': /quote is not closed/,
+    "put color 'blue": /quote is not closed/,
+    'put color blue"': /quote is not closed/,
+    'put color="dark blue"': /quote is not closed/,
+    "put color “blue”": /straight quotes/,
+    "put 颜色 「蓝」": /straight quotes/,
+    "del color size": /add --range/i,
+    "lock my job": /: lock "my job"$/,
+    "get my color": /: get "my color"$/,
+    "watch a b c": /: watch "a b c"$/,
+    "get colour": /^No such key/,
+    "del colour": /^0\nNo such key/,
+  };
+  for (const [line, hint] of Object.entries(hints)) assert.match(await answerTo(run, line), hint);
+  const screen = await type(run, "txn", "", "put color dark blue", "", "");
+  assert.match(screen, /: put color "dark blue"\n.*SUCCESS/s);
+  assert.equal(leaderOf(run.view().members)!.raft!.revision, 2);
+});
+
+test("a line that only resembles a mistake runs", async () => {
+  const run = await Run.start(LESSON_SETUP, settle);
+  const answers = {
+    'put "a=b" "="': "OK",
+    'put b {"x":1}': "OK",
+    "put c it's": "OK",
+    "put d '“5\" x”'": "OK",
+    "put --ttl 60 e x=1": "OK",
+    "put e --ignore-value": "OK",
+    'put f:1 ""': "OK",
+    "get f:1 --print-value-only": "",
+    "get a z --print-value-only --limit 5": '=\n{"x":1}\nit\'s\n“5" x”\nx=1',
+    "del a c --range": "2",
+  };
+  for (const [line, answer] of Object.entries(answers)) {
+    assert.equal(await answerTo(run, line), answer, line);
+  }
+});
+
+test("a busy terminal says what becomes of a line", async () => {
+  const run = await Run.start(LESSON_SETUP, settle);
+  const [id] = /[\da-f]{12,}/.exec(await answerTo(run, "lease grant 600"))!;
+  for (const command of ["watch a", "lock job", `lease keep-alive ${id}`]) {
+    await type(run, "get a", command, "put a early");
+    assert.match(await type(run, "put a b"), /Ctrl-C.*: put a early\n(.*\n)*.*Ctrl-C.*: put a b$/);
+    await run.act(["interrupt", "A"]);
+    assert.match(await answerTo(run, "get a"), /^No such key/, command);
+  }
+  assert.match(await type(run, "put a b", "get a"), /runs next: get a\nOK\n\$ get a\na\nb$/);
+});
+
+test("a command that cannot succeed names the broken member, once", async () => {
+  const hints = { kill: "is down", unplug: "is down", freeze: "is frozen", isolate: "is cut off" };
+  for (const [fault, hint] of Object.entries(hints)) {
+    for (const line of ["put color red", "watch color"]) {
+      const run = await Run.start(LESSON_SETUP, settle);
+      await run.act([fault as keyof typeof hints, "m1"]);
+      await run.advance(4000);
+      await run.act(["type", "A", "m1", line]);
+      await run.advance(6000);
+      const screen = await type(run);
+      assert.equal(screen.split(`m1 ${hint}.`).length, 2, screen);
+      assert.doesNotMatch(screen, /--endpoints/);
+    }
+  }
+  const run = await Run.start(LESSON_SETUP, settle);
+  await run.act(["kill", "m1"]);
+  await run.advance(4000);
+  assert.equal(await answerTo(run, "put color red"), "OK");
+  await run.act(["kill", "m2"]);
+  await type(run, "put color red");
+  await run.advance(6000);
+  assert.match(await type(run), /The cluster has no quorum/);
 });

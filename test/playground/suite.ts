@@ -162,8 +162,8 @@ async function replication({ page, look }: Visit): Promise<void> {
   assert.doesNotMatch(await page.locator(".story").innerText(), /copies are flying/);
   await press(page, "Continue the lesson");
   await see(page, "That majority makes it committed");
-  assert.equal(new URL(page.url()).hash, "#lesson=replication");
-  await page.goto(page.url().replace("=replication", "=lease"));
+  assert.equal(new URL(page.url()).hash, "#lesson=replication&done=2");
+  await page.goto(page.url().replace(/=replication.*/, "=lease"));
   await see(page, "Take the lock in terminal A");
 }
 
@@ -213,6 +213,8 @@ async function watch({ page, look }: Visit): Promise<void> {
   assert.equal(await output(page, "B"), "PUT\ncolor\nblue\nPUT\ncolor\ngreen");
   await doStep(page);
   assert.match(await output(page, "B"), /green\nDELETE\ncolor/);
+  await type(page, "B", "get color");
+  await see(page, "Press Ctrl-C, then type this again: get color");
   await look("4-watch");
   await page.getByLabel("Command in terminal B").press("Control+c");
   await page.getByLabel("Member for terminal B").waitFor();
@@ -230,6 +232,31 @@ async function lease({ page, look }: Visit): Promise<void> {
   assert.equal((await leader(page)).last, "lease revoke");
   await look("5-lease");
   await expectOutput(page, "get job/ --prefix --keys-only", new RegExp(`^${second}\\s*$`));
+  await press(page, "Now break it yourself");
+  await page.getByLabel("Member for terminal B").waitFor();
+}
+
+async function address({ page, look }: Visit): Promise<void> {
+  await openLesson(page, "A watch replays history", 2);
+  await page.reload();
+  await see(page, "The watch stays open");
+  await page.goBack();
+  await see(page, "Blue got revision 2");
+  await page.goForward();
+  await see(page, "The watch stays open");
+  const home = readFileSync(path.join(import.meta.dirname, "../../docs/zh/index.md"), "utf8");
+  await page.goto(new URL(/\/playground\/[^,"]*/.exec(home)![0], page.url()).href);
+  await see(page, "从这里开始");
+  await page.locator(".member").first().click();
+  await press(page, "终止");
+  await page.getByLabel("终端 A 连接的成员").selectOption("m1");
+  for (const line of ["put color = blue", "put color blue"]) {
+    await page.getByLabel("终端 A 的命令").fill(line);
+    await page.keyboard.press("Enter");
+  }
+  await see(page, "没有写入任何内容");
+  await see(page, "m1 已宕机");
+  await look("hints");
 }
 
 async function lessonOnPhone({ page, look }: Visit): Promise<void> {
@@ -379,6 +406,7 @@ const SCENARIOS: readonly Scenario[] = [
   { name: "lesson: minority", run: minority, screen: LAPTOP },
   { name: "lesson: watch", run: watch, screen: NARROW },
   { name: "lesson: lease", run: lease, screen: { colorScheme: "dark", reducedMotion: "reduce" } },
+  { name: "lesson: its address, and the link from the Chinese site", run: address },
   { name: "lesson: on a phone", run: lessonOnPhone, screen: PHONE },
   { name: "a link repeats its run at any speed", run: link },
   { name: "etcdutl restores the snapshot", run: snapshot },

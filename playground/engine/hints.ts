@@ -1,0 +1,96 @@
+/** What the terminal tells a beginner, where skeinctl would guess or stay silent like etcdctl. */
+import { ToolError } from "../../src/base/terminal/exit.ts";
+import { lossyText, toByteString } from "../../src/base/text.ts";
+import { FlagSet, HelpRequest, UsageError } from "../../src/cli/common/flags.ts";
+import { splitWords } from "../../src/cli/ctl/command/txn-language.ts";
+import type { Command } from "../../src/cli/ctl/io.ts";
+import type { Hint, MemberView } from "../shared/view.ts";
+
+const QUOTED_WORD = /(?<!\S)("([^"\\]|\\.)*"|'[^']*')(?!\S)/g;
+/** The start of `color = blue`, `color=blue` or `color: blue`. */
+const ASSIGNMENT = /^(\S+?)\s*(?:[=＝]|[:：](?!\S))\s*/;
+
+export function hint(text: Hint["text"], values: Hint["values"] = {}): Hint {
+  return { text, values };
+}
+
+/** A line that `splitWords` splits into these words. */
+export function joinWords(words: readonly string[]): string {
+  return words.map((word) => (/^[^ "'\\]+$/.test(word) ? word : JSON.stringify(word))).join(" ");
+}
+
+export interface Request {
+  /** The command's full name. It is empty if skeinctl will only print help or an error. */
+  readonly name: string;
+  readonly args: readonly string[];
+  readonly flags: FlagSet;
+}
+
+/** Separates a line's arguments from its flags. */
+export function requestOf(line: string, { children = [], sharedFlags = [] }: Command): Request {
+  const commands = children.flatMap((child) => [child, ...(child.children ?? [])]);
+  const flags = new FlagSet([...sharedFlags, ...commands.flatMap((each) => each.flags ?? [])]);
+  try {
+    const [word, ...args] = flags.parse(splitWords(toByteString(line))).map(lossyText);
+    const [only, other] = children.filter(({ name }) => name.startsWith(word));
+    return { name: only && !other ? only.name : "", args, flags };
+  } catch (error) {
+    if (![UsageError, HelpRequest, ToolError].some((type) => error instanceof type)) throw error;
+    return { name: "", args: [], flags };
+  }
+}
+
+/** True if the command runs until Ctrl-C, and reads no input. */
+export function isEndless({ name, args: [first], flags }: Request): boolean {
+  if (name === "lease") return first?.startsWith("k") && !flags.flag("once");
+  return name === "lock" || (name === "watch" && !flags.flag("interactive"));
+}
+
+/** Why a line probably does not mean what skeinctl would do. Quotes make any word acceptable. */
+export function mistakeIn(line: string, { name, args, flags }: Request): Hint | null {
+  if (name === "" || args.length === 0) return null;
+  const unquoted = line.replace(QUOTED_WORD, "").split(/\s+/);
+  if (unquoted.some((word) => /[“”‘「」『』＂＇]|^’|’$/.test(word))) {
+    return hint('Use straight quotes, as in: put color "dark blue"');
+  }
+  if (unquoted.some((word) => /^["']|'$/.test(word) || word.split('"').length % 2 === 0)) {
+    return hint('A quote is not closed, or is inside a word. Example: put color "dark blue"');
+  }
+  if (name === "put" && !flags.flag("ignore-value")) {
+    const text = args.join(" ");
+    const match = ASSIGNMENT.exec(text);
+    const signed = args.find((arg) => /[=＝:：]/.test(arg)) ?? "";
+    const [start, key] = match && unquoted.includes(signed) ? match : [`${args[0]} `, args[0]];
+    if (args.length === 2 && start === `${key} `) return null;
+    const value = text.slice(start.length).replace(/^(["'])(.*)\1$/, "$2");
+    const example = joinWords([name, key, value || "blue"]);
+    return hint("Nothing was written. put takes a key and one value: {example}", { example });
+  }
+  if (name === "del" && args.length === 2 && !flags.flag("range")) {
+    return hint("Nothing was deleted. Two keys mean all keys between them. Add --range for that.");
+  }
+  if (!["get", "del", "watch", "lock"].includes(name) || args.length === 1) return null;
+  // An end of "" or "\0" is special, and any other range is empty unless it ascends.
+  const isRange = name !== "lock" && args.length === 2 && (args[0] < args[1] || args[1] <= "\0");
+  const example = joinWords([name, args.join(" ")]);
+  return isRange ? null : hint("Too many words. Quote a name with spaces: {example}", { example });
+}
+
+/** What keeps a command that goes to `targets` from succeeding, if anything does. */
+export function faultOf(targets: readonly string[], members: readonly MemberView[]): Hint | null {
+  const [only, other] = members.filter(({ name }) => targets.includes(name));
+  if (only && !other) {
+    const { name, process, cutFrom, raft } = only;
+    if (process === "frozen") return hint("{name} is frozen. Click it and choose Heal.", { name });
+    if (process !== "running") return hint("{name} is down. Click it and choose Heal.", { name });
+    if (cutFrom.length > 0 && !raft?.hasLeader) {
+      return hint("{name} is cut off. Click it and choose Heal.", { name });
+    }
+  }
+  const voters = members.filter(({ raft }) => raft?.role !== "learner");
+  const working = voters.filter(
+    ({ process, isDiskHung, raft }) => process === "running" && !isDiskHung && raft?.hasLeader,
+  );
+  if (working.length > voters.length / 2) return null;
+  return hint("The cluster has no quorum. Wait for an election, or heal the broken members.");
+}
