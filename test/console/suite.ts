@@ -7,6 +7,7 @@ import { INSIGHT_SCENARIOS } from "./insight-scenarios.ts";
 import { KEY_SCENARIOS } from "./key-scenarios.ts";
 import { EDITOR_SCENARIOS } from "./editor-scenarios.ts";
 import { KUBERNETES_SCENARIOS } from "./kubernetes-scenarios.ts";
+import { OPERATOR_SCENARIOS } from "./operator-scenarios.ts";
 import { UNDO_SCENARIOS } from "./undo-scenarios.ts";
 import { SAFETY_SCENARIOS } from "./safety-scenarios.ts";
 import { TRUTH_SCENARIOS } from "./truth-scenarios.ts";
@@ -35,6 +36,7 @@ const SCENARIOS = [
   ...TRUTH_SCENARIOS,
   ...INSIGHT_SCENARIOS,
   ...SAFETY_SCENARIOS,
+  ...OPERATOR_SCENARIOS,
   ...CLUSTER_SCENARIOS,
 ];
 
@@ -57,6 +59,7 @@ async function firstVisit(world: World): Promise<void> {
   await press(page, "Add user");
   await confirm(page, { Name: "root", Password: PASSWORD });
   await press(page, "Grant role");
+  await page.getByRole("dialog").getByLabel("Role").selectOption("root");
   await confirm(page);
   await press(page, "Enable authentication");
   await confirm(page);

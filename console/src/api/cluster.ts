@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import { hexId } from "../lib/i18n.ts";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import { call, Code, consoleRoute, hasCode, type Header, mapCalls, needsLogin } from "./gateway.ts";
-import { type Server, server } from "./server.ts";
+import { isSkeinctl, type Server, server } from "./server.ts";
 
 export interface Status {
   readonly header: Header;
@@ -65,6 +65,11 @@ async function readStatus(): Promise<void> {
   try {
     const next = await call<Status>("maintenance/status", {}, HEARTBEAT_TIMEOUT_MS);
     if (isOtherHistory(status.peek()?.header ?? next.header, next.header)) location.reload();
+    const hasMoved = (status.peek() ?? next).header.member_id !== next.header.member_id;
+    if (hasMoved && isSkeinctl.peek()) {
+      const { endpoints = [] } = await consoleRoute<Server>("server");
+      server.value = { ...server.peek(), endpoints };
+    }
     status.value = next;
   } catch (error) {
     if (!(error instanceof Error) || !isErrorNamed(error, "PermissionDenied")) throw error;
@@ -104,7 +109,7 @@ export async function skeinCall<T>(path: string, request: object = {}): Promise<
 }
 
 /** An etcd member does not report on the others, so skeinctl connects to each of them. */
-async function endpointStatuses(): Promise<MemberStatus[]> {
+export async function endpointStatuses(): Promise<MemberStatus[]> {
   const { members } = await call<{ members: Member[] }>("cluster/member/list");
   const hosts = await consoleRoute<string[]>("endpoints");
   const statuses = await mapCalls(hosts, (host) =>
@@ -116,7 +121,8 @@ async function endpointStatuses(): Promise<MemberStatus[]> {
       return { member, endpoint: hosts[found]!, reachable: true, status: statuses[found] };
     const isSilent = (host: string, at: number) =>
       statuses[at] === undefined && member.clientURLs?.some((url) => url.endsWith(`//${host}`));
-    return { member, endpoint: hosts.find(isSilent) ?? "" };
+    // With authentication, an etcd learner cannot show skeinctl which cluster it is in.
+    return { member, endpoint: (!member.isLearner && hosts.find(isSilent)) || "" };
   });
 }
 

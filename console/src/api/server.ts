@@ -4,7 +4,7 @@ import type { ExaminedFile } from "../../../src/doctor/diagnosis.ts";
 
 /** A member sets none of the fields. */
 export interface Server {
-  /** `host:port` of each of skeinctl's endpoints. */
+  /** `host:port` of the endpoint that skeinctl uses, or of all given ones if it reaches none. */
   readonly endpoints?: readonly string[];
   /** A random number that tells this run of skeinctl from any later server on its port. */
   readonly instance?: string;

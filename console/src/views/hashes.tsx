@@ -24,6 +24,7 @@ function compare(): void {
     title: t("Compare hashes"),
     body: <p>{t(COST)}</p>,
     action: t("Compare"),
+    isCancellable: true,
     async submit(form) {
       last.value = { hashes: await takeHashes(form.signal), timeMs: Date.now() };
     },

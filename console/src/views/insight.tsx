@@ -9,7 +9,7 @@ import { type ByteString, escaped, unescaped } from "../lib/bytes.ts";
 import { duration, number, size, t, timeOfDay } from "../lib/i18n.ts";
 import { link, param } from "../lib/route.ts";
 import { useQuery } from "../ui/hooks.ts";
-import { Card, KeyLink, List, Loaded, Meter, Page, shortened } from "../ui/parts.tsx";
+import { Card, KeyLink, List, Loaded, Meter, Outdated, Page, shortened } from "../ui/parts.tsx";
 import { scopeOf } from "./access.tsx";
 import { BusiestWriters } from "./space.tsx";
 
@@ -93,6 +93,7 @@ function Largest() {
   const parent = prefix.replace(/[^/]*\/?$/, "");
   const tools = (
     <>
+      {query.data && <Outdated since={Number(query.data.header.revision)} />}
       {prefix !== "" && (
         <a class="button quiet" href={link("insight", { prefix: escaped(parent) })}>
           {t("Up")}

@@ -1,5 +1,7 @@
 import type { ComponentChildren } from "preact";
-import { memberName, type MemberStatus, status } from "../api/cluster.ts";
+import { quoted } from "../../../src/base/terminal/shell.ts";
+import { isConnected, memberName, type MemberStatus, status } from "../api/cluster.ts";
+import { isSkeinctl } from "../api/server.ts";
 import { hexId, size, t } from "../lib/i18n.ts";
 import { Badge, Meter, Table } from "../ui/parts.tsx";
 
@@ -16,9 +18,35 @@ export function isDown(each: MemberStatus): boolean {
   return each.member.name === undefined || (!each.reachable && !isUnasked(each));
 }
 
+/** Why `members` could not commit anything; null if a majority of their voters may be running. */
+export function quorumProblem(members: readonly MemberStatus[]): string | null {
+  const voters = members.filter(({ member }) => !member.isLearner);
+  const running = voters.filter((each) => !isDown(each)).length;
+  if (2 * running > voters.length) return null;
+  return t("The cluster would stop: {running} of {voters} voters would be running.", {
+    running,
+    voters: voters.length,
+  });
+}
+
+/** Says how to reach the other members, if the page was served by one of several. */
+export function ConsoleCommand({ members }: { members: readonly MemberStatus[] }) {
+  if (isSkeinctl.value || members.length < 2) return null;
+  const urls = members.flatMap(({ member }) => member.clientURLs ?? []);
+  return (
+    <>
+      <p>{t("This page can reach only the member that served it. To reach all members, run:")}</p>
+      <pre class="value" tabIndex={0}>
+        skeinctl console --endpoints {quoted(urls.join())}
+      </pre>
+    </>
+  );
+}
+
 function Role(each: MemberStatus) {
   const { member, reachable } = each;
   if (member.name === undefined) return <Badge tone="warn">{t("Not started")}</Badge>;
+  if (!isConnected.value) return <Badge>{t("Unknown")}</Badge>;
   if (isDown(each)) return <Badge tone="bad">{t("Unreachable")}</Badge>;
   if (member.ID === status.value?.leader) return <Badge tone="accent">{t("Leader")}</Badge>;
   if (!reachable) return <Badge>{t("Unknown")}</Badge>;

@@ -1,4 +1,6 @@
+import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import {
+  endpointStatuses,
   type Member,
   memberName,
   type MemberStatus,
@@ -8,15 +10,17 @@ import {
 import { ApiError, call, Code, revision, stream } from "../api/gateway.ts";
 import { isReadOnly, isSkeinctl } from "../api/server.ts";
 import { toArray } from "../lib/bytes.ts";
-import { size, t } from "../lib/i18n.ts";
+import { size, t, type Text } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Card, download, Field, Loaded, Page } from "../ui/parts.tsx";
-import { isDown, isUnasked, MemberTable } from "./members.tsx";
+import { ConsoleCommand, isDown, isUnasked, MemberTable, quorumProblem } from "./members.tsx";
 
 const REFRESH_MS = 2000;
 /** Compaction and defragmentation take as long as the database is large. */
 const NO_TIMEOUT = 0;
+const SKIPPED: Text =
+  "Not defragmented: {names}. Start or promote them, or add their addresses to --endpoints.";
 
 async function perform(path: string, request: object, timeoutMs?: number): Promise<string> {
   await call(path, request, timeoutMs);
@@ -44,11 +48,39 @@ function urlsOf(form: Form): string[] {
     .filter(Boolean);
 }
 
+/** Refuses a change after which the cluster would consist of `members` and have no quorum. */
+function requireQuorum(members: readonly MemberStatus[], remedy: Text): void {
+  const problem = quorumProblem(members);
+  if (problem !== null) throw new Error(`${problem} ${t(remedy)}`);
+}
+
+function without(members: readonly MemberStatus[], id: string): MemberStatus[] {
+  return members.filter(({ member }) => member.ID !== id);
+}
+
+async function removeMember(ID: string): Promise<string> {
+  requireQuorum(without(await memberStatuses(), ID), "Start or add other members first.");
+  return perform("cluster/member/remove", { ID });
+}
+
+async function promoteMember(ID: string): Promise<string> {
+  const promoted = (await memberStatuses()).map((each) =>
+    each.member.ID === ID ? { ...each, member: { ...each.member, isLearner: false } } : each,
+  );
+  requireQuorum(promoted, "Start or add other members first.");
+  return perform("cluster/member/promote", { ID });
+}
+
 function addMember(): void {
   const submit = async (form: Form): Promise<void> => {
     const name = form.text("name");
     const peerURLs = urlsOf(form);
     const request = { peerURLs, isLearner: form.text("learner") !== "" };
+    const members = await memberStatuses();
+    if (members.some(({ member }) => member.name === name))
+      throw new Error(t("A member named {name} already exists.", { name }));
+    const grown = [...members, { member: { ID: "", ...request } }];
+    requireQuorum(grown, "Add it as a learner, and promote it once it runs.");
     const added = await call<{ member: Member; members: Member[] }>("cluster/member/add", request);
     const cluster = added.members.flatMap((each) =>
       each.peerURLs!.map(
@@ -71,7 +103,7 @@ function addMember(): void {
   const body = (
     <>
       <Field label={t("Name")}>
-        <input name="name" required />
+        <input name="name" required pattern="[^\s,=]+" />
       </Field>
       {urlsField()}
       <label>
@@ -93,10 +125,12 @@ async function moveLeader(targetID: string): Promise<string> {
 }
 
 /** A member that is down can only be edited or removed, which is how an operator repairs it. */
-function MemberActions(each: MemberStatus) {
+function MemberActions({ each, all }: { each: MemberStatus; all: readonly MemberStatus[] }) {
   const { member } = each;
   const { ID } = member;
   const name = memberName(member);
+  const cutOff = [...without(all, ID), { member }];
+  const isNeeded = all.length > 1 && !isDown(each) && quorumProblem(cutOff) !== null;
   const ask = (action: string, options: Omit<Parameters<typeof openDialog>[0], "title">) => (
     <button
       disabled={isReadOnly.value}
@@ -119,16 +153,17 @@ function MemberActions(each: MemberStatus) {
         member.isLearner &&
         ask(t("Promote"), {
           body: <p>{t("The member will vote, and count for the quorum.")}</p>,
-          submit: () => perform("cluster/member/promote", { ID }),
+          submit: () => promoteMember(ID),
         })}
       {ask(t("Edit"), {
+        ...(isNeeded && { loss: t("A wrong URL can cost the cluster its quorum.") }),
         body: urlsField(member.peerURLs),
         submit: (form) => perform("cluster/member/update", { ID, peerURLs: urlsOf(form) }),
       })}
       {ask(t("Remove"), {
         loss: t("The member stops, and its data directory can never join this cluster again."),
         confirmation: name,
-        submit: () => perform("cluster/member/remove", { ID }),
+        submit: () => removeMember(ID),
       })}
     </>
   );
@@ -155,20 +190,45 @@ function compact(): void {
   });
 }
 
-function defragment(): void {
-  const note = t(
-    "No data is lost. The member needs disk space for a second copy of its data meanwhile.",
-  );
-  openDialog({
-    title: t("Defragment"),
-    body: (
+/** One member at a time, and the leader last. An error stops it, since that member may be busy. */
+async function defragmentAll(form: Form): Promise<string> {
+  const isLeader = ({ member }: MemberStatus) => Number(member.ID === status.peek()?.leader);
+  const members = (await endpointStatuses()).sort((a, b) => isLeader(a) - isLeader(b));
+  const skipped: string[] = [];
+  for (const { member, reachable, endpoint } of members) {
+    const name = memberName(member);
+    form.progress(t("Defragmenting {name}…", { name }));
+    try {
+      if (reachable) await call("maintenance/defragment", {}, NO_TIMEOUT, endpoint);
+      else skipped.push(name);
+    } catch (error) {
+      if (!isErrorNamed(error as Error, "NotSupportedForLearner")) throw error;
+      skipped.push(name);
+    }
+  }
+  form.progress("");
+  if (skipped.length === 0) return t("Done");
+  throw new Error(t(SKIPPED, { names: skipped.join(", ") }));
+}
+
+function defragment(members: readonly MemberStatus[]): void {
+  const body = (
+    <>
       <p>
-        {note} {isSkeinctl.peek() && t("An etcd member serves no requests until it has finished.")}
+        {t("No data is lost. The member needs disk space for a second copy of its data meanwhile.")}
       </p>
-    ),
-    action: t("Defragment"),
-    submit: () => perform("maintenance/defragment", {}, NO_TIMEOUT),
-  });
+      {isSkeinctl.peek() && (
+        <p>
+          {t("The members are defragmented one at a time.")}{" "}
+          {t("An etcd member serves no requests until it has finished.")}
+        </p>
+      )}
+      <ConsoleCommand members={members} />
+    </>
+  );
+  const defragmentOwn = () => perform("maintenance/defragment", {}, NO_TIMEOUT);
+  const submit = isSkeinctl.peek() ? defragmentAll : defragmentOwn;
+  openDialog({ title: t("Defragment"), body, action: t("Defragment"), submit });
 }
 
 /** The last message of a snapshot has only its SHA-256. */
@@ -191,27 +251,13 @@ async function saveSnapshot(form: Form): Promise<string> {
 
 function snapshot(): void {
   const body = <p>{t("The file contains all keys, values and password hashes. Keep it safe.")}</p>;
-  openDialog({ title: t("Download snapshot"), body, action: t("Download"), submit: saveSnapshot });
-}
-
-/** Links to the consoles of the other members. Their URLs are data, so only HTTP is linked. */
-function OtherConsoles({ members }: { members: readonly MemberStatus[] }) {
-  const links = members
-    .filter((each) => !isDown(each))
-    .flatMap(({ member }) => {
-      const url = member.clientURLs?.find((each) => /^https?:\/\//.test(each));
-      if (url === undefined || member.ID === status.value?.header.member_id) return [];
-      return [
-        <a href={`${url}/console/#/operations`} target="_blank">
-          {memberName(member)}
-        </a>,
-      ];
-    });
-  return links.length === 0 || isSkeinctl.value ? null : (
-    <p class="tools muted">
-      {t("Other members:")} {links}
-    </p>
-  );
+  openDialog({
+    title: t("Download snapshot"),
+    body,
+    action: t("Download"),
+    submit: saveSnapshot,
+    isCancellable: true,
+  });
 }
 
 export function Operations() {
@@ -230,7 +276,10 @@ export function Operations() {
       >
         <Loaded query={query}>
           {(members) => (
-            <MemberTable members={members} actions={(each) => <MemberActions {...each} />} />
+            <MemberTable
+              members={members}
+              actions={(each) => <MemberActions each={each} all={members} />}
+            />
           )}
         </Loaded>
       </Card>
@@ -247,8 +296,7 @@ export function Operations() {
               free,
             })}
           </p>
-          <OtherConsoles members={query.data ?? []} />
-          <button disabled={isReadOnly.value} onClick={defragment}>
+          <button disabled={isReadOnly.value} onClick={() => defragment(query.data ?? [])}>
             {t("Defragment")}
           </button>
         </Card>

@@ -25,7 +25,7 @@ import { Badge, Card, Loaded, Notice, Page, Unavailable } from "../ui/parts.tsx"
 import { Charts } from "./activity.tsx";
 import { Findings, type FindingsProps, NoSpaceRemedy, NotChecked } from "./findings.tsx";
 import { HashComparison, withHashes } from "./hashes.tsx";
-import { isUnasked, MemberTable } from "./members.tsx";
+import { ConsoleCommand, isUnasked, MemberTable } from "./members.tsx";
 import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
 import { SpacePicture, useSpace } from "./space.tsx";
 
@@ -37,15 +37,16 @@ const BACKUP_REFRESH_MS = 10_000;
 const CORRUPT_REMEDY: Text =
   "Its data differs from the others'. Remove it, add it again without data, then disarm.";
 
+/** The members that have one alarm. Writes fail until it is disarmed on all of them. */
 function Alarm(props: {
-  memberID: string;
+  memberIds: readonly string[];
   alarm: string;
   member: string;
   doctor: FindingsProps | undefined;
 }) {
-  const { memberID, alarm, member, doctor } = props;
+  const { memberIds, alarm, member, doctor } = props;
   // CORRUPT without a member has another remedy, which a refusal or a finding gives.
-  const isOfCluster = ["0", status.value?.header.cluster_id].includes(memberID);
+  const isOfCluster = ["0", status.value?.header.cluster_id].includes(memberIds[0]);
   if (alarm === "CORRUPT" && isOfCluster) return null;
   const disarm = (): void =>
     openDialog({
@@ -53,7 +54,8 @@ function Alarm(props: {
       loss: t("The cluster will accept writes again. Remove the cause first."),
       action: t("Disarm alarm"),
       submit: async () => {
-        await call("maintenance/alarm", { action: "DEACTIVATE", memberID, alarm });
+        for (const memberID of memberIds)
+          await call("maintenance/alarm", { action: "DEACTIVATE", memberID, alarm });
       },
     });
   return (
@@ -73,6 +75,18 @@ function Alarm(props: {
       </div>
     </Notice>
   );
+}
+
+/** One notice for NOSPACE. Each corrupt member is repaired, and so disarmed, on its own. */
+function Alarms(props: { nameOf: (id: string) => string; doctor: FindingsProps | undefined }) {
+  const groups = Map.groupBy(alarmsOf(status.value!), (each) =>
+    each.alarm === "NOSPACE" ? each.alarm : each,
+  );
+  return [...groups.values()].map((same) => {
+    const ids = same.map(({ memberID }) => memberID);
+    const names = ids.map(props.nameOf).sort().join(", ");
+    return <Alarm alarm={same[0]!.alarm} memberIds={ids} member={names} doctor={props.doctor} />;
+  });
 }
 
 /** One notice for each reason, which names all the members that have it. */
@@ -190,7 +204,7 @@ export function Overview() {
   const known = examined.error ? undefined : examined.data;
   const space = useSpace(known?.facts);
   const doctor = known && { ...known, diagnosis: diagnose(withHashes(known.facts), space.result) };
-  const spare = (known && failuresTolerated(known.facts)) ?? null;
+  const spare = known && isConnected.value ? failuresTolerated(known.facts) : null;
   const tolerance = spare === null ? "" : ` · ${t("can take {spare|failure|failures}", { spare })}`;
   const { federation, shards = null } = cluster.data ?? {};
   const members = (cluster.data?.members ?? []).map((each) => withHearsay(each, known?.facts));
@@ -213,9 +227,7 @@ export function Overview() {
   return (
     <Page title={t("Overview")} hint={hint + tolerance} tools={health}>
       {shards && <ShardNotice status={shards} />}
-      {alarmsOf(own).map((alarm) => (
-        <Alarm {...alarm} member={nameOf(alarm.memberID)} doctor={doctor} />
-      ))}
+      <Alarms nameOf={nameOf} doctor={doctor} />
       <Refusals members={members} />
       {backup && Date.now() > backup.lateAfterMs && (
         <Notice tone="warn" title={t("The backup to {target} is late", { target: backup.target })}>
@@ -237,6 +249,7 @@ export function Overview() {
       </dl>
       <Card>
         <Loaded query={cluster}>{() => <MemberTable members={members} />}</Loaded>
+        {!isConnected.value && <ConsoleCommand members={members} />}
         {known && <HashComparison facts={known.facts} />}
       </Card>
       {shards && <ShardMap status={shards} />}

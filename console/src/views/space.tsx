@@ -11,27 +11,35 @@ import { totalBytes } from "../../../src/doctor/space/usage.ts";
 import type { Writer } from "../../../src/doctor/space/writers.ts";
 import { readableParts, readableRanges } from "../api/auth.ts";
 import { SOURCE } from "../api/doctor.ts";
+import { revision } from "../api/gateway.ts";
 import { escaped } from "../lib/bytes.ts";
 import { number, size, t, timeOfDay } from "../lib/i18n.ts";
 import { link } from "../lib/route.ts";
-import { Card, KeyLink, List, Meter, shortened } from "../ui/parts.tsx";
+import { Card, KeyLink, List, Meter, Outdated, shortened } from "../ui/parts.tsx";
 
 /** A larger database is read only on request. */
 const AUTOMATIC_BYTES_MAX = 256 * 2 ** 20;
 /** A measurement is out of date once the database has changed by this share and these bytes. */
 const CHANGE = { share: 0.25, bytes: 2 ** 20 } as const;
-/** A visit of the overview measures again if the last measurement is older. */
-const FRESH_MS = 60_000;
+/** After a change, a survey is repeated once the member has rested this many times as long. */
+const REST_FACTOR = 20;
 const LABELS = { live: "Live keys", history: "History", other: "Other", free: "Free" } as const;
 
 type Parts = ReturnType<typeof partsOf>;
 
 /** It outlives the view, so that moving between views does not read all keys again. */
-const last = signal<{ result: Space | string; inUseBytes: number; timeMs: number } | null>(null);
+const last = signal<{
+  result: Space | string;
+  inUseBytes: number;
+  revision: number;
+  timeMs: number;
+  dueMs: number;
+} | null>(null);
 /** The share of the keys that are read; null unless a survey runs. */
 const progress = signal<number | null>(null);
 
 async function survey(inUseBytes: number, stop: AbortSignal): Promise<void> {
+  const start = { revision: revision.peek(), timeMs: Date.now() };
   progress.value = 0;
   const onProgress = (keys: number, total: number): void => {
     stop.throwIfAborted();
@@ -41,7 +49,8 @@ async function survey(inUseBytes: number, stop: AbortSignal): Promise<void> {
     .then((allowed) => readableParts(ALL_KEYS, allowed))
     .then((ranges) => surveySpace(SOURCE, { ranges, inUseBytes, maySample: true, onProgress }))
     .catch((error: Error) => error.message);
-  if (!stop.aborted) last.value = { result, inUseBytes, timeMs: Date.now() };
+  const dueMs = Date.now() + REST_FACTOR * (Date.now() - start.timeMs);
+  if (!stop.aborted) last.value = { ...start, result, inUseBytes, dueMs };
   progress.value = null;
 }
 
@@ -53,8 +62,8 @@ export interface Measurement {
 
 /** Measures a small database by itself. Leaving the view ends a survey. */
 export function useSpace(facts: Facts | undefined): Measurement {
-  const [visit] = useState(() => ({ stop: new AbortController(), timeMs: Date.now() }));
-  useEffect(() => () => visit.stop.abort(), []);
+  const [stop] = useState(() => new AbortController());
+  useEffect(() => () => stop.abort(), []);
   const inUseBytes = facts === undefined ? Infinity : storedBytesMax(facts);
   const known = last.value;
   const isCurrent =
@@ -62,10 +71,11 @@ export function useSpace(facts: Facts | undefined): Measurement {
     Math.abs(inUseBytes - known.inUseBytes) <
       Math.max(CHANGE.bytes, CHANGE.share * known.inUseBytes);
   const measure = (): void => {
-    if (progress.peek() === null) void survey(inUseBytes, visit.stop.signal);
+    if (progress.peek() === null) void survey(inUseBytes, stop.signal);
   };
   useEffect(() => {
-    const isDue = !isCurrent || known.timeMs < visit.timeMs - FRESH_MS;
+    const isSame = known?.revision === revision.peek() && known.inUseBytes === inUseBytes;
+    const isDue = !isCurrent || (!isSame && Date.now() >= known.dueMs);
     if (isDue && inUseBytes <= AUTOMATIC_BYTES_MAX) measure();
   }, [facts]);
   return { result: isCurrent ? known.result : t("not measured yet"), measure };
@@ -194,6 +204,7 @@ export function SpacePicture({ facts, result, measure }: Measurement & { facts: 
       {quotaBytes > 0 && (
         <span class="muted">{t("{percent}% of the quota of {quota}", quota)}</span>
       )}
+      {space && <Outdated since={space.coverage.revision} />}
       <MeasureButton measure={measure} />
     </>
   );

@@ -25,7 +25,7 @@ import {
 const EVENTS_MAX = 200;
 const PREVIEW_BYTES = 160;
 
-/** The newest events of a prefix. After a pause or a lost connection, it resumes without a gap. */
+/** The newest events of a prefix. After a lost connection, it resumes without a gap. */
 class Feed {
   /** Newest first. */
   events: {
@@ -105,9 +105,8 @@ function previewOf(key: ByteString, value: ByteString) {
 }
 
 function Events({ events, error }: Pick<Feed, "events" | "error">) {
-  const keepsEvents = events.length > 0 && hasCode(error, Code.network);
-  if (error !== null && !keepsEvents) return <Unavailable error={error} />;
   if (events.length === 0) {
+    if (error !== null) return null;
     return (
       <Empty icon="watch" title={t("Waiting for events")}>
         {t("Changes of keys appear here as they happen.")}
@@ -138,15 +137,18 @@ function Events({ events, error }: Pick<Feed, "events" | "error">) {
 export function Watch() {
   const prefix = unescaped(param("prefix"));
   const feed = useMemo(() => new Feed(prefix), [prefix]);
-  const [isPaused, setPaused] = useState(false);
-  const isLive = useWatch(feed, isPaused) && feed.isLive;
+  // A pause only freezes the table. A watch that ended could not resume past a compaction.
+  const [frozen, setFrozen] = useState<Pick<Feed, "events"> & { feed: Feed }>();
+  const isPaused = frozen?.feed === feed;
+  const isLive = useWatch(feed) && feed.isLive && !isPaused;
+  const toggle = () => setFrozen(isPaused ? undefined : { feed, events: feed.events });
   const tools = (
     <>
       <Badge tone={isLive ? "good" : "plain"}>
         {isLive ? t("Live") : isPaused ? t("Paused") : t("Not connected")}
       </Badge>
       <Search name="prefix" label={t("Search by prefix")} />
-      <button onClick={() => setPaused(!isPaused)}>{isPaused ? t("Resume") : t("Pause")}</button>
+      <button onClick={toggle}>{isPaused ? t("Resume") : t("Pause")}</button>
     </>
   );
   const hint = t("{count|event|events} so far. The newest {max} are kept.", {
@@ -156,10 +158,13 @@ export function Watch() {
   return (
     <Page title={t("Watch")} hint={hint} tools={tools}>
       {feed.hasGap && (
-        <Notice tone="warn" title={t("Some events were compacted before they could be shown")} />
+        <Notice tone="warn" title={t("Some events may be missing")}>
+          {t("The watch was interrupted, and the history since its last event has been compacted.")}
+        </Notice>
       )}
       <Card>
-        <Events events={feed.events} error={feed.error} />
+        {feed.error && <Unavailable error={feed.error} />}
+        <Events events={isPaused ? frozen.events : feed.events} error={feed.error} />
       </Card>
     </Page>
   );

@@ -175,7 +175,7 @@ export class Channel {
     const { hasBackpressure } = how;
     const call = connection.start(
       { path, extraFields, message, isOpen, hasBackpressure, maxReceiveBytes },
-      pool.guard?.observe(method, handler) ?? handler,
+      pool.guard?.observe?.(method, handler) ?? handler,
     );
     if (call === null) return null;
     call.endpoint = connection.endpoint.text;

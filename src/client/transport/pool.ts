@@ -50,6 +50,9 @@ export interface PoolOptions {
   readonly onEvent?: (event: ConnectionEvent) => void;
 }
 
+/** Decides which connections may carry a call. */
+type Guard = Pick<HistoryGuard, "add" | "remove" | "allows"> & Partial<HistoryGuard>;
+
 /** One endpoint, with its connection or its reconnect timer. */
 interface Slot {
   readonly endpoint: Endpoint;
@@ -132,7 +135,7 @@ export class Pool {
    * Null without the option `clusters`. It must be set before a connection is ready. With a guard,
    * `pick` and `whenReady` need their `method`.
    */
-  guard: HistoryGuard | null = null;
+  guard: Guard | null = null;
   /** The `Watchdog`, without which no connection is ever set aside. */
   watchdog: { wake(): void; close(): void } | null = null;
   /** The `ShardRouter`. Null if routing is turned off, and always with a `guard`. */

@@ -136,9 +136,13 @@ export class Examiner implements Disposable {
     for (const client of this.#clients.values()) client.close();
   }
 
-  /** Takes at least a second. Rejects with EtcdError only for a refused login or a proxy. */
-  async examine(): Promise<Facts> {
-    const given = await Promise.all(this.#given.map(({ text }) => this.#look(text)));
+  /**
+   * Takes at least a second. `fallback` is a member's endpoint, in case the given ones are down.
+   * Rejects with EtcdError only for a refused login or a proxy.
+   */
+  async examine(fallback?: Endpoint): Promise<Facts> {
+    const endpoints = new Set([...this.#given, ...(fallback ? [fallback] : [])].map((e) => e.text));
+    const given = await Promise.all([...endpoints].map((text) => this.#look(text)));
     const list = await this.#memberList(given);
     const hasList = !(list instanceof EtcdError);
     if (!hasList && LOGIN_ERRORS.includes(list.code)) throw list;

@@ -9,6 +9,7 @@ import { Pool, type PoolOptions } from "../../client/transport/pool.ts";
 import { ACTIVITY_PATH } from "../../edge/http/console.ts";
 import type { HttpReply } from "../../platform/http.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
+import * as pb from "../../proto/gen/etcdserverpb.ts";
 import type { Handler } from "../../rpc/call.ts";
 import { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
@@ -20,7 +21,8 @@ import { unaryHandler } from "../grpc-proxy/handlers.ts";
 import { memberMetrics } from "../grpc-proxy/member-metrics.ts";
 import type { Login } from "../grpc-proxy/own-calls.ts";
 import { GrpcProxy } from "../grpc-proxy/proxy.ts";
-import { Upstream } from "../grpc-proxy/upstream.ts";
+import { type Reply, Upstream } from "../grpc-proxy/upstream.ts";
+import { SameClusterGuard, type Trusted } from "./same-cluster.ts";
 
 /**
  * An etcd member does not pass these on to other members. So the page may choose the endpoint, by
@@ -29,11 +31,14 @@ import { Upstream } from "../grpc-proxy/upstream.ts";
 const PER_MEMBER: readonly MethodPath[] = [
   "etcdserverpb.Maintenance/Status",
   "etcdserverpb.Maintenance/HashKV",
+  "etcdserverpb.Maintenance/Defragment",
   "etcdserverpb.Maintenance/MoveLeader",
 ];
 
 /** A member that is down delays the first list of members by this long. */
 const CONNECT_WAIT_MS = 2000;
+/** Without a member list in this time, the known endpoints stay. */
+const LIST_TIMEOUT_MS = 2000;
 
 /** A connection to one endpoint, and the handlers of `PER_MEMBER` that use it. */
 interface Choice {
@@ -66,14 +71,16 @@ export class ClusterAccess {
   readonly #options: ClusterAccessOptions;
   /** By the names of `nameOf`. */
   readonly #choices = new Map<string, Choice>();
-  readonly #recorders: ReadonlyMap<Endpoint, ActivityRecorder>;
+  readonly #recorders = new WeakMap<Endpoint, ActivityRecorder>();
+  readonly #trusted: Trusted;
 
   constructor(platform: ProcessPlatform, options: ClusterAccessOptions) {
     const { endpoints } = options;
     this.#platform = platform;
     this.#options = options;
     this.pool = new StickyPool(options);
-    this.#recorders = new Map(endpoints.map((each) => [each, new ActivityRecorder()]));
+    this.#trusted = { given: endpoints, clusterId: null };
+    this.pool.guard = new SameClusterGuard(this.pool, this.#trusted);
     this.dispatcher = new Dispatcher(platform);
     this.proxy = new GrpcProxy(platform, this.dispatcher, {
       pool: this.pool,
@@ -110,7 +117,8 @@ export class ClusterAccess {
     if (recorded.status !== 404) return recorded;
     const metrics = await memberMetrics(server, this.#options.tls);
     if (metrics.status !== 200) return metrics;
-    const recorder = this.#recorders.get(endpoint!)!;
+    const recorder = this.#recorders.get(endpoint!) ?? new ActivityRecorder();
+    this.#recorders.set(endpoint!, recorder);
     const nowMs = this.#platform.clock.monotonicMs();
     recorder.record(nowMs, () => Buffer.from(metrics.body).toString());
     return jsonReply(200, JSON.stringify(recorder.report(nowMs)));
@@ -127,10 +135,22 @@ export class ClusterAccess {
     return [...this.#choices.keys()];
   }
 
-  /** Makes the members' client URLs the further choices, and gives new ones time to connect. */
-  async setMemberUrls(urls: readonly string[]): Promise<void> {
+  /**
+   * Makes the members' client URLs further choices and targets for failover, and gives new ones
+   * time to connect. The URLs come from the cluster: a page that named one could steal the token.
+   */
+  async discover(token: string | undefined): Promise<void> {
+    const list = await this.#memberList(token);
+    if (list === null) return;
     const { endpoints, connectTimeoutMs } = this.#options;
-    const wanted = [...endpoints, ...dialable(urls, endpoints)];
+    // Single members with default flags all have the same ids, and the same URL on localhost.
+    const urls = list.members.length > 1 ? list.members.flatMap((each) => each.clientURLs) : [];
+    const found = dialable(urls, endpoints).filter(
+      (each) => !endpoints.some((given) => nameOf(given) === nameOf(each)),
+    );
+    const wanted = [...endpoints, ...found];
+    this.#trusted.clusterId = list.header?.clusterId ?? null;
+    this.pool.setEndpoints(wanted);
     for (const [name, { pool }] of this.#choices) {
       if (wanted.some((endpoint) => nameOf(endpoint) === name)) continue;
       pool.close();
@@ -141,11 +161,21 @@ export class ClusterAccess {
     await Promise.race([Promise.all(ready), sleep(Math.min(connectTimeoutMs, CONNECT_WAIT_MS))]);
   }
 
+  /** Null if the cluster refuses the call, or does not answer. */
+  async #memberList(token: string | undefined): Promise<pb.MemberListResponse | null> {
+    const { promise, resolve } = Promise.withResolvers<Reply>();
+    const respond = this.proxy.upstream.responder("etcdserverpb.Cluster/MemberList");
+    const cancel = respond(new Uint8Array(), { token, needsLeader: false }, resolve);
+    const reply = await Promise.race([promise, sleep(LIST_TIMEOUT_MS)]).finally(cancel);
+    return reply instanceof Uint8Array ? pb.decodeMemberListResponse(reply, 0, reply.length) : null;
+  }
+
   /** Returns the new pool; null if the endpoint is known. */
   #addChoice(endpoint: Endpoint): Pool | null {
     if (this.#choices.has(nameOf(endpoint))) return null;
     const { options } = this.proxy.upstream;
     const pool = new Pool({ ...this.#options, endpoints: [endpoint] });
+    pool.guard = new SameClusterGuard(pool, this.#trusted);
     const handlers = PER_MEMBER.map((path) => {
       const respond = new Upstream({ ...options, pool }).responder(path);
       return [path, unaryHandler(this.dispatcher.calls, options.responses, respond)] as const;
@@ -161,7 +191,7 @@ export class ClusterAccess {
   /** The proxy would wait for a connection. A person wants to know the cause at once. */
   #connectionError(callId: CallId): WireError | null {
     const pool = this.#choiceOf(callId)?.pool ?? this.pool;
-    if (pool.isConnectedFor()) return null;
+    if (pool.pick() !== null) return null;
     const message = `skeinctl console cannot reach ${pool.connectionErrors() || pool.names}`;
     return { code: Code.unavailable, message };
   }

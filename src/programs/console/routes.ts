@@ -28,8 +28,8 @@ const LOGIN_PATH = `${CONSOLE_PATH}login`;
 const FACTS_PATH = `${CONSOLE_PATH}facts`;
 /** The endpoints that the page may choose: the given ones, and those of the other members. */
 const ENDPOINTS_PATH = `${CONSOLE_PATH}endpoints`;
-/** Without a member list in this time, the page gets the endpoints that are already known. */
-const LIST_TIMEOUT_MS = 2000;
+const HEARTBEAT_PATH = "/v3/maintenance/status";
+const DISCOVER_EVERY_MS = 10_000;
 
 function nullIfFailed(error: unknown): null {
   if (error instanceof EtcdError) return null;
@@ -67,6 +67,7 @@ export class ConsoleRoutes {
   /** The page checks it before each request, because another user may take the port later. */
   readonly #instance = randomUUID();
   #token: string | undefined;
+  #discovery: { token?: string | undefined; dueMs: number } = { dueMs: -Infinity };
   /** All tabs share the examination that is running. */
   #examining: Promise<Facts | null> | null = null;
 
@@ -95,6 +96,7 @@ export class ConsoleRoutes {
     const headers = new Map(request.headers);
     // The page has a token of its own if the user has logged in there.
     if (this.#token && !headers.has("authorization")) headers.set("authorization", this.#token);
+    if (request.target === HEARTBEAT_PATH) this.#discoverIfDue(headers.get("authorization"));
     return this.#gateway.handle(request.target, { ...request, headers }, response, []);
   };
 
@@ -102,7 +104,7 @@ export class ConsoleRoutes {
     const { request } = exchange;
     const { findTime } = this.#options;
     const { target, method } = request;
-    const { cluster, endpoints, user, isReadOnly, snapshot } = this.#options;
+    const { cluster, user, isReadOnly, snapshot } = this.#options;
     if (target === LOGIN_PATH && method === "POST") return this.#loginReply();
     if (target === ACTIVITY_PATH && snapshot === undefined) return cluster.activity();
     if (target === TIME_PATH && findTime) return timeReply(exchange, findTime);
@@ -111,6 +113,8 @@ export class ConsoleRoutes {
       return this.#endpointsReply(request.headers.get("authorization"));
     if (target === SERVER_PATH) {
       const hasTimes = findTime && true;
+      const current = cluster.pool.pick()?.endpoint.authority;
+      const endpoints = current === undefined ? this.#options.endpoints : [current];
       const server = { endpoints, hasTimes, user, isReadOnly, snapshot, instance: this.#instance };
       return jsonReply(200, JSON.stringify(server));
     }
@@ -119,23 +123,28 @@ export class ConsoleRoutes {
   };
 
   async #factsReply(): Promise<HttpReply> {
-    const { examiner, connection } = this.#options;
+    const { cluster, examiner, connection } = this.#options;
     this.#examining ??= examiner
-      .examine()
+      .examine(cluster.pool.pick()?.endpoint)
       .catch(nullIfFailed)
       .finally(() => (this.#examining = null));
     return jsonReply(200, JSON.stringify({ facts: await this.#examining, connection }));
   }
 
-  /** The URLs come from the cluster. A page that could name one could steal the token. */
   async #endpointsReply(token: string | undefined): Promise<HttpReply> {
-    const { cluster, examiner } = this.#options;
-    const endpoint = cluster.pool.pick()?.endpoint;
-    const request = { serializable: true, timeoutMs: LIST_TIMEOUT_MS, token };
-    const client = endpoint && examiner.client(endpoint.text);
-    const list = await client?.cluster.memberList(request).catch(nullIfFailed);
-    if (list) await cluster.setMemberUrls(list.members.flatMap(({ clientURLs }) => clientURLs));
+    const { cluster } = this.#options;
+    await cluster.discover(token ?? this.#token);
     return jsonReply(200, JSON.stringify(cluster.choices));
+  }
+
+  /** The page's heartbeat keeps the members known, since only the page may have a login. */
+  #discoverIfDue(token: string | undefined): void {
+    const { cluster, platform, snapshot } = this.#options;
+    const nowMs = platform.clock.monotonicMs();
+    const isDue = token !== this.#discovery.token || nowMs >= this.#discovery.dueMs;
+    if (!isDue || snapshot !== undefined) return;
+    this.#discovery = { token, dueMs: nowMs + DISCOVER_EVERY_MS };
+    void cluster.discover(token);
   }
 
   async #loginReply(): Promise<HttpReply> {
