@@ -63,10 +63,7 @@ function Login() {
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();
     const data = new FormData(event.target as HTMLFormElement);
-    action.run(async () => {
-      await logIn(data.get("user") as string, data.get("password") as string);
-      needsLogin.value = false;
-    });
+    action.run(() => logIn(data.get("user") as string, data.get("password") as string));
   };
   return (
     <main class="login">
@@ -189,7 +186,7 @@ function Content() {
 
 function App() {
   const isLoggedOut = needsLogin.value;
-  // An unsaved edit outlasts the end of a session, behind the login form.
+  // An unsaved edit outlasts the end of a session, behind the login form, for the same user.
   const shell = (!isLoggedOut || hasUnfinishedWork()) && (
     <div class="shell" hidden={isLoggedOut}>
       <Sidebar />

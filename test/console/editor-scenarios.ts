@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
+import { GUARD_SCENARIOS } from "./guard-scenarios.ts";
 import { lookTwice } from "./undo-scenarios.ts";
 import {
+  base64,
   confirm,
   eventually,
+  go,
   logIn,
   PASSWORD,
   press,
@@ -89,7 +92,12 @@ async function search(world: World): Promise<void> {
   await page.getByLabel("In values too").check();
   await press(page, "find/z");
   await see(page, "a needle in a value");
+  await world.call("kv/deleterange", { key: base64("find/z") });
+  await see(page, "May be out of date");
   await lookTwice(world, page, "search");
+  await press(page, "Refresh");
+  await see(page, "1 match in 251 keys");
+  await world.put("find/z", "v");
 
   const held = Promise.withResolvers<void>();
   await page.route("**/kv/range", (route) => held.promise.then(() => route.continue()));
@@ -103,8 +111,30 @@ async function search(world: World): Promise<void> {
   await see(page, "250 matches in 252 keys");
 }
 
+async function reveal(world: World, isFull: boolean): Promise<void> {
+  const key = (await world.manyKeys(isFull)).at(isFull ? 20_000 : -100)!;
+  const page = await world.open("keys?find=many/000700");
+  const seeRow = (name: string) =>
+    eventually(async () => {
+      const row = page.getByRole("treeitem", { selected: true });
+      assert.equal(await row.textContent(), name);
+      const box = (await row.boundingBox())!;
+      const tree = (await page.getByRole("tree").boundingBox())!;
+      assert.ok(box.y >= tree.y && box.y + box.height <= tree.y + tree.height, "it is in view");
+    });
+  await press(page, "many/000700");
+  await page.getByLabel("Find any part").fill("");
+  await seeRow("000700");
+  await go(page, `keys?key=${key}`);
+  await page.reload();
+  await seeRow(key.slice("many/".length));
+  await world.look(page, "revealed");
+}
+
 export const EDITOR_SCENARIOS: readonly Scenario[] = [
+  ...GUARD_SCENARIOS,
   { name: "the editor warns of broken values and unsaved changes", isPortable: true, run: editor },
   { name: "the editor outlasts the end of a session", run: endedSession },
   { name: "search in keys and values", isPortable: true, run: search },
+  { name: "the tree reveals the open key", run: reveal },
 ];

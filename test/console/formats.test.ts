@@ -1,7 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../src/base/testing/fast-check.ts";
-import { escaped, fromHex, fromText, toHex, unescaped } from "../../console/src/lib/bytes.ts";
+import {
+  displayed,
+  escaped,
+  fromHex,
+  fromText,
+  toHex,
+  unescaped,
+} from "../../console/src/lib/bytes.ts";
 import { indentJson } from "../../console/src/lib/formats.ts";
 import { increase, parseMetrics, quantile } from "../../src/base/metrics/scrape.ts";
 import { formatted, problemOf, syntaxOf } from "../../console/src/keys/syntax.ts";
@@ -18,6 +25,13 @@ test("any bytes survive being shown and typed in again", async () => {
     fc.property(bytes, (any) => unescaped(escaped(any)) === any && fromHex(toHex(any)) === any),
   );
   assert.equal(escaped(`${fromText("键\u202e")}\xff\\`), String.raw`键\xe2\x80\xae\xff\\`);
+});
+
+test("a backslash is shown doubled only where the name could be taken for another", () => {
+  const path = String.raw`C:\xampp\x64\php`;
+  assert.equal(displayed(path), path);
+  assert.equal(displayed("a\xff"), String.raw`a\xff`);
+  assert.equal(displayed(String.raw`a\xff`), String.raw`a\\xff`);
 });
 
 test("JSON is indented like JSON.stringify, and keeps large numbers also as YAML", async () => {

@@ -98,6 +98,7 @@ async function createAndDelete(world: World): Promise<void> {
   await world.look(page, "kubernetes");
   await press(page, "New key");
   await page.getByLabel("Key", { exact: true }).and(page.locator(":focus")).fill("made/a\\xff");
+  await page.getByLabel("as a byte").check();
   await press(page, "Hex");
   await page.getByLabel("Value", { exact: true }).fill("00 fe");
   await press(page, "Save");

@@ -37,7 +37,7 @@ async function undoPrefix(world: World): Promise<void> {
   await press(page, "Deleted keys");
   await see(page, "154 deletions found");
   await lookTwice(world, page, "deleted-keys");
-  await press(page, "Undo prefix to before this", "app/raced");
+  await go(page, `keys?prefix=app/&tab=undo&to=${revision}`);
   await see(page, "A live lease holds it");
   await press(page, "Preview with --force");
   await see(page, "152 to create, 1 to update, 1 to delete. Skipping 1 key whose lease is gone.");

@@ -6,6 +6,7 @@ import {
   REPEATED_REQUEST,
   REQUEST_ID_HEADER,
 } from "../../../src/wire/grpc/metadata.ts";
+import { mayLeave, startOver } from "../lib/route.ts";
 import { isSkeinctl, type Server, server } from "./server.ts";
 
 /** The gRPC codes that the console tells apart. `network` means that no response arrived. */
@@ -13,6 +14,7 @@ export const Code = {
   network: -1,
   deadline: 4,
   denied: 7,
+  precondition: 9,
   range: 11,
   unimplemented: 12,
   unavailable: 14,
@@ -59,20 +61,33 @@ export const revision = signal(0);
 /** Only in memory. It renews a token that expired, or that a change of roles made invalid. */
 let password: string | null = null;
 let renewal: Promise<void> | null = null;
+/** Whether the member has answered a call for data. Without a login, authentication was off. */
+let hasRead = false;
+
+/**
+ * The only way to another user. It loads the page again, so that no cache, draft, watch or late
+ * answer of the previous user remains.
+ */
+function changeUser(next: Login | null): void {
+  if (next === null) sessionStorage.removeItem(STORAGE_KEY);
+  else sessionStorage.setItem(STORAGE_KEY, JSON.stringify(next));
+  startOver();
+}
 
 export async function logIn(user: string, secret: string): Promise<void> {
   const request = { name: user, password: secret };
   const response = await post("auth/authenticate", request, AbortSignal.timeout(TIMEOUT_MS), {});
   const { token } = (await response.json()) as { token: string };
+  const previous = currentUser.peek();
+  if (previous === undefined ? hasRead : previous !== user) return changeUser({ user, token });
   password = secret;
   login.value = { user, token };
   sessionStorage.setItem(STORAGE_KEY, JSON.stringify(login.value));
+  needsLogin.value = false;
 }
 
-/** Reloads the page, so that nothing the user has read stays in memory. */
 export function logOut(): void {
-  sessionStorage.removeItem(STORAGE_KEY);
-  location.reload();
+  if (mayLeave()) changeUser(null);
 }
 
 function networkError(): never {
@@ -186,6 +201,8 @@ export function call<T>(
     const signal = timeoutMs === 0 ? null : AbortSignal.timeout(timeoutMs);
     const response = await post(path, request, signal, { ...headers, ...choice });
     const json = (await response.json().catch(networkError)) as T & { header: Header };
+    // Some releases of etcd tell their status to anyone.
+    hasRead ||= path !== "maintenance/status";
     // Another member may be ahead of the one that serves the reads.
     if (endpoint !== undefined) return json;
     revision.value = Math.max(revision.peek(), Number(json.header?.revision ?? 0));
@@ -202,6 +219,7 @@ export function stream<T>(
 ): Promise<void> {
   return withLogin(async (headers) => {
     const response = await post(path, request, signal, headers);
+    hasRead = true;
     const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
     let rest = "";
     try {

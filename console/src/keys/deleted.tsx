@@ -7,10 +7,10 @@ import { isConnected, isVisible } from "../api/cluster.ts";
 import { Code, hasCode } from "../api/gateway.ts";
 import { decodeKv, type Kv } from "../api/kv.ts";
 import { keepWatching, watch, type WatchEvent } from "../api/watch.ts";
-import type { KeyRange } from "../lib/bytes.ts";
+import { covers, type KeyRange, singleKey } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
-import { setParams } from "../lib/route.ts";
 import { KeyLink, Table, Unavailable } from "../ui/parts.tsx";
+import { UndoDeletion } from "./undo.tsx";
 
 /** As many rows as a browser draws without delay. */
 const DELETIONS_MAX = 200;
@@ -69,24 +69,28 @@ export function DeletionCount({ count, since, error }: Deletions) {
 }
 
 export function DeletedKeys({ ranges }: { ranges: readonly KeyRange[] }) {
-  const deletions = useDeletions(ranges);
+  const [chosen, setChosen] = useState<Kv | null>(null);
+  const deletions = useDeletions(chosen === null ? ranges : []);
+  if (chosen !== null) {
+    const keys = ranges.find((each) => covers([each], singleKey(chosen.key)))!;
+    return (
+      <UndoDeletion keys={keys} deletedAt={chosen.modRevision} onClose={() => setChosen(null)} />
+    );
+  }
   return (
     <>
       <DeletionCount {...deletions} />
       {deletions.count > 0 && (
         <Table head={[t("Key"), t("Deleted at revision"), ""]}>
-          {deletions.newest.map(({ key, modRevision }) => (
+          {deletions.newest.map((kv) => (
             <tr>
               <td>
-                <KeyLink name={key} />
+                <KeyLink name={kv.key} />
               </td>
-              <td>{modRevision}</td>
+              <td>{kv.modRevision}</td>
               <td class="right">
-                <button
-                  class="quiet"
-                  onClick={() => setParams({ tab: "undo", to: String(modRevision - 1) })}
-                >
-                  {t("Undo prefix to before this")}
+                <button class="quiet" onClick={() => setChosen(kv)}>
+                  {t("Undo the deletion")}
                 </button>
               </td>
             </tr>

@@ -12,6 +12,7 @@ import { deleteUnchanged, get, type Kv, range } from "../api/kv.ts";
 import { isReadOnly, isSnapshot } from "../api/server.ts";
 import {
   type ByteString,
+  displayed,
   escaped,
   intersect,
   type KeyRange,
@@ -185,7 +186,11 @@ export function KeyDetail({ name }: { name: ByteString }) {
       ) : restored ? (
         <RestoreVersion version={restored} onClose={() => setRestored(null)} />
       ) : deletedAt !== null ? (
-        <UndoDeletion name={name} deletedAt={deletedAt} onClose={() => setDeletedAt(null)} />
+        <UndoDeletion
+          keys={singleKey(name)}
+          deletedAt={deletedAt}
+          onClose={() => setDeletedAt(null)}
+        />
       ) : (
         <Loaded query={query}>{show}</Loaded>
       )}
@@ -207,7 +212,7 @@ function PrefixSummary({ prefix, ranges }: { prefix: ByteString; ranges: readonl
         count,
         prefix: shortened(prefix),
       }),
-      confirmation: escaped(prefix),
+      confirmation: displayed(prefix),
       action: t("Delete"),
       submit: () => remove(prefixRange(prefix), revision),
     });
@@ -269,7 +274,7 @@ export function PrefixDetail({
         />
       </div>
       {tab === "" && <PrefixSummary prefix={prefix} ranges={ranges} />}
-      {tab === "deleted" && <DeletedKeys ranges={ranges} />}
+      {tab === "deleted" && <DeletedKeys key={prefix} ranges={ranges} />}
       {tab === "undo" && <UndoPrefix key={prefix} prefix={prefix} />}
     </>
   );

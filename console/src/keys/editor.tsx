@@ -1,20 +1,13 @@
 /** Loaded on demand, because CodeMirror is larger than the rest of the console. */
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { compareAndSwap, type Conflict, type Kv } from "../api/kv.ts";
-import {
-  type ByteString,
-  escaped,
-  fromHex,
-  fromText,
-  toHex,
-  toPlainText,
-  unescaped,
-} from "../lib/bytes.ts";
+import { type ByteString, fromHex, fromText, toHex, toPlainText } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { mayLeave, useLeaveWarning } from "../lib/route.ts";
 import { openDialog, showToast } from "../ui/dialog.tsx";
 import { focusOnMount, useAction } from "../ui/hooks.ts";
-import { Choice, Failure, Field, Notice } from "../ui/parts.tsx";
+import { NameInput } from "../ui/name-input.tsx";
+import { Choice, Failure, Notice } from "../ui/parts.tsx";
 import { CodeInput } from "./code-input.tsx";
 import { formatted, problemOf, type Syntax, syntaxOf } from "./syntax.ts";
 import { Diff } from "./value.tsx";
@@ -53,7 +46,8 @@ function bytesOf({ mode, text }: Draft): ByteString {
   return bytes;
 }
 
-function ConflictNotice({ current, mine }: Conflict & { mine: ByteString }) {
+function ConflictNotice({ current, draft }: Conflict & { draft: Draft }) {
+  const mine = draft.mode === "hex" ? fromHex(draft.text) : bytesOf(draft);
   return (
     <>
       <Notice tone="warn" title={t("Conflict: nothing was saved")}>
@@ -63,7 +57,7 @@ function ConflictNotice({ current, mine }: Conflict & { mine: ByteString }) {
               revision: String(current.modRevision),
             })}
       </Notice>
-      {current && <Diff ofKey={current.key} before={current.value} after={mine} />}
+      {current && mine !== null && <Diff ofKey={current.key} before={current.value} after={mine} />}
     </>
   );
 }
@@ -154,23 +148,21 @@ function useDraft(edit: Edit, name: string) {
 
 /** Saves with compare-and-swap. */
 export function Editor({ edit, onDone }: EditorOptions) {
-  const [name, setName] = useState(escaped(edit.key));
-  const value = useDraft(edit, name);
+  const [key, setKey] = useState(edit.key);
+  const value = useDraft(edit, key);
   const { draft, syntax } = value;
-  const [conflict, setConflict] = useState<(Conflict & { mine: ByteString }) | null>(null);
+  const [conflict, setConflict] = useState<Conflict | null>(null);
   const [saved, setSaved] = useState<ByteString | null>(null);
   const action = useAction();
-  const isEdited = value.isEdited || name !== escaped(edit.key);
+  const isEdited = value.isEdited || key !== edit.key;
   useLeaveWarning(isEdited && saved === null && t("Discard your unsaved changes?"));
   // After the warning is lifted, because `onDone` may change the address.
   useEffect(() => {
     if (saved !== null) onDone(saved);
   }, [saved]);
   const write = async (base: Kv | null): Promise<void> => {
-    const key = unescaped(name);
-    const mine = bytesOf(draft);
-    const outcome = await compareAndSwap(key, base, mine);
-    if (outcome !== null) return setConflict({ ...outcome, mine });
+    const outcome = await compareAndSwap(key, base, bytesOf(draft));
+    if (outcome !== null) return setConflict(outcome);
     showToast(t("Saved"));
     setSaved(key);
   };
@@ -180,8 +172,8 @@ export function Editor({ edit, onDone }: EditorOptions) {
     const title = t("The value is not valid {syntax}", { syntax: syntax.toUpperCase() });
     openDialog({ title, loss: problem, action: t("Save anyway"), submit: () => write(base) });
   };
-  const rename = (text: string): void => {
-    setName(text);
+  const rename = (name: ByteString): void => {
+    setKey(name);
     setConflict(null);
   };
   return (
@@ -193,18 +185,15 @@ export function Editor({ edit, onDone }: EditorOptions) {
       }}
     >
       {edit.base === null && (
-        <Field label={t("Key")}>
-          <input
-            class="mono"
-            required
-            ref={focusOnMount}
-            value={name}
-            onInput={(e) => rename(e.currentTarget.value)}
-          />
-        </Field>
+        <NameInput
+          label={t("Key")}
+          value={key}
+          onChange={rename}
+          input={{ required: true, ref: focusOnMount }}
+        />
       )}
       <ValueField {...value} />
-      {conflict && <ConflictNotice {...conflict} />}
+      {conflict && <ConflictNotice {...conflict} draft={draft} />}
       <Failure error={action.error} />
       <div class="tools">
         {conflict ? (

@@ -13,12 +13,11 @@ import { importPrefix } from "./transfer.tsx";
 import { type Child, KeyTree } from "./tree-model.ts";
 import { Tree } from "./tree.tsx";
 
-/** A tree in which the folders that lead to `selected` are open. */
-function newTree(prefix: ByteString, allowed: readonly KeyRange[], selected: ByteString): KeyTree {
+function newTree(prefix: ByteString, allowed: readonly KeyRange[], folder: ByteString): KeyTree {
   const tree = new KeyTree(prefix, rangesToRead(prefix, allowed), (keys, more) =>
     range(keys, { ...more, keys_only: true }),
   );
-  for (const { index } of selected.matchAll(/\//g)) tree.open.add(selected.slice(0, index + 1));
+  tree.open.add(folder);
   return tree;
 }
 
@@ -53,7 +52,7 @@ function FindField() {
 
 function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
   const [prefix, key, folder] = ["prefix", "key", "folder"].map((name) => unescaped(param(name)));
-  const tree = useMemo(() => newTree(prefix, allowed, key || folder), [prefix, allowed]);
+  const tree = useMemo(() => newTree(prefix, allowed, folder), [prefix, allowed]);
   const [isCreating, setCreating] = useState(false);
   useEffect(() => setCreating(false), [key, folder]);
   const here = key.slice(0, key.lastIndexOf("/") + 1) || folder || prefix;
@@ -75,7 +74,7 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
       </button>
     </>
   );
-  const isSelected = ({ path, isFolder }: Child) => path === (isFolder ? folder : key);
+  const selected = { path: key || folder, isFolder: key === "" };
   return (
     <Page title={t("Keys")} tools={tools}>
       <div class="split">
@@ -83,7 +82,7 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
           <Search name="prefix" label={t("Search by prefix")} />
           <FindField />
           {param("find") === "" ? (
-            <Tree tree={tree} isSelected={isSelected} onSelect={select} />
+            <Tree tree={tree} selected={selected} onSelect={select} />
           ) : (
             <SearchResults
               ranges={rangesToRead(prefix, allowed)}

@@ -1,9 +1,10 @@
 /** Search in keys and values. The API has no such call, so the browser reads the keys. */
 import { useEffect, useMemo, useState } from "preact/hooks";
+import { revision } from "../api/gateway.ts";
 import type { Kv } from "../api/kv.ts";
 import { type ByteString, type KeyRange } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
-import { shortened, Unavailable } from "../ui/parts.tsx";
+import { Outdated, shortened, Unavailable } from "../ui/parts.tsx";
 import { scan } from "./gateway-store.ts";
 
 /** A search pauses at the first of these limits, to bound its load on the member and the page. */
@@ -28,6 +29,7 @@ async function* scanAll({ ranges, inValues }: SearchOptions): AsyncGenerator<Kv>
 
 class KeySearch {
   readonly matches: ByteString[] = [];
+  readonly startRevision = revision.peek();
   searched = 0;
   state: "running" | "paused" | "complete" | Error = "running";
   readonly #keys: AsyncGenerator<Kv>;
@@ -71,9 +73,10 @@ class KeySearch {
 export function SearchResults(
   props: SearchOptions & { selected: ByteString; onSelect: (key: ByteString) => void },
 ) {
+  const [attempt, setAttempt] = useState(0);
   const search = useMemo(
     () => new KeySearch(props),
-    [props.text, props.inValues, JSON.stringify(props.ranges)],
+    [props.text, props.inValues, JSON.stringify(props.ranges), attempt],
   );
   const [, redraw] = useState("");
   useEffect(() => {
@@ -96,6 +99,10 @@ export function SearchResults(
             ? t("{count|match|matches} in {searched|key|keys}", counts)
             : t("{count|match|matches} in the first {searched|key|keys}", counts)}
         </small>
+        <Outdated since={search.startRevision} />
+        {state !== "running" && (
+          <button onClick={() => setAttempt(attempt + 1)}>{t("Refresh")}</button>
+        )}
         {state === "running" && <button onClick={() => search.pause()}>{t("Stop")}</button>}
         {state === "paused" && <button onClick={() => void search.run()}>{t("Continue")}</button>}
       </div>

@@ -3,11 +3,12 @@ import type { Entry } from "../../../src/key-file/fields.ts";
 import type { ImportResult, ImportTarget, Outcome } from "../../../src/key-file/import.ts";
 import type { KeyFile } from "../../../src/key-file/open.ts";
 import { scanPages } from "../../../src/remote-store/scan.ts";
-import { ApiError, call } from "../api/gateway.ts";
+import { ApiError, call, Code } from "../api/gateway.ts";
 import { decodeKv, type Kv, range, type WireKv } from "../api/kv.ts";
-import { type ByteString, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
+import { type ByteString, displayed, type KeyRange, unescaped } from "../lib/bytes.ts";
 import { number, t, type Text } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
+import { NameInput } from "../ui/name-input.tsx";
 import { download, Field, Table } from "../ui/parts.tsx";
 
 /** Values can be large, and each response must fit in one string. */
@@ -25,23 +26,30 @@ const HEADINGS: Readonly<Record<Outcome, Text>> = {
   unchanged: "Already up to date",
 };
 
-const TARGET: ImportTarget = {
-  async read(keys) {
-    const success = keys.map((key) => ({ request_range: { key: btoa(key) } }));
-    type Result = { responses: { response_range: { kvs?: WireKv[] } }[] };
-    const { responses } = await call<Result>("kv/txn", { success });
-    return responses.map((each) => each.response_range.kvs?.map(decodeKv)[0]);
-  },
-  async write(entries, onlyIfAbsent) {
-    const puts = entries.map(({ key, value }) => ({ key: btoa(key), value: btoa(value) }));
-    const { succeeded = false } = await call<{ succeeded?: boolean }>("kv/txn", {
-      compare: onlyIfAbsent ? puts.map(({ key }) => ({ key, target: "MOD", mod_revision: 0 })) : [],
-      success: puts.map((put) => ({ request_put: put })),
-    });
-    return succeeded;
-  },
-  statusOf: (error) => (error instanceof ApiError ? error.code : undefined),
-};
+/** The cluster as the preview saw it: reads stay at one revision, and newer keys refuse a write. */
+function previewedTarget(): ImportTarget {
+  let revision = 0;
+  return {
+    async read(keys) {
+      const success = keys.map((key) => ({ request_range: { key: btoa(key), revision } }));
+      type Result = { responses: { response_range: { kvs?: WireKv[] } }[] };
+      const { header, responses } = await call<Result>("kv/txn", { success });
+      revision ||= Number(header.revision);
+      return responses.map((each) => each.response_range.kvs?.map(decodeKv)[0]);
+    },
+    async write(entries) {
+      const puts = entries.map(({ key, value }) => ({ key: btoa(key), value: btoa(value) }));
+      const unchanged = { target: "MOD", result: "LESS", mod_revision: revision + 1 };
+      const { succeeded = false } = await call<{ succeeded?: boolean }>("kv/txn", {
+        compare: puts.map(({ key }) => ({ key, ...unchanged })),
+        success: puts.map((put) => ({ request_put: put })),
+      });
+      if (succeeded) return true;
+      throw new ApiError(Code.precondition, t("A key has changed since the preview. Start again."));
+    },
+    statusOf: (error) => (error instanceof ApiError ? error.code : undefined),
+  };
+}
 
 async function* kvsOf(ranges: readonly KeyRange[], revision: number): AsyncGenerator<Kv> {
   for (const keys of ranges) {
@@ -70,7 +78,7 @@ export function exportPrefix(prefix: ByteString, ranges: readonly KeyRange[]): v
   const body = (
     <p>{t("Saves the keys that you may read, at one revision, without history or leases.")}</p>
   );
-  openDialog({ title: t("Export"), body, action: t("Export"), submit });
+  openDialog({ title: t("Export"), body, action: t("Export"), submit, isCancellable: true });
 }
 
 async function chosenFile(form: Form): Promise<KeyFile> {
@@ -108,9 +116,9 @@ function Sample(props: { outcome: Outcome; entries: readonly Entry[]; count: num
       <Table head={[t("Key"), t("Value")]}>
         {entries.map(({ key, value }) => (
           <tr class="mono" style={{ overflowWrap: "anywhere" }}>
-            <td>{escaped(key)}</td>
+            <td>{displayed(key)}</td>
             <td>
-              {escaped(value.slice(0, PREVIEW_VALUE_BYTES))}
+              {displayed(value.slice(0, PREVIEW_VALUE_BYTES))}
               {value.length > PREVIEW_VALUE_BYTES && "…"}
             </td>
           </tr>
@@ -127,11 +135,12 @@ function Sample(props: { outcome: Outcome; entries: readonly Entry[]; count: num
 async function preview(choices: Form): Promise<void> {
   const { importKeys } = await import("../../../src/key-file/import.ts");
   const file = await chosenFile(choices);
+  const target = previewedTarget();
   const samples: Partial<Record<Outcome, Entry[]>> = {};
   const run = (form: Form, isDryRun: boolean): Promise<ImportResult> => {
     let count = 0;
     return importKeys(file, {
-      target: TARGET,
+      target,
       overwrites: choices.text("overwrite") !== "",
       includesLeased: choices.text("leased") !== "",
       isDryRun,
@@ -171,12 +180,12 @@ export function importPrefix(example: ByteString): void {
       <Field label={t("File")}>
         <input type="file" name="file" accept=".jsonl,.json" required />
       </Field>
-      <Field label={t("New prefix (leave empty to keep the keys' names)")}>
-        <input class="mono" name="to" placeholder={escaped(example)} />
-      </Field>
-      <Field label={t("Prefix to replace (leave empty for that of the file)")}>
-        <input class="mono" name="from" />
-      </Field>
+      <NameInput
+        label={t("New prefix (leave empty to keep the keys' names)")}
+        name="to"
+        input={{ placeholder: displayed(example) }}
+      />
+      <NameInput label={t("Prefix to replace (leave empty for that of the file)")} name="from" />
       <label>
         <input type="checkbox" name="overwrite" />{" "}
         {t("Overwrite existing keys, which lose their values and leases")}
@@ -187,5 +196,11 @@ export function importPrefix(example: ByteString): void {
       </label>
     </>
   );
-  openDialog({ title: t("Import"), body, action: t("Preview"), submit: preview });
+  openDialog({
+    title: t("Import"),
+    body,
+    action: t("Preview"),
+    submit: preview,
+    isCancellable: true,
+  });
 }

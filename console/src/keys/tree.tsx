@@ -18,7 +18,7 @@ const NAME_END_CHARACTERS = 8;
 
 interface TreeOptions {
   readonly tree: KeyTree;
-  readonly isSelected: (child: Child) => boolean;
+  readonly selected: Pick<Child, "path" | "isFolder">;
   readonly onSelect: (child: Child) => void;
 }
 
@@ -31,18 +31,45 @@ function inView(rows: readonly Row[], scrollPx: number): { first: number; shown:
   return { first, shown: rows.slice(first, first + count) };
 }
 
+/** The row of `path`, or else the row whose page has to be loaded on the way to it. */
+function rowToward(rows: readonly Row[], path: ByteString): number {
+  return rows.findLastIndex(
+    ({ prefix, from, child }) => path.startsWith(prefix) && (child?.path ?? from) <= path,
+  );
+}
+
 export function Tree(options: TreeOptions) {
-  const { tree } = options;
-  const state = useMemo(() => ({ rows: tree.rows(), scrollPx: 0 }), [tree]);
+  const { tree, selected } = options;
+  // `sought` is the selected path until its row is found, or until the user scrolls.
+  const state = useMemo(
+    () => ({ rows: tree.rows(), scrollPx: 0, sought: "", revealed: { at: 0 } }),
+    [tree],
+  );
   const [, redraw] = useState({});
   const update = (): void => {
     state.rows = tree.rows();
     redraw({});
   };
+  useEffect(() => {
+    const { path, isFolder } = selected;
+    for (const { index } of (isFolder ? path.slice(0, -1) : path).matchAll(/\//g))
+      tree.open.add(path.slice(0, index + 1));
+    state.sought = path;
+    update();
+    query.reload();
+    return () => (state.sought = "");
+  }, [tree, selected.path, selected.isFolder]);
+  const neededRows = (): Row[] => {
+    const { shown } = inView(state.rows, state.scrollPx);
+    const next = state.sought && state.rows[rowToward(state.rows, state.sought)];
+    return next ? [...shown, next] : shown;
+  };
   const query = useQuery(
     async () => {
       const wanted = revision.peek();
-      while (await tree.step(inView(state.rows, state.scrollPx).shown, wanted)) update();
+      while (await tree.step(neededRows(), wanted)) update();
+      if (state.sought !== "") state.revealed = { at: rowToward(state.rows, state.sought) };
+      state.sought = "";
       return true;
     },
     [tree],
@@ -55,6 +82,7 @@ export function Tree(options: TreeOptions) {
   };
   const onScroll = (scrollPx: number): void => {
     state.scrollPx = scrollPx;
+    state.sought = "";
     redraw({});
     query.reload();
   };
@@ -77,6 +105,8 @@ export function Tree(options: TreeOptions) {
 interface RowsOptions extends TreeOptions {
   readonly rows: readonly Row[];
   readonly scrollPx: number;
+  /** A new object for each selection. `at` is -1 if it is outside the tree. */
+  readonly revealed: { readonly at: number };
   readonly toggle: (path: ByteString) => void;
   readonly onScroll: (scrollPx: number) => void;
 }
@@ -93,7 +123,7 @@ function movedTo(key: string, rows: readonly Row[], at: number): number | undefi
 }
 
 function Rows(options: RowsOptions) {
-  const { tree, rows, scrollPx, toggle } = options;
+  const { tree, rows, scrollPx, revealed, toggle } = options;
   const element = useRef<HTMLDivElement>(null);
   const [cursor, setCursor] = useState(0);
   const active = Math.min(cursor, rows.length - 1);
@@ -102,6 +132,9 @@ function Rows(options: RowsOptions) {
     const lowest = (cursor + 2) * ROW_PX - box.clientHeight;
     box.scrollTop = Math.min(cursor * ROW_PX, Math.max(box.scrollTop, lowest));
   }, [cursor]);
+  useEffect(() => {
+    if (revealed.at >= 0) setCursor(revealed.at);
+  }, [revealed]);
   const choose = (at: number): void => {
     const { child } = rows[at]!;
     setCursor(at);
@@ -165,7 +198,9 @@ function TreeRow(
       role="treeitem"
       aria-level={depth + 1}
       aria-expanded={isOpen}
-      aria-selected={child !== null && props.isSelected(child)}
+      aria-selected={
+        child?.path === props.selected.path && child.isFolder === props.selected.isFolder
+      }
       style={{ paddingLeft: `${8 + depth * INDENT_PX}px` }}
       onClick={() => props.choose(props.at)}
     >

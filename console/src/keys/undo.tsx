@@ -3,13 +3,14 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Span, takeBack, writtenSpans } from "../../../src/undo/take-back.ts";
 import { applyUndo, type SkipReason, type UndoResult } from "../../../src/undo/undo-apply.ts";
 import { planUndo, type UndoPlan } from "../../../src/undo/undo-plan.ts";
-import type { Change, Selection, UndoNotes } from "../../../src/undo/undo-types.ts";
+import type { Selection, UndoNotes } from "../../../src/undo/undo-types.ts";
 import { requireSameServer, revision } from "../api/gateway.ts";
 import type { Kv } from "../api/kv.ts";
 import { isReadOnly } from "../api/server.ts";
-import { type ByteString, prefixRange, singleKey } from "../lib/bytes.ts";
+import { type ByteString, type KeyRange, prefixRange, singleKey } from "../lib/bytes.ts";
 import { hexId, t } from "../lib/i18n.ts";
 import { mayLeave, param, setParams, useLeaveWarning } from "../lib/route.ts";
+import { openDialog } from "../ui/dialog.tsx";
 import { useAction, useQuery } from "../ui/hooks.ts";
 import {
   Badge,
@@ -22,12 +23,11 @@ import {
   shortened,
   Unavailable,
 } from "../ui/parts.tsx";
+import { ChangeList, LISTED_MAX } from "./change-list.ts";
 import { STORE } from "./gateway-store.ts";
 import type { UndoTask } from "./undelete.ts";
 import { Diff, Disclosure } from "./value.tsx";
 
-/** A listed change holds two values. `skeinctl undo` lists any number of keys. */
-const LISTED_MAX = 100;
 const LABELS = {
   create: ["good", "Create"],
   update: ["accent", "Update"],
@@ -108,7 +108,8 @@ function Notes({ notes }: { notes: UndoNotes }) {
   );
 }
 
-function Preview({ plan, listed }: { plan: UndoPlan; listed: readonly Change[] }) {
+function Preview({ plan, changes }: { plan: UndoPlan; changes: ChangeList }) {
+  const { listed, omitted } = changes;
   const leaseOf = (kv: Kv | undefined): string => (kv?.lease ? hexId(kv.lease) : "–");
   return (
     <>
@@ -136,7 +137,14 @@ function Preview({ plan, listed }: { plan: UndoPlan; listed: readonly Change[] }
           </Disclosure>
         ))}
       </div>
-      <ListLimit count={plan.writes + plan.counts.leaseGone} />
+      {Array.from(omitted, ([kind, counts]) =>
+        Array.from(counts, ([prefix, count]) => (
+          <p>
+            <Label of={kind} /> <span class="mono">{shortened(prefix)}*</span>{" "}
+            <span class="muted">{t("{count|key|keys} not listed", { count })}</span>
+          </p>
+        )),
+      )}
       <Notes notes={plan.notes} />
       {plan.leased > 0 && (
         <Notice
@@ -256,11 +264,23 @@ interface AttemptProps extends UndoProps {
   readonly onTakeBack: (written: Written) => void;
 }
 
+/** Calls `start`, for a rollback of the whole store only after a confirmation. */
+function confirmScope({ keys, goal, counts }: UndoPlan, action: string, start: () => void): void {
+  if (keys.start !== "" || keys.end !== "" || goal !== undefined) return start();
+  openDialog({
+    title: t("Roll back the whole store"),
+    loss: t("This overwrites {update|key|keys} and deletes {delete}, whoever wrote them.", counts),
+    confirmation: "ROLLBACK",
+    action,
+    submit: async () => start(),
+  });
+}
+
 /** Plans once, and never again by itself: the plan that is applied is the one that the user saw. */
 function Attempt(props: AttemptProps) {
   const { task, isForced } = props;
-  const { stop, listed } = useMemo(
-    () => ({ stop: new AbortController(), listed: [] as Change[] }),
+  const { stop, changes } = useMemo(
+    () => ({ stop: new AbortController(), changes: new ChangeList(task.selection.keys) }),
     [],
   );
   const [plan, setPlan] = useState<UndoPlan | Error | null>(null);
@@ -271,10 +291,7 @@ function Attempt(props: AttemptProps) {
   useEffect(() => {
     const { selection, registryPrefix } = task;
     const options = { ...selection, store: STORE, signal: stop.signal, registryPrefix, isForced };
-    planUndo(options, (change) => listed.length < LISTED_MAX && listed.push(change)).then(
-      setPlan,
-      setPlan,
-    );
+    planUndo(options, (change) => changes.add(change)).then(setPlan, setPlan);
     return () => stop.abort();
   }, []);
   if (plan === null) return <Loading />;
@@ -289,14 +306,14 @@ function Attempt(props: AttemptProps) {
   };
   return (
     <>
-      <Preview plan={plan} listed={listed} />
+      <Preview plan={plan} changes={changes} />
       <div class="tools">
         {plan.writes > 0 && (
           <button
             class="danger solid"
             disabled={isReadOnly.value}
             aria-busy={work.isBusy}
-            onClick={() => work.run(run)}
+            onClick={() => confirmScope(plan, props.action, () => work.run(run))}
           >
             {props.action}
           </button>
@@ -378,12 +395,12 @@ export function RestoreVersion({ version, onClose }: { version: Kv; onClose: () 
   );
 }
 
-/** Brings back a deleted key. For a Kubernetes Namespace, that includes the objects in it. */
-export function UndoDeletion(props: { name: ByteString; deletedAt: number; onClose: () => void }) {
-  const { name, deletedAt, onClose } = props;
+/** Brings back what one revision deleted in `keys`, and the objects of a Kubernetes Namespace. */
+export function UndoDeletion(props: { keys: KeyRange; deletedAt: number; onClose: () => void }) {
+  const { keys, deletedAt, onClose } = props;
   const load = async () => {
     await requireSameServer();
-    return (await import("./undelete.ts")).undeletion(name, deletedAt);
+    return (await import("./undelete.ts")).undeletion(keys, deletedAt);
   };
   return (
     <>

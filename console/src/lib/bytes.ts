@@ -65,6 +65,18 @@ export function unescaped(text: string): ByteString {
   );
 }
 
+/** The name as a user types it without escapes; null if it has invalid or invisible bytes. */
+export function literal(name: ByteString): string | null {
+  const text = toText(name);
+  return text === null || INVISIBLE.test(text) ? null : text;
+}
+
+/** For display: the literal name, unless that could be taken for another name's escaped form. */
+export function displayed(name: ByteString): string {
+  const text = name.includes("\\") ? literal(name) : null;
+  return text === null || escaped(unescaped(text)) === text ? escaped(name) : text;
+}
+
 /** Sixteen bytes per line. */
 export function toHex(bytes: ByteString): string {
   return bytes.replace(/[^]/g, (byte, at: number) => hexOf(byte) + (at % 16 === 15 ? "\n" : " "));

@@ -10,7 +10,19 @@ addEventListener("hashchange", () => {
   if (location.hash === hash.peek() || mayLeave()) hash.value = location.hash;
   else history.pushState(null, "", hash.peek());
 });
-addEventListener("beforeunload", (event) => warning !== null && event.preventDefault());
+addEventListener("beforeunload", warnOfUnload);
+
+function warnOfUnload(event: Event): void {
+  if (warning !== null) event.preventDefault();
+}
+
+/** Loads the current view again, without its parameters. Unfinished work is dropped unasked. */
+export function startOver(): void {
+  removeEventListener("beforeunload", warnOfUnload);
+  document.body.hidden = true;
+  history.replaceState(null, "", link(view.peek()));
+  location.reload();
+}
 
 /** While `question` is set, the user must confirm it to change the address or to close the tab. */
 export function useLeaveWarning(question: string | false): void {

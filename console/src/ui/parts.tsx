@@ -3,13 +3,14 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { isConnected } from "../api/cluster.ts";
 import { Code, currentUser, hasCode, needsSkein, revision } from "../api/gateway.ts";
-import { type ByteString, escaped } from "../lib/bytes.ts";
+import { type ByteString, displayed, escaped, unescaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import { Badge, Notice, type Parent, type Tone } from "./basics.tsx";
 import type { Query } from "./hooks.ts";
 import { Icon, type IconName } from "./icon.tsx";
+import { NameInput } from "./name-input.tsx";
 
 export { Badge, Card, Choice, download, Notice, type Tone } from "./basics.tsx";
 
@@ -18,9 +19,11 @@ const SHOWN_KEY_BYTES_MAX = 512;
 /** With this many rows in each list, four lists fit on a laptop's screen. */
 const FIRST_ROWS = 5;
 const TYPING_PAUSE_MS = 200;
+/** The search fields whose parameter in the address is the escaped part of a key. */
+const KEY_PARAMS = new Set(["prefix", "find"]);
 
 export function shortened(bytes: ByteString, bytesMax = SHOWN_KEY_BYTES_MAX): string {
-  return escaped(bytes.slice(0, bytesMax)) + (bytes.length > bytesMax ? "…" : "");
+  return displayed(bytes.slice(0, bytesMax)) + (bytes.length > bytesMax ? "…" : "");
 }
 
 export function Page(props: Parent & { title: string; hint?: string; tools?: ComponentChildren }) {
@@ -196,11 +199,14 @@ export function Search({ name, label }: { name: string; label: string }) {
     const timer = setTimeout(() => setParams({ [name]: text }, "replace"), TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [text]);
+  const input = { type: "search", "aria-label": label, placeholder: label } as const;
+  if (KEY_PARAMS.has(name)) {
+    const onChange = (part: ByteString): void => setText(escaped(part));
+    return <NameInput input={input} value={unescaped(text)} onChange={onChange} />;
+  }
   return (
     <input
-      type="search"
-      aria-label={label}
-      placeholder={label}
+      {...input}
       spellcheck={false}
       value={text}
       onInput={(event) => setText(event.currentTarget.value)}

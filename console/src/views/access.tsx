@@ -10,6 +10,7 @@ import { t } from "../lib/i18n.ts";
 import { param } from "../lib/route.ts";
 import { type DialogOptions, type Form, openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
+import { NameInput } from "../ui/name-input.tsx";
 import {
   Badge,
   Card,
@@ -176,14 +177,18 @@ function PermissionFields() {
         </select>
       </Field>
       {scope !== "all" && (
-        <Field label={scope === "prefix" ? t("Prefix") : t("Key")}>
-          <input class="mono" name="key" required />
-        </Field>
+        <NameInput
+          label={t(scope === "prefix" ? "Prefix" : "Key")}
+          name="key"
+          input={{ required: true }}
+        />
       )}
       {scope === "range" && (
-        <Field label={t("End of the range (not included)")}>
-          <input class="mono" name="end" required />
-        </Field>
+        <NameInput
+          label={t("End of the range (not included)")}
+          name="end"
+          input={{ required: true }}
+        />
       )}
     </>
   );

@@ -1,0 +1,190 @@
+// The page writes what it has shown, and shows a user nothing that another one has read.
+
+import assert from "node:assert/strict";
+import type { Page } from "playwright-core";
+import { Client } from "../../src/client/index.ts";
+import { ProcessCluster } from "../compat/cluster/processes.ts";
+import { lookTwice } from "./undo-scenarios.ts";
+import {
+  base64,
+  confirm,
+  eventually,
+  go,
+  logIn,
+  MEMBER_FLAGS,
+  PASSWORD,
+  press,
+  type Scenario,
+  see,
+  submit,
+  WAIT_MS,
+  type World,
+} from "./world.ts";
+
+const ESCAPES = String.raw`Read \xNN as a byte`;
+
+function editorOf(page: Page) {
+  return page.getByLabel("Value", { exact: true });
+}
+
+/** Waits for the keys of the user app, and checks that nothing else is left, not even hidden. */
+async function seeNoSecret(page: Page): Promise<void> {
+  await page.getByRole("treeitem", { name: "color" }).waitFor();
+  assert.equal(await page.evaluate("window.oldPage"), undefined, "the page was loaded again");
+  assert.doesNotMatch(page.url() + (await page.content()), /payroll|draft/);
+}
+
+/** Starts a member of its own, because it needs passwords and a console without skeinctl. */
+export async function changeOfUser(world: World): Promise<void> {
+  const flags = [...MEMBER_FLAGS, "--auto-tls", "--peer-auto-tls"];
+  const cluster = await ProcessCluster.start(["skein"], { scheme: "https", flags });
+  await using _ = { [Symbol.asyncDispose]: () => cluster.stop() };
+  const origin = `https://${cluster.members[0]!.endpoint}`;
+  const access = { endpoints: [origin], tls: { insecureSkipVerify: true }, timeoutMs: WAIT_MS };
+  await using client = new Client(access);
+  await eventually(() => client.kv.put("payroll/ann", "1"));
+  await client.kv.put("app/color", "blue");
+  for (const name of ["root", "app"]) {
+    await client.auth.userAdd(name, PASSWORD);
+    await client.auth.roleAdd(name);
+    await client.auth.userGrantRole(name, name);
+  }
+  await client.auth.roleGrantPermission("app", { type: "readwrite", key: "app/", prefix: true });
+  const page = await world.browser.newPage({ ignoreHTTPSErrors: true, locale: "en-US" });
+  page.setDefaultTimeout(WAIT_MS);
+  // A user who declines to leave must not keep the old page.
+  page.on("dialog", (dialog) => void dialog.dismiss());
+  const startDraft = async (): Promise<void> => {
+    await go(page, "keys?key=payroll/ann");
+    await press(page, "Edit");
+    await editorOf(page).fill("draft");
+    await page.evaluate("window.oldPage = true");
+  };
+
+  await page.goto(`${origin}/console/`);
+  await startDraft();
+  await client.auth.enable();
+  await logIn(page, "app", PASSWORD);
+  await seeNoSecret(page);
+
+  await page.getByRole("treeitem", { name: "color" }).click();
+  await press(page, "Log out");
+  await page.getByLabel("Password").waitFor();
+  assert.doesNotMatch(page.url(), /color/);
+  await logIn(page, "root", PASSWORD);
+  await page.getByRole("navigation").waitFor();
+  await startDraft();
+  await using root = new Client({ ...access, auth: { username: "root", password: PASSWORD } });
+  await root.auth.userChangePassword("root", "second");
+  await logIn(page, "root", "second");
+  await editorOf(page).getByText("draft").waitFor();
+
+  await using again = new Client({ ...access, auth: { username: "root", password: "second" } });
+  await again.auth.userChangePassword("root", "third");
+  await logIn(page, "app", PASSWORD);
+  await seeNoSecret(page);
+  await world.look(page, "other-user");
+}
+
+async function undoOfDeletion(world: World): Promise<void> {
+  await world.putAll(Array.from({ length: 120 }, (_, at) => `a-old/${at}`));
+  await world.put("a-old/5-earlier", "v");
+  await world.call("kv/deleterange", { key: base64("a-old/5-earlier") });
+  const { revision } = (await world.put("prod/db", "old")).header;
+  await world.call("kv/deleterange", { key: base64("a-old/"), range_end: base64("a-old0") });
+  for (const key of ["prod/db", "prod/order-1"]) await world.put(key, "new");
+
+  const page = await world.open(`keys?tab=undo&to=${revision}`);
+  await see(page, "120 to create, 1 to update, 1 to delete.");
+  const listed = await page.locator(".changes summary").allTextContents();
+  assert.deepEqual(listed.slice(0, 2), ["Update prod/db", "Delete prod/order-1"]);
+  await see(page, "Create a-old/* 22 keys not listed");
+  await lookTwice(world, page, "undo-store");
+  await press(page, `Undo to revision ${revision}`);
+  await submit(page, { Type: "yes" });
+  await see(page, "The text does not match");
+  await world.look(page, "undo-store-confirmation");
+  await page.keyboard.press("Escape");
+
+  await press(page, "Deleted keys");
+  await press(page, "Undo the deletion", "a-old/119");
+  await see(page, "120 to create, 0 to update, 0 to delete.");
+  await press(page, "Bring back");
+  await see(page, "Put back 120 keys, skipped 0.");
+  assert.equal(await world.get("a-old/119"), "v");
+  assert.equal(await world.get("a-old/5-earlier"), undefined);
+  assert.equal(await world.get("prod/db"), "new");
+  assert.equal(await world.get("prod/order-1"), "new");
+
+  await go(page, `keys?tab=undo&to=${revision}`);
+  await press(page, `Undo to revision ${revision}`);
+  await confirm(page, { Type: "ROLLBACK" });
+  await see(page, "Put back 2 keys");
+  assert.equal(await world.get("prod/db"), "old");
+}
+
+async function literalNames(world: World): Promise<void> {
+  const name = String.raw`C:\xampp\x64\php`;
+  const page = await world.open("keys");
+  for (const hasEscapes of [false, true]) {
+    await press(page, "New key");
+    await page.getByLabel("Key", { exact: true }).fill(name);
+    await page.getByLabel(ESCAPES).setChecked(hasEscapes);
+    await editorOf(page).fill(`escapes: ${hasEscapes}`);
+    if (hasEscapes) await lookTwice(world, page, "name");
+    await press(page, "Save");
+    const stored = hasEscapes ? String.raw`C:\xamppd\php` : name;
+    await page.getByRole("heading", { name: stored }).waitFor();
+    assert.equal(await world.get(stored), `escapes: ${hasEscapes}`);
+  }
+  await page.getByLabel("Search by prefix").fill(String.raw`C:\xampp\x64`);
+  await eventually(async () =>
+    assert.deepEqual(await page.getByRole("treeitem").allTextContents(), [name]),
+  );
+  await world.look(page, "name-search");
+
+  await world.call("auth/role/add", { name: "literal" });
+  await go(page, "access");
+  await press(page, "Grant permission", "literal");
+  await confirm(page, { Prefix: name });
+  const { perm } = await world.call("auth/role/get", { role: "literal" });
+  assert.equal((perm as { key: string }[])[0]!.key, base64(name));
+}
+
+async function mergedConflict(world: World): Promise<void> {
+  await world.put("merge", "first");
+  const page = await world.open("keys?key=merge");
+  await press(page, "Edit");
+  await editorOf(page).fill("mine");
+  await world.put("merge", "theirs");
+  await press(page, "Save");
+  await page.locator("ins").getByText("mine").waitFor();
+  await editorOf(page).fill("merged");
+  await page.locator("ins").getByText("merged").waitFor();
+  await press(page, "Overwrite");
+  await see(page, /Saved/);
+  assert.equal(await world.get("merge"), "merged");
+}
+
+async function importAfterChange(world: World): Promise<void> {
+  const page = await world.open("keys");
+  await press(page, "Import");
+  const buffer = Buffer.from('{"in/name":"file"}');
+  const file = { name: "a.json", mimeType: "text/plain", buffer };
+  await page.getByLabel("File", { exact: true }).setInputFiles(file);
+  await page.getByLabel("Overwrite").check();
+  await submit(page, { "New prefix": String.raw`D:\x64/` });
+  await see(page, "To create (1)");
+  await see(page, String.raw`D:\x64/name`);
+  await world.put(String.raw`D:\x64/name`, "newer");
+  await submit(page);
+  await see(page, "A key has changed since the preview");
+  assert.equal(await world.get(String.raw`D:\x64/name`), "newer");
+}
+
+export const GUARD_SCENARIOS: readonly Scenario[] = [
+  { name: "undo of one deletion, and of the whole store", run: undoOfDeletion },
+  { name: "typed names are literal", run: literalNames },
+  { name: "the diff of a conflict follows the editor", run: mergedConflict },
+  { name: "an import overwrites nothing that its preview did not show", run: importAfterChange },
+].map((scenario) => ({ ...scenario, isPortable: true, isInCi: true }));
