@@ -38,6 +38,14 @@ async function cancel(world: World): Promise<void> {
   assert.equal(await timeLeft(), -1);
 }
 
+async function noRoleIsPreselected(world: World): Promise<void> {
+  await world.call("auth/user/add", { name: "newcomer", options: { no_password: true } });
+  const page = await world.open("access?name=newcomer");
+  await press(page, "Grant role", "newcomer");
+  assert.equal(await page.getByRole("dialog").getByLabel("Role").inputValue(), "");
+  await world.call("auth/user/delete", { name: "newcomer" });
+}
+
 async function addMember(world: World): Promise<void> {
   const members = async () => (await world.call("cluster/member/list"))["members"] as object[];
   const before = await members();
@@ -167,6 +175,7 @@ async function fullThenDown(world: World, maker: Maker): Promise<void> {
 
 export const OPERATOR_SCENARIOS: readonly Scenario[] = [
   { name: "Cancel is offered only while it cancels", isPortable: true, isInCi: true, run: cancel },
+  { name: "no role is preselected", isPortable: true, isInCi: true, run: noRoleIsPreselected },
   { name: "a name in use, and a second voter", isPortable: true, isInCi: true, run: addMember },
   { name: "a pause loses nothing to a compaction", run: pause },
   { name: "old sizes are marked", run: oldSizes },

@@ -301,7 +301,7 @@ export interface Scenario {
   readonly name: string;
   /** It needs only etcd's API and one user, so it runs in every deployment. */
   readonly isPortable?: true;
-  /** CI runs it on the secure cluster. It must wait only for outcomes, and need no lease. */
+  /** CI runs it on the secure cluster. It must wait only for outcomes, and let no lease expire. */
   readonly isInCi?: true;
   run(world: World, isFull: boolean): Promise<unknown>;
 }

@@ -80,6 +80,7 @@ function roleField(roleNames: readonly string[], held: readonly string[]) {
   return (
     <Field label={t("Role")}>
       <select name="role" required>
+        <option value="" />
         {[...new Set([...roleNames, "root"])]
           .filter((role) => !held.includes(role))
           .map((role) => (
@@ -292,8 +293,14 @@ export function Access() {
   const loss = t(
     "Clients without a user will lose access. Keep the root password: it cannot be recovered.",
   );
+  const tools = (
+    <>
+      <Search name="name" label={t("Search by name")} />
+      <button onClick={() => query.reload()}>{t("Refresh")}</button>
+    </>
+  );
   return (
-    <Page title={t("Users and roles")} tools={<Search name="name" label={t("Search by name")} />}>
+    <Page title={t("Users and roles")} tools={tools}>
       <Loaded query={query}>
         {(data) => (
           <>
