@@ -10,7 +10,7 @@ import { Harness } from "../compat/programs/harness.ts";
 import { install, PACKAGES } from "../compat/programs/install.ts";
 import { KUBECONFIG, startApiServer } from "../compat/programs/kubernetes.ts";
 import { withTempDir } from "../integration/program.ts";
-import { changeOfUser } from "./guard-scenarios.ts";
+import { GUARD_SCENARIOS } from "./guard-scenarios.ts";
 import { compareWithKubectl } from "./kubernetes-scenarios.ts";
 import { fixExamination } from "./latency.ts";
 import {
@@ -142,8 +142,8 @@ const secureSkein: Deployment = (world, run, isFull) =>
             name: "one prefix, read-only",
             run: () => world.through(as("app"), readOnly, "--read-only"),
           },
-          { name: "a change of user, over TLS", isInCi: true, run: changeOfUser },
           { name: "the built-in console names the command", run: builtIn },
+          ...GUARD_SCENARIOS,
         ]),
       );
     } finally {

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { GUARD_SCENARIOS } from "./guard-scenarios.ts";
 import { lookTwice } from "./undo-scenarios.ts";
 import {
   base64,
@@ -132,7 +131,6 @@ async function reveal(world: World, isFull: boolean): Promise<void> {
 }
 
 export const EDITOR_SCENARIOS: readonly Scenario[] = [
-  ...GUARD_SCENARIOS,
   { name: "the editor warns of broken values and unsaved changes", isPortable: true, run: editor },
   { name: "the editor outlasts the end of a session", run: endedSession },
   { name: "search in keys and values", isPortable: true, run: search },

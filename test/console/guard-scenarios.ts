@@ -35,7 +35,7 @@ async function seeNoSecret(page: Page): Promise<void> {
 }
 
 /** Starts a member of its own, because it needs passwords and a console without skeinctl. */
-export async function changeOfUser(world: World): Promise<void> {
+async function changeOfUser(world: World): Promise<void> {
   const flags = [...MEMBER_FLAGS, "--auto-tls", "--peer-auto-tls"];
   const cluster = await ProcessCluster.start(["skein"], { scheme: "https", flags });
   await using _ = { [Symbol.asyncDispose]: () => cluster.stop() };
@@ -182,9 +182,11 @@ async function importAfterChange(world: World): Promise<void> {
   assert.equal(await world.get(String.raw`D:\x64/name`), "newer");
 }
 
+/** One of them rolls back the whole store, so the cluster must have no other writer. */
 export const GUARD_SCENARIOS: readonly Scenario[] = [
+  { name: "a change of user, over TLS", run: changeOfUser },
   { name: "undo of one deletion, and of the whole store", run: undoOfDeletion },
   { name: "typed names are literal", run: literalNames },
   { name: "the diff of a conflict follows the editor", run: mergedConflict },
   { name: "an import overwrites nothing that its preview did not show", run: importAfterChange },
-].map((scenario) => ({ ...scenario, isPortable: true, isInCi: true }));
+].map((scenario) => ({ ...scenario, isInCi: true }));
