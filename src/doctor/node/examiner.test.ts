@@ -200,3 +200,23 @@ test("a member that closes gRPC connections during its start is asked why", asyn
   assert.equal(members[0]!.contact, "silent");
   assert.equal(members[0]!.error, reason);
 });
+
+test("no password goes to an advertised URL at which another server answers", async () => {
+  await using foreign = createServer((_, response) =>
+    response.end('etcd_server_id{server_id="f"} 1\n'),
+  );
+  await once(foreign.listen(0, "127.0.0.1"), "listening");
+  const advertised = url((foreign.address() as AddressInfo).port);
+  const members = [MEMBERS[1], { ...MEMBERS[0], clientURLs: [advertised] }];
+  const memberList = async () => ({ header: { clusterId: 7n }, members });
+  const client = { endpoints: [url(1)], auth: { username: "root", password: "secret" } };
+  const examiner = new Examiner({ client, timeoutMs: 60_000, metricsUrls: [url(9)], sampleMs: 0 });
+  const called = new Set<string>();
+  examiner.client = (endpoint) => {
+    called.add(endpoint);
+    return Object.assign(clientOf({ id: 1 }), { cluster: { memberList } });
+  };
+  const facts = await examiner.examine();
+  assert.deepEqual(called, new Set([url(1)]));
+  assert.match(facts.members[1]!.error, /add its address to --endpoints/);
+});

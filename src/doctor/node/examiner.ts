@@ -241,11 +241,20 @@ export class Examiner implements Disposable {
     const looks = await Promise.all(
       dialable(member.clientURLs, this.#given).map(async ({ text, authority }) => {
         const same = given.find(({ endpoint }) => this.#parse(endpoint).authority === authority);
-        return same !== undefined && idOf(same) === undefined ? same : this.#look(text);
+        if (same !== undefined && idOf(same) === undefined) return [same];
+        return (await this.#mayLogIn(text, member)) ? [await this.#look(text)] : [];
       }),
-    );
+    ).then((each) => each.flat());
     // A URL such as `localhost` can lead to another member.
     return { member, look: looks.find(isOwn) ?? looks.find((look) => !idOf(look)) ?? null };
+  }
+
+  /** Behind a tunnel, an advertised URL can lead to another cluster. Its metrics need no login. */
+  async #mayLogIn(endpoint: string, member: Member): Promise<boolean> {
+    const { auth, token } = this.#options.client;
+    if (auth === undefined && token === undefined) return true;
+    const metrics = await this.#scrape(endpoint);
+    return metrics === null || memberIdOf(metrics) === member.id.toString(16);
   }
 
   async #look(endpoint: string): Promise<Look> {
