@@ -106,7 +106,7 @@ export async function run({ size, args }: LongOptions): Promise<LongResult> {
   const option = (name: string) => (args.includes(name) ? args[args.indexOf(name) + 1] : undefined);
   const isFull = size === "full";
   const only = new RegExp(option("--only") ?? "");
-  const on = new RegExp(option("--on") ?? (isFull ? "" : "secure"));
+  const on = new RegExp(option("--on") ?? (isFull ? "" : "secure|built-in"));
   await buildConsole();
   await using browser = await launchChromium();
   const world = new World(browser);
@@ -142,7 +142,9 @@ export async function run({ size, args }: LongOptions): Promise<LongResult> {
   for (const [label, deployment, shared] of PARTS) {
     if (!on.test(label)) continue;
     world.label = label;
-    await deployment(world, (own) => runAll([...own, ...shared]), isFull).catch((error: unknown) =>
+    // In CI, the portable scenarios run only in the first deployment.
+    const rest = shared.filter(({ isPortable }) => isFull || label === "secure" || !isPortable);
+    await deployment(world, (own) => runAll([...own, ...rest]), isFull).catch((error: unknown) =>
       fail("the deployment", error),
     );
   }
