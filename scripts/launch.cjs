@@ -56,32 +56,41 @@ function privateFolder(dir) {
   }
 }
 
+/** Makes the folder `dir`, and returns it if this user can write there. */
+function writableFolder(dir) {
+  try {
+    fs.mkdirSync(dir, { recursive: true, mode: 0o755 });
+    fs.accessSync(dir, fs.constants.W_OK);
+    return dir;
+  } catch {
+    return undefined;
+  }
+}
+
 /**
- * Keeps compiled code for the next start, and returns the folder, if any. Node's default folder is
- * in /tmp, where another user could plant code. A user who can write below `ROOT` can change the
- * program anyway.
+ * The folder that keeps compiled code for the next start, if any. Node's default folder is in /tmp,
+ * where another user could plant code. A user who can write below `ROOT` can change the program
+ * anyway.
  */
-function enableCompileCache() {
-  const enable = (dir) => dir && require("node:module").enableCompileCache(dir).directory && dir;
-  const { XDG_CACHE_HOME, LOCALAPPDATA, HOME } = process.env;
+function cacheFolder() {
+  const { NODE_COMPILE_CACHE, XDG_CACHE_HOME, LOCALAPPDATA, HOME } = process.env;
+  if (process.env.NODE_DISABLE_COMPILE_CACHE) return undefined;
+  if (NODE_COMPILE_CACHE) return writableFolder(path.resolve(NODE_COMPILE_CACHE));
   const userCache = XDG_CACHE_HOME || LOCALAPPDATA || (HOME && path.join(HOME, ".cache"));
   return (
-    enable(path.join(ROOT, "node_modules", ".cache", "skein")) ||
-    enable(userCache && privateFolder(path.join(userCache, "skein")))
+    writableFolder(path.join(ROOT, "node_modules", ".cache", "skein")) ??
+    (userCache ? writableFolder(privateFolder(path.join(userCache, "skein"))) : undefined)
   );
 }
 
-/** True in the single executable and in the image, which bring their compiled code. */
-function hasCompiledCode() {
-  return "skeinLoader" in globalThis || fs.existsSync(path.join(ROOT, "compiled"));
+/** For the sources of a clone, which Node loads itself. */
+function enableCompileCache() {
+  const folder = cacheFolder();
+  if (folder) require("node:module").enableCompileCache(folder);
 }
 
 /** Runs a file of the package's `dist`, and returns its exports. */
 function loadProgram(name) {
-  if (!hasCompiledCode()) {
-    enableCompileCache();
-    return require(`./${name}`);
-  }
   if (!("skeinLoader" in globalThis)) require("./loader.cjs");
   return globalThis.skeinLoader.load(name);
 }
@@ -238,13 +247,10 @@ function execNode(args, env = process.env) {
  */
 function execServer(argumentsFor) {
   requireNode("skein");
-  const cache = hasCompiledCode() ? undefined : enableCompileCache();
   const env = {
     // glibc gives blocks of this size and more back when they are freed. By default it keeps what
     // is smaller than the largest one that was ever freed: 100 MiB after a load of large batches.
     MALLOC_MMAP_THRESHOLD_: String(128 * 1024),
-    // Unlike the function, the variable also reaches worker threads.
-    ...(cache && { NODE_COMPILE_CACHE: cache }),
     ...process.env,
   };
   const heap = knownToV8(heapOptions(), argumentsFor);
@@ -256,6 +262,7 @@ function execServer(argumentsFor) {
 }
 
 module.exports = {
+  cacheFolder,
   enableCompileCache,
   execNode,
   execServer,

@@ -145,12 +145,12 @@ function buildOptions(manifest: Manifest, dist: string) {
 /** True for a dynamic import that no command line reaches if bin/skeinctl.cjs calls it a probe. */
 function isBeyondProbes(source: string, importer = ""): boolean {
   if (withSlashes(importer).endsWith("ctl/command/root.ts"))
-    return !/^\.\/(endpoint|get)\.ts$/.test(source);
+    return !/\/(del|endpoint|get|lock|put|watch)\.ts$/.test(source);
   return /\/(v2\/run|snapshot\/serve)\.ts$/.test(source);
 }
 
 /**
- * Builds skeinctl once more, with only the commands that health probes run. Its few files share
+ * Builds skeinctl once more, with only the commands of probes and scripts. Its few files share
  * nothing with the server, so they contain only the code that these commands can reach.
  */
 async function writeProbe(manifest: Manifest, dist: string): Promise<void> {

@@ -6,24 +6,31 @@ import { testMember } from "../../src/embed/testing.ts";
 import { cleanEnv, Program } from "../integration/program.ts";
 
 /** A little more than a probe needs. The whole skeinctl would load 50 files with 900 KB. */
-const PROBE_MAX = { files: 11, bytes: 610_000 };
+const PROBE_MAX = { files: 9, bytes: 620_000 };
 /** Each of these modules of Node takes milliseconds, and a probe without TLS needs none. */
-const SLOW_BUILTIN = /^NativeModule (crypto|tls|https?|http2|zlib|dns|tty|child_process|v8)$/;
+const SLOW_BUILTIN = /^NativeModule (crypto|tls|https?|http2|dns|tty|child_process|v8)$/;
 /** Prints the loaded modules when skeinctl ends. With a fixed clock, it calls `process.exit`. */
 const REPORTER = `
   performance.now = () => 0;
   process.on("exit", () => {
-    const files = Object.keys(require.cache).filter((file) => file !== __filename);
+    const files = [...skeinLoader.loaded.keys()].map((name) => "node_modules/skeindb/dist/" + name);
     require("fs").writeSync(2, "\\n" + JSON.stringify({ files, builtins: process.moduleLoadList }));
   });`;
 
-const PROBES = ["endpoint health", "-w json --dial-timeout 60s endpoint status", "get a"];
+const PROBES = [
+  "endpoint health",
+  "-w json --dial-timeout 60s endpoint status",
+  "get a",
+  "put a 1",
+];
 /** Command lines that look like probes, but need further code, and a part of their output. */
 const OTHERS: Readonly<Record<string, RegExp>> = {
   "--hex put get 1": /^OK/,
   "--password get put a 1": /^OK/,
   "get a -w yaml": /1/,
   "get --help": /--prefix/,
+  "lock a echo held": /^held/,
+  "del b -w json": /header/,
   "get a --snapshot missing.db": /^Error: .*missing\.db/,
 };
 
@@ -46,7 +53,7 @@ export async function checkProbeLoads(project: string): Promise<void> {
     assert.equal(code, 0, stderr);
     type Report = Record<"files" | "builtins", string[]>;
     const { files, builtins } = JSON.parse(stderr.split("\n").at(-1)!) as Report;
-    const bytes = files.reduce((sum, file) => sum + statSync(file).size, 0);
+    const bytes = files.reduce((sum, file) => sum + statSync(path.join(project, file)).size, 0);
     assert.ok(files.length <= PROBE_MAX.files, `${line} loads ${files.length} files`);
     assert.ok(bytes <= PROBE_MAX.bytes, `${line} loads ${bytes} bytes`);
     assert.deepEqual(

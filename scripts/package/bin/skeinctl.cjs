@@ -2,6 +2,8 @@
 "use strict";
 const { loadProgram, requireNode } = require("./launch.cjs");
 
+/** The commands of the small build, as in `isBeyondProbes` of bundle.ts. */
+const COMMANDS = ["del", "endpoint", "get", "lock", "put", "watch"];
 /** The flags whose value may follow as an argument of its own, before the command of a probe. */
 const VALUE_FLAG = /^(-w|--(endpoints|cacert|cert|key|user|password|(dial|command)-timeout))$/;
 /** The flags that are complete in one argument. */
@@ -17,7 +19,7 @@ function isProbe(args) {
     else if (VALUE_FLAG.test(args[at])) at += 2;
     else return false;
   }
-  return args[at] === "endpoint" || args[at] === "get";
+  return COMMANDS.includes(args[at]);
 }
 
 requireNode("skeinctl");

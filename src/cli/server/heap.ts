@@ -3,6 +3,7 @@
 import { performance } from "node:perf_hooks";
 import v8 from "node:v8";
 import vm from "node:vm";
+import { setV8Option } from "../../platform/node/assets.ts";
 import { callLibc } from "../../platform/node/libc.ts";
 import { withoutWarnings } from "../../platform/node/warnings.ts";
 
@@ -51,7 +52,7 @@ export interface Heap {
 
 /** Returns the controls of this process. It changes V8's options, so a library must not call it. */
 export function openHeap(): Heap {
-  v8.setFlagsFromString("--expose-gc");
+  setV8Option("--expose-gc");
   const gc = vm.runInNewContext("globalThis.gc") as NodeJS.GCFunction | undefined;
   // The launcher has passed the option if this V8 knows it.
   const hasGrowthOption = process.execArgv.some((each) => each.startsWith(GROWTH_OPTION));

@@ -1,4 +1,3 @@
-import { flushCompileCache } from "node:module";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { nodePlatform } from "../../platform/node/platform.ts";
 import { writeOut } from "../common/output.ts";
@@ -89,9 +88,6 @@ export async function runProgram(newPlatform = nodePlatform): Promise<void> {
     case "invalid":
       return refuse(outcome);
     case "run":
-      // Node flushes the cache only at exit, so a restart after a crash would compile everything
-      // again.
-      flushCompileCache();
       return runServer(outcome, newPlatform);
   }
 }

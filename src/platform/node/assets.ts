@@ -8,7 +8,6 @@
  * gives each name a file in the bundle. Assets must be listed under `files` in package.json.
  */
 import { existsSync, readFileSync, realpathSync } from "node:fs";
-import { createRequire } from "node:module";
 import path from "node:path";
 import type { Worker, WorkerOptions } from "node:worker_threads";
 
@@ -25,6 +24,26 @@ const NOT_A_FILE: ReadonlySet<unknown> = new Set([
   "ENAMETOOLONG",
   "ERR_SINGLE_EXECUTABLE_APPLICATION_ASSET_NOT_FOUND",
 ]);
+
+/** scripts/package/bin/loader.cjs, which loads the packaged programs, but no library. */
+function loader() {
+  return (globalThis as { skeinLoader?: { save(occasion: string): void } }).skeinLoader;
+}
+
+/**
+ * Keeps the code that this thread has compiled so far for the next start. Call it where a normal
+ * exit may never come. The first run that reaches an `occasion` pays for it, with up to 100 ms.
+ */
+export function saveCompiledCode(occasion: "success" | "failure" | "running" | "options"): void {
+  if (IS_BUNDLE) loader()?.save(occasion);
+  else process.getBuiltinModule("node:module").flushCompileCache();
+}
+
+/** Changes an option of V8, which then neither accepts nor makes code that a start could use. */
+export function setV8Option(option: string): void {
+  saveCompiledCode("options");
+  process.getBuiltinModule("node:v8").setFlagsFromString(option);
+}
 
 function executable() {
   const sea = IS_BUNDLE ? process.getBuiltinModule("node:sea") : undefined;
@@ -79,12 +98,16 @@ export function startWorker(name: string, options: WorkerOptions = {}): Worker {
   // Our threads print nothing. To forward their output, Node would make ours non-blocking.
   const all = { execArgv: [], stdout: true, stderr: true, ...options };
   if (executable() === undefined) {
+    if (IS_BUNDLE && loader() !== undefined) {
+      const argv = [bundleFileOf(name)];
+      return new threads.Worker(path.join(PACKAGE_ROOT, "dist/thread.cjs"), { ...all, argv });
+    }
     const own = path.join(PACKAGE_ROOT, file);
     if (!IS_BUNDLE || existsSync(own)) return new threads.Worker(own, all);
     return new threads.Worker(loadModule(name) as string, { ...all, eval: true });
   }
-  const loader = String(readAsset("dist/loader.cjs"));
-  const script = `${loader}\nskeinLoader.load(${JSON.stringify(bundleFileOf(name))});`;
+  const source = String(readAsset("dist/loader.cjs"));
+  const script = `${source}\nskeinLoader.load(${JSON.stringify(bundleFileOf(name))});`;
   return new threads.Worker(script, { ...all, eval: true });
 }
 
@@ -95,5 +118,5 @@ export function startWorker(name: string, options: WorkerOptions = {}): Worker {
 export function loadModule(name: string): unknown {
   if (IS_BUNDLE) return (require("./by-name.cjs") as Record<string, () => unknown>)[name]!();
   const id = name.startsWith("src/") ? path.join(PACKAGE_ROOT, name) : name;
-  return createRequire(import.meta.filename)(id);
+  return process.getBuiltinModule("node:module").createRequire(import.meta.filename)(id);
 }

@@ -2,8 +2,8 @@
 // command loads this file, so modules that are slow to load are loaded where they are used.
 
 import { closeSync, readFileSync, writeFileSync } from "node:fs";
-import modules from "node:module";
 import type { Logger } from "../logger.ts";
+import { saveCompiledCode } from "./assets.ts";
 import { callLibc } from "./libc.ts";
 import { restoreStdio } from "./process/stdio.ts";
 import { HAS_SIGNALS } from "./system.ts";
@@ -18,7 +18,7 @@ const SOCK_DGRAM = 2;
  */
 export function exitProcess(code: number): never {
   restoreStdio();
-  modules.flushCompileCache();
+  saveCompiledCode(code === 0 ? "success" : "failure");
   callLibc("_exit", code);
   process.exit(code);
 }

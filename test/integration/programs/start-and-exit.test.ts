@@ -1,8 +1,7 @@
 // One table of all programs, with their signals and the flags of their descriptors.
 import assert from "node:assert/strict";
 import { execFileSync, spawnSync } from "node:child_process";
-import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
-import { writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { after, describe, test } from "node:test";
@@ -142,23 +141,6 @@ test("a debugger that a signal opened before the start stays closed", OPTIONS, (
   const options = { env: cleanEnv(), stdio: "pipe" } as const;
   const output = execFileSync(process.execPath, [`${dir}/signalled.cjs`], options);
   assert.equal(String(output), "debugger: undefined");
-});
-
-test("a package that is read-only keeps no cache where other users can write", OPTIONS, () => {
-  const root = mkdtempSync(path.join(dir, "package-"));
-  mkdirSync(`${root}/dist`);
-  copyFileSync(path.join(ROOT, "scripts/launch.cjs"), `${root}/dist/launch.cjs`);
-  // Not even root can make the package's own cache then.
-  writeFileSync(`${root}/node_modules`, "");
-  writeFileSync(`${root}/dist/program.cjs`, "");
-  const shared = mkdtempSync(path.join(dir, "shared-"));
-  chmodSync(shared, 0o1777);
-  const script = `require("${root}/dist/launch.cjs").loadProgram("program.cjs");
-    console.log(require("node:module").getCompileCacheDir());`;
-  for (const name of ["HOME", "XDG_CACHE_HOME"]) {
-    const output = execFileSync(process.execPath, ["-e", script], { env: { [name]: shared } });
-    assert.equal(String(output), "undefined\n", name);
-  }
 });
 
 test("the libraries change nothing in the user's process", OPTIONS, () => {

@@ -1,7 +1,7 @@
 // The command line of an import. `src/key-file` reads the file and writes the keys.
 
 import type { FileHandle } from "node:fs/promises";
-import { setFlagsFromString } from "node:v8";
+import { setV8Option } from "../../../platform/node/assets.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { fromByteString, rawBytes, toByteString } from "../../../base/text.ts";
@@ -159,7 +159,7 @@ function runImport(invocation: Invocation): Promise<number> {
     throw new ToolError(Exit.badArgs, "--from-prefix needs --to-prefix");
   }
   // An import keeps little, but allocates so fast that V8 would keep growing its young generation.
-  setFlagsFromString("--semi-space-growth-factor=1");
+  setV8Option("--semi-space-growth-factor=1");
   const body = (session: Session) => withErrorTexts(() => openAndImport(invocation, session));
   return withSession(invocation, body, { maxReceiveBytes: RESPONSE_BYTES_MAX });
 }

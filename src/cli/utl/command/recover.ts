@@ -1,4 +1,4 @@
-import { setFlagsFromString } from "node:v8";
+import { setV8Option } from "../../../platform/node/assets.ts";
 import {
   DOUBTED_COPY,
   doubtedCopyOf,
@@ -86,7 +86,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   await guardOriginal(world, dataDir, files);
   // V8 can abort in a fast call that hashes or compares a short key (ADR 0096). The option comes
   // this late because V8 rejects precompiled code after it.
-  setFlagsFromString("--no-turbo-fast-api-calls");
+  setV8Option("--no-turbo-fast-api-calls");
   const report = await recover(world, {
     dataDir,
     walDir,

@@ -3,9 +3,9 @@
  * blocking calls.
  */
 import * as fs from "node:fs";
-import { flushCompileCache } from "node:module";
 import { runInNewContext } from "node:vm";
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
+import { saveCompiledCode } from "../assets.ts";
 import { allocate, posixCode, rename, syncDirectory, writeAll } from "./posix.ts";
 import { Code, Control, RING_WORDS, timesPosition, timeWord } from "./ring.ts";
 import type { BufferMessage, FailureMessage, WorkerInput } from "./ring.ts";
@@ -165,6 +165,6 @@ class DiskThread {
   }
 }
 
-// Each thread has its own compile cache, which Node saves only on a clean exit.
-flushCompileCache();
+// This thread never returns to its event loop.
+saveCompiledCode("running");
 new DiskThread(workerData as WorkerInput).run();
