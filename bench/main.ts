@@ -64,6 +64,12 @@ ${READS_USAGE}
 
 ${KUBERNETES_USAGE}
 
+npm run bench -- pods [options]: the etcd benchmark of kubernetes/perf-tests; needs Go
+  --pods N --seconds S   pods (150000); length of the measured run (300)
+  --compaction S     seconds between compactions (90)
+  --servers A,B      of skein, etcd, kine (all); build kine with: npm run oracles -- kine
+  --dir D --record   as above
+
 ${EVERYDAY_USAGE}
 
 ${OUTAGE_USAGE}
@@ -105,8 +111,12 @@ npm run bench -- shards [options]: the capacity of sharded clusters of several s
   --shards N         shards (128)
   --dir D --record   as above
 
-npm run bench -- consul [--record]: memory and DNS of skein consul, beside Consul; needs micromamba
-npm run bench -- zookeeper [--nodes N] [--record]: CPU and memory beside ZooKeeper; needs Maven
+npm run bench -- interfaces [options]: each feature through each interface, compared with its peer
+  It takes a quarter of an hour. Some rows need Go, libssl-dev, micromamba or Maven.
+  --rows A,B         only the rows whose names begin like this, such as ctl,v2-get (all)
+  --scale F          multiplies all inputs (1)
+  --profile DIR      writes Node's CPU profiles of the large inputs
+  --dir D --record   as above
 
 npm run bench -- doctor [--keys N] [--record]: skeinctl doctor on a large etcd, and its cost to etcd
 
@@ -203,6 +213,7 @@ async function main(argv: readonly string[]): Promise<number> {
   }
   if (argv[0] === "reads") return runReads(argv);
   if (argv[0] === "kubernetes") return runKubernetes(argv);
+  if (argv[0] === "pods") return (await import("./kubernetes/pods.ts")).runPods(argv);
   if (argv[0] === "outage") return runOutage(argv.slice(1));
   if (argv[0] === "latency") return runLatency(argv.slice(1));
   if (argv[0] === "cores") return runCores(argv);
@@ -211,9 +222,9 @@ async function main(argv: readonly string[]): Promise<number> {
   if (argv[0] === "streams") return runStreams(argv.slice(1));
   if (argv[0] === "cluster") return runCluster(argv.slice(1));
   if (argv[0] === "catch-up") return withCoresAwake(() => runCatchUp(argv.slice(1)));
-  if (argv[0] === "consul") return (await import("./consul.ts")).runConsul(argv.slice(1));
+  if (argv[0] === "interfaces")
+    return (await import("./interfaces/compare.ts")).runInterfaces(argv);
   if (argv[0] === "doctor") return (await import("./doctor.ts")).runDoctor(argv.slice(1));
-  if (argv[0] === "zookeeper") return (await import("./zookeeper.ts")).runZooKeeper(argv.slice(1));
   if (argv[0] === "federation") return withCoresAwake(() => runFederation(argv.slice(1)));
   if (argv[0] === "shards") return runShards(argv.slice(1));
   if (argv[0] === "security") return runSecurity(argv);

@@ -58,6 +58,23 @@ export function exactCpuMs(pid: number): number {
   return [...threadCpuUs(pid).values()].reduce((sum, us) => sum + us, 0) / 1000;
 }
 
+/** The CPU time of the process `pid` and its running descendants, in ms; 0 if it has ended. */
+export function treeCpuMs(pid: number): number {
+  let sum = 0;
+  for (const each of descendants(pid)) {
+    let ms = 0;
+    try {
+      // The first figure is rounded down, and the second omits threads that have ended.
+      ms = 1000 * cpuSeconds(each);
+      ms = Math.max(ms, exactCpuMs(each));
+    } catch {
+      // The process or one of its threads ended while it was read.
+    }
+    sum += ms;
+  }
+  return sum;
+}
+
 /** The CPU time of each thread of a process, in µs, by thread id. The main thread's id is `pid`. */
 export function threadCpuUs(pid: number): Map<number, number> {
   const runNs = (thread: string) =>

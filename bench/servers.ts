@@ -118,6 +118,8 @@ export interface StartOptions {
   readonly sourceDir?: string;
   /** Runs the Skein package in this folder instead of the sources; for Skein only. */
   readonly packageDir?: string;
+  /** Runs this program instead of the one that `name` stands for. */
+  readonly command?: readonly string[];
   /** Additional flags, which override the usual ones. */
   readonly flags?: readonly string[];
   /** Additional environment variables. */
@@ -148,6 +150,7 @@ function program(
 
 /** The start of the command line of a server. @throws Error if it is not installed. */
 export function commandOf(options: StartOptions): readonly string[] {
+  if (options.command !== undefined) return options.command;
   const { name, nodeArgs = [], packageDir } = options;
   const command =
     packageDir === undefined || name !== "skein"

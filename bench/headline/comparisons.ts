@@ -159,6 +159,13 @@ function streams(row: TableRow): Figure[] {
   return [{ topic, label: `Streams, ${row.name}: ${figure}`, ratio: row.number("ratio") }];
 }
 
+/** Only the rows in which one of etcd's programs does the same job. */
+function interfaces(row: TableRow): Figure[] {
+  if (!/^etcd(ctl|utl)?\b/.test(row.cells[1]!)) return [];
+  const label = `CPU time of \`${row.name}\`, ${row.cells[2]}`;
+  return [{ topic: "CPU time", label, ratio: row.number("ratio, large") }];
+}
+
 /** The sections that measure the speed or the memory of both servers, by their titles' start. */
 const READERS: Readonly<Record<string, (row: TableRow, section: Section) => Figure[]>> = {
   "A large Kubernetes cluster": kubernetes,
@@ -173,6 +180,7 @@ const READERS: Readonly<Record<string, (row: TableRow, section: Section) => Figu
   "Replacing a member": large,
   "Sizes of values": sizes,
   "Watches and leases": streams,
+  "Every interface": interfaces,
 };
 
 /** All measured comparisons in `page`, which has the form of bench/RESULTS.md. */

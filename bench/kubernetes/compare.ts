@@ -1,14 +1,11 @@
 /** `npm run bench -- kubernetes`: three members under the load of a large Kubernetes cluster. */
-import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { createInterface } from "node:readline";
 import { parseArgs } from "node:util";
 import { startCluster } from "../cluster/members.ts";
 import { chooseDir } from "../compare.ts";
 import { isMet, type Measured, recordedTable, tableOf } from "../everyday/table.ts";
 import { buildPackage } from "../package.ts";
-import { cpuSeconds, memoryOf } from "../proc.ts";
 import { aligned, originOf, writeSection } from "../report.ts";
 import {
   createCertificates,
@@ -16,13 +13,10 @@ import {
   type ServerName,
   type StartOptions,
 } from "../servers.ts";
-import { buildGenerator } from "./generator.ts";
+import { buildGenerator, runGenerator } from "./generator.ts";
 
 const ROOT = path.join(import.meta.dirname, "..", "..");
 const MEMBERS = 3;
-const RSS_INTERVAL_MS = 5000;
-/** Ends a generator whose cluster hangs. Loading and the run take about seven minutes. */
-const GENERATOR_TIMEOUT_MS = 1_800_000;
 
 /** A target is the highest acceptable Skein ÷ etcd. */
 const FIGURES = {
@@ -76,41 +70,7 @@ was due.${rates === "1" ? "" : reduced}`;
 /** @throws Error if a request keeps failing or an answer is wrong. */
 async function measure(server: StartOptions, generator: string, size: Size): Promise<Values> {
   const cluster = await startCluster(server, MEMBERS);
-  const { pids } = cluster;
-  const flags = { addr: cluster.address, ...size, ...server.tls!.loadFlags };
-  const args = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-  const child = spawn(generator, args, {
-    stdio: ["ignore", "pipe", "inherit"],
-    timeout: GENERATOR_TIMEOUT_MS,
-  });
-  try {
-    const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
-    const cpuMs = (): number => 1000 * pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
-    const nextLine = async (): Promise<string> => {
-      const line = await lines.next();
-      if (line.done !== true && cluster.alive()) return line.value;
-      throw new Error(`the load on ${server.name} has failed; add --resume to continue from here`);
-    };
-    await nextLine();
-    console.log(`${server.name} is loaded; processes ${pids.join(" ")}`);
-    const before = cpuMs();
-    const startMs = performance.now();
-    const samples = pids.map(memoryOf);
-    using _timer = setInterval(() => samples.push(...pids.map(memoryOf)), RSS_INTERVAL_MS);
-    const last = await nextLine();
-    const mean = (field: "rssMib" | "anonMib"): number =>
-      samples.reduce((sum, each) => sum + each[field], 0) / samples.length;
-    return {
-      ...(JSON.parse(last) as Values),
-      cpu: (1000 * (cpuMs() - before)) / (performance.now() - startMs),
-      rss: mean("rssMib"),
-      anonymous: mean("anonMib"),
-      peakRss: Math.max(...pids.map((pid) => memoryOf(pid).peakMib)),
-    };
-  } finally {
-    child.kill();
-    await cluster.stop();
-  }
+  return runGenerator(generator, server.name, cluster, { ...size, ...server.tls!.loadFlags });
 }
 
 /** Returns the exit code: 1 when a target was missed. */

@@ -23,11 +23,11 @@ const (
 	prefixes, keysEach, keysPerTxn = 100, 1000, 100
 	watcherConnections             = 1000
 	changes, changePeriod          = 280, 25 * time.Millisecond
-	stormConnections               = 4000
 	firstCallTimeout               = 30 * time.Second
 )
 
 var row = flag.String("row", "", "deletion, crowd or storm")
+var stormConnections = flag.Int("connections", 4000, "the clients of a storm")
 
 func ready() {
 	fmt.Println("ready")
@@ -87,7 +87,7 @@ func storm() map[string]float64 {
 	start := time.Now()
 	var failed atomic.Int64
 	var clients sync.WaitGroup
-	for range stormConnections {
+	for range *stormConnections {
 		clients.Go(func() {
 			limited, cancel := context.WithTimeout(ctx, firstCallTimeout)
 			defer cancel()

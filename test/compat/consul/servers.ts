@@ -64,7 +64,7 @@ export async function resolves(
 }
 
 /** A port for both TCP and UDP. `freePorts` reserves its ports by binding them for UDP. */
-async function unreservedPort(): Promise<number> {
+export async function unreservedPort(): Promise<number> {
   await using server = net.createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   return (server.address() as net.AddressInfo).port;

@@ -21,6 +21,7 @@ export type OracleName =
   | "antithesis-traffic"
   | "antithesis-finally"
   | "porcupine"
+  | "kine"
   | "etcd3.test"
   | "cacher.test"
   | "bbolt"
@@ -110,6 +111,13 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
     cacheName: "porcupine-1.1.0",
     version: "1.1",
     programs: { porcupine: "porcupine" },
+    isOptional: true,
+  },
+  {
+    module: "kine",
+    cacheName: "kine-0.17.6",
+    version: "0.17",
+    programs: { kine: "kine" },
     isOptional: true,
   },
   {
