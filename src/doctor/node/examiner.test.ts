@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { createServer as createHttp2Server } from "node:http2";
 import type { AddressInfo } from "node:net";
 import { test } from "node:test";
 import { type Client, EtcdError, GrpcCode } from "../../client/index.ts";
@@ -201,22 +202,26 @@ test("a member that closes gRPC connections during its start is asked why", asyn
   assert.equal(members[0]!.error, reason);
 });
 
-test("no password goes to an advertised URL at which another server answers", async () => {
-  await using foreign = createServer((_, response) =>
-    response.end('etcd_server_id{server_id="f"} 1\n'),
-  );
-  await once(foreign.listen(0, "127.0.0.1"), "listening");
-  const advertised = url((foreign.address() as AddressInfo).port);
-  const members = [MEMBERS[1], { ...MEMBERS[0], clientURLs: [advertised] }];
-  const memberList = async () => ({ header: { clusterId: 7n }, members });
-  const client = { endpoints: [url(1)], auth: { username: "root", password: "secret" } };
-  const examiner = new Examiner({ client, timeoutMs: 60_000, metricsUrls: [url(9)], sampleMs: 0 });
-  const called = new Set<string>();
-  examiner.client = (endpoint) => {
-    called.add(endpoint);
-    return Object.assign(clientOf({ id: 1 }), { cluster: { memberList } });
-  };
-  const facts = await examiner.examine();
-  assert.deepEqual(called, new Set([url(1)]));
-  assert.match(facts.members[1]!.error, /add its address to --endpoints/);
-});
+for (const login of [{ auth: { username: "root", password: "secret" } }, { token: "secret" }]) {
+  test(`another server at an advertised URL gets no ${Object.keys(login)[0]}`, async () => {
+    const calls: string[] = [];
+    const foreign = createHttp2Server(({ headers }, response) => {
+      calls.push(`${headers[":path"]} ${String(headers["token"])}`);
+      response.writeHead(200, { "content-type": "application/grpc", "grpc-status": "12" }).end();
+    });
+    await once(foreign.listen(0, "127.0.0.1").unref(), "listening");
+    const advertised = url((foreign.address() as AddressInfo).port);
+    const members = [MEMBERS[1], { ...MEMBERS[0], clientURLs: [advertised] }];
+    const memberList = async () => ({ header: { clusterId: 7n }, members });
+    const client = { endpoints: [url(1)], ...login };
+    const metricsUrls = [url(9)];
+    using examiner = new Examiner({ client, timeoutMs: 60_000, metricsUrls, sampleMs: 0 });
+    const given = Object.assign(clientOf({ id: 1 }), { cluster: { memberList } });
+    const realClient = examiner.client.bind(examiner);
+    examiner.client = (endpoint) => (endpoint === url(1) ? given : realClient(endpoint));
+    const facts = await examiner.examine();
+    foreign.close();
+    assert.deepEqual(new Set(calls), new Set(["/etcdserverpb.Maintenance/Status undefined"]));
+    assert.match(facts.members[1]!.error, /add its address to --endpoints/);
+  });
+}

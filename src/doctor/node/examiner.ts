@@ -67,6 +67,12 @@ function idOf(look: Look): string | undefined {
   return statusOf(look)?.header.memberId.toString(16) ?? memberIdOf(look.metrics ?? new Map());
 }
 
+/** True if the endpoint has named no member, and is not a gRPC server of another kind. */
+function mayBeAnyMember(look: Look): boolean {
+  const isOtherKind = look.status instanceof EtcdError && look.status.code === "Unimplemented";
+  return idOf(look) === undefined && !isOtherKind;
+}
+
 /** Whether two processes answer as one member, as single members with equal flags do. */
 function hasTwins(looks: readonly Look[]): boolean {
   const startOf = ({ metrics }: Look) => metrics?.get("process_start_time_seconds");
@@ -102,6 +108,8 @@ export class Examiner implements Disposable {
   readonly #options: ExaminerOptions;
   readonly #given: readonly Endpoint[];
   readonly #clients = new Map<string, Client>();
+  /** Advertised URLs that get no password or token, because they have not named their member. */
+  readonly #unproven = new Set<string>();
   readonly #metricsEndpoints = new Map<string, Endpoint>();
   #lastCertificates: { timeMs: number; read: ReturnType<typeof readCertificates> } | null = null;
 
@@ -114,17 +122,21 @@ export class Examiner implements Disposable {
 
   /** The client that talks only to `endpoint`. */
   client(endpoint: string): Client {
-    const client =
-      this.#clients.get(endpoint) ??
-      new Client({ ...this.#options.client, endpoints: [endpoint], shardRouting: false });
-    this.#clients.set(endpoint, client);
+    const key = `${this.#unproven.has(endpoint)} ${endpoint}`;
+    const client = this.#clients.get(key) ?? new Client(this.#optionsFor(endpoint));
+    this.#clients.set(key, client);
     return client;
   }
 
   /** Like `client`, but it sends no call twice. The caller closes it. */
   clientWithoutRetries(endpoint: string): Client {
-    const options = { endpoints: [endpoint], shardRouting: false, retriesMax: 1 };
-    return new Client({ ...this.#options.client, ...options });
+    return new Client({ ...this.#optionsFor(endpoint), retriesMax: 1 });
+  }
+
+  #optionsFor(endpoint: string): ClientOptions {
+    const options = { ...this.#options.client, endpoints: [endpoint], shardRouting: false };
+    const { auth: _auth, token: _token, ...anonymous } = options;
+    return this.#unproven.has(endpoint) ? anonymous : options;
   }
 
   /** Where an examination has found the metrics of the member at `endpoint`, if elsewhere. */
@@ -241,20 +253,22 @@ export class Examiner implements Disposable {
     const looks = await Promise.all(
       dialable(member.clientURLs, this.#given).map(async ({ text, authority }) => {
         const same = given.find(({ endpoint }) => this.#parse(endpoint).authority === authority);
-        if (same !== undefined && idOf(same) === undefined) return [same];
-        return (await this.#mayLogIn(text, member)) ? [await this.#look(text)] : [];
+        if (same !== undefined && idOf(same) === undefined) return same;
+        if (same === undefined) await this.#identify(text, member);
+        return this.#look(text);
       }),
-    ).then((each) => each.flat());
+    );
     // A URL such as `localhost` can lead to another member.
-    return { member, look: looks.find(isOwn) ?? looks.find((look) => !idOf(look)) ?? null };
+    return { member, look: looks.find(isOwn) ?? looks.find(mayBeAnyMember) ?? null };
   }
 
   /** Behind a tunnel, an advertised URL can lead to another cluster. Its metrics need no login. */
-  async #mayLogIn(endpoint: string, member: Member): Promise<boolean> {
+  async #identify(endpoint: string, member: Member): Promise<void> {
     const { auth, token } = this.#options.client;
-    if (auth === undefined && token === undefined) return true;
-    const metrics = await this.#scrape(endpoint);
-    return metrics === null || memberIdOf(metrics) === member.id.toString(16);
+    if (auth === undefined && token === undefined) return;
+    const id = memberIdOf((await this.#scrape(endpoint)) ?? new Map());
+    if (id === member.id.toString(16)) this.#unproven.delete(endpoint);
+    else this.#unproven.add(endpoint);
   }
 
   async #look(endpoint: string): Promise<Look> {
