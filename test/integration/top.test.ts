@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:http2";
+import type { AddressInfo } from "node:net";
 import path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { printable } from "../../src/base/terminal/escape.ts";
 import { fit } from "../../src/cli/ctl/top/layout.ts";
+import { Poller } from "../../src/cli/ctl/top/poller.ts";
+import { Client } from "../../src/client/index.ts";
 import { testCluster, testMember } from "../../src/embed/testing.ts";
 
 const MAIN = path.join(import.meta.dirname, "../../src/cli/ctl/main.ts");
@@ -72,4 +77,24 @@ test("top in a terminal of 80 and 200 columns follows the cluster", { skip }, as
   await until(new RegExp(`2 of 3 members(?=[^]*\\n${name} .*no answer)(?=[^]* leader )`));
   await tmux("send-keys", "q");
   assert.doesNotMatch(await until(/exit 0/), /BUSIEST/);
+});
+
+test("top sends no password to another cluster at an advertised URL", async (t) => {
+  const calls: string[] = [];
+  const foreign = createServer((request, response) => {
+    calls.push(request.url);
+    response.writeHead(200, { "content-type": "application/grpc", "grpc-status": "12" }).end();
+  });
+  await once(foreign.listen(0, "127.0.0.1").unref(), "listening");
+  const advertised = `http://127.0.0.1:${(foreign.address() as AddressInfo).port}`;
+  const other = { id: 2n, name: "other", clientURLs: [advertised] };
+  const { client, endpoints } = await testMember(t);
+  client.cluster.memberList = async () => ({ header: { memberId: 1n }, members: [other] }) as never;
+  const clientOptions = { auth: { username: "root", password: "secret" } };
+  using lazy = new Client({ ...clientOptions, endpoints: [advertised] });
+  const clientOf = async ([url]: string[]) => (url === advertised ? lazy : client);
+  const session = { endpoints, timeoutMs: 60_000, clientOptions, client: clientOf };
+  const { members } = await new Poller(session as never).poll(0);
+  assert.deepEqual(calls, []);
+  assert.match(String(members[0]!.status), /add it to --endpoints/);
 });

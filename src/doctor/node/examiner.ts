@@ -1,7 +1,7 @@
 // Collects the facts about a cluster. It needs no quorum, and every request has a time limit.
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type Metrics, parseMetrics } from "../../base/metrics/scrape.ts";
+import type { Metrics } from "../../base/metrics/scrape.ts";
 import { Client, type ClientOptions, EtcdError, GrpcCode } from "../../client/index.ts";
 import type { Member, StatusResult } from "../../client/index.ts";
 import { type Endpoint, parseEndpoint } from "../../client/transport/endpoint.ts";
@@ -12,13 +12,12 @@ import { type ExaminedMember, type Facts, type MemberState, spareOf } from "../f
 import { memberIdOf, vitalsOf } from "../vitals.ts";
 import { type Listener, readCertificates } from "./certificates.ts";
 import { statusSource } from "./comparison.ts";
+import { mayLogInAt, METRICS_BYTES_MAX, scrape } from "./scrape.ts";
 
 /** The time between the two looks at each member. Lag and recent latency are measured over it. */
 const SAMPLE_MS = 1000;
 /** The fastest of this many linearizable reads is rarely slow by chance. */
 const READS = 5;
-/** etcd's metrics have 200 kB, and 2 MB with `--metrics=extensive`. */
-const METRICS_BYTES_MAX = 16 * 2 ** 20;
 /** The port of `--listen-metrics-urls` under kubeadm, k3s and Talos. */
 const USUAL_METRICS_PORT = 2381;
 /** A member may log each handshake at its peer port, so the console must not repeat them often. */
@@ -254,7 +253,8 @@ export class Examiner implements Disposable {
       dialable(member.clientURLs, this.#given).map(async ({ text, authority }) => {
         const same = given.find(({ endpoint }) => this.#parse(endpoint).authority === authority);
         if (same !== undefined && idOf(same) === undefined) return same;
-        if (same === undefined) await this.#identify(text, member);
+        if (same || (await mayLogInAt(text, member.id, this.#options))) this.#unproven.delete(text);
+        else this.#unproven.add(text);
         return this.#look(text);
       }),
     );
@@ -262,20 +262,11 @@ export class Examiner implements Disposable {
     return { member, look: looks.find(isOwn) ?? looks.find(mayBeAnyMember) ?? null };
   }
 
-  /** Behind a tunnel, an advertised URL can lead to another cluster. Its metrics need no login. */
-  async #identify(endpoint: string, member: Member): Promise<void> {
-    const { auth, token } = this.#options.client;
-    if (auth === undefined && token === undefined) return;
-    const id = memberIdOf((await this.#scrape(endpoint)) ?? new Map());
-    if (id === member.id.toString(16)) this.#unproven.delete(endpoint);
-    else this.#unproven.add(endpoint);
-  }
-
   async #look(endpoint: string): Promise<Look> {
     const { timeoutMs, metricsUrls } = this.#options;
     const [status, metrics] = await Promise.all([
       this.client(endpoint).maintenance.status({ timeoutMs }).catch(asValue),
-      this.#scrape(endpoint),
+      scrape(endpoint, this.#options),
     ]);
     if (status instanceof EtcdError) return { endpoint, status, metrics };
     const isOwn = (each: Metrics | null): boolean =>
@@ -283,21 +274,10 @@ export class Examiner implements Disposable {
     if (isOwn(metrics)) return { endpoint, status, metrics };
     const host = this.#parse(endpoint).authority.replace(/:\d+$/, "");
     const urls = metricsUrls.length > 0 ? metricsUrls : [`http://${host}:${USUAL_METRICS_PORT}`];
-    const others = await Promise.all(urls.map((url) => this.#scrape(url)));
+    const others = await Promise.all(urls.map((url) => scrape(url, this.#options)));
     const at = others.findIndex(isOwn);
     if (at >= 0) this.#metricsEndpoints.set(endpoint, this.#parse(urls[at]!));
     return { endpoint, status, metrics: others[at] ?? null };
-  }
-
-  async #scrape(url: string): Promise<Metrics | null> {
-    const answer = await sendHttp(this.#parse(url), {
-      path: "/metrics",
-      tls: this.#options.client.tls,
-      signal: AbortSignal.timeout(this.#options.timeoutMs),
-      responseBytesMax: METRICS_BYTES_MAX,
-    }).catch(throwIfBug);
-    const metrics = parseMetrics(answer?.body.toString() ?? "");
-    return memberIdOf(metrics) === undefined ? null : metrics;
   }
 
   async #examineMember({ member, look: first }: Found, committed: number): Promise<ExaminedMember> {

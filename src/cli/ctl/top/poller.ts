@@ -2,6 +2,7 @@ import { type Client, EtcdError, GrpcCode, type StatusResult } from "../../../cl
 import * as insight from "../../../client/admin/insight.ts";
 import { fromByteString, lossyText, toByteString } from "../../../base/text.ts";
 import { clientSource } from "../../../doctor/node/client-source.ts";
+import { mayLogInAt } from "../../../doctor/node/scrape.ts";
 import { LiveWrites, type WritesReport } from "../../../doctor/space/live-writes.ts";
 import { ALL_KEYS } from "../../../doctor/space/source.ts";
 import { errorText, isUnknownMethod, type Session } from "../command/session.ts";
@@ -116,6 +117,14 @@ export class Poller {
 
   async #ask(id: bigint, name: string, endpoint: string): Promise<MemberView> {
     if (endpoint === "") return { name, endpoint, status: "not started", activity: "" };
+    const access = { client: this.#session.clientOptions, timeoutMs: TIMEOUT_MS };
+    if (!this.#clients.has(endpoint) && !(await mayLogInAt(endpoint, id, access)))
+      return {
+        name,
+        endpoint,
+        status: "no answer; if it runs, add it to --endpoints",
+        activity: "",
+      };
     const client = await this.#client(endpoint);
     const [status, activity] = await Promise.all([
       client.maintenance.status({ timeoutMs: TIMEOUT_MS }).catch(reason),
