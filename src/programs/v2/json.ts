@@ -19,10 +19,17 @@ interface JsonNode {
 }
 
 const GO_ESCAPED = /[<>&\u2028\u2029]/g;
+const NOT_ASCII = /[^\0-\x7f]/;
+/** A longer string is encoded in pieces. */
+const SHORT_STRING_BYTES = 2048;
 
 /** One short line of JSON, as Go's encoder writes it. */
 export function jsonLine(value: object): string {
-  return `${JSON.stringify(value).replace(GO_ESCAPED, unicodeEscape)}\n`;
+  return `${goJson(value)}\n`;
+}
+
+function goJson(value: object | string): string {
+  return JSON.stringify(value).replace(GO_ESCAPED, unicodeEscape);
 }
 
 /** Like `jsonLine`, for a value of any size. Strings are byte strings, and iterables are arrays. */
@@ -31,23 +38,44 @@ function* linePieces(value: object): Generator<string> {
   yield "\n";
 }
 
-function* jsonPieces(value: unknown): Generator<string> {
+/** Each piece passes through the generators of all its ancestors, so short values are one piece. */
+function* jsonPieces(value: object | string): Generator<string> {
   if (typeof value === "string") return yield* quoted(lossyText(value), GO_ESCAPED);
-  if (typeof value !== "object" || value === null) return yield JSON.stringify(value);
   const isArray = Symbol.iterator in value;
   let separator = "";
   yield isArray ? "[" : "{";
   for (const item of isArray ? (value as Iterable<unknown>) : Object.entries(value)) {
-    const [name, each] = isArray ? ["", item] : (item as [string, unknown]);
+    const each = isArray ? item : (item as [string, unknown])[1];
     if (each === undefined) continue;
-    yield isArray ? separator : `${separator}"${name}":`;
-    yield* jsonPieces(each);
+    const label = isArray ? separator : `${separator}"${(item as [string, unknown])[0]}":`;
+    const json = shortJson(each);
+    yield label + (json ?? "");
+    if (json === null) yield* jsonPieces(each as object | string);
     separator = ",";
   }
   yield isArray ? "]" : "}";
 }
 
-function jsonNode(node: TreeNode, nowMs: number): JsonNode {
+/** The JSON of a value; null if it contains an array or a long string. */
+function shortJson(value: unknown): string | null {
+  if (typeof value === "string") {
+    if (value.length > SHORT_STRING_BYTES) return null;
+    return goJson(NOT_ASCII.test(value) ? lossyText(value) : value);
+  }
+  if (typeof value !== "object" || value === null) return JSON.stringify(value);
+  if (Symbol.iterator in value) return null;
+  let fields = "";
+  for (const name in value) {
+    const each = (value as Record<string, unknown>)[name];
+    if (each === undefined) continue;
+    const json = shortJson(each);
+    if (json === null) return null;
+    fields += `${fields === "" ? "" : ","}"${name}":${json}`;
+  }
+  return `{${fields}}`;
+}
+
+function jsonNode(node: TreeNode, nowMs: number, nodes?: Iterable<JsonNode>): JsonNode {
   const { path, isDirectory, expiresMs } = node;
   const isRoot = path === ROOT;
   const expiration = expiresMs === null ? undefined : new Date(expiresMs).toJSON();
@@ -58,7 +86,7 @@ function jsonNode(node: TreeNode, nowMs: number): JsonNode {
     // Some clients parse only times with a fraction, so its zeros stay.
     expiration,
     ttl: expiresMs === null ? undefined : Math.ceil((expiresMs - nowMs) / 1000) || undefined,
-    nodes: undefined,
+    nodes,
     modifiedIndex: isRoot ? undefined : modifiedIndexOf(node),
     createdIndex: isRoot ? undefined : node.createdIndex,
   };
@@ -69,7 +97,7 @@ export function listingJson({ node, children }: Listing, nowMs: number): Iterabl
   const withChildren = (parent: TreeNode): JsonNode => {
     // The order of v3 keys differs from that of paths, because of their last slash.
     const sorted = children.get(parent.path)?.sort((a, b) => (a.path < b.path ? -1 : 1));
-    return { ...jsonNode(parent, nowMs), nodes: sorted && lazily(sorted) };
+    return jsonNode(parent, nowMs, sorted && lazily(sorted));
   };
   function* lazily(nodes: readonly TreeNode[]): Generator<JsonNode> {
     for (const each of nodes) yield withChildren(each);

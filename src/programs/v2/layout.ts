@@ -9,7 +9,7 @@
 // Invariant: every ancestor of a node is a directory. The root needs no key.
 // Invariant: one v2 write is one transaction, and its revision is the v2 index.
 
-import { byteBuffer, byteText } from "../../base/text.ts";
+import { bufferText, byteBuffer, byteText } from "../../base/text.ts";
 import { compare, type Condition, type KeyValue, prefixEnd } from "../../client/index.ts";
 
 const KEYS = "/skein/v2/keys";
@@ -101,8 +101,9 @@ export function encodeNode(node: NewNode): Uint8Array {
 /** Null for a key that is not a node. Only a v3 client can write such a key. */
 export function decodeNode(kv: KeyValue): TreeNode | null {
   const key = byteText(kv.key);
+  const value = Buffer.from(kv.value.buffer, kv.value.byteOffset, kv.value.length);
   // The parts of a match keep its whole input in memory, so that must not include the value.
-  const header = HEADER.exec(byteText(kv.value.subarray(0, HEADER_BYTES_MAX)));
+  const header = HEADER.exec(bufferText(value, 0, HEADER_BYTES_MAX));
   if (header === null || !isBelow(key, KEYS) || !key.endsWith("/") || key.includes("//")) {
     return null;
   }
@@ -112,7 +113,7 @@ export function decodeNode(kv: KeyValue): TreeNode | null {
   return {
     path,
     isDirectory: kind === "dir",
-    value: byteText(kv.value.subarray(line.length)),
+    value: bufferText(value, line.length),
     createdIndex: created === "-" ? kv.modRevision : Number(created),
     revision: kv.modRevision,
     expiresMs: expires === undefined || path === ROOT ? null : Number(expires),

@@ -73,7 +73,7 @@ function implicitDirectory(path: string): NewNode {
 
 /** Creates a node with its missing parents. A `set` may also replace a file. */
 async function planCreate(snapshot: Snapshot, node: NewNode): Promise<Plan> {
-  const { deepest, missing } = await snapshot.lookup(node.path);
+  const { deepest, missing, isRemembered } = await snapshot.lookupToCreate(node.path);
   if (missing.length === 0) {
     if (node.action === "create") throw snapshot.error("nodeExists", node.path);
     if (deepest.isDirectory) throw snapshot.error("notFile", node.path);
@@ -83,6 +83,7 @@ async function planCreate(snapshot: Snapshot, node: NewNode): Promise<Plan> {
   // By the tree's invariant, all of `missing` are absent while the first one is.
   const guards = [guard.absent(missing[0]!)];
   if (deepest.path !== ROOT) guards.push(guard.sameKind(deepest));
+  if (isRemembered === true) guards.push(guard.unchanged(deepest));
   return planPut(guards, missing.slice(0, -1).map(implicitDirectory), node);
 }
 

@@ -13,6 +13,11 @@ import { decodeNode, descendantsOf, keyOf, parentOf, ROOT, type TreeNode } from 
 
 /** The most keys in a page. On a busy member, each page takes some 100 ms. */
 const PAGE_KEYS = 2048;
+/** The most directories that are remembered, and the longest path of one. */
+const REMEMBERED_MAX = 1024;
+
+/** The revisions at which earlier requests have found directories, by path. */
+export type KnownDirectories = Map<string, number>;
 
 /** The rights and limits under which one request uses the cluster. */
 export interface Access {
@@ -26,6 +31,8 @@ export interface Lookup {
   readonly deepest: TreeNode;
   /** The paths below `deepest` that do not exist, from the top; empty if the node exists. */
   readonly missing: readonly string[];
+  /** True if `deepest` was not read. A transaction must then check that it is unchanged. */
+  readonly isRemembered?: boolean;
 }
 
 /** The root, as long as it has no key. */
@@ -47,10 +54,15 @@ export const ROOT_NODE: TreeNode = {
 export class Snapshot {
   readonly #access: Access;
   readonly #revisionMin: number;
+  readonly #directories: KnownDirectories | undefined;
   #header: ResponseHeader | null = null;
 
-  /** A member's local state is used if it has reached `revisionMin`. Infinity: linearizable. */
-  constructor(access: Access, revisionMin: number) {
+  /**
+   * A member's local state is used if it has reached `revisionMin`. Infinity: linearizable.
+   * `lookupToCreate` uses and fills `directories`.
+   */
+  constructor(access: Access, revisionMin: number, directories?: KnownDirectories) {
+    this.#directories = directories;
     this.#access = access;
     this.#revisionMin = revisionMin;
   }
@@ -78,7 +90,7 @@ export class Snapshot {
    * Reads upwards until a node exists, so a user needs no right to the directories above that one.
    * With `mayStop`, the walk also ends at a directory that the user may not read.
    */
-  async lookup(path: string, mayStop = false): Promise<Lookup> {
+  async #lookup(path: string, mayStop = false): Promise<Lookup> {
     const missing: string[] = [];
     for (let at = path; ; at = parentOf(at)) {
       if (at === ROOT && missing.length > 0) return { deepest: ROOT_NODE, missing };
@@ -93,9 +105,29 @@ export class Snapshot {
     }
   }
 
+  /** Like `#lookup`, but does not read the parent of an absent node if that is a known directory. */
+  async lookupToCreate(path: string): Promise<Lookup> {
+    const directories = this.#directories;
+    const parent = parentOf(path);
+    const revision = directories?.get(parent);
+    if (revision !== undefined) {
+      const node = await this.node(path);
+      if (node !== null) return { deepest: node, missing: [] };
+      const deepest = { ...ROOT_NODE, path: parent, revision };
+      return { deepest, missing: [path], isRemembered: true };
+    }
+    const found = await this.#lookup(path);
+    const { deepest } = found;
+    if (deepest.isDirectory && deepest.path !== ROOT && deepest.path.length <= REMEMBERED_MAX) {
+      if (directories?.size === REMEMBERED_MAX) directories.clear();
+      directories?.set(deepest.path, deepest.revision);
+    }
+    return found;
+  }
+
   /** The node at `path`. @throws KeyError 100 or 104 if there is none. */
   async existing(path: string): Promise<TreeNode> {
-    const { deepest, missing } = await this.lookup(path, true);
+    const { deepest, missing } = await this.#lookup(path, true);
     if (missing.length === 0) return deepest;
     if (deepest.isDirectory) throw this.error("keyNotFound", missing[0]!);
     throw this.error("notDirectory", deepest.path);

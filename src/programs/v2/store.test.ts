@@ -100,6 +100,28 @@ test("writes of one path queue and never retry, and plain sets do not even queue
   }
 });
 
+test("a known directory is not read again to create a node in it", async () => {
+  const { cluster, store, write } = await rig("PUT /d/a");
+  for (const request of ["PUT /d/b", "PUT /d/c"]) await write(request, store);
+  assert.equal(cluster.calls.join(" "), "quorum local txn quorum txn");
+});
+
+test("a known directory that has changed gives the answer of an unknown one", async () => {
+  const removal = "DELETE /d?recursive=true";
+  for (const rivals of [[removal], [removal, "PUT /d"], [removal, "PUT /d/c"], ["POST /d"], []]) {
+    const outcomes = [];
+    for (const isKnown of [true, false]) {
+      const { cluster, store, write, nodes } = await rig("PUT /d/a");
+      await write("PUT /d/b", isKnown ? store : undefined);
+      for (const rival of rivals) await write(rival);
+      // This value sorts like the header of a directory.
+      if (rivals.length === 0) cluster.commit({ success: [ops.put(keyOf("/d"), "a")] });
+      outcomes.push([await write("PUT /d/c", store).catch(errorText), nodes()]);
+    }
+    assert.deepEqual(outcomes[0], outcomes[1], rivals.join());
+  }
+});
+
 test("a user needs the right to the nearest ancestor only to create a node", async () => {
   const { cluster, write, get } = await rig("PUT /d/own/a");
   cluster.refusals.set("get /", DENIED).set("get /d/", DENIED);

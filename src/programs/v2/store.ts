@@ -11,7 +11,7 @@ import {
   type TreeNode,
 } from "./layout.ts";
 import { type Plan, planWrite } from "./plans.ts";
-import { type Access, hasCode, Snapshot } from "./snapshot.ts";
+import { type Access, hasCode, type KnownDirectories, Snapshot } from "./snapshot.ts";
 
 /** Estimated size of a node in a listing, without its path and value. */
 const NODE_BYTES = 256;
@@ -37,6 +37,7 @@ export interface Written {
 export class Store {
   readonly #clock: Clock;
   readonly #mutexes = new LocalMutexes();
+  readonly #directories: KnownDirectories = new Map();
   /** The highest revision that this store has reported. No later answer is older. */
   #revisionSeen = 0;
 
@@ -85,15 +86,21 @@ export class Store {
   #write(access: Access, request: KeyRequest): Promise<Written> {
     const { ttl, action } = request;
     let revisionMin = Infinity;
+    // An append must read its directory, to keep the names in order.
+    const directories = request.method === "PUT" ? this.#directories : undefined;
     return retrying(async () => {
       const expiresMs = ttl === null ? null : Math.floor(this.#clock.wallMs()) + ttl * 1000;
-      const plan = await planWrite(new Snapshot(access, revisionMin), request, expiresMs);
+      const snapshot = new Snapshot(access, revisionMin, directories);
+      const plan = await planWrite(snapshot, request, expiresMs);
       const { header, succeeded, responses } = await commit(access, plan, action);
       this.observe(header.revision);
       // This revision was current during the request, so a retry needs no quorum read. That also
       // gives the loser of a conflict a head start over the winner's next request.
       revisionMin = header.revision;
-      if (!succeeded) return null;
+      if (!succeeded) {
+        directories?.delete(parentOf(plan.path));
+        return null;
+      }
       const before = responses[0]?.kind === "range" ? responses[0].result.kvs[0] : undefined;
       const index = header.revision;
       const node = plan.node && { createdIndex: index, ...plan.node, revision: index };
