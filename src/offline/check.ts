@@ -8,13 +8,15 @@ import type { FileId } from "../platform/disk.ts";
 import { readOrigin } from "../shards/store/origin.ts";
 import { readCompactionMarks } from "../state/mvcc/store/compaction.ts";
 import type { BackendReader } from "../storage/backend/backend.ts";
+import { checkDatabase } from "../storage/bolt/pages/check.ts";
+import { BoltError } from "../storage/bolt/pages/error.ts";
 import {
   checkSnapshot,
   type CheckStage,
   type SnapshotReport,
 } from "../storage/restore/snapshot-check.ts";
 import { hasStandingDoubt } from "../storage/member-dirs.ts";
-import { DamagedPages } from "../storage/salvage/damaged-pages.ts";
+import { DamagedPages, isBadSector } from "../storage/salvage/damaged-pages.ts";
 import { findingLostTree, type LostTree } from "../storage/salvage/lost-tree.ts";
 import { findUnexplainedPuts, UNEXPLAINED_KEYS } from "../storage/salvage/restored-keys.ts";
 import { SnapDirectory } from "../storage/snap/snap-directory.ts";
@@ -24,8 +26,8 @@ import {
   comparingWithLog,
   findingMissingPut,
 } from "../state/apply/lost-writes.ts";
-import { rebuildIndex } from "../state/mvcc/store/restore.ts";
-import { CountedPages } from "../storage/restore/counted-pages.ts";
+import { IndexBuilder } from "../state/mvcc/store/restore.ts";
+import { CountedPages, ScannedPages } from "../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../storage/restore/read-only-backend.ts";
 import { readSchema } from "../storage/schema/open-schema.ts";
 import {
@@ -74,26 +76,44 @@ export function judgeWithProgress(
   path: string,
   snapshotIndex = 0,
 ): CheckReport {
+  const { disk } = world;
+  const report = { ...checkContents(world, file, path, snapshotIndex), doubt: null, warning: null };
+  if (report.problems.length > 0) return report;
+  const lost = lostTreeOf(world, file, path);
+  if (lost?.isProven === true) return { ...report, problems: [lost.text] };
+  if (lost?.isLikely === true) return { ...report, doubt: lost.text };
+  if (lost !== null) return { ...report, warning: lost.text };
+  if (snapshotShape(disk, file).digest !== null) return report;
+  const puts = findUnexplainedPuts(new DamagedPages({ disk, file, path }), null);
+  return puts === "too many" || puts.size > 0 ? { ...report, warning: UNEXPLAINED_KEYS } : report;
+}
+
+function checkContents(
+  world: World,
+  file: FileId,
+  path: string,
+  snapshotIndex: number,
+): SnapshotReport {
   const { disk, newDigest } = world;
   const progress = newProgress(world);
   const onProgress = (stage: CheckStage, done: number, total: number): void =>
     progress.show(STAGE_TEXTS[stage], done, total);
   try {
-    const source = { disk, file, path, newDigest };
-    const checked = checkSnapshot({ ...source, onProgress, compactedOf, snapshotIndex });
-    const report = { ...checked, doubt: null, warning: null };
-    if (report.problems.length > 0) return report;
-    progress.end();
-    const lost = lostTreeOf(world, file, path);
-    if (lost?.isProven === true) return { ...report, problems: [lost.text] };
-    if (lost?.isLikely === true) return { ...report, doubt: lost.text };
-    if (lost !== null) return { ...report, warning: lost.text };
-    if (snapshotShape(disk, file).digest !== null) return report;
-    const puts = findUnexplainedPuts(new DamagedPages({ disk, file, path }), null);
-    return puts === "too many" || puts.size > 0 ? { ...report, warning: UNEXPLAINED_KEYS } : report;
+    return checkSnapshot({ disk, file, path, newDigest, onProgress, compactedOf, snapshotIndex });
   } finally {
     progress.end();
   }
+}
+
+/** Tells the pages of the last commit. If any of them is damaged, no page counts as one. */
+function treePagesOf({ disk }: World, file: FileId, path: string): (id: number) => boolean {
+  try {
+    const { problems, isTreePage } = checkDatabase(new CountedPages(disk, file, path));
+    if (problems.length === 0) return isTreePage;
+  } catch (error) {
+    if (!(error instanceof BoltError || isBadSector(error))) throw error;
+  }
+  return () => false;
 }
 
 function lostTreeOf(world: World, file: FileId, path: string): LostTree | null {
@@ -103,8 +123,12 @@ function lostTreeOf(world: World, file: FileId, path: string): LostTree | null {
   const progress = newProgress(world);
   const onProgress = (done: number, total: number): void =>
     progress.show("searching free pages", done, total);
+  // As at a start, only free pages are decoded. A file with checksums is not searched at all.
+  let isTreePage: ((id: number) => boolean) | undefined;
+  const isUsedPage = (id: number): boolean => (isTreePage ??= treePagesOf(world, file, path))(id);
   try {
-    return inOneGo(findingLostTree(new DamagedPages({ disk, file, path }), { onProgress }));
+    const pages = new DamagedPages({ disk, file, path });
+    return inOneGo(findingLostTree(pages, { isUsedPage, onProgress }));
   } finally {
     progress.end();
   }
@@ -150,11 +174,17 @@ export interface LogFinding {
 /**
  * Compares a database in which no check has found a problem with the WAL of its data directory, as
  * a start does. Unlike a start, it also compares long values. Returns null if it finds nothing.
+ * With `seeks` set to "loss", it does not search for a doubted value if that is all it could find.
  * @throws DiskError.
  */
-export function findingBesideLog(world: World, file: FileId, dataDir: string): LogFinding | null {
+export function findingBesideLog(
+  world: World,
+  file: FileId,
+  dataDir: string,
+  seeks: "anything" | "loss" = "anything",
+): LogFinding | null {
   const { disk, hashSeed } = world;
-  const pages = new CountedPages(disk, file, `${dataDir}/member/snap/db`);
+  const pages = new ScannedPages(disk, file, `${dataDir}/member/snap/db`);
   // Checksums prove more than the log can.
   if (pages.hasChecksums) return null;
   const place = { disk, dir: `${dataDir}/member/wal` };
@@ -165,7 +195,9 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const log = orWalError(() => readWal(place, start));
   if (log instanceof WalError) return warningOf(log);
   const reader = new ReadOnlyBackend(pages);
-  const keys = { ...rebuildIndex(reader, hashSeed, readCompactionMarks(reader).scheduled), reader };
+  const builder = new IndexBuilder(hashSeed);
+  inOneGo(builder.addAll(reader));
+  const keys = { ...builder.finishUnordered(readCompactionMarks(reader).scheduled), reader };
   const hardState = log.hardState ?? { commit: 0 };
   const schema = readSchema(reader);
   // Like a start, it also compares the last entries before the newest Raft snapshot.
@@ -183,12 +215,13 @@ export function findingBesideLog(world: World, file: FileId, dataDir: string): L
   const logged = { entries, hardState, snapshotTerm: start.term };
   const problem = inOneGo(comparingWithLog(keys, schema, logged));
   if (problem !== null) return { kind: "problem", text: problem };
+  const missing = inOneGo(findingMissingPut(keys, appliedEntries(schema, logged), schema));
+  if (missing === null && seeks === "loss") return null;
   const revision = damagedValueIn(reader, log.entries, schema.consistentIndex);
   if (revision !== null) {
     const text = `a part of the value of revision ${revision} differs from its put in the WAL`;
     return { kind: "doubted value", text };
   }
-  const missing = inOneGo(findingMissingPut(keys, appliedEntries(schema, logged), schema));
   if (missing !== null) return { kind: "doubt", text: missing };
   // A reader takes a block of zeros for the end of the log.
   const lastIndex = log.entries.at(-1)?.index ?? start.index;
@@ -259,8 +292,8 @@ function lossBesideLog(
   if (!world.disk.existsSync(`${dataDir}/member/wal`)) return null;
   // Checksums prove more than the log can. The tool reports other damage itself, if it meets it.
   if (new CountedPages(world.disk, file, path).hasChecksums) return null;
-  if (judgeWithProgress(world, file, path).problems.length > 0) return null;
-  const found = findingBesideLog(world, file, dataDir);
+  if (checkContents(world, file, path, 0).problems.length > 0) return null;
+  const found = findingBesideLog(world, file, dataDir, "loss");
   if (found?.kind === "problem") return { text: found.text, isProven: true };
   if (found?.kind !== "doubt") return null;
   return { text: `the database has probably lost keys: ${found.text}`, isProven: false };

@@ -16,7 +16,7 @@ import { peekV2Method } from "../../proto/v2-request.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { RevokedAccess } from "./lost-revocations.ts";
-import type { KeyIndex } from "../mvcc/index/key-index.ts";
+import type { KeyLookup } from "../mvcc/index/key-index.ts";
 import { readCompactionMarks } from "../mvcc/store/compaction.ts";
 import type { RestoredIndex } from "../mvcc/store/restore.ts";
 import { newKeyState } from "../mvcc/types.ts";
@@ -52,7 +52,7 @@ interface NewestChange {
 }
 
 /** What a database has. */
-export interface StoredKeys extends RestoredIndex {
+export interface StoredKeys extends RestoredIndex<KeyLookup> {
   readonly reader: BackendReader;
 }
 
@@ -353,7 +353,7 @@ function mayHaveMade(
 }
 
 /** The puts that an allowed request makes on the keys of `index`; none if that is not certain. */
-function certainPuts(request: LogRequest, index: KeyIndex): pb.PutRequest[] {
+function certainPuts(request: LogRequest, index: KeyLookup): pb.PutRequest[] {
   if (request.case === "put") return cannotFail(request.value) ? [request.value] : [];
   if (request.case !== "txn") return [];
   const { compare, success } = request.value;
@@ -367,7 +367,7 @@ function cannotFail({ lease, ignoreLease, ignoreValue }: pb.PutRequest): boolean
   return lease === 0n && !ignoreLease && !ignoreValue;
 }
 
-function certainlyHolds(compare: pb.Compare, index: KeyIndex): boolean {
+function certainlyHolds(compare: pb.Compare, index: KeyLookup): boolean {
   const { target, targetUnion: expected } = compare;
   const field = INDEXED_TARGETS[target];
   if (!isEquality(compare) || field === undefined || expected?.case !== field) return false;

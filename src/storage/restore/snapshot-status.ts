@@ -1,5 +1,5 @@
 import { crc32cUpdate } from "../../base/crc32c.ts";
-import type { ByteSpan } from "../../base/span.ts";
+import { type ByteSpan, newSpan } from "../../base/span.ts";
 import { byteBuffer, byteText } from "../../base/text.ts";
 import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
@@ -33,26 +33,49 @@ const VERSION_KEY = "storageVersion";
  */
 export function readSnapshotStatus(pages: PageFile): SnapshotStatus {
   const keys = new LiveKeys();
-  let hash = 0;
+  const hash = new SpanHash();
   let revision = 0;
   let version = "";
   for (const [name, root] of readBuckets(pages, pages.meta.rootPage)) {
-    const nameBytes = byteBuffer(name);
-    hash = crc32cUpdate(hash, nameBytes, 0, nameBytes.length);
+    hash.add(newSpan(byteBuffer(name)));
     const tree = new TreeCursor(pages, root);
     tree.rewind();
     while (tree.next()) {
       const { key, value } = tree;
-      hash = crc32cUpdate(hash, key.bytes, key.start, key.end);
+      hash.add(key);
       // Go's ForEach passes a nested bucket without a value.
       if (tree.isBucket) continue;
-      hash = crc32cUpdate(hash, value.bytes, value.start, value.end);
+      hash.add(value);
       if (name === KEY_BUCKET) revision = countKey(pages, tree, keys);
       else if (name === META_BUCKET && textOf(key) === VERSION_KEY) version = textOf(value);
     }
   }
   const totalSize = pages.meta.endPage * pages.pageBytes;
-  return { hash, revision, totalKey: keys.count, totalSize, version };
+  return { hash: hash.flush(), revision, totalKey: keys.count, totalSize, version };
+}
+
+/** The CRC-32C of spans whose bytes do not change. The pairs of a leaf are hashed as one block. */
+class SpanHash {
+  readonly #block = newSpan();
+  #crc = 0;
+
+  add({ bytes, start, end }: ByteSpan): void {
+    const block = this.#block;
+    if (bytes !== block.bytes || start !== block.end) {
+      this.flush();
+      block.bytes = bytes;
+      block.start = start;
+    }
+    block.end = end;
+  }
+
+  /** Returns the checksum of all spans so far. */
+  flush(): number {
+    const block = this.#block;
+    this.#crc = crc32cUpdate(this.#crc, block.bytes, block.start, block.end);
+    block.start = block.end;
+    return this.#crc;
+  }
 }
 
 /** Counts the key of one change; returns the main revision of the change. */

@@ -1,4 +1,5 @@
 import { newProgress, type World } from "../../../offline/world.ts";
+import { useHardwareCrc } from "../../../platform/node/hardware-crc.ts";
 import { listGroupFiles } from "../../../storage/member-dirs.ts";
 import { type DefragmentationStage, defragment } from "../../../storage/restore/defragment.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
@@ -53,6 +54,8 @@ async function defragFile(world: World, path: string, timeoutMs: number): Promis
 
 async function run({ flags, world }: Invocation): Promise<number> {
   const dataDir = textFlag(flags, "data-dir");
+  // Reading the WAL is much of the work, and does not count as load by itself.
+  useHardwareCrc();
   try {
     await defragDirectory(world, dataDir, flags.durationMs("timeout"));
     return Exit.ok;

@@ -39,7 +39,12 @@ export interface BulkLoad {
   /** Adds a change that is newer than all others of its key. `hash` is the key's `hashOf`. */
   add(key: ByteSpan, hash: number, change: IndexChange, generation: KeyGeneration): void;
   finish(): Sliced<void>;
+  /** Ends the load without sorting the keys, which is most of its work. */
+  finishUnordered(): KeyLookup;
 }
+
+/** What an index can answer without knowing the order of its keys. */
+export type KeyLookup = Pick<KeyIndex, "find" | "stateAt" | "forEachUpTo">;
 
 /** Create revision and version as a stored KeyValue has them, for rebuilding the index. */
 export interface KeyGeneration {
@@ -173,6 +178,11 @@ export class KeyIndex {
         this.#replace(record, change, generation);
       },
       finish: () => this.#finishLoading(),
+      finishUnordered: () => {
+        this.#hash.reserve(records.top - 1);
+        for (let id = 1; id < records.top; id++) this.#hash.add(id);
+        return this;
+      },
     };
   }
 

@@ -8,7 +8,7 @@ import type {
   ChangeId,
   ChangeSink,
 } from "../../../storage/backend/backend.ts";
-import { type BulkLoad, type IndexChange, KeyIndex } from "../index/key-index.ts";
+import { type BulkLoad, type IndexChange, KeyIndex, type KeyLookup } from "../index/key-index.ts";
 import { FLAG_LEASE, FLAG_TOMBSTONE } from "../index/records.ts";
 import { newStoredFields, readKeyValue, readStored } from "../key-value.ts";
 import type { KeyValueFields, StoredFields } from "../key-value.ts";
@@ -27,8 +27,8 @@ export function newKeyValueFields(): KeyValueFields {
 }
 
 /** An index built from all stored changes. */
-export interface RestoredIndex {
-  readonly index: KeyIndex;
+export interface RestoredIndex<Index = KeyIndex> {
+  readonly index: Index;
   /** The last main, 0 when nothing is stored. */
   readonly lastMain: number;
 }
@@ -173,6 +173,13 @@ export class IndexBuilder implements ChangeSink {
     assert(this.#count === 0, "restore: changes were not flushed");
     yield* this.#load.finish();
     return { index: this.#index, lastMain };
+  }
+
+  /** Like `finish`, but much faster, for a caller that only looks up single keys. */
+  finishUnordered(compacted: number): RestoredIndex<KeyLookup> {
+    const lastMain = this.#checker.finish(compacted);
+    assert(this.#count === 0, "restore: changes were not flushed");
+    return { index: this.#load.finishUnordered(), lastMain };
   }
 }
 
