@@ -105,7 +105,7 @@ export class Snapshot {
     }
   }
 
-  /** Like `#lookup`, but does not read the parent of an absent node if that is a known directory. */
+  /** Like `#lookup`, but does not read a parent that is a known directory. */
   async lookupToCreate(path: string): Promise<Lookup> {
     const directories = this.#directories;
     const parent = parentOf(path);
