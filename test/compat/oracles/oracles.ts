@@ -48,7 +48,7 @@ export interface OracleModule {
   readonly testsIn?: string;
   /** Set when `npm run oracles` builds the programs only if it is given the name of the module. */
   readonly isOptional?: true;
-  /** Set when the project builds its own releases with Go 1.27. See `AS_GO_1_26`. */
+  /** Set when the project, or a library of it, needs Go 1.27. See `AS_GO_1_26`. */
   readonly isOfGo127?: true;
 }
 
@@ -117,6 +117,7 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
     module: "kine",
     cacheName: "kine-0.17.6",
     version: "0.17",
+    isOfGo127: true,
     programs: { kine: "kine" },
     isOptional: true,
   },
