@@ -1,6 +1,6 @@
 import { crc32cCombine, crc32cUpdate } from "../../../base/crc32c.ts";
 import type { ChangeCursor, UnreadChange } from "../../../storage/backend/backend.ts";
-import { encodeRevision, KEY_BUCKET_NAME } from "./revision-key.ts";
+import { encodeRevision, KEY_BUCKET_NAME, writeRevision } from "./revision-key.ts";
 
 /** How many hashes are remembered (as in etcd). */
 const HASHES_MAX = 10;
@@ -29,6 +29,8 @@ export class CompactionHash {
   #all = this.#kept;
   #hasKept = false;
   #hasKeys = false;
+  readonly #putKey = encodeRevision(0, 0, false);
+  readonly #tombstoneKey = encodeRevision(0, 0, true);
 
   /** `compactRevision` is the revision of the previous compaction. */
   constructor(compactRevision: number) {
@@ -41,9 +43,12 @@ export class CompactionHash {
     const { main, sub, isTombstone } = change;
     this.#hasKeys ||= isKept && !isTombstone;
     if (main === this.#compactRevision && isTombstone) return;
-    const key = encodeRevision(main, sub, isTombstone);
+    const key = isTombstone ? this.#tombstoneKey : this.#putKey;
+    writeRevision(key, main, sub);
+    const wereEqual = this.#all === this.#kept;
     if (!this.#hasKept) this.#all = extend(this.#all, key, change);
-    if (isKept || main > this.#compactRevision) this.#kept = extend(this.#kept, key, change);
+    if (!isKept && main <= this.#compactRevision) return;
+    this.#kept = wereEqual && !this.#hasKept ? this.#all : extend(this.#kept, key, change);
   }
 
   finish(hashRevision: number): CompactedHash {

@@ -10,12 +10,17 @@ const TWO_32 = 4294967296;
 /** A revision as etcd writes it, in keys of the `key` bucket and in the compaction marks. */
 export function encodeRevision(main: number, sub: number, isTombstone: boolean): Uint8Array {
   const bytes = new Uint8Array(REVISION_KEY_BYTES + (isTombstone ? 1 : 0));
+  writeRevision(bytes, main, sub);
+  return bytes;
+}
+
+/** Overwrites the revision in a result of `encodeRevision`. */
+export function writeRevision(bytes: Uint8Array, main: number, sub: number): void {
   writeBigEndian32(bytes, 0, Math.floor(main / TWO_32));
   writeBigEndian32(bytes, 4, main % TWO_32);
   bytes[8] = SEPARATOR;
   writeBigEndian32(bytes, 13, sub);
-  if (isTombstone) bytes[REVISION_KEY_BYTES] = TOMBSTONE_MARK;
-  return bytes;
+  if (bytes.length > REVISION_KEY_BYTES) bytes[REVISION_KEY_BYTES] = TOMBSTONE_MARK;
 }
 
 /** Without a DataView, which would make V8 move the small array out of its heap, at a high cost. */

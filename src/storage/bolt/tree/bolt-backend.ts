@@ -343,7 +343,7 @@ class FileBackend implements BoltBackend, BatchView {
       this.#mergeIfDue();
       this.#workSinceMerge += LEAF_WORK;
       for (const change of changes) {
-        this.appended.removeStored(change.main, change.sub, change.key);
+        this.appended.removeStored(change.main, change.sub, change.isTombstone);
         this.#wrote(REVISION_BYTES);
       }
     };
@@ -503,9 +503,9 @@ class FileBackend implements BoltBackend, BatchView {
     if (this.appended.removeAppended(main, sub) >= 0) return true;
     if (this.appended.isRemoved(main, sub)) return false;
     const known = cursor instanceof MergedChangeCursor ? cursor.storedAt(this, main, sub) : null;
-    const found = known ?? this.stored.copyChangeKey(main, sub);
+    const found = known ?? this.stored.findChange(main, sub);
     if (found === null) return false;
-    this.appended.removeStored(main, sub, found.key);
+    this.appended.removeStored(main, sub, found.isTombstone);
     const isNewLeaf = found.page !== this.#chargedLeaf;
     this.#chargedLeaf = found.page;
     if (isNewLeaf) this.#workSinceMerge += LEAF_WORK;

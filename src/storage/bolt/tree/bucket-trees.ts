@@ -1,4 +1,4 @@
-import { type ByteSpan, copyOfSpan, newSpan } from "../../../base/span.ts";
+import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import { byteText } from "../../../base/text.ts";
 import type {
   BackendReader,
@@ -9,7 +9,12 @@ import type {
 import { PLAIN_BUCKETS, putFound } from "../../backend/backend.ts";
 import { BUCKET_HEADER_BYTES, writeU64 } from "../pages/format.ts";
 import type { PageSource } from "../pages/page.ts";
-import { KEY_BUCKET, REVISION_BYTES, writeRevisionKey } from "../pages/revision-key.ts";
+import {
+  readRevisionKey,
+  KEY_BUCKET,
+  REVISION_BYTES,
+  writeRevisionKey,
+} from "../pages/revision-key.ts";
 import { PlainOverlay } from "./plain-overlay.ts";
 import { RevisionCursor } from "./revision-cursor.ts";
 import { RevisionBranches } from "./revision-branches.ts";
@@ -53,8 +58,7 @@ function isOneByteOff(name: string, other: string): boolean {
 
 /** A stored change. */
 export interface FoundChange {
-  /** A copy of its key. */
-  readonly key: Uint8Array;
+  readonly isTombstone: boolean;
   /** The page of its leaf. */
   readonly page: number;
   /** The bytes that a rewrite of its leaf copies. Of a long leaf, only this change's share. */
@@ -114,11 +118,8 @@ export class BucketTrees implements BackendReader {
     return new RevisionCursor(new TreeCursor(this.#source, root, newSpan()), this.#source);
   }
 
-  /**
-   * The stored key of a change, tombstone or not, and the size of its page; null when there is
-   * none.
-   */
-  copyChangeKey(main: number, sub: number): FoundChange | null {
+  /** Finds a change, tombstone or not; null when there is none. */
+  findChange(main: number, sub: number): FoundChange | null {
     const wanted = newSpan(new Uint8Array(REVISION_BYTES));
     const cursor = this.#cursor(KEY_BUCKET);
     writeRevisionKey(wanted.bytes, main, sub);
@@ -127,7 +128,9 @@ export class BucketTrees implements BackendReader {
     cursor.seekNear(wanted);
     if (!cursor.next() || !startsWith(cursor.key, wanted)) return null;
     const { key, page } = cursor;
-    return { key: copyOfSpan(key), page, leafBytes: key.bytes.length, isShare: false };
+    const id = readRevisionKey(key);
+    if (id === null) throw this.#source.damaged(page, "a key that is no revision");
+    return { isTombstone: id.isTombstone, page, leafBytes: key.bytes.length, isShare: false };
   }
 
   /** A cached cursor for point lookups in a bucket. */

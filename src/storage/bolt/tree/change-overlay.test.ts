@@ -14,6 +14,6 @@ test("changes can be counted at any time without losing later ones", () => {
   assert.equal(overlay.count, 3);
   overlay.removeAppended(8, 0);
   assert.equal(overlay.count, 2);
-  overlay.removeStored(5, 0, new Uint8Array(17));
+  overlay.removeStored(5, 0, false);
   assert.equal(overlay.count, 3);
 });

@@ -10,13 +10,6 @@ const CHUNK_BYTES = 1024 * 1024;
 const KEPT_CHUNKS_MAX = 3;
 const NO_BYTES = new Uint8Array(0);
 
-/** A change in the tree of the `key` bucket that the open batch removes. */
-interface Removed {
-  readonly main: number;
-  readonly sub: number;
-  readonly key: Uint8Array;
-}
-
 /**
  * The open batch's changes to the `key` bucket: those appended, each with its key in front as in
  * the file, and those deleted from the tree. Uses arrays and chunks instead of an object per
@@ -49,10 +42,12 @@ export class ChangeOverlay implements TreeChanges {
   readonly #buffers: BufferPool;
   #at = 0;
   /**
-   * Sorted by revision. Not a Set: V8 allocates the tables of a long-lived Set in the old
-   * generation, which a compaction would fill every few seconds.
+   * Deleted from the tree, sorted by revision. Not a Set: V8 allocates the tables of a long-lived
+   * Set in the old generation, which a compaction would fill every few seconds.
    */
-  #removed: Removed[] = [];
+  #removed: ChangeId[] = [];
+  /** The key of the deletion that was read last. Its length decides whether it has the mark. */
+  readonly #removedKey = new Uint8Array(REVISION_BYTES + 1).fill(TOMBSTONE_MARK);
   /** Positions of live appended changes in order; null after a change, until it is needed. */
   #order: number[] | null = null;
 
@@ -109,11 +104,12 @@ export class ChangeOverlay implements TreeChanges {
     return valueBytes;
   }
 
-  /**
-   * Notes that a change in the tree, stored under `key`, is deleted. It must not be noted twice.
-   */
-  removeStored(main: number, sub: number, key: Uint8Array): void {
-    this.#removed.splice(this.#removedBelow(main, sub), 0, { main, sub, key });
+  /** Notes that a change in the tree is deleted. It must not be noted twice. */
+  removeStored(main: number, sub: number, isTombstone: boolean): void {
+    const index = this.#removedBelow(main, sub);
+    const change = { main, sub, isTombstone };
+    if (index === this.#removed.length) this.#removed.push(change);
+    else this.#removed.splice(index, 0, change);
   }
 
   isRemoved(main: number, sub: number): boolean {
@@ -197,10 +193,11 @@ export class ChangeOverlay implements TreeChanges {
     into.flags = ElementFlag.pair;
     into.isDelete = removed !== undefined;
     if (removed !== undefined) {
-      into.bytes = removed.key;
+      writeRevisionKey(this.#removedKey, removed.main, removed.sub);
+      into.bytes = this.#removedKey;
       into.keyStart = 0;
-      into.keyEnd = removed.key.length;
-      into.end = removed.key.length;
+      into.keyEnd = REVISION_BYTES + (removed.isTombstone ? 1 : 0);
+      into.end = into.keyEnd;
       return;
     }
     const at = this.#order![index - this.#removed.length]!;
@@ -238,11 +235,11 @@ export class ChangeOverlay implements TreeChanges {
   #removedBelow(main: number, sub: number): number {
     let low = 0;
     let high = this.#removed.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const there = this.#removed[middle]!;
-      if (there.main < main || (there.main === main && there.sub < sub)) low = middle + 1;
-      else high = middle;
+    // A compaction deletes in order, so its search ends at the last one.
+    for (let probe = high - 1; low < high; probe = (low + high) >>> 1) {
+      const there = this.#removed[probe]!;
+      if (there.main < main || (there.main === main && there.sub < sub)) low = probe + 1;
+      else high = probe;
     }
     return low;
   }

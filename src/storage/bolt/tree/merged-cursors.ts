@@ -151,9 +151,9 @@ export class MergedChangeCursor implements ChangeCursor {
     const isCurrent =
       this.#isAtStored && view === this.#view && view.generation === this.#generation;
     if (!isCurrent || main !== this.main || sub !== this.sub) return null;
-    const { key, page, rewrittenBytes, longLeafPage } = this.#stored!;
+    const { isTombstone, page, rewrittenBytes, longLeafPage } = this.#stored!;
     return {
-      key: copyOfSpan(key),
+      isTombstone,
       page,
       leafBytes: rewrittenBytes,
       isShare: longLeafPage !== null,

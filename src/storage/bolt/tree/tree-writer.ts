@@ -29,7 +29,7 @@ export interface TreeChanges {
   readonly deletesOnlyStored?: boolean;
   /**
    * Sets `into` to change `index`; its value follows its key. The bytes must not change until the
-   * tree is written.
+   * tree is written, but those of a deletion only until the next call.
    */
   read(index: number, into: TreeChange): void;
 }
