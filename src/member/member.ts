@@ -6,7 +6,11 @@ import { PeerPort } from "../edge/peer/peer-port.ts";
 import { socketPair } from "../platform/memory-socket.ts";
 import type { ByteSocket } from "../platform/network.ts";
 import type { Platform } from "../platform/platform.ts";
-import { type ProcessPlatform, withResources } from "../platform/sched/resources.ts";
+import {
+  clientHandshakesMax,
+  type ProcessPlatform,
+  withResources,
+} from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import { guardedPlatform } from "./guarded-platform.ts";
 import { type MemberRun, restartConfig, Restarts } from "./repair/restarts.ts";
@@ -151,7 +155,7 @@ class RunningMember implements MemberRun {
     { mounts = () => [], walSegmentBytes, newTransport, onHost, authRequiredBy }: StartTuning,
   ) {
     const onFatal = (error: Error): void => this.#fail(error);
-    this.#tls = new MemberTls(config, world);
+    this.#tls = new MemberTls(config, world, () => clientHandshakesMax(this.#platform));
     // The guard goes below the scheduler, so that it also catches disk faults in scheduled tasks.
     const guarded = guardedPlatform(this.#tls.platform, onFatal);
     const platform = withResources(guarded, config.memoryLimitBytes);

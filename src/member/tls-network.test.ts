@@ -28,6 +28,7 @@ function dial(url: string, config: Partial<MemberConfig> = {}): Promise<unknown[
     const tls = new MemberTls(
       memberConfig({ dataDir: "d", ...config }),
       world as unknown as Platform,
+      () => Infinity,
     );
     dialPeer(tls.platform, url, () => resolve(["plaintext", source]), reject);
   });

@@ -6,12 +6,10 @@ import type { MemberConfig } from "../replica/config.ts";
 import { StartError } from "../replica/start-error.ts";
 import { endpointOptions, usesTls, warnAboutTls } from "./tls-settings.ts";
 
-/** Incomplete handshakes per role: a full listen backlog, for clients that reconnect at once. */
-const PENDING_MAX = 4096;
+/** Incomplete handshakes of peers: a full listen backlog. */
+const PEER_PENDING_MAX = 4096;
 /** The part of the peer port's file descriptors that incomplete handshakes may hold. */
 const PEER_PENDING_SHARE = 0.25;
-/** The same for clients. With the established connections, it leaves descriptors for new ones. */
-const CLIENT_PENDING_SHARE = 0.2;
 
 /** The TLS layer of a member. Nothing is loaded until an address needs TLS. */
 export class MemberTls {
@@ -19,17 +17,11 @@ export class MemberTls {
   readonly platform: Platform;
   readonly #networks: readonly TlsNetwork[];
 
-  constructor(config: MemberConfig, world: Platform) {
+  constructor(config: MemberConfig, world: Platform, clientPendingMax: () => number) {
     const { peerConnectionsMax: peersMax = Infinity } = world;
-    const pendingMax = Math.min(PENDING_MAX, Math.ceil(peersMax * PEER_PENDING_SHARE));
-    const network = new TlsNetwork(config, world, "peer", pendingMax);
-    const clientsMax = Math.ceil((world.clientConnectionsMax ?? Infinity) * CLIENT_PENDING_SHARE);
-    const clientNetwork = new TlsNetwork(
-      config,
-      world,
-      "client",
-      Math.min(PENDING_MAX, clientsMax),
-    );
+    const pendingMax = Math.min(PEER_PENDING_MAX, Math.ceil(peersMax * PEER_PENDING_SHARE));
+    const network = new TlsNetwork(config, world, "peer", () => pendingMax);
+    const clientNetwork = new TlsNetwork(config, world, "client", clientPendingMax);
     const peerConnectionsMax = peersMax - (usesTls(config, "peer") ? pendingMax : 0);
     this.platform = { ...world, network, clientNetwork, peerConnectionsMax };
     this.#networks = [network, clientNetwork];
@@ -52,13 +44,13 @@ class TlsNetwork implements Network {
   readonly #world: Platform;
   readonly #network: Network;
   readonly #role: TlsRole;
-  readonly #pendingMax: number;
+  readonly #pendingMax: () => number;
   #loading: Promise<TlsEndpoint> | null = null;
   #endpoint: TlsEndpoint | null = null;
   #onLimit: OnTlsLimit | undefined;
   #isClosed = false;
 
-  constructor(config: MemberConfig, world: Platform, role: TlsRole, pendingMax: number) {
+  constructor(config: MemberConfig, world: Platform, role: TlsRole, pendingMax: () => number) {
     this.#config = config;
     this.#world = world;
     this.#network = role === "client" ? (world.clientNetwork ?? world.network) : world.network;

@@ -36,7 +36,7 @@ export function usesTls(config: MemberConfig, role: TlsRole): boolean {
 export function endpointOptions(
   config: MemberConfig,
   role: TlsRole,
-  pendingMax: number,
+  pendingMax: () => number,
 ): TlsEndpointOptions {
   const { tls, urls } = sideOf(config, role);
   const { cipherSuites, tlsMinVersion: minVersion, tlsMaxVersion: maxVersion } = config;

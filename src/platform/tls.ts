@@ -48,8 +48,8 @@ export interface TlsEndpointOptions extends TlsConfig {
   readonly maxVersion: TlsVersion;
   /** Keys of `CIPHER_SUITES`; empty for the defaults. */
   readonly cipherSuites: readonly string[];
-  /** The limit for accepted connections whose handshake is not complete. */
-  readonly pendingMax: number;
+  /** The current limit for accepted connections whose handshake is not complete. */
+  readonly pendingMax: () => number;
   /** Sets `TlsSession.subject`, if `clientCertAuth` is on. */
   readonly reportsSubject?: boolean;
   /** If set, the certificates of dialled servers are not verified. */

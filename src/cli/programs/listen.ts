@@ -9,6 +9,7 @@ import { METRICS_CONTENT_TYPE } from "../../edge/http/routes.ts";
 import type { HttpHandler, HttpReply, HttpRequest } from "../../platform/http.ts";
 import { logRequestFault } from "../../platform/logger.ts";
 import type { ByteSocket, Listener } from "../../platform/network.ts";
+import { clientHandshakesMax } from "../../platform/sched/resources.ts";
 import { type TlsEndpoint, type TlsEndpointOptions, TlsFileError } from "../../platform/tls.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import type { FlagSet, FlagSpec } from "../common/flags.ts";
@@ -19,8 +20,6 @@ import { judgePage, originRefused } from "../../edge/http/origin.ts";
 
 /** At shutdown, requests in flight get this long to finish. */
 const DRAIN_MS = 2000;
-/** Incomplete TLS handshakes: a full listen backlog, for clients that reconnect at once. */
-const HANDSHAKES_MAX = 4096;
 
 /** The flag that `serveMetrics` reads. */
 export const METRICS_FLAG = flag("metrics-addr", "string", "", "address for /metrics and /health");
@@ -64,7 +63,7 @@ export async function listenerTls(
     minVersion: "TLS1.2",
     maxVersion: "TLS1.3",
     cipherSuites: [],
-    pendingMax: HANDSHAKES_MAX,
+    pendingMax: () => clientHandshakesMax(context.platform),
     certFile: flags.text("cert-file"),
     keyFile: flags.text("key-file"),
     trustedCaFile: flags.text("trusted-ca-file"),

@@ -37,6 +37,10 @@ export class ClientTable {
     this.connectionsMax = connectionsMax;
   }
 
+  get size(): number {
+    return this.#connections.size;
+  }
+
   /** Returns false if the connection must be closed instead. */
   add(connection: ClientConnection, clock: Clock): boolean {
     const excess = this.#connections.size - this.connectionsMax;

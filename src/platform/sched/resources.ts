@@ -4,6 +4,12 @@ import { Scheduler } from "./scheduler.ts";
 
 /** Of the clients' file descriptors. TLS handshakes and new connections need the rest. */
 const ESTABLISHED_FRACTION = 3 / 4;
+/** The same for established connections and TLS handshakes together. New ones need the rest. */
+const ADMITTED_FRACTION = 0.95;
+/** Incomplete TLS handshakes, of up to 16 KiB each. More could not start before they time out. */
+const HANDSHAKES_MAX = 16_384;
+/** Little memory lowers that limit no further than to a full listen backlog. */
+const HANDSHAKES_MIN = 4096;
 
 /** The time and memory that all parts of a process share. */
 export interface Resources {
@@ -29,6 +35,20 @@ export function withResources(platform: Platform, memoryLimitBytes = 0): Process
   memory.registerMetrics(platform.metrics);
   const scheduler = new Scheduler(platform.clock, platform.isNetworkBehind);
   return { ...platform, scheduler, memory };
+}
+
+/**
+ * How many clients may have an incomplete TLS handshake now. All clients that the process can serve
+ * may connect at once, so handshakes get the descriptors that established connections do not use.
+ */
+export function clientHandshakesMax({
+  memory,
+  clientConnectionsMax = Infinity,
+}: Pick<ProcessPlatform, "memory" | "clientConnectionsMax">): number {
+  const { size, connectionsMax } = memory.clients;
+  const spareDescriptors = Math.ceil(clientConnectionsMax * ADMITTED_FRACTION) - size;
+  const wanted = Math.min(HANDSHAKES_MAX, Math.max(HANDSHAKES_MIN, connectionsMax));
+  return Math.max(1, Math.min(wanted, spareDescriptors));
 }
 
 /** The same platform with new scopes of both resources. End them with `releaseResources`. */

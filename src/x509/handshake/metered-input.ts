@@ -36,6 +36,13 @@ export function pauseAfterMs(tookMs: number): number {
   return tookMs < LONG_WORK_MS ? 0 : Math.min(tookMs, PAUSE_MS_MAX);
 }
 
+/** The error for a handshake that exceeds `HANDSHAKE_BYTES_MAX`. */
+export function tooLargeError(remote: Side): string {
+  const remedy =
+    "the remote certificate file should have only the certificate and its intermediate CAs";
+  return `tls: handshake is larger than ${HANDSHAKE_BYTES_MAX[remote]} bytes (${remedy})`;
+}
+
 export interface MeterOptions {
   /** The side whose bytes are read. */
   readonly remote: Side;
@@ -149,11 +156,6 @@ class MeteredInput {
   }
 
   #failAsTooLarge(): void {
-    const { remote, fail } = this.#options;
-    const remedy =
-      "the remote certificate file should have only the certificate and its intermediate CAs";
-    fail(
-      new Error(`tls: handshake is larger than ${HANDSHAKE_BYTES_MAX[remote]} bytes (${remedy})`),
-    );
+    this.#options.fail(new Error(tooLargeError(this.#options.remote)));
   }
 }

@@ -47,7 +47,12 @@ export type Command =
   | { type: "listen"; listener: number; network: NetworkName; address: Address; max: number }
   | { type: "closeListener"; listener: number }
   | { type: "dial"; dial: number; network: NetworkName; address: Address }
-  | { type: "openTls"; endpoint: number; options: TlsEndpointOptions; files: FileContents }
+  | {
+      type: "openTls";
+      endpoint: number;
+      options: Omit<TlsEndpointOptions, "pendingMax">;
+      files: FileContents;
+    }
   | { type: "useFiles"; endpoint: number; files: FileContents }
   | { type: "secure"; endpoint: number; id: number; side: HandshakeSide }
   | { type: "ping"; ping: number };

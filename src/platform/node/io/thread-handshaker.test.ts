@@ -26,7 +26,11 @@ function setUp(pendingMax = 10) {
   const keep = (command: Command): void => void commands.push(command);
   let version = 0;
   const credentials = { validFiles: () => ({ version: ++version }) };
-  const context = { clock, options: { pendingMax }, credentials } as unknown as HandshakeContext;
+  const context = {
+    clock,
+    options: { role: "client", pendingMax: () => pendingMax },
+    credentials,
+  } as unknown as HandshakeContext;
   const handshaker = new ThreadHandshaker(context, (next) => next(), ENDPOINT, keep);
   let lastId = 0;
   const begin = (side: "accept" | "connect", host = "a", isGone = false) => {
@@ -55,7 +59,7 @@ test("the threads get the files, each change of them, and the side of each live 
   begin("connect");
   begin("accept", "a", true);
   assert.deepEqual(commands, [
-    { type: "openTls", endpoint: ENDPOINT, options: { pendingMax: 10 }, files: { version: 1 } },
+    { type: "openTls", endpoint: ENDPOINT, options: { role: "client" }, files: { version: 1 } },
     { type: "useFiles", endpoint: ENDPOINT, files: { version: 2 } },
     { type: "secure", endpoint: ENDPOINT, id: 1, side: { use: { offersHttp2: true } } },
     { type: "secure", endpoint: ENDPOINT, id: 2, side: { serverName: "name" } },

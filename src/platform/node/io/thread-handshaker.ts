@@ -30,12 +30,13 @@ export class ThreadHandshaker implements Handshaker {
     endpoint: number,
     broadcast: (command: Command) => void,
   ) {
-    const { clock, options, credentials } = context;
+    const { clock, credentials } = context;
+    const { pendingMax, ...options } = context.options;
     this.#context = context;
     this.#reload = reload;
     this.#endpoint = endpoint;
     this.#broadcast = broadcast;
-    this.#queue = new HandshakeQueue(clock, options.pendingMax);
+    this.#queue = new HandshakeQueue(clock, pendingMax);
     broadcast({ type: "openTls", endpoint, options, files: credentials.validFiles() });
   }
 

@@ -161,12 +161,13 @@ class IoWorker implements RecordSink {
     }
   }
 
-  #openTls({ endpoint, options, files }: Command & { type: "openTls" }): void {
+  #openTls({ endpoint, options: shared, files }: Command & { type: "openTls" }): void {
+    // The main thread limits the pending handshakes of all threads together.
+    const options = { ...shared, pendingMax: () => Infinity };
     const credentials = new Credentials(options, readerOf(files));
     const context: HandshakeContext = {
       clock: this.#clock,
-      // The main thread limits the pending handshakes of all threads together.
-      options: { ...options, pendingMax: Infinity },
+      options,
       credentials,
       onFlood: (remoteAddress, flood) =>
         sendMessage(this, { type: "flood", endpoint, remoteAddress, flood }),

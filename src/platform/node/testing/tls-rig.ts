@@ -78,7 +78,7 @@ export class TlsRig {
         minVersion: "TLS1.2",
         maxVersion: "TLS1.3",
         cipherSuites: [],
-        pendingMax: 100,
+        pendingMax: () => 100,
         ...options,
       },
       (limit, address) => rig.limits.push(`${limit} at ${address}`),

@@ -359,7 +359,7 @@ test("an unusable file is named with its flag and a remedy", async (t) => {
 });
 
 both("stalled handshakes are evicted or time out, and established connections stay", async (t) => {
-  const rig = await TlsRig.open(t, { ...MUTUAL, pendingMax: 3 });
+  const rig = await TlsRig.open(t, { ...MUTUAL, pendingMax: () => 3 });
   const closed: Promise<unknown>[] = [];
   for (const start of ["", "\u0016", "", "\u0016\u0003\u0001"]) {
     const socket = net.connect(rig.port, "127.0.0.1").on("error", () => {});

@@ -1,11 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../sim/world/clock.ts";
+import { MemoryBudget } from "../../sched/memory-budget.ts";
+import { clientHandshakesMax } from "../../sched/resources.ts";
 import { HandshakeQueue, type Pending, STALLED_MS, STARTED_MAX } from "./handshake-queue.ts";
 
-function rig(pendingMax: number) {
+function rig(pendingMax: number | (() => number)) {
   const clock = new VirtualClock();
-  const queue = new HandshakeQueue(clock, pendingMax);
+  const queue = new HandshakeQueue(
+    clock,
+    typeof pendingMax === "number" ? () => pendingMax : pendingMax,
+  );
   const started: string[] = [];
   const failed: string[] = [];
   const arrive = (host: string, count: number): void => {
@@ -42,9 +47,11 @@ test("a flood evicts only its own connections", () => {
   assert.deepEqual(started, ["client0", "flood2", "flood3", "flood4"]);
 });
 
-test("a started handshake gives up its slot only when it has stalled and another waits", () => {
+test("a handshake gives up its slot only when it has stalled and another host waits", () => {
   const { clock, started, failed, arrive } = rig(1000);
-  arrive("slow", STARTED_MAX + 1);
+  arrive("slow", STARTED_MAX);
+  while (clock.step());
+  arrive("client", 1);
   while (clock.step(STALLED_MS - 1));
   assert.equal(started.length, STARTED_MAX);
   assert.deepEqual(failed, []);
@@ -56,14 +63,60 @@ test("a started handshake gives up its slot only when it has stalled and another
 test("a flood of stalled handshakes does not evict the older one of another host", () => {
   const { clock, failed, arrive } = rig(1000);
   arrive("client", 1);
-  arrive("flood", STARTED_MAX);
+  arrive("flood", STARTED_MAX - 1);
+  while (clock.step());
+  arrive("late", 1);
   while (clock.step());
   assert.deepEqual(failed, ["flood0"]);
 });
 
+test("a host with a stalled flood behind it gets a slot", () => {
+  const { clock, started, failed, arrive } = rig(1000);
+  arrive("flood", 3 * STARTED_MAX);
+  while (clock.step());
+  arrive("client", 1);
+  while (clock.step());
+  assert.ok(started.includes("client0"));
+  assert.deepEqual(failed, ["flood0", "flood1"]);
+});
+
+/** A process that may open 20,000 files, and its queue. */
+function processRig(memoryBytes: number) {
+  const platform = { memory: new MemoryBudget(memoryBytes), clientConnectionsMax: 15_648 };
+  return { ...rig(() => clientHandshakesMax(platform)), clients: platform.memory.clients };
+}
+
+test("10,000 clients of two busy hosts may connect at once", () => {
+  const { clock, failed, arrive } = processRig(2 ** 31);
+  arrive("a", 5000);
+  arrive("b", 5000);
+  while (clock.step());
+  assert.deepEqual(failed, []);
+});
+
+test("a flood leaves descriptors for new connections, however many are established", () => {
+  const { clock, clients, failed, arrive } = processRig(2 ** 31);
+  arrive("flood", 12_000);
+  for (let i = 0; i < 11_000; i++) {
+    clients.add(
+      { remoteAddress: `a:${i}`, user: null, lastInput: 0, inputs: 0, evict() {} },
+      clock,
+    );
+  }
+  arrive("client", 1);
+  assert.equal(clients.size + 12_001 - failed.length, Math.ceil(15_648 * 0.95));
+  assert.ok(!failed.includes("client0"));
+});
+
+test("with little memory, a flood holds no more than a listen backlog", () => {
+  const { failed, arrive } = processRig(2 ** 27);
+  arrive("flood", 5000);
+  assert.equal(5000 - failed.length, 4096);
+});
+
 test("hosts take turns with their certificates, and long work is followed by a pause", () => {
   const clock = new VirtualClock();
-  const queue = new HandshakeQueue(clock, 100);
+  const queue = new HandshakeQueue(clock, () => 100);
   const turns: string[] = [];
   const connections = ["flood", "flood", "flood", "closed", "client"].map((host) => {
     const connection = { host, start() {}, fail() {} };

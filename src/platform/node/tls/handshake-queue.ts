@@ -4,7 +4,10 @@ import { RoundRobin } from "../../sched/round-robin.ts";
 
 /** Started handshakes hold OpenSSL's buffers, and their next messages can all arrive at once. */
 export const STARTED_MAX = 256;
-/** After this time a started handshake must give up its slot to a waiting one. */
+/**
+ * After this time a started handshake must give up its slot to a waiting host that has none. Hosts
+ * that have one keep waiting: a busy machine with thousands of clients is slow with all of them.
+ */
 export const STALLED_MS = 1000;
 
 const OVERLOADED = "tls: too many handshakes in flight";
@@ -26,7 +29,7 @@ export interface Pending {
  */
 export class HandshakeQueue {
   readonly #clock: Clock;
-  readonly #pendingMax: number;
+  readonly #pendingMax: () => number;
   /** All connections by host, oldest first. */
   readonly #pending: ByHost = new Map();
   /** Connections whose ClientHello has arrived. */
@@ -41,7 +44,7 @@ export class HandshakeQueue {
   #isScheduled = false;
   #stallTimer: TimerHandle | null = null;
 
-  constructor(clock: Clock, pendingMax: number) {
+  constructor(clock: Clock, pendingMax: () => number) {
     this.#clock = clock;
     this.#pendingMax = pendingMax;
   }
@@ -50,9 +53,10 @@ export class HandshakeQueue {
   add(connection: Pending): void {
     addTo(this.#pending, connection);
     this.#size += 1;
-    if (this.#size <= this.#pendingMax) return;
-    const [oldest] = [...this.#pending.values()].reduce((a, b) => (b.size > a.size ? b : a));
-    oldest!.fail(OVERLOADED);
+    for (let excess = this.#size - this.#pendingMax(); excess > 0; excess--) {
+      const [oldest] = [...this.#pending.values()].reduce((a, b) => (b.size > a.size ? b : a));
+      oldest!.fail(OVERLOADED);
+    }
   }
 
   /** Queues the call of `start`. */
@@ -111,10 +115,12 @@ export class HandshakeQueue {
     next.start();
   }
 
-  /** The host with the most started handshakes loses its oldest. */
+  /** The host with the most started handshakes loses its oldest; see `STALLED_MS`. */
   #evictStalled(): void {
-    const byHost = [...Map.groupBy(this.#started, ([{ host }]) => host).values()];
-    const [oldest, startedMs] = byHost.reduce((a, b) => (b.length > a.length ? b : a))[0]!;
+    const byHost = Map.groupBy(this.#started, ([{ host }]) => host);
+    const waitingWithSlot = byHost.keys().reduce((sum, host) => sum + this.#ready.sizeOf(host), 0);
+    if (waitingWithSlot === this.#ready.size) return;
+    const [oldest, startedMs] = byHost.values().reduce((a, b) => (b.length > a.length ? b : a))[0]!;
     const leftMs = startedMs + STALLED_MS - this.#clock.monotonicMs();
     if (leftMs <= 0) oldest.fail(OVERLOADED);
     else this.#stallTimer = this.#clock.startTimer(Math.ceil(leftMs), () => this.#schedule());

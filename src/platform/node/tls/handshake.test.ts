@@ -3,6 +3,7 @@ import { once } from "node:events";
 import net from "node:net";
 import { test, type TestContext } from "node:test";
 import { createSecureContext } from "node:tls";
+import { HANDSHAKE_BYTES_MAX, tooLargeError } from "../../../x509/handshake/metered-input.ts";
 import { RecordMeter } from "../../../x509/handshake/record-meter.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import type { TlsUse } from "../../network.ts";
@@ -19,7 +20,7 @@ const USE = {} as TlsUse;
 const SILENT_MS = 3000;
 
 /** A handshake whose client has sent its first byte after `SILENT_MS`, and sends no more. */
-async function queued(t: TestContext) {
+async function queued(t: TestContext, hello = "\u0016") {
   const accepted = Promise.withResolvers<NodeSocket>();
   const port = await new Promise<number>((resolve) => {
     const address = { kind: "tcp", host: "127.0.0.1", port: 0 } as const;
@@ -37,11 +38,16 @@ async function queued(t: TestContext) {
   const credentials = { serverContext: createSecureContext(), requiresClientCert: false };
   const context = { clock, credentials } as unknown as HandshakeContext;
   const results: unknown[] = [];
-  const handshake = new Handshake(context, await accepted.promise, (end) => results.push(end));
+  const judged = Promise.withResolvers<void>();
+  const handshake = new Handshake(context, await accepted.promise, (end) => {
+    results.push(end);
+    judged.resolve();
+  });
   t.after(() => handshake.fail("the test has ended"));
   clock.runFor(SILENT_MS);
-  client.write("\u0016");
-  await new Promise<void>((resolve) => handshake.awaitHello(USE, resolve));
+  client.write(hello);
+  handshake.awaitHello(USE, judged.resolve);
+  await judged.promise;
   return { clock, handshake, results };
 }
 
@@ -53,6 +59,11 @@ test("the deadline counts the client's silence, but not the wait in the queue", 
   assert.deepEqual(results, []);
   clock.runFor(1);
   assert.deepEqual(results, [TIMED_OUT]);
+});
+
+test("an oversized hello is refused before it waits in the queue", async (t) => {
+  const { results } = await queued(t, "\u0016".repeat(HANDSHAKE_BYTES_MAX.client));
+  assert.deepEqual(results, [tooLargeError("client")]);
 });
 
 test("the wait in the queue is bounded", async (t) => {

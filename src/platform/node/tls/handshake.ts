@@ -8,7 +8,12 @@ import { withoutZone } from "../../../base/ip.ts";
 import type { Certificate } from "../../../x509/certificate.ts";
 import { dialTls } from "../../../x509/handshake/dial.ts";
 import { canMeterHandshake, missingHandleMembers } from "../../../x509/handshake/handle.ts";
-import { meterHandshake, type TakeTurn } from "../../../x509/handshake/metered-input.ts";
+import {
+  HANDSHAKE_BYTES_MAX,
+  meterHandshake,
+  type TakeTurn,
+  tooLargeError,
+} from "../../../x509/handshake/metered-input.ts";
 import type { RecordFlood, RecordMeter } from "../../../x509/handshake/record-meter.ts";
 import { nameText } from "../../../x509/name-text.ts";
 import { hostError, ipText } from "../../../x509/names.ts";
@@ -101,6 +106,8 @@ export class Handshake {
   awaitHello(use: TlsUse, arrived: () => void): void {
     this.#raw.peek((chunk) => {
       if (chunk[0] === HANDSHAKE_RECORD) {
+        // Checked before the wait, because this bounds the memory of a waiting connection.
+        if (chunk.length >= HANDSHAKE_BYTES_MAX.client) return this.fail(tooLargeError("client"));
         this.#hello = Buffer.from(chunk);
         this.#raw.stream.pause().unshift(this.#hello);
         this.#leftMs -= Math.floor(this.#context.clock.monotonicMs() - this.#beganMs);
