@@ -80,6 +80,28 @@ test("a host with a stalled flood behind it gets a slot", () => {
   assert.deepEqual(failed, ["flood0", "flood1"]);
 });
 
+test("handshakes that wait for a slow server are not evicted as stalled", () => {
+  const clock = new VirtualClock();
+  const queue = new HandshakeQueue(clock, () => 1000);
+  let established = 0;
+  for (let i = 0; i < 1000; i++) {
+    const finish = (): void => {
+      clock.runFor(25);
+      established += 1;
+      queue.remove(connection);
+    };
+    const connection: Pending = {
+      host: `host ${i}`,
+      start: () => queue.takeTurn(connection, finish),
+      fail: () => queue.remove(connection),
+    };
+    queue.add(connection);
+    queue.markReady(connection);
+  }
+  while (clock.step());
+  assert.equal(established, 1000);
+});
+
 /** A process that may open 20,000 files, and its queue. */
 function processRig(memoryBytes: number) {
   const platform = { memory: new MemoryBudget(memoryBytes), clientConnectionsMax: 15_648 };

@@ -38,7 +38,7 @@ export class HandshakeQueue {
   readonly #turns = new RoundRobin<Pending>();
   readonly #work = new Map<Pending, () => void>();
   #isTurnDue = false;
-  /** Start times, oldest first. */
+  /** Start times, moved forward by the waits for a turn, which are not the client's fault. */
   readonly #started = new Map<Pending, number>();
   #size = 0;
   #isScheduled = false;
@@ -71,7 +71,14 @@ export class HandshakeQueue {
    */
   takeTurn(connection: Pending, work: () => void): void {
     this.#turns.add([connection.host], connection);
-    this.#work.set(connection, work);
+    const queuedMs = this.#clock.monotonicMs();
+    this.#work.set(connection, () => {
+      const startedMs = this.#started.get(connection);
+      const waitedMs = this.#clock.monotonicMs() - queuedMs;
+      if (startedMs !== undefined) this.#started.set(connection, startedMs + waitedMs);
+      work();
+      this.#schedule();
+    });
     if (!this.#isTurnDue) this.#clock.defer(this.#nextTurn);
     this.#isTurnDue = true;
   }
@@ -120,7 +127,11 @@ export class HandshakeQueue {
     const byHost = Map.groupBy(this.#started, ([{ host }]) => host);
     const waitingWithSlot = byHost.keys().reduce((sum, host) => sum + this.#ready.sizeOf(host), 0);
     if (waitingWithSlot === this.#ready.size) return;
-    const [oldest, startedMs] = byHost.values().reduce((a, b) => (b.length > a.length ? b : a))[0]!;
+    const heaviest = byHost.values().reduce((a, b) => (b.length > a.length ? b : a));
+    const awaited = heaviest.find(([connection]) => !this.#work.has(connection));
+    // All of them wait for their turn, and each turn calls this again.
+    if (awaited === undefined) return;
+    const [oldest, startedMs] = awaited;
     const leftMs = startedMs + STALLED_MS - this.#clock.monotonicMs();
     if (leftMs <= 0) oldest.fail(OVERLOADED);
     else this.#stallTimer = this.#clock.startTimer(Math.ceil(leftMs), () => this.#schedule());

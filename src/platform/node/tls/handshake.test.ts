@@ -8,6 +8,7 @@ import { RecordMeter } from "../../../x509/handshake/record-meter.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import type { TlsUse } from "../../network.ts";
 import { NodeNetwork, type NodeSocket } from "../network.ts";
+import { IS_WINDOWS } from "../system.ts";
 import { TIMED_OUT } from "./failures.ts";
 import {
   Handshake,
@@ -48,13 +49,27 @@ async function queued(t: TestContext, hello = "\u0016") {
   client.write(hello);
   handshake.awaitHello(USE, judged.resolve);
   await judged.promise;
-  return { clock, handshake, results };
+  return { clock, client, handshake, results };
 }
 
 test("the deadline counts the client's silence, but not the wait in the queue", async (t) => {
   const { clock, handshake, results } = await queued(t);
   clock.runFor(QUEUE_WAIT_MS_MAX - 1);
   handshake.serve(USE, (work) => work(), new RecordMeter());
+  clock.runFor(HANDSHAKE_TIMEOUT_MS - SILENT_MS - 1);
+  assert.deepEqual(results, []);
+  clock.runFor(1);
+  assert.deepEqual(results, [TIMED_OUT]);
+});
+
+test("the wait for a turn does not count either", { skip: IS_WINDOWS }, async (t) => {
+  const { clock, client, handshake, results } = await queued(t);
+  client.write("\u0003");
+  const work = await new Promise<() => void>((turn) =>
+    handshake.serve(USE, turn, new RecordMeter()),
+  );
+  clock.runFor(QUEUE_WAIT_MS_MAX - 1);
+  work();
   clock.runFor(HANDSHAKE_TIMEOUT_MS - SILENT_MS - 1);
   assert.deepEqual(results, []);
   clock.runFor(1);

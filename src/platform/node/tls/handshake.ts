@@ -29,7 +29,7 @@ import { EOF, errorText, NO_CERTIFICATE, NOT_TLS, TIMED_OUT } from "./failures.t
 import { allowListError, remoteAddressError } from "./names.ts";
 import { SecureSocket } from "./socket.ts";
 
-/** The time from the TCP connection to the end of all checks, as in etcd, without the queue. */
+/** The time from the TCP connection to the end of all checks, as in etcd, without the queues. */
 export const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** The longest wait of a ClientHello for its start. By then, a gRPC client has given up. */
 export const QUEUE_WAIT_MS_MAX = 20_000;
@@ -80,8 +80,10 @@ export class Handshake {
   #timer: TimerHandle;
   /** When the connection was made, monotonic ms. */
   readonly #beganMs: number;
-  /** The part of `HANDSHAKE_TIMEOUT_MS` that was left when the ClientHello arrived. */
+  /** The part of `HANDSHAKE_TIMEOUT_MS` that was left when the last wait began. */
   #leftMs = HANDSHAKE_TIMEOUT_MS;
+  /** When that part began to run out again, monotonic ms. */
+  #resumedMs: number;
   #done: ((result: SystemSocket | string) => void) | null;
   #stream: TLSSocket | undefined;
   #hello: Buffer | undefined;
@@ -97,7 +99,7 @@ export class Handshake {
     this.#done = done;
     // A dual-stack listener reports IPv4 clients in IPv6 notation.
     this.host = raw.stream.remoteAddress?.replace(/^::ffff:(?=.*\.)/u, "") ?? "@";
-    this.#beganMs = context.clock.monotonicMs();
+    this.#beganMs = this.#resumedMs = context.clock.monotonicMs();
     this.#timer = context.clock.startTimer(HANDSHAKE_TIMEOUT_MS, () => this.fail(TIMED_OUT));
     raw.stream.on("end", () => this.fail(EOF)).on("close", () => this.fail(EOF));
   }
@@ -110,8 +112,7 @@ export class Handshake {
         if (chunk.length >= HANDSHAKE_BYTES_MAX.client) return this.fail(tooLargeError("client"));
         this.#hello = Buffer.from(chunk);
         this.#raw.stream.pause().unshift(this.#hello);
-        this.#leftMs -= Math.floor(this.#context.clock.monotonicMs() - this.#beganMs);
-        this.#failAfter(QUEUE_WAIT_MS_MAX);
+        this.#suspendDeadline();
         arrived();
       } else if (use.allowsPlaintext) this.#finish(this.#raw);
       else this.fail(NOT_TLS);
@@ -121,7 +122,7 @@ export class Handshake {
   /** Runs the server's side, after `awaitHello`. `records` meters the established connection. */
   serve(use: TlsUse, takeTurn: TakeTurn, records: RecordMeter): void {
     if (this.#raw.stream.destroyed) return this.fail(EOF);
-    this.#failAfter(Math.max(0, this.#leftMs));
+    this.#resumeDeadline();
     const { serverContext, requiresClientCert } = this.#context.credentials;
     const stream = new TLSSocket(this.#raw.stream, {
       ...STREAM_OPTIONS,
@@ -148,7 +149,13 @@ export class Handshake {
       remote: "client",
       hello: this.#hello!,
       isAnonymous: !requiresClientCert,
-      takeTurn,
+      takeTurn: (work) => {
+        this.#suspendDeadline();
+        takeTurn(() => {
+          this.#resumeDeadline();
+          work();
+        });
+      },
       fail,
     });
   }
@@ -199,8 +206,23 @@ export class Handshake {
     };
   }
 
-  #failAfter(delayMs: number): void {
+  /** The time that a client waits for this server does not count against it. */
+  #suspendDeadline(): void {
+    this.#leftMs -= Math.floor(this.#context.clock.monotonicMs() - this.#resumedMs);
+    this.#failAfter(QUEUE_WAIT_MS_MAX);
+  }
+
+  #resumeDeadline(): void {
+    this.#resumedMs = this.#context.clock.monotonicMs();
+    this.#failAfter(this.#leftMs);
+  }
+
+  /** However often a handshake waits, it ends within the sum of both limits. */
+  #failAfter(wantedMs: number): void {
+    if (this.#done === null) return;
     const { clock } = this.#context;
+    const endMs = this.#beganMs + HANDSHAKE_TIMEOUT_MS + QUEUE_WAIT_MS_MAX;
+    const delayMs = Math.max(0, Math.min(wantedMs, Math.ceil(endMs - clock.monotonicMs())));
     clock.cancelTimer(this.#timer);
     this.#timer = clock.startTimer(delayMs, () => this.fail(TIMED_OUT));
   }
