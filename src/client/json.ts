@@ -6,6 +6,12 @@ const STRICT_DECODER = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }
 const TO_JSON: PropertyDescriptor = { value: toJSON, configurable: true, writable: true };
 const DECODER = new TextDecoder("utf-8", { ignoreBOM: true });
 const TO_STRING: PropertyDescriptor = { value: toString, configurable: true, writable: true };
+const TEXT_FORMS = { areAdded: true };
+
+/** Turns `withText` off in this process. It is a third of the cost of printing a long list. */
+export function omitTextForms(): void {
+  TEXT_FORMS.areAdded = false;
+}
 
 /** Decodes UTF-8. Invalid bytes become U+FFFD. */
 export function toText(bytes: Uint8Array): string {
@@ -23,7 +29,8 @@ function toString(this: Uint8Array, encoding = "utf8"): string {
  */
 export function withText(bytes: Uint8Array): Uint8Array {
   // Decoders share one empty array.
-  return bytes.length === 0 ? bytes : Object.defineProperty(bytes, "toString", TO_STRING);
+  if (bytes.length === 0 || !TEXT_FORMS.areAdded) return bytes;
+  return Object.defineProperty(bytes, "toString", TO_STRING);
 }
 
 /** Bytes in JSON: a string if they are valid UTF-8, otherwise Base64. */

@@ -1,7 +1,6 @@
 // What every TLS context needs so that OpenSSL's handshake accepts the certificates that Go's does.
 
 import type * as Crypto from "node:crypto";
-import { createRequire } from "node:module";
 import type * as Tls from "node:tls";
 import type { Certificate } from "./certificate.ts";
 
@@ -21,12 +20,12 @@ const SSL_OP_NO_RX_CERTIFICATE_COMPRESSION = 2 ** 33;
 
 /** Loads `node:crypto` on first use, so that a plaintext client starts without it. */
 export function nodeCrypto(): typeof Crypto {
-  return createRequire(process.execPath)("node:crypto") as typeof Crypto;
+  return process.getBuiltinModule("node:crypto");
 }
 
 /** Loads `node:tls` on first use, for the same reason. */
 export function nodeTls(): typeof Tls {
-  return createRequire(process.execPath)("node:tls") as typeof Tls;
+  return process.getBuiltinModule("node:tls");
 }
 
 /** False on Bun, whose BoringSSL reports version 1 and refuses our settings. */

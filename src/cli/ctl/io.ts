@@ -59,6 +59,8 @@ export interface Io {
   readonly protectRenewals?: () => void;
   /** Call it if the command's work is not its output, which a full disk may then lose. */
   readonly tolerateLostOutput?: () => void;
+  /** The command never calls `String` on a key or value, so the client need not prepare them. */
+  readonly omitTextForms?: () => void;
   /** With `--allow-damaged`: prints a warning now and at the end, and sets the exit code. */
   readonly onDamagedFile?: (warning: string) => void;
 }

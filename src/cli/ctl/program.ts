@@ -19,6 +19,7 @@ import {
 import { startProgram } from "../common/start.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { bufferText, byteBuffer } from "../../base/text.ts";
+import { omitTextForms } from "../../client/json.ts";
 import type { Io } from "./io.ts";
 import { log } from "./log.ts";
 import { newFile } from "./new-file.ts";
@@ -163,6 +164,7 @@ export async function main(): Promise<never> {
     interruption: (names) => signals.interruption(names),
     protectRenewals: () => void (holdsLease = true),
     tolerateLostOutput,
+    omitTextForms,
   };
   // A new name overwrites the raw arguments, so they are read first.
   const argv = rawArguments();

@@ -150,6 +150,7 @@ async function runGet(invocation: Invocation): Promise<number> {
   const { args, flags } = invocation;
   const { key, options } = getOperation(args, flags);
   const valueOnly = flags.flag("print-value-only");
+  if (flags.text("write-out") !== "yaml") invocation.io.omitTextForms?.();
   return withSession(
     invocation,
     async ({ printer, timeoutMs, client }) => {

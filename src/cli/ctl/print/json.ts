@@ -18,6 +18,7 @@ import type {
 import { goJsonString } from "../../../base/go/go-text.ts";
 import { toByteString } from "../../../base/text.ts";
 import type { Io } from "../io.ts";
+import { printAll } from "./pieces.ts";
 import type {
   EndpointHash,
   EndpointHealth,
@@ -35,13 +36,14 @@ type Encoded = string | null;
  * character.
  */
 const ELEMENTS = "\0";
-/** Elements are printed in pieces of this many bytes. V8 has no strings above 512 MiB. */
-const PIECE_BYTES = 64 * 1024;
 
 /** An object with the fields whose value is not null. */
 export function object(fields: readonly (readonly [name: string, value: Encoded])[]): string {
-  const present = fields.filter(([, value]) => value !== null);
-  return `{${present.map(([name, value]) => `"${name}":${value}`).join(",")}}`;
+  let json = "";
+  for (const [name, value] of fields) {
+    if (value !== null) json += `${json === "" ? "" : ","}"${name}":${value}`;
+  }
+  return `{${json}}`;
 }
 
 function array(values: readonly string[]): string {
@@ -340,14 +342,8 @@ export class JsonPrinter implements Printer {
   /** Prints `json`, with `values` in place of `ELEMENTS`. */
   #longLine<T>(json: string, values: readonly T[], encode: (value: T) => string): void {
     const [head = "", tail = ""] = json.split(ELEMENTS);
-    let piece = head;
-    for (const [at, value] of values.entries()) {
-      piece += (at === 0 ? "" : ",") + encode(value);
-      if (piece.length < PIECE_BYTES) continue;
-      this.#io.out(piece);
-      piece = "";
-    }
-    this.#line(piece + tail);
+    const textOf = (value: T, at: number): string => (at === 0 ? "" : ",") + encode(value);
+    printAll(this.#io, values, textOf, { head, tail: `${tail}\n` });
   }
 
   #line(json: string): void {

@@ -10,6 +10,7 @@ import type {
 } from "../../../client/index.ts";
 import { hexEscaped } from "../../../base/go/go-text.ts";
 import type { Io } from "../io.ts";
+import { printAll } from "./pieces.ts";
 import { hashRows, memberRows, statusRows } from "./rows.ts";
 import type { Rows } from "../../common/table.ts";
 import type {
@@ -35,17 +36,17 @@ export class SimplePrinter implements Printer {
   }
 
   get(result: RangeResult): void {
-    for (const kv of result.kvs) this.#kv(kv);
+    this.#kvs(result.kvs);
   }
 
   put(result: PutResult): void {
     this.#line("OK");
-    if (result.prevKv !== undefined) this.#kv(result.prevKv);
+    if (result.prevKv !== undefined) this.#kvs([result.prevKv]);
   }
 
   del(result: DeleteResult): void {
     this.#line(String(result.deleted));
-    for (const kv of result.prevKvs) this.#kv(kv);
+    this.#kvs(result.prevKvs);
   }
 
   txn(result: TxnResult): void {
@@ -60,11 +61,10 @@ export class SimplePrinter implements Printer {
   }
 
   watch(answer: WatchAnswer): void {
-    for (const { type, kv, prevKv } of answer.events) {
-      this.#line(type.toUpperCase());
-      if (prevKv !== undefined) this.#kv(prevKv);
-      this.#kv(kv);
-    }
+    printAll(this.#io, answer.events, ({ type, kv, prevKv }) => {
+      const previous = prevKv === undefined ? "" : this.#kvText(prevKv);
+      return `${type.toUpperCase()}\n${previous}${this.#kvText(kv)}`;
+    });
   }
 
   alarm(result: AlarmResult): void {
@@ -98,10 +98,17 @@ export class SimplePrinter implements Printer {
     for (const row of rows) this.#line(row.join(", "));
   }
 
-  #kv(kv: KeyValue): void {
-    const show = this.#options.hex ? hexEscaped : (text: string): string => text;
-    if (!this.#options.valueOnly) this.#line(show(byteText(kv.key)));
-    this.#line(show(byteText(kv.value)));
+  #kvs(kvs: readonly KeyValue[]): void {
+    printAll(this.#io, kvs, (kv) => this.#kvText(kv));
+  }
+
+  #kvText({ key, value }: KeyValue): string {
+    return (this.#options.valueOnly ? "" : this.#bytesLine(key)) + this.#bytesLine(value);
+  }
+
+  #bytesLine(bytes: Uint8Array): string {
+    const text = byteText(bytes);
+    return `${this.#options.hex ? hexEscaped(text) : text}\n`;
   }
 
   #line(text: string): void {

@@ -95,6 +95,7 @@ async function show({ key, options, command }: WatchSpec, context: WatchContext)
 function runWatch(invocation: Invocation): Promise<number> {
   const { args, flags, io } = invocation;
   const isInteractive = flags.flag("interactive");
+  io.omitTextForms?.();
   const spec = isInteractive ? null : watchSpec(watchWords(args, flags, io), flags);
   return withSession(invocation, async ({ printer, client }) => {
     const over = new AbortController();
