@@ -84,7 +84,7 @@ globalThis.skeinLoader = (() => {
    */
   function save(occasion) {
     if (!maySave) return;
-    const marker = `${folder}/${occasion}-${crc32([...compiled.keys()].sort().join())}`;
+    const marker = `${folder}/${occasion}-${crc32([...compiled.keys()].join())}`;
     // The next start would reject code that was made under other options.
     if ((!hasUnsavedFile && fs.existsSync(marker)) || v8Options() !== optionsAtStart) return;
     hasUnsavedFile = false;
