@@ -48,8 +48,12 @@ export function isEndless({ name, args: [first], flags }: Request): boolean {
 
 /** Why a line probably does not mean what skeinctl would do. Quotes make any word acceptable. */
 export function mistakeIn(line: string, { name, args, flags }: Request): Hint | null {
+  const bare = line.replace(QUOTED_WORD, "");
+  if (/[^\S \t]/.test(bare)) {
+    return hint("Use an ordinary space between words, not a full-width or no-break space.");
+  }
   if (name === "" || args.length === 0) return null;
-  const unquoted = line.replace(QUOTED_WORD, "").split(/\s+/);
+  const unquoted = bare.split(/\s+/);
   if (unquoted.some((word) => /[“”‘「」『』＂＇]|^’|’$/.test(word))) {
     return hint('Use straight quotes, as in: put color "dark blue"');
   }
@@ -66,13 +70,16 @@ export function mistakeIn(line: string, { name, args, flags }: Request): Hint | 
     const example = joinWords([name, key, value || "blue"]);
     return hint("Nothing was written. put takes a key and one value: {example}", { example });
   }
+  const example = joinWords([name, args.join(" ")]);
   if (name === "del" && args.length === 2 && !flags.flag("range")) {
-    return hint("Nothing was deleted. Two keys mean all keys between them. Add --range for that.");
+    return hint("Nothing was deleted. Add --range for a range, or type: {example}", { example });
+  }
+  if (name === "watch" && args.length === 2 && args.every((arg) => unquoted.includes(arg))) {
+    return hint("Quote each key to watch a range. For one name, type: {example}", { example });
   }
   if (!["get", "del", "watch", "lock"].includes(name) || args.length === 1) return null;
   // An end of "" or "\0" is special, and any other range is empty unless it ascends.
   const isRange = name !== "lock" && args.length === 2 && (args[0] < args[1] || args[1] <= "\0");
-  const example = joinWords([name, args.join(" ")]);
   return isRange ? null : hint("Too many words. Quote a name with spaces: {example}", { example });
 }
 

@@ -132,7 +132,7 @@ export class Terminal {
       const line = withoutProgram(text);
       const words = splitWords(toByteString(line));
       const refusal =
-        refusalOf(words.map(lossyText)) ?? mistakeIn(line, requestOf(line, this.#root));
+        mistakeIn(line, requestOf(line, this.#root)) ?? refusalOf(words.map(lossyText));
       if (refusal !== null) this.#hint(refusal, "error");
       else if (text.trim() !== "") await this.#execute(process, line, argvOf(words, members));
     } catch (error) {

@@ -50,8 +50,9 @@ async function startFresh(size: Setup["size"]): Promise<void> {
   history.replaceState(null, "", location.pathname);
   progress.value = null;
   targets.value = {};
-  await start({ seed: crypto.getRandomValues(new Uint32Array(1))[0], size });
-  await perform("writer");
+  const started = start({ seed: crypto.getRandomValues(new Uint32Array(1))[0], size });
+  // Requests run in order. After a wait for the start, this one could reach a later run.
+  await Promise.all([started, perform("writer")]);
 }
 
 function startFromAddress(): void {

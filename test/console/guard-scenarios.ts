@@ -61,10 +61,12 @@ async function changeOfUser(world: World): Promise<void> {
     await page.evaluate("window.oldPage = true");
   };
 
-  await page.goto(`${origin}/console/`);
+  await page.goto(`${origin}/console/#/keys?find=payroll`);
   await startDraft();
   await client.auth.enable();
   await logIn(page, "app", PASSWORD);
+  await seeNoSecret(page);
+  await page.goBack();
   await seeNoSecret(page);
 
   await page.getByRole("treeitem", { name: "color" }).click();
@@ -123,6 +125,35 @@ async function undoOfDeletion(world: World): Promise<void> {
   assert.equal(await world.get("prod/db"), "old");
 }
 
+async function revokeAndUndo(world: World): Promise<void> {
+  const [id, hex] = await world.grant();
+  await world.put("leased/one", "v", id);
+  const page = await world.open(`leases?id=${hex}`);
+  await press(page, "Revoke");
+  await world.put("leased/two", "v", id);
+  await submit(page);
+  await see(page, "The keys of this lease have changed");
+  assert.equal(await world.get("leased/two"), "v");
+  await press(page, "Cancel");
+  await see(page, "leased/two");
+  await press(page, "Revoke");
+  await confirm(page);
+
+  await go(page, "keys?prefix=leased/");
+  for (const name of ["Deleted keys", "Undo the deletion", "Restore without a lease"])
+    await press(page, name);
+  await see(page, "2 to create");
+  const released = Promise.withResolvers<void>();
+  await page.route("**/kv/txn", (route) => released.promise.then(() => route.continue()));
+  await press(page, "Bring back");
+  await page.getByRole("button", { name: "Stop" }).waitFor();
+  const asked = page.waitForEvent("dialog").then((question) => question.dismiss());
+  await Promise.all([asked, press(page, "Close")]);
+  released.resolve();
+  await see(page, "Put back 2 keys");
+  assert.equal(await world.get("leased/two"), "v");
+}
+
 async function literalNames(world: World): Promise<void> {
   const name = String.raw`C:\xampp\x64\php`;
   const page = await world.open("keys");
@@ -161,7 +192,11 @@ async function mergedConflict(world: World): Promise<void> {
   await page.locator("ins").getByText("mine").waitFor();
   await editorOf(page).fill("merged");
   await page.locator("ins").getByText("merged").waitFor();
-  await press(page, "Overwrite");
+  const released = Promise.withResolvers<void>();
+  await page.route("**/kv/txn", (route) => released.promise.then(() => route.continue()));
+  await Promise.all([page.waitForRequest("**/kv/txn"), press(page, "Overwrite")]);
+  await page.getByRole("button", { name: "Cancel", disabled: true }).waitFor();
+  released.resolve();
   await see(page, /Saved/);
   assert.equal(await world.get("merge"), "merged");
 }
@@ -186,6 +221,7 @@ async function importAfterChange(world: World): Promise<void> {
 export const GUARD_SCENARIOS: readonly Scenario[] = [
   { name: "a change of user, over TLS", run: changeOfUser },
   { name: "undo of one deletion, and of the whole store", run: undoOfDeletion },
+  { name: "revoke deletes only the keys shown, and can be undone", run: revokeAndUndo },
   { name: "typed names are literal", run: literalNames },
   { name: "the diff of a conflict follows the editor", run: mergedConflict },
   { name: "an import overwrites nothing that its preview did not show", run: importAfterChange },

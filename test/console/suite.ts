@@ -71,7 +71,7 @@ async function firstVisit(world: World): Promise<void> {
   await page.reload();
   await press(page, "Log out");
   await page.getByLabel("Password").waitFor();
-  assert.equal(await page.evaluate("sessionStorage.length"), 0);
+  assert.equal(await page.evaluate("Object.keys(sessionStorage).join()"), "skein.history");
 }
 
 async function firstViewSize(world: World): Promise<void> {

@@ -275,7 +275,12 @@ test("a likely mistake gets a hint, and writes nothing", async () => {
     'put color="dark blue"': /quote is not closed/,
     "put color “blue”": /straight quotes/,
     "put 颜色 「蓝」": /straight quotes/,
-    "del color size": /add --range/i,
+    "put 颜色\u3000蓝色": /ordinary space/,
+    "put 颜色\u3000蓝色\u3000深 x": /ordinary space/,
+    "put\u3000颜色\u3000蓝色": /ordinary space/,
+    "put my\u00a0color blue": /ordinary space/,
+    "del my name": /Add --range.*: del "my name"$/,
+    "watch my name": /: watch "my name"$/,
     "lock my job": /: lock "my job"$/,
     "get my color": /: get "my color"$/,
     "watch a b c": /: watch "a b c"$/,
@@ -301,10 +306,12 @@ test("a line that only resembles a mistake runs", async () => {
     "get f:1 --print-value-only": "",
     "get a z --print-value-only --limit 5": '=\n{"x":1}\nit\'s\n“5" x”\nx=1',
     "del a c --range": "2",
+    'put g "深\u3000蓝"': "OK",
   };
   for (const [line, answer] of Object.entries(answers)) {
     assert.equal(await answerTo(run, line), answer, line);
   }
+  assert.match(await type(run, 'watch "a" "z"'), /\$ watch "a" "z"$/);
 });
 
 test("a busy terminal says what becomes of a line", async () => {

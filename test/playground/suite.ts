@@ -244,6 +244,13 @@ async function address({ page, look }: Visit): Promise<void> {
   await see(page, "Blue got revision 2");
   await page.goForward();
   await see(page, "The watch stays open");
+  // The lesson opens while a free cluster is still starting, and must not get its writer.
+  await page.evaluate(`for (const hash of ["#", location.hash]) {
+    history.replaceState(null, "", hash);
+    dispatchEvent(new Event("hashchange"));
+  }
+  new Promise((done) => requestAnimationFrame(() => setTimeout(done)))`);
+  await see(page, "The watch stays open");
   const home = readFileSync(path.join(import.meta.dirname, "../../docs/zh/index.md"), "utf8");
   await page.goto(new URL(/\/playground\/[^,"]*/.exec(home)![0], page.url()).href);
   await see(page, "从这里开始");

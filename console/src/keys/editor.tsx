@@ -155,7 +155,10 @@ export function Editor({ edit, onDone }: EditorOptions) {
   const [saved, setSaved] = useState<ByteString | null>(null);
   const action = useAction();
   const isEdited = value.isEdited || key !== edit.key;
-  useLeaveWarning(isEdited && saved === null && t("Discard your unsaved changes?"));
+  const question = action.isBusy
+    ? t("Leave while saving? The value may still be written.")
+    : isEdited && t("Discard your unsaved changes?");
+  useLeaveWarning(saved === null && question);
   // After the warning is lifted, because `onDone` may change the address.
   useEffect(() => {
     if (saved !== null) onDone(saved);
@@ -205,7 +208,7 @@ export function Editor({ edit, onDone }: EditorOptions) {
             {t("Save")}
           </button>
         )}
-        <button type="button" onClick={() => mayLeave() && onDone(null)}>
+        <button type="button" disabled={action.isBusy} onClick={() => mayLeave() && onDone(null)}>
           {t("Cancel")}
         </button>
       </div>

@@ -3,6 +3,7 @@ import type { Entry } from "../../../src/key-file/fields.ts";
 import type { ImportResult, ImportTarget, Outcome } from "../../../src/key-file/import.ts";
 import type { KeyFile } from "../../../src/key-file/open.ts";
 import { scanPages } from "../../../src/remote-store/scan.ts";
+import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import { ApiError, call, Code } from "../api/gateway.ts";
 import { decodeKv, type Kv, range, type WireKv } from "../api/kv.ts";
 import { type ByteString, displayed, type KeyRange, unescaped } from "../lib/bytes.ts";
@@ -26,6 +27,11 @@ const HEADINGS: Readonly<Record<Outcome, Text>> = {
   unchanged: "Already up to date",
 };
 
+function explain(error: Error): never {
+  if (!isErrorNamed(error, "Compacted")) throw error;
+  throw new ApiError(Code.precondition, t("A compaction has outdated the preview. Start again."));
+}
+
 /** The cluster as the preview saw it: reads stay at one revision, and newer keys refuse a write. */
 function previewedTarget(): ImportTarget {
   let revision = 0;
@@ -33,7 +39,7 @@ function previewedTarget(): ImportTarget {
     async read(keys) {
       const success = keys.map((key) => ({ request_range: { key: btoa(key), revision } }));
       type Result = { responses: { response_range: { kvs?: WireKv[] } }[] };
-      const { header, responses } = await call<Result>("kv/txn", { success });
+      const { header, responses } = await call<Result>("kv/txn", { success }).catch(explain);
       revision ||= Number(header.revision);
       return responses.map((each) => each.response_range.kvs?.map(decodeKv)[0]);
     },

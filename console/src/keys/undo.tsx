@@ -209,23 +209,27 @@ async function apply(plan: UndoPlan, onProgress: (written: number) => void): Pro
   return { ...result, listed, spans: writtenSpans(result, before) };
 }
 
+type Leases = Set<Kv["lease"]>;
+
 interface UndoProps {
   readonly task: UndoTask;
   readonly action: string;
-  readonly onDropLease?: (() => void) | undefined;
+  /** Offers to restore the keys whose lease is gone as permanent keys. */
+  readonly mayDropLeases?: boolean;
 }
 
 /** An undo, which the user can force past the checks of Kubernetes objects, or take back. */
-function Undo({ task, action, onDropLease }: UndoProps) {
+function Undo(props: UndoProps) {
+  const [dropped, setDropped] = useState<Leases>(new Set());
   const [isForced, setForced] = useState(false);
   const [done, setDone] = useState<Written | null>(null);
-  if (done !== null) return <TakeBack task={task} written={done} />;
+  if (done !== null) return <TakeBack task={props.task} written={done} />;
   return (
     <Attempt
-      key={String(isForced)}
-      task={task}
-      action={action}
-      onDropLease={onDropLease}
+      key={`${isForced} ${dropped.size}`}
+      {...props}
+      dropped={dropped}
+      onDrop={setDropped}
       isForced={isForced}
       onForce={setForced}
       onTakeBack={setDone}
@@ -259,6 +263,8 @@ function Refusal({ error }: { error: Error }) {
 }
 
 interface AttemptProps extends UndoProps {
+  readonly dropped: Leases;
+  readonly onDrop: (leases: Leases) => void;
   readonly isForced: boolean;
   readonly onForce: (isForced: boolean) => void;
   readonly onTakeBack: (written: Written) => void;
@@ -278,7 +284,8 @@ function confirmScope({ keys, goal, counts }: UndoPlan, action: string, start: (
 
 /** Plans once, and never again by itself: the plan that is applied is the one that the user saw. */
 function Attempt(props: AttemptProps) {
-  const { task, isForced } = props;
+  const { task, isForced, dropped } = props;
+  const [lostLeases] = useState(new Set(dropped));
   const { stop, changes } = useMemo(
     () => ({ stop: new AbortController(), changes: new ChangeList(task.selection.keys) }),
     [],
@@ -291,7 +298,14 @@ function Attempt(props: AttemptProps) {
   useEffect(() => {
     const { selection, registryPrefix } = task;
     const options = { ...selection, store: STORE, signal: stop.signal, registryPrefix, isForced };
-    planUndo(options, (change) => changes.add(change)).then(setPlan, setPlan);
+    async function* past(): AsyncGenerator<Kv> {
+      for await (const kv of selection.past())
+        yield dropped.has(kv.lease) ? { ...kv, lease: null } : kv;
+    }
+    planUndo({ ...options, past }, (change) => {
+      changes.add(change);
+      if (change.kind === "leaseGone") lostLeases.add(change.past!.lease);
+    }).then(setPlan, setPlan);
     return () => stop.abort();
   }, []);
   if (plan === null) return <Loading />;
@@ -318,8 +332,8 @@ function Attempt(props: AttemptProps) {
             {props.action}
           </button>
         )}
-        {plan.counts.leaseGone > 0 && props.onDropLease && (
-          <button onClick={props.onDropLease}>{t("Restore without a lease")}</button>
+        {!work.isBusy && plan.counts.leaseGone > 0 && props.mayDropLeases && (
+          <button onClick={() => props.onDrop(lostLeases)}>{t("Restore without a lease")}</button>
         )}
         {!work.isBusy && (isForced || plan.notes.leftOut.length > 0) && (
           <button onClick={() => props.onForce(!isForced)}>
@@ -375,22 +389,22 @@ export function UndoPrefix({ prefix }: { prefix: ByteString }) {
   );
 }
 
+function Heading({ text, onClose }: { text: string; onClose: () => void }) {
+  return (
+    <div class="tools">
+      <span class="muted grow">{text}</span>
+      <button onClick={() => mayLeave() && onClose()}>{t("Close")}</button>
+    </div>
+  );
+}
+
 export function RestoreVersion({ version, onClose }: { version: Kv; onClose: () => void }) {
-  const [past, setPast] = useState(version);
+  const at = { revision: String(version.modRevision) };
+  const task = rangeTask({ keys: singleKey(version.key), past: () => [version] });
   return (
     <>
-      <div class="tools">
-        <span class="muted grow">
-          {t("Restore the version of revision {revision}", { revision: String(past.modRevision) })}
-        </span>
-        <button onClick={onClose}>{t("Close")}</button>
-      </div>
-      <Undo
-        key={past}
-        task={rangeTask({ keys: singleKey(past.key), past: () => [past] })}
-        action={t("Restore")}
-        onDropLease={() => setPast({ ...past, lease: null })}
-      />
+      <Heading text={t("Restore the version of revision {revision}", at)} onClose={onClose} />
+      <Undo task={task} action={t("Restore")} mayDropLeases />
     </>
   );
 }
@@ -398,20 +412,16 @@ export function RestoreVersion({ version, onClose }: { version: Kv; onClose: () 
 /** Brings back what one revision deleted in `keys`, and the objects of a Kubernetes Namespace. */
 export function UndoDeletion(props: { keys: KeyRange; deletedAt: number; onClose: () => void }) {
   const { keys, deletedAt, onClose } = props;
+  const at = { revision: String(deletedAt) };
   const load = async () => {
     await requireSameServer();
     return (await import("./undelete.ts")).undeletion(keys, deletedAt);
   };
   return (
     <>
-      <div class="tools">
-        <span class="muted grow">
-          {t("Undo the deletion at revision {revision}", { revision: String(deletedAt) })}
-        </span>
-        <button onClick={onClose}>{t("Close")}</button>
-      </div>
+      <Heading text={t("Undo the deletion at revision {revision}", at)} onClose={onClose} />
       <Loaded query={useQuery(load, [])}>
-        {(task) => <Undo task={task} action={t("Bring back")} />}
+        {(task) => <Undo task={task} action={t("Bring back")} mayDropLeases />}
       </Loaded>
     </>
   );

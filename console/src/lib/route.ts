@@ -2,13 +2,26 @@
 import { computed, signal } from "@preact/signals";
 import { useLayoutEffect } from "preact/hooks";
 
+const USER_STAMP_KEY = "skein.history";
+/** Marks the history entries of the current user. `startOver` replaces it. */
+const userStamp = sessionStorage.getItem(USER_STAMP_KEY) ?? "";
+
+/** Stamps the current history entry. If another user made it, it loses its parameters. */
+function claimEntry(): void {
+  const isForeign = history.state !== null && history.state !== userStamp;
+  history.replaceState(userStamp, "", isForeign ? location.hash.split("?")[0] : null);
+}
+claimEntry();
+// It also fires for a new entry, and always before `hashchange`.
+addEventListener("popstate", claimEntry);
+
 const hash = signal(location.hash);
 /** The question to ask before work is dropped; null if there is no such work. */
 let warning: string | null = null;
 
 addEventListener("hashchange", () => {
   if (location.hash === hash.peek() || mayLeave()) hash.value = location.hash;
-  else history.pushState(null, "", hash.peek());
+  else history.pushState(userStamp, "", hash.peek());
 });
 addEventListener("beforeunload", warnOfUnload);
 
@@ -20,6 +33,7 @@ function warnOfUnload(event: Event): void {
 export function startOver(): void {
   removeEventListener("beforeunload", warnOfUnload);
   document.body.hidden = true;
+  sessionStorage.setItem(USER_STAMP_KEY, String(Date.now()));
   history.replaceState(null, "", link(view.peek()));
   location.reload();
 }
@@ -64,6 +78,6 @@ export function link(to: string, params: Record<string, string> = {}): string {
 export function setParams(params: Record<string, string>, how: "push" | "replace" = "push"): void {
   const address = link(view.value, { ...Object.fromEntries(query.value), ...params });
   if (address === hash.peek() || (how === "push" && !mayLeave())) return;
-  history[how === "push" ? "pushState" : "replaceState"](null, "", address);
+  history[how === "push" ? "pushState" : "replaceState"](userStamp, "", address);
   hash.value = location.hash;
 }

@@ -1,4 +1,5 @@
 import { useMemo, useState } from "preact/hooks";
+import { isConnected } from "../api/cluster.ts";
 import { call } from "../api/gateway.ts";
 import { lease, type Lease, leaseIds } from "../api/kv.ts";
 import { LeaseCache } from "../api/lease-cache.ts";
@@ -18,6 +19,7 @@ const EXPIRY_DELAY_S = 3;
 
 /** No watch reports renewals. They only add time, so the countdown is a lower bound. */
 function TimeLeft({ of, nowMs }: { of: Lease; nowMs: number }) {
+  if (!isConnected.value) return <>{t("Unknown")}</>;
   const seconds = of.ttl - Math.max(0, Math.floor((nowMs - of.readMs) / 1000));
   const isRenewed = seconds < -EXPIRY_DELAY_S;
   return (
@@ -52,7 +54,12 @@ function revoke(target: Lease): void {
     }),
     body: <SomeKeys of={target} />,
     action: t("Revoke"),
-    submit: () => call("lease/revoke", { ID: target.id }).then(() => t("Done")),
+    async submit() {
+      if (JSON.stringify((await lease(target.id)).keys) !== JSON.stringify(target.keys))
+        throw new Error(t("The keys of this lease have changed. Start again."));
+      await call("lease/revoke", { ID: target.id });
+      return t("Done");
+    },
   });
 }
 

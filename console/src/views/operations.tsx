@@ -49,9 +49,9 @@ function urlsOf(form: Form): string[] {
 }
 
 /** Refuses a change after which the cluster would consist of `members` and have no quorum. */
-function requireQuorum(members: readonly MemberStatus[], remedy: Text): void {
+function requireQuorum(members: readonly MemberStatus[], remedy: string): void {
   const problem = quorumProblem(members);
-  if (problem !== null) throw new Error(`${problem} ${t(remedy)}`);
+  if (problem !== null) throw new Error(`${problem} ${remedy}`);
 }
 
 function without(members: readonly MemberStatus[], id: string): MemberStatus[] {
@@ -59,7 +59,7 @@ function without(members: readonly MemberStatus[], id: string): MemberStatus[] {
 }
 
 async function removeMember(ID: string): Promise<string> {
-  requireQuorum(without(await memberStatuses(), ID), "Start or add other members first.");
+  requireQuorum(without(await memberStatuses(), ID), t("Start or add other members first."));
   return perform("cluster/member/remove", { ID });
 }
 
@@ -67,7 +67,7 @@ async function promoteMember(ID: string): Promise<string> {
   const promoted = (await memberStatuses()).map((each) =>
     each.member.ID === ID ? { ...each, member: { ...each.member, isLearner: false } } : each,
   );
-  requireQuorum(promoted, "Start or add other members first.");
+  requireQuorum(promoted, t("Start or add other members first."));
   return perform("cluster/member/promote", { ID });
 }
 
@@ -80,8 +80,14 @@ function addMember(): void {
     if (members.some(({ member }) => member.name === name))
       throw new Error(t("A member named {name} already exists.", { name }));
     const grown = [...members, { member: { ID: "", ...request } }];
-    requireQuorum(grown, "Add it as a learner, and promote it once it runs.");
-    const added = await call<{ member: Member; members: Member[] }>("cluster/member/add", request);
+    const down = members.filter((each) => !each.member.isLearner && isDown(each));
+    const names = down.map(({ member }) => memberName(member)).join(", ");
+    const repair = names && t("Remove or start {names} first.", { names });
+    requireQuorum(grown, repair || t("Add it as a learner, and promote it once it runs."));
+    type Added = { member: Member; members: Member[] };
+    const added = await call<Added>("cluster/member/add", request).catch((error: Error) => {
+      throw repair && isErrorNamed(error, "Unhealthy") ? new Error(repair) : error;
+    });
     const cluster = added.members.flatMap((each) =>
       each.peerURLs!.map(
         (url) => `${each.ID === added.member.ID ? name : memberName(each)}=${url}`,

@@ -1,6 +1,6 @@
 import type { Activity } from "../../../src/base/metrics/activity.ts";
 import { diagnose } from "../../../src/doctor/diagnosis.ts";
-import { type Facts, failuresTolerated, isHeard } from "../../../src/doctor/facts.ts";
+import { type Facts, failuresTolerated, isHeard, isRunning } from "../../../src/doctor/facts.ts";
 import type { Finding } from "../../../src/doctor/texts.ts";
 import { backupStatus } from "../api/backup.ts";
 import {
@@ -25,7 +25,7 @@ import { Badge, Card, Loaded, Notice, Page, Unavailable } from "../ui/parts.tsx"
 import { Charts } from "./activity.tsx";
 import { Findings, type FindingsProps, NoSpaceRemedy, NotChecked } from "./findings.tsx";
 import { HashComparison, withHashes } from "./hashes.tsx";
-import { ConsoleCommand, isUnasked, MemberTable } from "./members.tsx";
+import { ConsoleCommand, isDown, isUnasked, MemberTable } from "./members.tsx";
 import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
 import { SpacePicture, useSpace } from "./space.tsx";
 
@@ -176,6 +176,14 @@ function withHearsay(each: MemberStatus, facts: Facts | undefined): MemberStatus
   return isHidden ? { ...each, endpoint: "" } : each;
 }
 
+/** Empty while the facts, which are read less often, still count a member that is down. */
+function toleranceOf(facts: Facts, members: readonly MemberStatus[]): string {
+  const spare = failuresTolerated(facts);
+  const running = facts.members.filter((each) => isRunning(facts, each)).length;
+  if (spare === null || running > members.filter((each) => !isDown(each)).length) return "";
+  return ` · ${t("can take {spare|failure|failures}", { spare })}`;
+}
+
 function ago(timeMs: number): string {
   return t("{time} ago", { time: duration(Math.max(0, Math.round((Date.now() - timeMs) / 1000))) });
 }
@@ -204,10 +212,9 @@ export function Overview() {
   const known = examined.error ? undefined : examined.data;
   const space = useSpace(known?.facts);
   const doctor = known && { ...known, diagnosis: diagnose(withHashes(known.facts), space.result) };
-  const spare = known && isConnected.value ? failuresTolerated(known.facts) : null;
-  const tolerance = spare === null ? "" : ` · ${t("can take {spare|failure|failures}", { spare })}`;
   const { federation, shards = null } = cluster.data ?? {};
   const members = (cluster.data?.members ?? []).map((each) => withHearsay(each, known?.facts));
+  const tolerance = known && isConnected.value ? toleranceOf(known.facts, members) : "";
   const own = status.value!;
   const nameOf = (id: string) =>
     memberName(members.find(({ member }) => member.ID === id)?.member ?? { ID: id });
