@@ -4,11 +4,11 @@ import net from "node:net";
 import { test, type TestContext } from "node:test";
 import { createSecureContext } from "node:tls";
 import { HANDSHAKE_BYTES_MAX, tooLargeError } from "../../../x509/handshake/metered-input.ts";
+import { needs } from "../../../base/testing/needs.ts";
 import { RecordMeter } from "../../../x509/handshake/record-meter.ts";
 import { VirtualClock } from "../../../sim/world/clock.ts";
 import type { TlsUse } from "../../network.ts";
 import { NodeNetwork, type NodeSocket } from "../network.ts";
-import { IS_WINDOWS } from "../system.ts";
 import { TIMED_OUT } from "./failures.ts";
 import {
   Handshake,
@@ -62,7 +62,7 @@ test("the deadline counts the client's silence, but not the wait in the queue", 
   assert.deepEqual(results, [TIMED_OUT]);
 });
 
-test("the wait for a turn does not count either", { skip: IS_WINDOWS }, async (t) => {
+test("the wait for a turn does not count either", needs("descriptors for sockets"), async (t) => {
   const { clock, client, handshake, results } = await queued(t);
   client.write("\u0003");
   const work = await new Promise<() => void>((turn) =>
