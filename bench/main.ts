@@ -115,7 +115,7 @@ npm run bench -- interfaces [options]: each feature through each interface, comp
   It takes a quarter of an hour. Some rows need Go, libssl-dev, micromamba or Maven.
   --rows A,B         only the rows whose names begin like this, such as ctl,v2-get (all)
   --scale F          multiplies all inputs (1)
-  --profile DIR      writes Node's CPU profiles of the large inputs
+  --profile DIR      writes a profile of each large input; needs perf
   --dir D --record   as above
 
 npm run bench -- doctor [--keys N] [--record]: skeinctl doctor on a large etcd, and its cost to etcd

@@ -192,6 +192,7 @@ async function importKeys(stage: Stage, keys: number): Promise<void> {
   const source = await filledMember(stage, keys);
   await stage.ctl(source, "export", PREFIX, `--output=${file}`);
   await source.stop();
+  stage.pids.delete(source.pid);
   const member = await stage.member();
   await stage.write(() => stage.ctl(member, "import", file));
   await checkKeys(stage, member, keys);

@@ -1,5 +1,5 @@
 /** `npm run bench -- interfaces`: each feature through each interface, compared with its peer. */
-import { mkdtempDisposableSync } from "node:fs";
+import { mkdirSync, mkdtempDisposableSync } from "node:fs";
 import path from "node:path";
 import { parseArgs } from "node:util";
 import { chooseDir } from "../compare.ts";
@@ -43,14 +43,12 @@ async function measure(
   const small = Math.ceil((row.size * scale) / 10);
   const sizes = [small, 10 * small] as const;
   const failures: string[] = [];
-  const profiling = profile
-    ? ["--cpu-prof", `--cpu-prof-dir=${path.resolve(profile, row.name)}`]
-    : [];
+  const file = profile && path.resolve(profile, `${row.name}.perf`);
   const costsOf = async (isSkein: boolean): Promise<Cost[]> => {
     const costs: Cost[] = [];
     try {
       for (const size of sizes) {
-        const stage = new Stage(isSkein, shared, isSkein && size > small ? profiling : []);
+        const stage = new Stage(isSkein, shared, isSkein && size > small ? file : undefined);
         costs.push(await costOf(row, stage, size));
       }
     } catch (error) {
@@ -85,6 +83,7 @@ export async function runInterfaces(argv: readonly string[]): Promise<number> {
   }).values;
   if (!(Number(scale) >= SCALE_MIN)) throw new Error(`--scale: a number from ${SCALE_MIN} up`);
   if (record && profile) throw new Error("--record: a profile distorts the figures");
+  if (profile) mkdirSync(profile, { recursive: true });
   const chosen = chooseRows(rows.split(","));
   using base = mkdtempDisposableSync(path.resolve(dir, "skein-interfaces-"));
   const shared: Shared = { dir: base.path, packageDir: await buildPackage(), prepared: new Map() };

@@ -8,6 +8,7 @@ import { cleanEnv, Program, ROOT } from "../../test/integration/program.ts";
 import { freePort } from "../../test/integration/server-process.ts";
 import { until } from "../../test/until.ts";
 import { load, type LoadFlags } from "../loader.ts";
+import { PERF_ARGS, startPerf } from "../perf.ts";
 import { treeCpuMs } from "../proc.ts";
 import { requireVerified } from "../round.ts";
 import { isListening, type Server, spawnAlone, type StartOptions } from "../servers.ts";
@@ -39,6 +40,7 @@ export const PREFIX = "bench/";
 const COMMIT_MS = 1500;
 /** A job begins once its servers use less than `cpuMs` in `ms`, or after `tries` such periods. */
 const IDLE = { ms: 200, cpuMs: 10, tries: 50 } as const;
+const PERF_ATTACH_MS = 1000;
 const SKEIN_PROGRAMS = { etcd: "skein", etcdctl: "skeinctl", etcdutl: "skeinutl" } as const;
 /** Runs a command, and appends its user and system time to its standard error. */
 const TIMED = ["bash", "-c", String.raw`TIMEFORMAT=$'\n%3U %3S'; time "$@"`, "bash"];
@@ -68,15 +70,16 @@ export class Stage extends AsyncDisposableStack {
   readonly cost = { cpuMs: 0, wallMs: 0 };
   /** The long-running processes whose CPU time counts. */
   readonly pids = new Set<number>();
-  readonly #nodeArgs: readonly string[];
+  /** The file for perf's profile of the measured job, if one is wanted. */
+  readonly #profile: string | undefined;
   /** The CPU time of the commands that have ended. */
   #commandsMs = 0;
 
-  constructor(isSkein: boolean, shared: Shared, nodeArgs: readonly string[] = []) {
+  constructor(isSkein: boolean, shared: Shared, profile?: string) {
     super();
     this.isSkein = isSkein;
     this.shared = shared;
-    this.#nodeArgs = nodeArgs;
+    this.#profile = profile;
     this.dir = mkdtempSync(path.join(shared.dir, "stage-"));
     this.defer(() => rmSync(this.dir, { recursive: true, force: true }));
   }
@@ -88,7 +91,9 @@ export class Stage extends AsyncDisposableStack {
   }
 
   node(...args: string[]): string[] {
-    return [process.execPath, ...this.#nodeArgs, ...args];
+    // V8 prints its log unless it can go to a regular file.
+    const profiling = this.#profile ? [...PERF_ARGS, `--logfile=${this.dir}/v8.log`] : [];
+    return [process.execPath, ...profiling, ...args];
   }
 
   /** Starts a member, and does not wait for it. */
@@ -177,6 +182,9 @@ export class Stage extends AsyncDisposableStack {
       await sleep(IDLE.ms);
       if (this.#cpuMs() - earlierMs < IDLE.cpuMs) break;
     }
+    // Commands inherit perf from this process. They end with _exit, so --cpu-prof would miss them.
+    await using perf = this.#profile ? startPerf([process.pid, ...this.pids], this.#profile) : null;
+    if (perf) await sleep(PERF_ATTACH_MS);
     const beforeMs = this.#cpuMs();
     const startMs = performance.now();
     const result = await job();
