@@ -8,7 +8,6 @@ import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { NodeDisk } from "../../platform/node/disk.ts";
 import { removeAfterExit } from "../../platform/node/disk/remove-after-exit.ts";
 import { resolvePath } from "../../platform/node/disk/resolve-path.ts";
-import { useHardwareCrcUnderLoad } from "../../platform/node/hardware-crc.ts";
 import { withSlashes } from "../../platform/node/system.ts";
 import type { Digest } from "../../platform/crypto.ts";
 import { fileModeWarner, stderrIsTerminal, writeOut } from "../common/output.ts";
@@ -64,6 +63,5 @@ export async function main(): Promise<never> {
   const { version } = ownManifest();
   const disk = new NodeDisk({ onCreate: fileModeWarner() });
   const world = realWorld(disk);
-  useHardwareCrcUnderLoad(world.clock);
   exitProcess(await runUtl(args, world, version, isReadByPerson("skeinutl")));
 }
