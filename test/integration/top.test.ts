@@ -96,5 +96,5 @@ test("top sends no password to another cluster at an advertised URL", async (t) 
   const session = { endpoints, timeoutMs: 60_000, clientOptions, client: clientOf };
   const { members } = await new Poller(session as never).poll(0);
   assert.deepEqual(calls, []);
-  assert.match(String(members[0]!.status), /add it to --endpoints/);
+  assert.match(members[0]!.status as string, /add it to --endpoints/);
 });
