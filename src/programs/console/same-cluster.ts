@@ -8,12 +8,11 @@ import type { Connection } from "../../client/transport/connection.ts";
 import type { Endpoint } from "../../client/transport/endpoint.ts";
 import { METHODS } from "../../client/transport/method.ts";
 import type { Pool } from "../../client/transport/pool.ts";
+import { encodeWatchCreation } from "../../client/transport/watch-messages.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 
 const RETRY_MS = 1000;
-const WATCH_REQUEST = pb.encodeWatchRequestToBytes({
-  requestUnion: { case: "createRequest", value: pb.createWatchCreateRequest() },
-});
+const WATCH_REQUEST = encodeWatchCreation({});
 
 /** The cluster id in the first response to a call without a token; undefined if there is none. */
 function askClusterId(connection: Connection, isWatch: boolean): Promise<bigint | undefined> {
