@@ -59,8 +59,13 @@ function startWatch(stage: Stage, member: Server): Program {
 
 /** Writes a marker, and waits until `watch` has printed it, and so every earlier event. */
 async function catchUp(stage: Stage, member: Server, watch: Program, name: string): Promise<void> {
+  const marker = `${PREFIX}${name}\n${name}\n`;
+  // Looking at the end of `watch.stdout` would copy all of it each time.
+  let tail = "";
+  watch.child.stdout!.on("data", (text: string) => (tail = (tail + text).slice(-marker.length)));
   await stage.etcdctl(member, "put", PREFIX + name, name);
-  while (!watch.stdout.endsWith(`${PREFIX}${name}\n${name}\n`)) {
+  const hasArrived = (): boolean => tail === marker;
+  while (!hasArrived()) {
     assert.ok(watch.child.exitCode === null && !stage.disposed, watch.stderr);
     await sleep(POLL_MS);
   }
