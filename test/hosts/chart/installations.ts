@@ -146,9 +146,9 @@ async function assertReadOnlyUser(namespace: Namespace): Promise<void> {
   }
 }
 
-async function secureAndRestore({ guide, reference }: Context, namespace: Namespace) {
+async function secureAndRestore({ guide }: Context, namespace: Namespace) {
   await namespace.run(guide.commands("encryption/1"));
-  await namespace.run(reference.commands("users-without-tls/1"));
+  await namespace.run(guide.commands("users-without-tls/1"));
   const values = "replicas=1,encryption.keySecret=skein-key,auth.rootPasswordSecret=skein-root";
   await namespace.run("cat > users.yaml", USERS);
   // With authentication, an installation waits for a job, which has the wrong image too.
@@ -162,18 +162,18 @@ async function secureAndRestore({ guide, reference }: Context, namespace: Namesp
   await namespace.fails("kubectl exec skein-0 -- grep -r confidential data", /exit code 1/);
   const authOff = "--set auth.enabled=false,auth.users=null,auth.rootPasswordSecret=";
   await namespace.fails(`${UPGRADE} ${authOff}`, /auth.enabled cannot be changed/);
-  await namespace.run(reference.commands("use-a-single-snapshot/1"));
+  await namespace.run(guide.commands("use-a-single-snapshot/1"));
 
   // The only member's files are damaged, so it fails at each start.
   await namespace.run(`
     kubectl exec skein-0 -- sh -c 'for file in data/skein/member/wal/*.wal; do echo x > $file; done'
     kubectl delete pod skein-0`);
   await namespace.until("kubectl get pod skein-0 | grep -E 'Error|CrashLoopBackOff'");
-  await namespace.run(reference.commands("pause-a-pod/1"));
+  await namespace.run(guide.commands("pause-a-pod/1"));
   await namespace.logged("skein-0", "listed in `paused`");
-  const restore = reference.commands("use-a-single-snapshot/2");
+  const restore = guide.commands("use-a-single-snapshot/2");
   await namespace.run(printedCommand(await namespace.run(`exec 2>&1\n${restore}`)));
-  await namespace.run(reference.commands("pause-a-pod/2"));
+  await namespace.run(guide.commands("pause-a-pod/2"));
   await namespace.ready(1);
   await assertReadOnlyUser(namespace);
 }

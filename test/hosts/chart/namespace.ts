@@ -21,7 +21,6 @@ export interface Context {
   readonly lan: Lan;
   readonly cluster: KubeadmCluster;
   readonly guide: Guide;
-  readonly reference: Guide;
 }
 
 /** Scripts run on the first node, in a folder of their own, with this namespace as the default. */

@@ -21,10 +21,6 @@ const VOLUMES_PER_NODE = 24;
 const GUIDE_NOT_RUN = {
   "install-the-chart/1": "there is no registry; the image is built by the same command beforehand",
 };
-const REFERENCE_NOT_RUN = {
-  "argo-cd-and-helm-template/1": "there is no image of cert-manager",
-  "shards/1": "six more pods do not fit beside the others; the suite chart has shards",
-};
 
 async function files(): Promise<Share> {
   const share = await kubernetesFiles();
@@ -61,7 +57,6 @@ export async function onLan(lan: Lan): Promise<void> {
     lan,
     cluster: await startCluster(lan),
     guide: new Guide("docs/guides/kubernetes.md"),
-    reference: new Guide("docs/reference/helm-chart.md"),
   };
   console.log("the cluster is ready");
   const operations = new Operations(context);
@@ -76,6 +71,5 @@ export async function onLan(lan: Lan): Promise<void> {
   if (!lan.runsAll) return;
   await lan.scenario("every command of the guide has run", async () => {
     context.guide.assertAllRun(GUIDE_NOT_RUN);
-    context.reference.assertAllRun(REFERENCE_NOT_RUN);
   });
 }

@@ -167,7 +167,7 @@ function lossOnAllLinks({ machines, network }: ClusterWorld, chance: number) {
 test("if all links lose packets, the leadership moves now and then, and no put fails", () => {
   const { world, reasons } = started();
   assert.ok(underLoad(world, 600_000, lossOnAllLinks(world, 0.2)) < Infinity);
-  assert.ok(reasons.includes("late-answers"), "it stays: correct leader-priority.md");
+  assert.ok(reasons.includes("late-answers"), "it stays: correct docs/guides/data-centres.md");
   // Each member is passed over for 15, 30, 60, 120 and 240 s, so it gives way at most six times.
   assert.ok(reasons.length <= 18, `${reasons.length} transfers`);
 });
