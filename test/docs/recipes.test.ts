@@ -9,10 +9,11 @@ import path from "node:path";
 import { test } from "node:test";
 import { anchorOf } from "../../scripts/check/tidy/markdown.ts";
 import { ROOT, withTempDir } from "../integration/program.ts";
-import { stepsOfSection } from "./page.ts";
+import { type Step, stepsOfSection } from "./page.ts";
 
 const REPLACES_DATA = /(snapshot|backup|--rm) restore|force-new-cluster|set_aside|\bmv |\brm -r/;
 const RUNBOOK = "docs/guides/runbook.md";
+const BACKUP_GUIDE = "docs/guides/backup-restore.md";
 
 interface Recipe {
   /** The data directories that exist before the recipe, unless the disks are lost. */
@@ -21,24 +22,28 @@ interface Recipe {
   readonly starts: readonly ("old" | "restored" | "joining")[];
   /** The later blocks of the section replace nothing, and follow a check by the reader. */
   readonly isOneBlock?: true;
+  /** The section only has another first block for this recipe. */
+  readonly variantOf?: string;
 }
 
 const MEMBERS = ["a.data", "b.data", "c.data"];
 const RECIPES: Readonly<Record<string, Recipe>> = {
-  "docs/guides/backup-restore.md#back-up-continuously": { old: [], starts: ["restored"] },
-  "docs/guides/backup-restore.md#restore-a-cluster": {
-    old: [],
-    starts: ["restored", "restored", "restored"],
-  },
-  "docs/guides/hosts.md#back-up-and-restore": { old: ["var/lib/skein"], starts: ["restored"] },
-  "docs/guides/hosts.md#three-members-with-compose": { old: ["volume"], starts: ["restored"] },
-  [`${RUNBOOK}#a-member-has-lost-its-data`]: { old: MEMBERS, starts: ["joining"] },
-  [`${RUNBOOK}#the-corrupt-alarm-is-raised`]: { old: MEMBERS, starts: ["joining"] },
-  [`${RUNBOOK}#the-quorum-is-lost`]: { old: MEMBERS, starts: ["old"], isOneBlock: true },
-  [`${RUNBOOK}#restore-three-members-from-a-continuous-backup`]: {
+  [`${BACKUP_GUIDE}#restore-to-a-point-in-time`]: { old: [], starts: ["restored"] },
+  [`${BACKUP_GUIDE}#restore-a-cluster`]: {
     old: MEMBERS,
     starts: ["restored", "restored", "restored"],
   },
+  [`${BACKUP_GUIDE}#from-a-snapshot-file`]: {
+    old: MEMBERS,
+    starts: ["restored", "restored", "restored"],
+    variantOf: `${BACKUP_GUIDE}#restore-a-cluster`,
+  },
+  "docs/guides/hosts.md#back-up-and-restore": { old: ["var/lib/skein"], starts: ["restored"] },
+  "docs/guides/hosts.md#three-members-with-compose": { old: ["volume"], starts: ["restored"] },
+  [`${RUNBOOK}#replace-a-failed-member`]: { old: MEMBERS, starts: ["joining"] },
+  [`${RUNBOOK}#a-member-has-lost-its-data`]: { old: MEMBERS, starts: ["joining"] },
+  [`${RUNBOOK}#the-corrupt-alarm-is-raised`]: { old: MEMBERS, starts: ["joining"] },
+  [`${RUNBOOK}#the-quorum-is-lost`]: { old: MEMBERS, starts: ["old"], isOneBlock: true },
   "docs/guides/shards.md#into-shards": { old: [], starts: ["restored"] },
   "docs/guides/shards.md#out-of-shards": { old: [], starts: ["restored"] },
 };
@@ -50,18 +55,24 @@ const OTHERS: Readonly<Record<string, string>> = {
   "docs/guides/kubernetes.md": "its commands need a kubelet; see test/hosts",
   [`${RUNBOOK}#set-up-your-shell`]: "it only defines functions",
   "docs/guides/shards.md#after-losing-a-majority": "it moves nothing, and starts no member",
-  "docs/reference/encryption.md#rotate-the-key": "the new file has all old keys",
-  "docs/reference/self-repair.md#try-it": "it damages an example on purpose",
+  "docs/guides/encryption.md#rotate-the-key": "the new file has all old keys",
+  "docs/guides/corruption.md#try-it": "it damages an example on purpose",
   "docs/reference/skeinutl.md#skeinutl": "it lists unrelated commands",
 };
 
+/** The steps of a section, from the first that replaces data. */
+function replacingSteps(section: string): Step[] {
+  const steps = stepsOfSection(section);
+  return steps.slice(steps.findIndex(({ text }) => REPLACES_DATA.test(text)));
+}
+
 /** The commands of a recipe, with relative paths in place of those of the host. */
 function scriptOf(section: string, recipe: Recipe): string {
-  const steps = stepsOfSection(section);
-  const first = steps.findIndex(({ text }) => REPLACES_DATA.test(text));
-  const own = steps.slice(first, recipe.isOneBlock ? first + 1 : undefined);
-  const setUp = section.startsWith(RUNBOOK) ? stepsOfSection(`${RUNBOOK}#set-up-your-shell`) : [];
-  const commands = [...setUp, ...own].filter(({ kind }) => kind !== "output");
+  const own = replacingSteps(section).slice(0, recipe.isOneBlock ? 1 : undefined);
+  const rest = recipe.variantOf === undefined ? [] : replacingSteps(recipe.variantOf).slice(1);
+  const usesRunbookShell = section.startsWith(RUNBOOK) || section.startsWith(BACKUP_GUIDE);
+  const setUp = usesRunbookShell ? stepsOfSection(`${RUNBOOK}#set-up-your-shell`) : [];
+  const commands = [...setUp, ...own, ...rest].filter(({ kind }) => kind !== "output");
   const script = commands.map(({ text }) => text.replaceAll(" /var/", " var/")).join("\n");
   assert.doesNotMatch(script, /[\s=][/~]\w/, "the recipe would touch a file of this machine");
   return script;

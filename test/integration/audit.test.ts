@@ -12,7 +12,7 @@ import { ROOT, withTempDir } from "./program.ts";
 import { freePort, ServerProcess } from "./server-process.ts";
 
 function page(name: string): string {
-  return fs.readFileSync(path.join(ROOT, "docs", "reference", name), "utf8");
+  return fs.readFileSync(path.join(ROOT, "docs", name), "utf8");
 }
 
 /** The flags of the example that begins with `flag`. Its log file is moved into `dir`. */
@@ -47,15 +47,15 @@ async function serve(
 
 test("the examples of the audit log and of log rotation", () =>
   withTempDir(async (dir) => {
-    const [outputs, ...rotation] = exampleFlags("server.md", "--log-outputs", dir);
+    const [outputs, ...rotation] = exampleFlags("reference/server.md", "--log-outputs", dir);
     const flags = [
-      ...exampleFlags("audit.md", "--audit-log", dir),
+      ...exampleFlags("guides/audit.md", "--audit-log", dir),
       `${outputs},stderr`,
       ...rotation,
     ];
     fs.writeFileSync(`${dir}/skein.log`, "\n".repeat(2 ** 20));
     await serve(dir, flags, (_connect, endpoint) => {
-      const words = /^skeinctl (.*)/m.exec(page("audit.md"))![1]!.split(" ");
+      const words = /^skeinctl (.*)/m.exec(page("guides/audit.md"))![1]!.split(" ");
       execFileSync(process.execPath, [
         `${ROOT}/src/cli/ctl/main.ts`,
         `--endpoints=${endpoint}`,
@@ -63,7 +63,7 @@ test("the examples of the audit log and of log rotation", () =>
       ]);
     });
     const stable = (line: string): string => line.replace(/[\d-]+T[\d:.]+Z|:\d+(?=")/g, "");
-    const expected = /^\{"time.*\n/m.exec(page("audit.md"))![0];
+    const expected = /^\{"time.*\n/m.exec(page("guides/audit.md"))![0];
     assert.equal(stable(fs.readFileSync(`${dir}/audit.log`, "utf8")), stable(expected));
     assert.equal(fs.statSync(`${dir}/audit.log`).mode & 0o777, 0o600);
     assert.equal(fs.globSync(`${dir}/skein-*.log`).length, 1);
@@ -149,7 +149,7 @@ test("the example of rate limits, over gRPC and the gateway", () =>
   withTempDir(async (dir) => {
     await serve(
       dir,
-      exampleFlags("rate-limits.md", "--rate-limit", dir),
+      exampleFlags("reference/rate-limits.md", "--rate-limit", dir),
       async (connect, endpoint) => {
         // The setup and both logins fit into the first burst.
         await enableAuth(connect());
@@ -171,7 +171,7 @@ test("the example of rate limits, over gRPC and the gateway", () =>
           return message;
         };
         for (const get of [overGrpc, overGateway]) {
-          const missing = new Set(page("rate-limits.md").match(/^skein: .*/gm)).add("");
+          const missing = new Set(page("reference/rate-limits.md").match(/^skein: .*/gm)).add("");
           for (let round = 0; missing.size > 0; round++) {
             assert.ok(round < 50, `never seen: ${[...missing].join()}`);
             // Lets the buckets refill, so that a burst has successes and both refusals.

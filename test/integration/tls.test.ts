@@ -220,7 +220,7 @@ test("a cluster changes its CA under load without a failed request", async (t) =
   await put((await start(t, configs[2]!)).clientUrls, tls);
 });
 
-test("the first example of docs/reference/tls.md works", async (t) => {
+test("etcdctl and curl can use the certificates of `npm run cluster -- --tls`", async (t) => {
   const etcdctl = needOracle(t, "etcdctl", "3.7");
   if (etcdctl === undefined) return;
   const home = mkdtempSync(path.join(dir, "demo-"));
@@ -232,18 +232,15 @@ test("the first example of docs/reference/tls.md works", async (t) => {
     usesTls: true,
   }));
   writeFileSync(path.join(home, "cluster.json"), JSON.stringify(layout));
-  const page = readFileSync(path.join(ROOT, "docs/reference/tls.md"), "utf8")
-    .replaceAll("\\\n", "")
-    .replaceAll("demo", home)
-    .replaceAll(":2379", `:${ports[0]}`);
-  const argsOf = (command: string): string[] =>
-    new RegExp(`^${command} (.*)`, "m").exec(page)![1]!.split(/ +/);
+  const url = `https://${HOST}:${ports[0]}`;
+  const file = (name: string): string => path.join(home, "tls", name);
+  const tls = ["--cacert", file("ca.crt"), "--cert", file("root.crt"), "--key", file("root.key")];
   const main = [process.execPath, "src/cli/cluster/main.ts"];
-  const cluster = new Program([...main, ...argsOf("npm run cluster --")], cleanEnv(), ROOT);
+  const cluster = new Program([...main, "3", "--tls", "--data-dir", home], cleanEnv(), ROOT);
   try {
     await waitFor("cluster", async () => cluster.stdout.includes("--cacert="));
-    assert.equal(await run(etcdctl, ...argsOf("etcdctl")), "OK\n");
-    assert.match(await run("curl", ...argsOf("curl")), /"health":"true"/);
+    assert.equal(await run(etcdctl, ...tls, "--endpoints", url, "put", "key", "value"), "OK\n");
+    assert.match(await run("curl", ...tls, `${url}/health`), /"health":"true"/);
   } finally {
     cluster.child.kill("SIGTERM");
     await cluster.exited;

@@ -1,4 +1,15 @@
-// One JSON line for each client call. docs/reference/audit.md defines the format.
+// One JSON line for each client call. docs/guides/audit.md explains the format, except for:
+//
+//   time           when the record was made, in UTC; for most calls, that is their end
+//   address        the address and port of the client, or `@` for a unix socket
+//   method         the gRPC method, also for gateway calls
+//   revision       from the header of a unary response, or the one at which a watch was created
+//   lease, member  the id of a new lease or member
+//
+// A batch from a standby has the method `skeinpb.Federation/Peer`, and a standby that connects has
+// `request.join`. Other calls between clusters, and `Shards/Routes`, are recorded only if they
+// fail. Only a caller with the root role can name users in `request.forwarded`. While
+// authentication is disabled, each forwarded `user` is null.
 
 import { utcText } from "../../base/text.ts";
 import type { Clock } from "../../platform/clock.ts";
