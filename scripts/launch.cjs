@@ -1,6 +1,6 @@
 // Starts the programs, in a clone, in the package and in the single executable. It must load on an
-// old Node, to say that it is too old. The figures behind the server's options are in
-// docs/decisions/0008-one-process-and-its-memory.md.
+// old Node, to say that it is too old. The reasons for this launcher are in
+// docs/design/process.md.
 "use strict";
 // Without a listener, this signal opens Node's debugger to every local user.
 process.on("SIGUSR1", () => {});

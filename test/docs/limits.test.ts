@@ -10,7 +10,7 @@ import { limitOf, WIRE_ERRORS } from "../../src/rpc/errors.ts";
 
 const ROOT = path.join(import.meta.dirname, "../..");
 const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
-const PAGE = read("docs/internals/limits.md");
+const PAGE = read("docs/design/limits.md");
 const MEMBER_FILES =
   "src/{x509,platform,wire,rpc,edge,service,replica,federation,shards,member}/**/*.ts";
 
@@ -29,7 +29,7 @@ function captured(text: string, pattern: RegExp): string[] {
 function assertListed(names: readonly string[]): void {
   assert.ok(names.length > 0, "the search finds nothing");
   const missing = names.filter((name) => !PAGE.includes(`\`${name}`));
-  assert.deepEqual(missing, [], `add these to docs/internals/limits.md: ${missing.join(", ")}`);
+  assert.deepEqual(missing, [], `add these to docs/design/limits.md: ${missing.join(", ")}`);
 }
 
 test("each limit that the code names is listed", () => {
@@ -52,7 +52,7 @@ test("each memory account is listed", () => {
 });
 
 test("each listed limit names a test that exists", () => {
-  for (const row of captured(PAGE, /^\| (?!limit \|)(.*)/gmu)) {
+  for (const row of captured(PAGE, /^\| (?!Limit \|)(.*)/gmu)) {
     const [, file, title] = /`(\S+\.test\.ts)`: "(.+)" \|$/u.exec(row) ?? assert.fail(row);
     assert.ok(read(file!).includes(title!), `${file} has no test "${title}"`);
   }

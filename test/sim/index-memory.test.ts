@@ -22,8 +22,8 @@ const KEYS = 1000;
 const KEY_BYTES = 1000;
 const CALL_MS = 60_000;
 /**
- * Limit for the memory of the index: 4 MiB may be wasted (docs/internals/mvcc.md), and the numbers,
- * the hash table and the current piece of memory take about 8 MiB.
+ * Limit for the memory of the index: 4 MiB may be wasted, and the numbers, the hash table and the
+ * current piece of memory take about 8 MiB.
  */
 const INDEX_BYTES_MAX = 13 * 1024 * 1024;
 

@@ -27,7 +27,7 @@ import { count, describe, judge, type Report, type Unserved } from "./verdict.ts
 interface Judge {
   readonly title: string;
   readonly unserved: Unserved;
-  /** True when its methods are listed in docs/internals/clients.md. */
+  /** True when its methods are listed in methods.txt. */
   readonly isListed: boolean;
   /** True when it takes minutes; it then runs with `--size full` only. */
   readonly isLong?: true;
@@ -184,11 +184,11 @@ async function withServer(
 }
 
 /**
- * Compares the lists in docs/internals/clients.md with the reports, or writes them when `mayWrite`.
+ * Compares the lists in methods.txt with the reports, or writes them when `mayWrite`.
  * Clients that did not run keep their list. Returns a line with the result.
  */
 function keepDocs(listed: ReadonlyMap<string, Report>, mayWrite: boolean): Report {
-  const page = path.join(import.meta.dirname, "../../../docs/internals/clients.md");
+  const page = path.join(import.meta.dirname, "methods.txt");
   const text = readFileSync(page, "utf8");
   const reports = new Map(listed);
   const parts = text.split(/^### /m).map((part, at) => {
@@ -201,9 +201,5 @@ function keepDocs(listed: ReadonlyMap<string, Report>, mayWrite: boolean): Repor
   const wanted = `${parts.map((part) => part.trim()).join("\n\n")}\n`;
   if (mayWrite) writeFileSync(page, wanted);
   const isKept = mayWrite || wanted === text;
-  return [
-    isKept
-      ? "ok docs/internals/clients.md"
-      : "FAIL docs/internals/clients.md: run this again with --write-docs",
-  ];
+  return [isKept ? "ok methods.txt" : "FAIL methods.txt: run this again with --write-docs"];
 }

@@ -37,8 +37,8 @@ export function count(lines: Report): LongResult {
 }
 
 /**
- * Formats a judged report for docs/internals/clients.md: the methods by type, and those that are
- * not supported by the reason.
+ * Formats a judged report for methods.txt: the methods by type, and those that are not supported by
+ * the reason.
  */
 export function describe(title: string, report: Report): string {
   const lists = new Map<string, Set<string>>();

@@ -101,7 +101,7 @@ for (const maker of ["etcd", "skein"] as const) {
 }
 
 test("the documentation lists exactly these lines", () => {
-  const page = readFileSync(path.join(ROOT, "docs/internals/programs.md"), "utf8");
+  const page = readFileSync(path.join(ROOT, "docs/design/process.md"), "utf8");
   const section = page.split("## ").find((each) => each.startsWith("Lines that programs wait"))!;
-  assert.deepEqual(section.match(/(?<=^\| `)[^`]+/gmu), AWAITED);
+  assert.deepEqual(section.match(/(?<=^- `)[^`]+/gmu), AWAITED);
 });

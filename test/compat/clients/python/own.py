@@ -17,7 +17,7 @@ import pytest
 EXAMPLES = 5
 
 PIFPAF = "stops two of three members that pifpaf has started"
-# Tests that fail against etcd 3.7.1 here, too, and why; see docs/internals/clients.md.
+# Tests that fail against etcd 3.7.1 here, too, and why.
 NOT_RUN = {
     "test_get_key_serializable": PIFPAF,
     "test_get_prefix_serializable": PIFPAF,
