@@ -12,6 +12,7 @@ import { isReadOnly } from "../rpc/reads.ts";
 import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
 import { isLongTxn } from "../state/kv/txn/long-txn.ts";
 
+/** The interval between checks. It is well below the age at which an operation counts as hung. */
 const CHECK_MS = 1000;
 const REMEDY =
   "Check the device and the file system of the data directory, for example with dmesg. " +

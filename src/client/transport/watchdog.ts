@@ -23,6 +23,7 @@ import type { ClientPlatform, TimerHandle } from "../platform.ts";
 import type { Connection } from "./connection.ts";
 import type { Pool } from "./pool.ts";
 
+/** The interval between checks. It is the resolution of all the limits below. */
 const TICK_MS = 200;
 /** A response or a probe is late after this. So a read moves within 0.8 s. */
 const LATE_TICKS = 2;

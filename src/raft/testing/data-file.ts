@@ -7,6 +7,21 @@
  *     input
  *     ----
  *     expected output, up to a blank line
+ *
+ * To add a scenario to `test/raft/scenarios`, write its commands, each followed by `----`. Record
+ * the library's output with `npm run long -- raft --record`, review it, and run
+ * `npm test -- golden`. The commands are in `interaction/commands.ts`, `quorum-commands.ts` and
+ * `confchange-commands.ts`. A scenario that depends on an election timeout must set it, because the
+ * library randomizes it. Where the library panics, our core must throw.
+ *
+ * The harness sets `hastySingleVoter` and `refusalRestartsTimer` to match the library. The other
+ * known differences are:
+ * - There is no equivalent of `TraceLogger`, which feeds a TLA+ model.
+ * - If `MaxSizePerMsg` and `MaxCommittedSizePerReady` are both 0, the library panics on the first
+ *   apply. We apply one entry at a time.
+ * - If a forged transfer request is forwarded twice, the library panics. We forward it.
+ * - When it logs a snapshot that omits its receiver, Go separates the fields by one or two spaces,
+ *   depending on the build. We use one.
  */
 
 /** One argument of a command: `key`, `key=value` or `key=(value,value)`. */
