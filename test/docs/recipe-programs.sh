@@ -35,7 +35,7 @@ skein() {
     return 1
   elif [ -e "$dir/member/data" ]; then
     cut -d ' ' -f 1 "$dir/member/data" >> started
-  elif [[ $* = *--rejoin* ]]; then
+  elif [[ $* = *--rejoin* || $* = *"--initial-cluster-state existing"* ]]; then
     echo joining >> started
   else
     echo empty >> started

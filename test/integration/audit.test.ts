@@ -149,7 +149,7 @@ test("the example of rate limits, over gRPC and the gateway", () =>
   withTempDir(async (dir) => {
     await serve(
       dir,
-      exampleFlags("reference/rate-limits.md", "--rate-limit", dir),
+      exampleFlags("guides/tuning.md", "--rate-limit", dir),
       async (connect, endpoint) => {
         // The setup and both logins fit into the first burst.
         await enableAuth(connect());
@@ -171,7 +171,7 @@ test("the example of rate limits, over gRPC and the gateway", () =>
           return message;
         };
         for (const get of [overGrpc, overGateway]) {
-          const missing = new Set(page("reference/rate-limits.md").match(/^skein: .*/gm)).add("");
+          const missing = new Set(page("guides/tuning.md").match(/^skein: .*/gm)).add("");
           for (let round = 0; missing.size > 0; round++) {
             assert.ok(round < 50, `never seen: ${[...missing].join()}`);
             // Lets the buckets refill, so that a burst has successes and both refusals.

@@ -1,4 +1,4 @@
-// Logs, traces and profiles of a real server, with the examples of docs/reference/diagnostics.md.
+// Logs, traces and profiles of a real server, with the examples of docs/guides/monitoring.md.
 
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -15,7 +15,7 @@ import { cleanEnv, ROOT, withTempDir } from "./program.ts";
 import { freePort, ServerProcess } from "./server-process.ts";
 
 const SECRET = "top-secret";
-const PAGE = readFileSync(`${ROOT}/docs/reference/diagnostics.md`, "utf8");
+const PAGE = readFileSync(`${ROOT}/docs/guides/monitoring.md`, "utf8");
 const [LOGS, TRACES, PROFILES] = [...PAGE.matchAll(/^skein (.*)/gm)].map(([, line]) => line);
 
 /** Resolves with the output, after a graceful shutdown. */

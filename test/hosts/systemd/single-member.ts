@@ -153,21 +153,21 @@ async function restores(machine: Machine): Promise<void> {
   });
 }
 
-/** Pastes a whole section of the runbook, with the real programs and a damaged backup. */
+/** Pastes the whole restore of a cluster, with the real programs and a damaged backup. */
 async function failRunbookRestore(box: Box): Promise<void> {
-  const section = (anchor: string) =>
-    stepsOfSection(`docs/guides/runbook.md#${anchor}`)
+  const section = (link: string) =>
+    stepsOfSection(`docs/guides/${link}`)
       .map(({ text }) => text)
       .join("\n");
   const { stdout, output } = await box.outcomeOf(`
     mkdir practice; cd practice
-    ${section("set-up-your-shell")}
-    ${section("practise-on-one-machine")}
+    ${section("runbook.md#set-up-your-shell")}
+    ${section("runbook.md#practise-on-one-machine")}
     until skeinctl put key kept; do sleep 1; done
     until grep 'stored a snapshot' backup.log; do sleep 1; done
     stop backup
     (cd backups; ${SPOILED_BACKUPS["damaged"]})
-    ${section("restore-three-members-from-a-continuous-backup")}
+    ${section("backup-restore.md#restore-a-cluster")}
     skeinctl --command-timeout 60s get key --print-value-only`);
   assert.doesNotMatch(output, /Restored revision/);
   assert.equal(stdout.trim().split("\n").at(-1), "kept", output);

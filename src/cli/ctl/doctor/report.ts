@@ -19,7 +19,7 @@ export interface Examination {
   readonly space: Space | null;
 }
 
-/** docs/reference/doctor.md describes the fields. Names are text here, not byte strings. */
+/** docs/guides/doctor.md describes the fields. Names are text here, not byte strings. */
 export interface Report {
   readonly status: keyof typeof EXIT_CODES;
   readonly findings: readonly (Pick<Finding, "id" | "severity" | "cause"> & {
