@@ -38,7 +38,7 @@ async function overWebSocket(
 
 test("the curl examples print what the page shows", async () => {
   const examples = [...PAGE.matchAll(/^\$ (curl .*)\n((?:\{.*\n)+)/gm)];
-  assert.equal(examples.length, 6);
+  assert.equal(examples.length, 5);
   for (const [, command, shown] of examples) {
     const child = spawn("sh", ["-c", `exec ${command} -s --noproxy '*'`]);
     let output = "";
@@ -83,7 +83,7 @@ test("the OpenAPI document defines what it refers to, and has the paths of the p
   const { body } = await send(endpoint, post("openapi.json", "", { method: "GET" }));
   const { paths, components } = JSON.parse(body);
   for (const [, name] of body.matchAll(/schemas\/([\w.]+)/g)) assert.ok(components.schemas[name!]);
-  const listed = [...PAGE.matchAll(/^\| `(\/v3\/.*?)` (.*)/gm)].flatMap(([, prefix, names]) =>
+  const listed = [...PAGE.matchAll(/^- `(\/v3\/.*?)`: (.*)/gm)].flatMap(([, prefix, names]) =>
     [...names!.matchAll(/`(.*?)`/g)].map(([, name]) => prefix! + name!),
   );
   const current = Object.keys(paths).filter((path) => !path.startsWith("/v3/kv/lease/"));
