@@ -1,4 +1,9 @@
 // Keeps files up to date: once, at an interval, or after each change of their keys.
+//
+// Behavior that the guide leaves out:
+// - At SIGTERM, an update that has begun gets 20 seconds to finish, with its reload.
+// - Keys below a hidden v2 node, such as `/_a`, are read separately, and so possibly at another
+//   revision.
 
 import { setMaxListeners } from "node:events";
 import { readFile } from "node:fs/promises";

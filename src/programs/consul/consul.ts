@@ -1,4 +1,16 @@
 // Puts the parts of `skein consul` together. See the README, and ADR 0053.
+//
+// Behavior that the guide leaves out:
+// - `status/leader` is the oldest running agent, and `status/peers` are all running agents.
+// - Without a quorum, a consistent query gets 500, and a waiting one gets it after 5 s. A stale
+//   query then has `X-Consul-KnownLeader: false`. With authentication, it needs one member.
+// - An agent that has reached no member since its startup cannot know whether authentication is
+//   enabled. It refuses all callers with 500, and lets no TTL expire.
+// - An agent that starts while the cluster refuses writes serves only stale data. An idle one
+//   notices refused writes only at its next write. `/health` fails for 30 s after each.
+// - Without a token, `catalog/services` is empty and not refused, for Spring's health indicator.
+// - The audit log shows a write twice: as the caller's empty transaction, and as the agent's own.
+// - An unknown field is accepted if it is null, false, 0 or "", because newer clients send those.
 
 import type { Client } from "../../client/index.ts";
 import { orAborted } from "../../client/transport/within.ts";

@@ -1,4 +1,11 @@
 // The gRPC proxy as a service of the dispatcher: which handler serves which method.
+//
+// Behavior that the guide leaves out:
+// - With `--cache-max-staleness`, a client never gets data that was written after its last check.
+//   Writes and permission changes through this proxy take effect at once.
+// - With authentication, members count each probe as a refused request, and audit it.
+// - Below a `--memory-limit` of 576 MiB, a member's largest batch of events does not fit.
+// - At shutdown, watches and lease streams end with `Unavailable`. Other calls get two seconds.
 
 import type { Pool } from "../../client/transport/pool.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";

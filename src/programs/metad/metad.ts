@@ -1,4 +1,11 @@
 // The two HTTP APIs of `skein metad`. See docs/guides/metad.md.
+//
+// Behavior that the guide leaves out:
+// - A path that is missing or forbidden gets 404, and any request before the first read gets 503.
+// - A wait with an outdated `prev_version` is answered at once, possibly with the same data.
+// - Each write is one transaction, and is answered once this server's reads show it.
+// - Unlike in yunify's metad, an empty `subs` deletes nothing, and a rule for `/nodes/1/name` does
+//   not switch off a rule with `*` for the rest of `/nodes/1`.
 
 import { createHash } from "node:crypto";
 import { hostName, isHostName } from "../../base/address.ts";

@@ -1,4 +1,8 @@
 // The layer-4 proxy behind `skein gateway`: forwards each connection to one endpoint.
+//
+// With `--discovery-srv`:
+// - The endpoints with the lowest priority value get the connections, in proportion to their
+//   weights. If no discovered endpoint has a valid certificate, `--endpoints` is used.
 
 import { joinHostPort } from "../../base/address.ts";
 import { copyOf } from "../../base/span.ts";

@@ -1,4 +1,11 @@
 // etcd's v2 HTTP API on top of the v3 client API. See docs/guides/v2-api.md and ADR 0030.
+//
+// Differences from etcd 3.4 that the guide leaves out:
+// - `stream=true` with an old `waitIndex` sends all events since then, and continues.
+// - A removal of more than half the `v2` memory account, at most 128 MiB, clears the history and
+//   ends watches without an event.
+// - A delete denial below a directory forbids a TTL on it, and in-order keys while it has one.
+// - A TTL is at most 100 years. `X-Raft-Index` is sampled. Deleting a member twice gives 404.
 
 import { posix } from "node:path";
 import { bufferText, byteBuffer } from "../../base/text.ts";

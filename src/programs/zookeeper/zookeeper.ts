@@ -1,4 +1,14 @@
 // The composition root: the client port, and one instance after another behind it.
+//
+// Differences from ZooKeeper that the guide leaves out:
+// - A client that has been silent for a third of its timeout gets its events only after its next
+//   ping or request.
+// - A new ACL applies to the very next write, even one that is already on its way.
+// - A connection with a wrong session password does not disconnect the session's owner.
+// - After a restore, a client may retry for about one timeout before it learns of its expiry. An
+//   instance that was cut off serves reads of the lost history for up to a third of a timeout.
+// - While writes are refused, `isro` and `srvr` report read-only. That includes a tree with no room
+//   for 1 MiB (at most a quarter of its limit), or for a write refused in the last minute.
 
 import type { Client } from "../../client/index.ts";
 import { pause } from "../../client/transport/pause.ts";

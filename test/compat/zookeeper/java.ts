@@ -21,7 +21,7 @@ export const ZOOKEEPER = [
   "org.slf4j:slf4j-simple:2.0.13",
 ] as const;
 
-/** The programs that use ZooKeeper. docs/reference/zookeeper-api.md lists the same versions. */
+/** The programs that use ZooKeeper. docs/guides/zookeeper.md names them. */
 export const ARTIFACTS = {
   curator: [
     "org.apache.curator:curator-recipes:5.9.0",

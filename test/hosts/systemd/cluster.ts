@@ -102,7 +102,7 @@ async function consulScenarios(
   boxes: readonly Box[],
   scenario: ReturnType<typeof scenariosOf>,
 ): Promise<void> {
-  const guide = new Guide("docs/guides/from-consul.md");
+  const guide = new Guide("docs/guides/consul.md");
   const addresses = { ...addressesOf(boxes), "10.0.0.7": box.address };
   const switchHost = guide.commands("3-switch-each-host/1", addresses);
   const passes = (service: string) => {
@@ -118,7 +118,7 @@ async function consulScenarios(
   });
 
   await scenario("Skein's agent takes the place of Consul's", async () => {
-    await box.run(guide.commands("1-start-an-agent-beside-consul/2"));
+    await box.run(guide.commands("1-start-an-agent-alongside-consul/1"));
     await box.run(`${switchHost}\ncurl -fsS 127.0.0.1:8500/v1/agent/services`);
     assert.equal(await propertyOf(box, "consul", "ActiveState"), "inactive");
     await passes("web");

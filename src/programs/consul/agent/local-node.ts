@@ -1,4 +1,11 @@
 // Connects an agent's own records to its disk, its probes and the catalog.
+//
+// As users see it:
+// - A registration is acknowledged once `--data-dir`, or else memory, has it. It also waits up to
+//   three seconds for the catalog.
+// - Without a directory, a TTL can end up to a quarter early after a restart.
+// - An instance that was registered through the catalog stays, even on an agent's node.
+// - `DeregisterCriticalServiceAfter` is at least one minute, and needs the instance's agent.
 
 import { orAborted } from "../../../client/transport/within.ts";
 import { HttpError } from "../../../edge/http/exchange.ts";

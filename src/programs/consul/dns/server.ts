@@ -1,4 +1,8 @@
 // DNS over UDP and TCP. Queries are answered in the scheduler's time slices, by address in turn.
+//
+// With a wildcard as `--dns-addr`:
+// - An answer leaves from the address that was asked only if a running interface has it. Any other
+//   address, such as 127.0.0.2, must be named in the flag.
 
 import dgram from "node:dgram";
 import { once } from "node:events";

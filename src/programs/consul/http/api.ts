@@ -35,7 +35,7 @@ export const ROUTES = [
   }))
   .sort((a, b) => b.path.length - a.path.length);
 
-/** The rest of Consul's API. docs/reference/consul-api.md has the same list. */
+/** The rest of Consul's API. docs/guides/consul.md has the same list. */
 const UNSUPPORTED: readonly (readonly [path: RegExp, feature: string])[] = [
   [
     /^\/v1\/((agent\/|catalog\/|health\/)?(connect|ingress|gateway-services)|config|discovery-chain)\b/,
