@@ -44,7 +44,7 @@ export const SEARCH = {
     fuzzy: (term: string): number | false => (/^[a-z]{5}/.test(term) ? 0.2 : false),
     /** Pages for beginners come first. The id is a section's path, with the site's base. */
     boostDocument: (id: string): number => {
-      if (/\/(internals|decisions)\/[^/]*$|\/repository\//.test(id)) return 0.2;
+      if (/\/design\/[^/]*$|\/repository\//.test(id)) return 0.2;
       if (/\/(tutorial|concepts)\/[^/]*$/.test(id)) return 2;
       return /\/guides\/[^/]*$/.test(id) ? 1.5 : 1;
     },

@@ -13,9 +13,8 @@ import {
   sidebarOf,
 } from "../../site/navigation.ts";
 
-const DECISIONS = "docs/decisions/README.md";
 /** Readers find less in longer docs, so a new passage must replace an old one. */
-const USER_WORDS_MAX = 90_000;
+const WORDS_MAX = { user: 60_000, changelog: 1500, all: 120_000 } as const;
 /** The words that a reader who does not know Raft or etcd must look up. */
 const LESSON_WORDS = {
   en:
@@ -29,12 +28,7 @@ const linksOf = (entry: Entry): string[] => entry.items?.flatMap(linksOf) ?? [en
 
 test("the site's navigation has every page once", () => {
   const links = Object.values(INDEXES).flatMap(sidebarOf).flatMap(linksOf);
-  const patterns = [
-    "docs/!(README|index).md",
-    "docs/!(decisions)/**/!(README|index).md",
-    DECISIONS,
-  ];
-  const pages = globSync(patterns, { cwd: ROOT }).map(routeOf);
+  const pages = globSync("docs/**/!(README|index).md", { cwd: ROOT }).map(routeOf);
   const isCopy = (link: string): boolean => lacksTranslation(link.replace(/^\/zh/, "docs"));
   const own = links.filter((link) => !link.startsWith("/repository/") && !isCopy(link));
   assert.deepEqual(own.sort(), pages.sort());
@@ -67,30 +61,34 @@ test("the page that a lesson links to explains the lesson's words", () => {
 });
 
 test("only a Chinese page links to the Chinese site's copy of an untranslated page", () => {
-  assert.equal(routeFrom("/zh/index.md", "docs/reference/kv.md"), "/zh/reference/kv.md");
-  assert.equal(routeFrom("/index.md", "docs/reference/kv.md"), "/reference/kv.md");
+  assert.equal(routeFrom("/zh/index.md", "docs/guides/users.md"), "/zh/guides/users.md");
+  assert.equal(routeFrom("/index.md", "docs/guides/users.md"), "/guides/users.md");
   assert.equal(routeFrom("/zh/index.md", "docs/concepts/raft.md"), "/concepts/raft.md");
 });
 
-test("the index of decisions has every record once, in order within its topic", () => {
-  const topics = readFileSync(path.join(ROOT, DECISIONS), "utf8").split(/^## /m);
-  const links = topics.map((topic): string[] => topic.match(/(?<=\]\().+(?=\))/g) ?? []);
-  for (const ofTopic of links) assert.deepEqual(ofTopic, ofTopic.toSorted());
-  const records = globSync("0*.md", { cwd: path.join(ROOT, DECISIONS, "..") });
-  assert.deepEqual(links.flat().toSorted(), records.toSorted());
-});
-
-test("no two English pages have the same name", () => {
-  const names = globSync("docs/!(zh)/*.md", { cwd: ROOT }).map((page) => path.basename(page));
+test("no two English pages for users have the same name", () => {
+  const pages = globSync("docs/!(zh|design)/*.md", { cwd: ROOT });
+  const names = pages.map((page) => path.basename(page));
   assert.deepEqual(names, [...new Set(names)]);
 });
 
-test("the user docs stay within their word budget", () => {
-  const pages = globSync("docs/{tutorial,guides,reference,concepts}/*.md", { cwd: ROOT });
+/** Counts as `wc -w` does, so code, hidden steps and the bars of tables are included. */
+function assertWordsAtMost(pattern: string, wordsMax: number): void {
+  const exclude = ["**/node_modules", "**/dist", "docs/zh", "*.zh-CN.md"];
+  const pages = globSync(pattern, { cwd: ROOT, exclude });
   const texts = pages.map((page) => readFileSync(path.join(ROOT, page), "utf8"));
   const words = texts.join("\n").match(/\S+/g)!.length;
-  assert.ok(
-    words <= USER_WORDS_MAX,
-    `${words - USER_WORDS_MAX} words too many: leave a passage out, or move it to docs/internals`,
-  );
+  assert.ok(words <= wordsMax, `${pattern} has ${words - wordsMax} words too many`);
+}
+
+test("the user docs stay within their word budget", () => {
+  assertWordsAtMost("docs/{*,!(design)/*}.md", WORDS_MAX.user);
+});
+
+test("the changelog stays within its word budget", () => {
+  assertWordsAtMost("CHANGELOG.md", WORDS_MAX.changelog);
+});
+
+test("all English Markdown stays within its word budget", () => {
+  assertWordsAtMost("**/*.md", WORDS_MAX.all);
 });

@@ -3,7 +3,7 @@ import { anchorOf } from "./markdown.ts";
 import type { Finding, Project } from "./project.ts";
 
 const RESULTS = "bench/RESULTS.md";
-const USER_PAGE = /^(README|CHANGELOG|docs\/(?!decisions|internals)).*\.md$/;
+const USER_PAGE = /^(README|CHANGELOG|docs\/(?!design)).*\.md$/;
 const CODE = /```[^]*?```|`[^`\n]*`/g;
 /** A paragraph, a list item or a table row. A table belongs to a paragraph that ends in a colon. */
 const PASSAGE = /^.+(?:\n(?![|-]).+)*(?:(?<=[:：])\n(?:\n\|.+)+)?/gm;
