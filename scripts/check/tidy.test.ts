@@ -254,6 +254,17 @@ const CASES: readonly (readonly [string, string | null, Files])[] = [
     null,
     { "src/a.ts": "// See docs/raft.md.\n", "docs/raft.md": "# Raft\n" },
   ],
+  [
+    "a comment that names a missing heading",
+    "links",
+    { "src/a.ts": "// See docs/raft.md#votes.\n", "docs/raft.md": "# Raft\n" },
+  ],
+  [
+    "a comment that names a heading",
+    null,
+    { "src/a.ts": "// See docs/raft.md#votes.\n", "docs/raft.md": "# Raft\n## Votes\n" },
+  ],
+  ["an alert that names a missing page", "links", { "deploy/a.yaml": "url: $BASE/docs/b.md#c" }],
   ["a missing heading", "links", { "README.md": "[a](docs/b.md#c)", "docs/b.md": "# B\n" }],
   ["a command that is not there", "commands", { "README.md": "```\nnpm run fly\n```" }],
   [

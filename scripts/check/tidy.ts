@@ -56,7 +56,7 @@ function readClone(): ReadonlyMap<string, string> {
   for (const entry of files) {
     if (!entry.isFile()) continue;
     const file = path.relative(root, path.join(entry.parentPath, entry.name));
-    const isText = /\.(tsx?|cts|mts|md|json)$/.test(file);
+    const isText = /\.(tsx?|cts|mts|cjs|md|json|yaml|tpl|txt|service|conf|env|sh|go|c)$/.test(file);
     texts.set(
       file.split(path.sep).join("/"),
       isText ? readFileSync(path.join(root, file), "utf8") : "",

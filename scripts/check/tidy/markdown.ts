@@ -4,7 +4,9 @@ import type { Finding, Project } from "./project.ts";
 const FENCE = /^(```|~~~)/;
 const LINK = /\[[^\]]*\]\(([^)\s]+)\)/g;
 /** A page as comments name it: by its path from the root. */
-const PAGE = /[\w./-]+\.md\b/g;
+const PAGE = /([\w./-]+\.md)\b(?:#([\w-]+))?/g;
+/** A page of the manual, also within a message or a URL. */
+const MANUAL_PAGE = /\b(docs\/[\w/-]+\.md)\b(?:#([\w-]+))?/g;
 const NPM_BUILT_IN = new Set(["install", "ci"]);
 
 /** Links lead somewhere; commands shown in fences exist. */
@@ -31,24 +33,30 @@ export function checkMarkdown(project: Project): readonly Finding[] {
   return findings;
 }
 
-/** Pages that comments name are there: a reader has nothing else to look them up in. */
+/**
+ * The pages and headings that code cites exist. Comments may cite any page. The manual's pages are
+ * also checked in messages, alerts and deployment files, but not in the sample data of tests.
+ */
 export function checkCitations(project: Project): readonly Finding[] {
-  const findings: Finding[] = [];
+  const findings = new Map<string, Finding>();
+  const check = (file: string, text: string, firstLine: number, pattern: RegExp): void => {
+    for (const { 0: citation, 1: page, 2: anchor, index } of text.matchAll(pattern)) {
+      const cited = project.texts.get(page!);
+      if (cited !== undefined && (anchor === undefined || headings(cited).has(anchor))) continue;
+      const line = firstLine + text.slice(0, index).split("\n").length - 1;
+      const message = `${citation} does not exist; name pages by their path from the root`;
+      findings.set(`${file}:${line}`, { path: file, line, rule: "links", message });
+    }
+  };
   for (const source of project.sources) {
     for (const { value, start } of source.comments) {
-      for (const { 0: page, index } of value.matchAll(PAGE)) {
-        if (project.texts.has(page)) continue;
-        const message = `${page} is not there; name pages by their path from the root`;
-        findings.push({
-          path: source.path,
-          line: source.lineOf(start + index),
-          rule: "links",
-          message,
-        });
-      }
+      check(source.path, value, source.lineOf(start), PAGE);
     }
   }
-  return findings;
+  for (const [file, text] of project.texts) {
+    if (!/\.(md|test\.ts)$/.test(file)) check(file, text, 1, MANUAL_PAGE);
+  }
+  return [...findings.values()];
 }
 
 /** Whether `line` runs a file that its page shows, in a block with `file=NAME`. */
