@@ -208,10 +208,11 @@ export async function runSizes(argv: readonly string[]): Promise<number> {
   for (const failure of failures) console.log(failure);
   if (options.record) {
     const etcd = servers.has("etcd-3.7") ? ` The other server is ${titleOf("etcd-3.7")}.` : "";
-    const texts = tables.map(({ headings, lines }) => markdownTable(headings, lines));
+    // The page has only the first table, which holds the ratios if there are two servers.
+    const table = markdownTable(tables[0]!.headings, tables[0]!.lines);
     const topic = options.counts ? "Buffers and copies" : "Sizes of values";
     const title = options.members === 1 ? topic : `${topic}, ${options.members} members`;
-    writeSection(title, [origin + etcd, ...about(options), ...failures, ...texts].join("\n\n"));
+    writeSection(title, [origin + etcd, ...about(options), ...failures, table].join("\n\n"));
   }
   return failures.length === 0 ? 0 : 1;
 }
