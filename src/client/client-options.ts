@@ -6,7 +6,7 @@ import type { Keepalive } from "./transport/connection.ts";
 export interface ClientOptions {
   /**
    * Instead of `endpoints` and `auth`: `https://user:password@host1:2379,host2:2379`. The login is
-   * optional and percent-encoded.
+   * optional and percent-encoded: write `%` as `%25` and `,` as `%2C`.
    */
   readonly url?: string | undefined;
   /**
@@ -52,7 +52,9 @@ export interface ClientOptions {
    * decides when a write to a silent member fails.
    */
   readonly keepalive?: Keepalive | null;
+  /** The largest request. Default: 2 MiB. */
   readonly maxSendBytes?: number;
+  /** The largest response; a watch has `maxBatchBytes` instead. Default: 2 GiB - 1. */
   readonly maxReceiveBytes?: number;
   /** Maximum attempts per call. Default: 100. */
   readonly retriesMax?: number;

@@ -87,6 +87,11 @@ function codeOf(grpcCode: number, message: string): ErrorCode {
  * The cluster lacks history that this client has already seen, and no other cluster can take over.
  * Only a client with the option `clusters` reports this error. The client has not sent the call to
  * the member that it refused.
+ *
+ * A member or standby that only lags is not refused. The check uses the client's own credentials,
+ * which need no permissions; the `token` of a single call is not enough. A new client trusts the
+ * first federation that it learns of. If its first cluster is in none, it waits up to two seconds
+ * for the others, and then uses that cluster until another one reports a federation.
  */
 export class ClusterHistoryError extends EtcdError {
   override readonly code = "ClusterHistory";

@@ -1,4 +1,4 @@
-/** The client library: `import { Client } from "skeindb/client"`. See docs/reference/client.md. */
+/** The client library: `import { Client } from "skeindb/client"`. See docs/guides/client.md. */
 export { PERMISSION_TYPES } from "./admin/auth.ts";
 export type {
   Auth,

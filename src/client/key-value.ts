@@ -38,7 +38,9 @@ export interface KeyValueJson {
 
 /**
  * One key as stored. `key` and `value` are views into the response's buffer, and their `toString`
- * decodes UTF-8.
+ * decodes UTF-8. Copy them if you keep them for long.
+ *
+ * In `JSON.stringify`, bytes become a string, or `{ "base64": "…" }` if they are not valid UTF-8.
  */
 export class KeyValue {
   readonly key: Uint8Array;

@@ -19,7 +19,10 @@ export interface TlsOptions {
   /** The unencrypted private key of the client certificate. */
   readonly key?: string;
   readonly keyFile?: string;
-  /** Name to check the server's certificate against; the host when absent. */
+  /**
+   * The name or IP address that the server's certificate must list. Default: the endpoint's host,
+   * or `localhost` for a unix socket that is not named `host:port`.
+   */
   readonly serverName?: string;
   /** Accept any certificate. For tests only. */
   readonly insecureSkipVerify?: boolean;

@@ -7,7 +7,7 @@ import type { KeyValue } from "./key-value.ts";
 
 export type { KeyValue };
 
-/** Bytes, or text that is sent as UTF-8. */
+/** Bytes, or text that is sent as UTF-8. Text with a lone surrogate is refused. */
 export type Bytes = Uint8Array | string;
 
 /** What a key can be set to. A number is stored as decimal text. */

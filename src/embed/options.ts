@@ -33,7 +33,7 @@ export interface MemberOptions {
    * By default the member has no listener, and only `client()` reaches it.
    */
   readonly listenClientUrls?: readonly string[];
-  /** The client URLs in the member list. Default: `listenClientUrls`. */
+  /** The client URLs in the member list. Default: `listenClientUrls`, unless those are 0.0.0.0. */
   readonly advertiseClientUrls?: readonly string[];
   /** Where to listen for other members. By default the member has no such listener. */
   readonly listenPeerUrls?: readonly string[];

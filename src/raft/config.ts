@@ -74,7 +74,11 @@ export interface RaftConfig {
    * etcd's library. Without `preVote` that makes some elections much longer. Default false.
    */
   readonly refusalRestartsTimer?: boolean;
-  /** How the leader confirms reads. `leaseBased` needs `checkQuorum`. Default `safe`. */
+  /**
+   * How the leader confirms reads. Default `safe`. `leaseBased` needs `checkQuorum` and bounded
+   * clock drift. As in etcd, it can return stale data: a partitioned leader may trust its lease for
+   * two election timeouts, which is longer than its followers wait.
+   */
   readonly readOnly?: ReadOnlyOption;
   /**
    * In a single-voter group, answer every read at once as etcd-io/raft does, even if the commit

@@ -29,6 +29,22 @@ import {
  * One member of a Raft group, without I/O, clock or threads. The application calls its methods and
  * then processes the resulting Readys one at a time. It acknowledges a Ready with `advance`, or in
  * asynchronous mode by stepping the responses of the storage messages.
+ *
+ * docs/reference/raft-library.md lists the rules for the application. These are their reasons:
+ * - Sync before sending: a vote or acknowledgement that a crash loses can cause a double vote or a
+ *   lost write. For the same reason, an id must never return with an empty disk.
+ * - A write removes later entries, because the core replaces conflicting uncommitted entries.
+ * - The core acknowledges a snapshot as durable, and cannot start with a commit index below it.
+ * - Without `impliedCommit`, a crash between two writes can leave a member two configurations
+ *   behind, and an old majority could elect a second leader.
+ * - Quorums change when an entry is applied, not when it is appended. Changes up to `applied` are
+ *   not delivered again, so a restart needs the complete `ConfState` at that index, including a
+ *   joint one. With `MemoryStorage`, call `createSnapshot` first.
+ * - A member rejects a snapshot that was taken before it was added, and replication to it is paused
+ *   until `reportSnapshot`. A received snapshot already has the configuration that it covers.
+ * - The core commits invalid changes too, and `applyConfChange` would then throw at every startup.
+ * - Without `checkQuorum`, `preVote` or `answersOldLeaders`, a member that campaigned in an old
+ *   configuration ignores the leader forever, as in etcd-io/raft.
  */
 export class RawNode {
   /** The state, for inspection only: nobody but the core may change it. */

@@ -58,6 +58,10 @@ export interface ConfState {
   readonly learners: readonly bigint[];
   readonly votersOutgoing: readonly bigint[];
   readonly learnersNext: readonly bigint[];
+  /**
+   * The joint configuration ends when the leader applies an entry. If a leadership transfer is in
+   * flight then, an idle group stays joint until its next proposal, as in etcd-io/raft.
+   */
   readonly autoLeave: boolean;
 }
 

@@ -33,18 +33,19 @@ const OPTIONS = { timeout: 300_000 };
 
 const read = (file: string): string => readFileSync(path.join(ROOT, file), "utf8");
 
-test("the docs show the examples as they are", () => {
-  const pages = ["reference/client", "reference/client-recipes", "guides/recipes"]
-    .map((page) => read(`docs/${page}.md`))
-    .join("");
+test("the docs show each example as it is, or link to it", () => {
+  const pages = read("docs/guides/client.md") + read("docs/guides/recipes.md");
   // test/compat/ctl/security.test.ts runs users.ts, which needs TLS.
   const names = [...Object.keys(OUTPUT), "users.ts"].sort();
   const files = readdirSync(path.join(ROOT, "examples")).filter((name) => name.endsWith(".ts"));
   assert.deepEqual(files.sort(), names);
+  const blocks = new Set([...pages.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, text]) => text));
   for (const name of names) {
-    const block = `\`\`\`ts\n${read(`examples/${name}`)}\`\`\`\n`;
-    assert.ok(pages.includes(block), `${name} is missing from the docs, or differs`);
+    const isShown = blocks.delete(read(`examples/${name}`));
+    const isLinked = pages.includes(`(../../examples/${name})`);
+    assert.ok(isShown || isLinked, `${name} is missing from the docs, or differs`);
   }
+  assert.deepEqual([...blocks], [], "these blocks are not in examples/");
 });
 
 async function runExamples(t: TestContext, program: ServerProgram): Promise<void> {

@@ -1,4 +1,4 @@
-// `skeindb/multiraft` on real sockets and files, with the example of docs/reference/multiraft.md.
+// `skeindb/multiraft` on real sockets and files, with examples/multiraft/cache.ts.
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
@@ -11,9 +11,8 @@ import { startNode } from "../../src/embed/multiraft.ts";
 const ROOT = path.join(import.meta.dirname, "../..");
 const EXAMPLE = path.join(ROOT, "examples/multiraft/cache.ts");
 
-test("the sharded cache is the one in the docs, and prints what its comments say", async () => {
+test("the sharded cache prints what its comments say", async () => {
   const source = readFileSync(EXAMPLE, "utf8");
-  assert.ok(readFileSync(path.join(ROOT, "docs/reference/multiraft.md"), "utf8").includes(source));
   const args = ["--conditions=skein-source", EXAMPLE];
   const { stdout } = await promisify(execFile)(process.execPath, args, { timeout: 120_000 });
   const expected = [...source.matchAll(/^console\.log.* \/\/ (.*\n)/gm)].map(([, line]) => line);

@@ -38,6 +38,7 @@ export class Barrier {
   /**
    * Waits for the other parties; there is no default timeout. Rejects like `Mutex.lock`, and with
    * RangeError if an earlier waiter expects a different number of parties.
+   * After a lost lease or a timeout, the other parties may have continued.
    */
   async wait(options: CallOptions = {}): Promise<void> {
     const subject = { call: "Barrier", key: this.#name, what: "the barrier" };

@@ -20,6 +20,7 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
    * default is stored as plain text. Any other is stored as JSON, and must have its default's type.
    * A field whose default is null or undefined is optional, and takes any JSON or plain text, so
    * its type must include `string`. For an optional number or boolean, use a schema.
+   * In an optional field, quote text that is empty or resembles JSON, a number or a boolean.
    */
   readonly defaults: T;
   /**
@@ -42,7 +43,13 @@ export interface ConfigSchemaOptions<Input, Output> extends Omit<
   ConfigOptions<Output>,
   "defaults"
 > {
-  /** A synchronous schema of an object. `set` takes its input, and `value` is its output. */
+  /**
+   * A synchronous schema of an object. `set` takes its input, and `value` is its output. It must
+   * keep the names of its fields. A stored value is read as JSON, or as plain text if the schema
+   * refuses that; text comes first for a number that JSON would change, such as `1.10`. A schema
+   * that never refuses, such as zod's `catch`, sees only the first reading. Misspelt keys are not
+   * reported if the schema keeps undeclared ones, as arktype does without `"+": "delete"`.
+   */
   readonly schema: StandardSchema<Input, Output>;
   readonly defaults?: NoInfer<Partial<Input>> & object;
 }
@@ -126,6 +133,7 @@ export class Config<T extends object, Input = T> extends Live<Immutable<T>> {
    * Changes fields in one transaction; `undefined` restores a field's default. With `lease`, the
    * defaults return when the lease ends. `value` follows shortly after this resolves. Rejects
    * without writing if a value would not read back, or the configuration would be invalid.
+   * It validates at most 128 fields.
    */
   async set(
     changes: { readonly [K in keyof Input]?: (Immutable<Input[K]> & Json<Input[K]>) | undefined },

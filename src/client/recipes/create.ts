@@ -33,6 +33,8 @@ export async function createEphemeral(
  * Creates the key `PREFIX + NUMBER` and returns it. Numbers start at 1, rise in the order of
  * creation, and are never reused. With `lease` (or a session), the key is also ephemeral. All
  * prefixes in a directory `DIR/` share one counter, the key `DIR.sequence`.
+ * The user needs permission for that key too. Concurrent callers retry until each has a number,
+ * which is slow for more than a few dozen. After `Unavailable`, the key may have been created.
  */
 export async function createSequential(
   client: ClientView,

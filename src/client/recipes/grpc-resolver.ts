@@ -32,6 +32,10 @@ type Listener = (
  * unless the channel has a `grpc.service_config`. While the cluster cannot be reached, a channel
  * keeps the instances that it knows.
  *
+ * Addresses must be `host:port` or `unix:path`. A call to a service without instances fails with
+ * `UNAVAILABLE`. With TLS, the certificate must name the service, unless the channel sets
+ * `grpc.ssl_target_name_override`.
+ *
  * @throws TypeError if `grpc` is not grpc-js 1.14 or newer.
  */
 export function registerGrpcResolver(

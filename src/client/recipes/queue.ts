@@ -49,6 +49,9 @@ export interface QueueOptions extends TtlOptions, BackgroundOptions {
  * until it is acknowledged. A consumer hides it from others with a leased key in `NAME/claims/`,
  * so the item returns if the consumer dies. From its second failure on, an item waits for a backoff
  * and for the items pushed meanwhile. An item that is not JSON moves to `NAME/dead/`.
+ *
+ * The backoff starts at 2 s and doubles up to 60 s. To retry a dead letter, push it again. Each
+ * change wakes all idle consumers, and each `take` reads the claims of all failing items.
  * @example
  * ```ts
  * const queue = new Queue<string>(client, "mail");

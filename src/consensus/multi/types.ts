@@ -1,4 +1,4 @@
-// The public types of `skeindb/multiraft`. See docs/reference/multiraft.md.
+// The public types of `skeindb/multiraft`. See docs/reference/raft-library.md.
 
 import type { Clock } from "../../platform/clock.ts";
 import type { Disk } from "../../platform/disk.ts";
@@ -100,7 +100,12 @@ export interface Tuning {
   readonly sleepTicks: number;
   /** How long a proposal, read or leader transfer may take. Default 10,000. */
   readonly requestTimeoutMs: number;
-  /** The size of all groups' logs above which the longest is truncated. Default 32 MiB. */
+  /**
+   * The size of all groups' logs above which the longest is truncated. Default 32 MiB. The logs are
+   * also held in memory, where an entry counts with its size plus 256 bytes. A group is truncated
+   * at a quarter of this at the latest, and each truncation writes its snapshot. The log files take
+   * about twice the size of the logs, plus two segments.
+   */
   readonly logBytes: number;
   /** The size of a log file. Default 16 MiB. */
   readonly segmentBytes: number;
@@ -138,7 +143,12 @@ export interface MultiRaftOptions<Machine extends StateMachine> extends Partial<
   readonly onFork?: (group: number) => void;
   /** Receives what another node passed to `send`. `message` may be kept. */
   readonly onMessage?: (from: bigint, message: Uint8Array) => void;
-  /** The node has stopped: its disk has failed, or it has lost state. By default, this throws. */
+  /**
+   * The node has stopped: its disk has failed, or it has lost state. By default, this throws.
+   * Nodes that share a group remember each other's directories, and so notice an empty or wrong
+   * one. An older copy is noticed if it lacks a replica that a move gave it, or if a leader
+   * remembers what it had acknowledged.
+   */
   readonly onFailure?: (error: Error) => void;
 }
 
