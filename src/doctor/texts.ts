@@ -44,7 +44,7 @@ and keep its data directories.`,
   ],
   "likely-loss": [
     "The database of {name} has probably lost keys",
-    `Its start made the copy {copy}. Run this on that machine, with the member's flag for an \
+    `At startup it made the copy {copy}. Run this on that machine, with the member's flag for an \
 encryption key if it has one. If other members have the keys, replace this member instead. To \
 dismiss the doubt, move the copy out of the data directory.`,
   ],

@@ -23,7 +23,7 @@ import { findSite, nameOf, wantedStandby } from "./shared.ts";
 const PARTICIPANTS_MAX = 32;
 
 const OVERRIDE =
-  "To go on with this cluster's data instead, and give up the writes that it lacks, " +
+  "To continue with this cluster's data instead, and give up the writes that it lacks, " +
   "run skeinctl federation promote --force here";
 
 const LOST_STATE =
@@ -38,9 +38,9 @@ const OTHER_FEDERATION =
 
 const TWO_SIDES =
   "this standby has followed a member of the primary that was started with --force-new-cluster, " +
-  "but the primary's other members have gone on without it. Stop the side that you give up, and " +
-  "run skeinctl federation promote --force at the other side. This standby then follows; if it " +
-  "does not find that side, run skeinctl federation rejoin here with its client URLs";
+  "but the primary's other members have continued without it. Stop the side that you give up, " +
+  "and run skeinctl federation promote --force at the other side. This standby then follows; if " +
+  "it does not find that side, run skeinctl federation rejoin here with its client URLs";
 
 /** The reason and the remedy if the participant `name` knows another primary of this epoch. */
 export function twoPromotions(epoch: number, name: string): string {

@@ -253,7 +253,7 @@ export class Links {
     }
     this.problem.set(stored === null || state.isPrimary || this.primary ? "" : this.errors());
     const closed = [...this.#links.values()].find(({ refusesLogin }) => refusesLogin);
-    const risk = "if that cluster was restored, it may serve beside this one";
+    const risk = "if that cluster was restored, both clusters may be serving";
     this.loginProblem.set(state.isPrimary && closed ? `${closed.error}; ${risk}` : "");
   }
 

@@ -25,7 +25,7 @@ const STALLED_MS = 2000;
 const NEED_OPERATOR: ReadonlySet<string | undefined> = new Set(["FENCED", "STANDBY_DIFFERS"]);
 
 const REJOINING =
-  "this cluster waits for a seed from the primary; to go on with its own data instead, run " +
+  "this cluster waits for a seed from the primary; to continue with its own data instead, run " +
   "skeinctl federation promote --force here";
 
 const INSTALLING: WireError = {
@@ -230,7 +230,7 @@ export class Refusals {
         : `If its data is lost, run skeinctl federation remove ${name}, and start it anew`;
     const message =
       `writes wait for the synchronous standby ${name}${cause}. ${replace}. ` +
-      "To go on without it, run skeinctl federation configure --asynchronous";
+      "To continue without it, run skeinctl federation configure --asynchronous";
     return { name: "NO_SYNCHRONOUS_STANDBY", message, refusesReads: false };
   }
 
@@ -271,7 +271,7 @@ export class Refusals {
     if (this.#sources.links.isPrimaryReplaced) {
       return (
         "The primary has begun another federation, as after a restore. To follow it, move this " +
-        "cluster's data directories aside, and start it with --standby-of. To go on with this " +
+        "cluster's data directories aside, and start it with --standby-of. To continue with this " +
         "cluster's data instead, stop that primary, and run skeinctl federation promote here"
       );
     }

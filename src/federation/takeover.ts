@@ -143,7 +143,7 @@ export class Takeover {
       if (typeof plan === "string") return done(plan);
       if (doubt !== "" && isAutomatic)
         return done(
-          "its data is in doubt; if the primary stays down, run skeinctl federation promote",
+          "its data is unverified; if the primary stays down, run skeinctl federation promote",
         );
       done(this.#checkQueue({ ...plan, lossless: plan.lossless && doubt === "" }, isAutomatic));
     };
@@ -235,7 +235,7 @@ export class Takeover {
     if (!this.#awaitsSynchronousStandby(shared)) return plan;
     const name = nameOf(shared, shared.waitsFor);
     if (!isAutomatic) return { ...plan, skippedStandby: name };
-    const remedy = "to go on without it, run skeinctl federation promote here";
+    const remedy = "to continue without it, run skeinctl federation promote here";
     return `the switch-over waits for the synchronous standby ${name}; ${remedy}`;
   }
 
@@ -287,7 +287,7 @@ export class Takeover {
     if (record === null || record.takeover === "retired") {
       return (
         "the witness does not know the primary, so it cannot fence it; if the primary is " +
-        "stopped, skeinctl federation promote --force goes on without the witness"
+        "stopped, skeinctl federation promote --force continues without the witness"
       );
     }
     const hasWinningData = record.point === undefined || contains(shared, record.point);
@@ -329,7 +329,7 @@ export class Takeover {
       return null;
     return (
       "the witness does not know this standby: it was removed, or has other URLs or members. If " +
-      "the primary is stopped, skeinctl federation promote --force goes on without the witness"
+      "the primary is stopped, skeinctl federation promote --force continues without the witness"
     );
   }
 
@@ -383,7 +383,7 @@ export class Takeover {
     const rival = this.#rival();
     if (rival !== undefined) {
       return (
-        `it may lack writes that ${rival} has, because a cluster has gone on with an older copy ` +
+        `it may lack writes that ${rival} has, because a cluster continued with an older copy ` +
         "of the data; run skeinctl federation promote at the cluster whose data you want to keep"
       );
     }

@@ -273,7 +273,7 @@ export function refuseLoss(world: World, file: FileId, path: string): void {
   const tree = lostTreeOf(world, file, path);
   const lost = tree?.isLikely === true ? tree : lossBesideLog(world, file, path);
   if (lost === null) return;
-  const start = lost.isProven ? "" : " To go on without them, start Skein once: it keeps a copy.";
+  const start = lost.isProven ? "" : " To accept the loss, start Skein once: it keeps a copy.";
   throw new ToolError(
     lost.isProven ? Exit.error : Exit.inDoubt,
     `${path}: ${lost.text}. A write could destroy them.${start} ` +

@@ -49,7 +49,7 @@ export const CONFD_FLAGS: readonly FlagSpec[] = [
   flag("srv-domain", "string", "", "domain whose SRV record _BACKEND._tcp names the endpoints"),
   flag("srv-record", "string", "", "full name of the SRV record that names the endpoints"),
   flag("scheme", "string", "http", "scheme of the endpoints from DNS: http or https"),
-  flag("basic-auth", "bool", "false", "accepted for confd's sake; --username is enough"),
+  flag("basic-auth", "bool", "false", "accepted for compatibility; --username is enough"),
   ...CLIENT_FLAGS,
   ...Object.entries(ALIASES).map(([alias, name]) => {
     const { type } = CLIENT_FLAGS.find((spec) => spec.name === name)!;

@@ -57,7 +57,7 @@ export const COMMAND: ProgramCommand = {
     flag("domain", "string", "consul", "DNS domain"),
     flag("dns-user", "string", "", "name[:password] of the user for DNS; default: --default-user"),
     flag("dns-password-file", "string", "", "file with the password of --dns-user"),
-    flag("dns-max-stale", "duration", "0s", "how long DNS answers without a quorum; 0: for ever"),
+    flag("dns-max-stale", "duration", "0s", "how long DNS answers without a quorum; 0: forever"),
     flag("dns-enable-truncate", "bool", "false", "mark a UDP answer that leaves out instances"),
     CORS_FLAG,
     ...CLIENT_FLAGS,

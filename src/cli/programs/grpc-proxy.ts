@@ -62,7 +62,7 @@ export const COMMAND: ProgramCommand = {
   children: [
     {
       name: "start",
-      summary: "Start the proxy. --user is only for its registration, the members and the routes.",
+      summary: "Start the proxy. --user only registers it and looks up members and shards.",
       argCount: 0,
       run: ({ flags }) => runUntilSignal(flags, (context) => start(context, flags)),
     },

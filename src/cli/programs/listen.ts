@@ -36,7 +36,7 @@ export const CORS_FLAG = flag(
 export const LISTENER_TLS_FLAGS: readonly FlagSpec[] = [
   flag("cert-file", "string", "", "file with the certificate to show to clients; turns TLS on"),
   flag("key-file", "string", "", "file with the key of --cert-file"),
-  flag("trusted-ca-file", "string", "", "file with CAs; clients must show a certificate of theirs"),
+  flag("trusted-ca-file", "string", "", "require client certificates signed by these CAs"),
   flag("client-crl-file", "string", "", "file with the list of revoked client certificates"),
 ];
 

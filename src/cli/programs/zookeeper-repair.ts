@@ -20,7 +20,7 @@ const STDERR = 2;
 /** The subcommand. */
 export const REPAIR_COMMAND: ProgramCommand = {
   name: "repair",
-  summary: "Takes the tree back to a revision of the cluster, or keeps what is left of it.",
+  summary: "Rolls the tree back to a revision, or salvages what is readable.",
   flags: [
     flag("to-revision", "int64", "0", "revision whose tree is kept; later writes are lost"),
     flag("accept-damage", "bool", "false", "keep what can be read, and drop the rest"),

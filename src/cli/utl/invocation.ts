@@ -22,7 +22,7 @@ export const TIMEOUT_FLAG: FlagSpec = {
   name: "timeout",
   type: "duration",
   fallback: "10s",
-  usage: "how long to wait for the lock of the database file (0: for ever)",
+  usage: "how long to wait for the database file's lock (0: forever)",
 };
 
 /** The value of a string flag, decoded from its byte string. */

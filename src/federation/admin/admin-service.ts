@@ -163,8 +163,8 @@ export class AdminService {
     const { user, certFile } = config.federation.credentials;
     if ((user !== "" || certFile !== "") && !host.authStore.isEnabled) {
       return reply(
-        "this cluster has no authentication, so it cannot tell an operator from a stranger. To " +
-          "go on with its data, restart its members without --federation-user and " +
+        "this cluster has no authentication, so it cannot verify that you are an operator. To " +
+          "continue with its data, restart its members without --federation-user and " +
           "--federation-cert-file, and try again",
       );
     }
@@ -379,7 +379,7 @@ export class AdminService {
     if (this.#options.links.isDisplaced) {
       return (
         `Another cluster is the synchronous standby ${ownSite().name}; promote that one instead. ` +
-        "The other clusters may ignore this promotion, and go on serving."
+        "The other clusters may ignore this promotion, and keep serving."
       );
     }
     const standby = findSite(shared, shared.waitsFor);

@@ -349,7 +349,7 @@ export class NodeDisk implements Disk {
 /** See `StartThread`. */
 function startSecondThread(onRunning: () => void): DiskChannel | null {
   const warn = (cause: string): void =>
-    process.emitWarning(`Skein goes on with one disk thread, which delays the WAL: ${cause}`);
+    process.emitWarning(`Skein continues with one disk thread, which delays the WAL: ${cause}`);
   try {
     const channel = new DiskChannel(false);
     channel.endList((failure) => (failure === null ? onRunning() : warn("the second has failed")));

@@ -8,7 +8,7 @@ import { errorReply } from "../../wire/http1/reply.ts";
 
 /** 128 bits cannot be guessed. */
 const SECRET_BYTES = 16;
-const REFUSAL = "Open the address that skeinctl console has printed. It changes with every start.";
+const REFUSAL = "Open the address that skeinctl console has printed. It changes on every run.";
 
 /** True for another page, also on this machine, and for a host name that DNS could rebind. */
 function isForeign({ host, headers }: HttpRequest): boolean {

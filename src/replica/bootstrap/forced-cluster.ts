@@ -133,8 +133,8 @@ export function refuseHalfForced(
   const commit = Math.max(start.hardState.commit, appliedIndex);
   if (!start.entries.some((entry) => entry.index > commit && isOwn(entry))) return;
   throw new StartError(
-    "a start with --force-new-cluster was cut off",
-    "Start with that flag once more; or, if the old cluster goes on, replace this member in it.",
+    "an earlier startup with --force-new-cluster was interrupted",
+    "Start with that flag again. If the old cluster is still in use, replace this member instead.",
   );
 }
 

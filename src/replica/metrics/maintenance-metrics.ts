@@ -25,7 +25,7 @@ export function maintenanceMetrics(platform: Platform): MaintenanceTimes {
     compaction: compactionMetrics(platform),
     defragmentation: seconds(
       "etcd_disk_backend_defrag_duration_seconds",
-      "Seconds that each defragmentation ran beside the calls, its pauses included.",
+      "Seconds that each defragmentation ran in the background, including its pauses.",
       0.1,
       13,
     ),

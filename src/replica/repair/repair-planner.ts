@@ -226,7 +226,7 @@ export class RepairPlanner {
   #log(reason: string): void {
     if (reason === this.#loggedObstacle) return;
     this.#loggedObstacle = reason;
-    const text = "this member goes on serving until it can be repaired";
+    const text = "this member keeps serving until it can be repaired";
     this.#options.platform.logger.log("warn", text, { reason });
   }
 }

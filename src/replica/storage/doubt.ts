@@ -183,7 +183,7 @@ export function reportDoubt(
   if (!disk.existsSync(`${copy}/member/snap/db`))
     logger.log("warn", "the copy has no database; its volume may not be mounted", { copy });
   const remedy =
-    "To dismiss this doubt, move the copy out of the data directory. To get the keys that the " +
+    "To dismiss this warning, move the copy out of the data directory. To get the keys that the " +
     `copy has, run: ${recoverCommand(copy, config)}`;
   logger.log("error", "the database has probably lost keys", { copy, remedy });
 }

@@ -70,10 +70,10 @@ export class IndexFile {
     if (outlines === null) return null;
     this.#logger.log(
       "info",
-      "large values are verified when they are read, and not at this start",
+      "large values are verified when they are read, and not at startup",
       {
         pages: outlines.pages,
-        hint: `To verify them at a start, delete ${this.#path} before it.`,
+        hint: `To verify them at startup, first delete ${this.#path}.`,
       },
     );
     return outlines;
@@ -121,7 +121,7 @@ export class IndexFile {
 
   #failed(error: unknown): void {
     if (!(error instanceof DiskError)) throw error;
-    this.#logger.log("warn", "going on without a checkpoint of the index", {
+    this.#logger.log("warn", "continuing without a checkpoint of the index", {
       error: error.message,
     });
   }

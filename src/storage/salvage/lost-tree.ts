@@ -169,7 +169,7 @@ function* judgingLaterPages(
   const isLikely = hasGoneBack || lacksPast || room === "unexplained";
   const isProven = hasGoneBack || (lacksPast && isSuspectByItself(last));
   const newest = later.leaves.reduce((max, { lastMain }) => Math.max(max, lastMain), 0);
-  const evidence = `it ends at revision ${end}, but free pages go on to revision ${newest}`;
+  const evidence = `it ends at revision ${end}, but free pages reach revision ${newest}`;
   const excuse = "Crashes and snapshots leave such pages";
   let text = `the bucket \`key\` may lack changes: ${evidence}. ${excuse}`;
   if (isLikely) text = `${LIKELY_LOSS}: ${evidence}`;

@@ -126,7 +126,7 @@ export function* checkingSegment(place: WalLocation, name: string): Sliced<void>
     files.push(disk.openSync(nextPath, {}));
     const head = new RecordReader(disk, [{ path: nextPath, file: files[1] }]);
     const crc = (yield* retrying(() => head.next())) ? head.crc : -1;
-    if (crc !== reader.crc) throw reader.refuse("corrupt", "the next segment does not go on here");
+    if (crc !== reader.crc) throw reader.refuse("corrupt", "the next segment has another CRC");
   } finally {
     // Closing a purged file frees its blocks, which is too slow for the event loop.
     for (const file of files) disk.submit([{ op: "close", file }], () => {});

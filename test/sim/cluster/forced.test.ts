@@ -222,7 +222,7 @@ test("a forced start that was cut off is not left half done by one without the f
   assert.ok(world.clock.runUntil(() => wal.durableTicket() > 0, LONG_MS));
   world.kill(left, "power");
   world.start(others);
-  assert.throws(() => world.start([left]), /--force-new-cluster was cut off/);
+  assert.throws(() => world.start([left]), /--force-new-cluster was interrupted/);
   world.kill(left, "kill");
   force(world, left);
   assert.ok(isAlone(world, left));
@@ -257,7 +257,7 @@ test("a forced start that was cut off is noticed on a newcomer, too", () => {
   assert.ok(world.clock.runUntil(() => wal.durableTicket() > 0, LONG_MS));
   world.kill(fresh, "power");
   assert.ok(fresh.disk.existsSync("data/member/joining"));
-  assert.throws(() => world.start([fresh]), /--force-new-cluster was cut off/);
+  assert.throws(() => world.start([fresh]), /--force-new-cluster was interrupted/);
   world.kill(fresh, "kill");
   force(world, fresh);
   assert.ok(isAlone(world, fresh));
@@ -311,7 +311,7 @@ test("an interrupted forced start is detected on a new member with an empty log"
   const { wal } = fresh.member!.replica.storage;
   assert.ok(world.clock.runUntil(() => wal.durableTicket() > 0, LONG_MS));
   world.kill(fresh, "power");
-  assert.throws(() => world.start([fresh]), /--force-new-cluster was cut off/);
+  assert.throws(() => world.start([fresh]), /--force-new-cluster was interrupted/);
   world.kill(fresh, "kill");
   force(world, fresh);
   assert.ok(isAlone(world, fresh));

@@ -473,7 +473,7 @@ for (const kept of ["majority", "forced member"]) {
     world.until("the standby's fence", () => statusOf(w)!.fenced);
     world.clock.runFor(2000);
     for (const host of majority) calls.put(host, "majority", "1");
-    assert.match(answerOf(world, w, "/health"), /^503 .*FENCED.*gone on without it/u);
+    assert.match(answerOf(world, w, "/health"), /^503 .*FENCED.*continued without it/u);
 
     world.kill(kept === "majority" ? [e] : majority);
     assert.ok(calls.promote(kept === "majority" ? majority[0]! : e, { force: true }).ok);

@@ -122,7 +122,7 @@ for (const hasOwnUsers of [false, true]) {
     const promotion = stranger.promote(e, { force: true });
     world.clock.runFor(3000);
     assert.deepEqual(dialled, []);
-    if (!hasOwnUsers) return assert.match(errorOf(promotion), /an operator from a stranger/u);
+    if (!hasOwnUsers) return assert.match(errorOf(promotion), /that you are an operator/u);
     assert.ok(promotion.ok);
     assert.match(refusalOf("Peer", join), UNPROVEN);
     assert.match(refusalOf("Rejoin", rejoinRequest(urls)), UNPROVEN);
@@ -167,7 +167,7 @@ for (const way of ["rejoin", "--standby-of"]) {
     world.until("the fence", () => stateOf(e)!.stored?.fence !== undefined);
     for (const error of memberChanges(calls, e, ["http://other:2380"]))
       assert.match(error, /remembers this/u);
-    assert.match(errorOf(calls.promote(e, { force: true })), /an operator from a stranger/u);
+    assert.match(errorOf(calls.promote(e, { force: true })), /that you are an operator/u);
     const refusal = /stranger:2380 would get the primary's data/u;
     if (way === "rejoin") assert.match(errorOf(calls.federation(e, "Rejoin", NO_BYTES)), refusal);
     else {

@@ -90,7 +90,7 @@ async function run(invocation: Invocation): Promise<number> {
 export const CHANGES: Command = {
   name: "changes",
   args: "[prefix]",
-  summary: "Lists what changed in a span of revisions or, with a backup, of time",
+  summary: "Lists changes by revision, or by time with a backup",
   group: "Key-value commands",
   flags: [...SELECTION_FLAGS, ...LISTING_FLAGS, ...FROM_FLAGS, ...SNAPSHOT_FLAGS],
   run,

@@ -25,7 +25,7 @@ export const FROM_FLAGS: readonly FlagSpec[] = [
     name: "temp-dir",
     type: "string",
     fallback: "",
-    usage: "with --from: directory with capacity for the database (default: the system's)",
+    usage: "with --from: scratch directory with room for the database (default: the system's)",
   },
 ];
 

@@ -34,7 +34,10 @@ function runLock(invocation: Invocation): Promise<number> {
   });
 }
 
-/** The command `lock`. */
+/**
+ * The command `lock`. A lost lock ends the program, and on Linux its descendants. So does a hangup,
+ * except under `nohup`. Only SIGKILL ends skeinctl before its program.
+ */
 export const LOCK: Command = {
   name: "lock",
   args: "<lockname> [-- program arg1 arg2 ...]",

@@ -71,7 +71,7 @@ function runExport({ args, flags, io }: Invocation): Promise<number> {
   return withSession(invocation, body, { maxReceiveBytes: RESPONSE_BYTES_MAX });
 }
 
-/** The command `export`. */
+/** The command `export`. `--output` replaces its file only on success, and never with no keys. */
 export const EXPORT: Command = {
   name: "export",
   args: "[prefix]",

@@ -164,7 +164,10 @@ function runImport(invocation: Invocation): Promise<number> {
   return withSession(invocation, body, { maxReceiveBytes: RESPONSE_BYTES_MAX });
 }
 
-/** The command `import`. */
+/**
+ * The command `import`. It needs read and write permission. Formats other than an export must fit
+ * in memory. Overwriting a key also replaces its lease.
+ */
 export const IMPORT: Command = {
   name: "import",
   args: "<file>",

@@ -112,7 +112,7 @@ async function runDefrag(invocation: Invocation): Promise<number> {
 /** The command `defrag`. */
 export const DEFRAG: Command = {
   name: "defrag",
-  summary: "Gives free space of members' databases back to the file system",
+  summary: "Returns free space in members' databases to the file system",
   group: "Cluster maintenance commands",
   flags: [
     { ...CLUSTER_FLAG, usage: "all members in turn, the leader last; waits for each to catch up" },

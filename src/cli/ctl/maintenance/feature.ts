@@ -102,7 +102,7 @@ export const FEATURE: Command = {
     {
       name: "enable",
       args: "<feature>",
-      summary: "Turns on delete-denial or member-demotion; no member can run etcd meanwhile",
+      summary: "Turns on delete-denial or member-demotion; etcd cannot run while it is on",
       run: (invocation) => runSwitch(invocation, "enable"),
     },
     { name: "status", summary: "Shows the features of each member", run: runStatus },

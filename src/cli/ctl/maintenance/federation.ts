@@ -262,12 +262,12 @@ export const FEDERATION: Command = {
       flags: [
         flag("synchronous", "string", "", "make writes wait for the standby of this name"),
         flag("drop-after", "duration", "0s", "stop waiting after this much silence; 0: never"),
-        flag("asynchronous", "bool", "false", "make writes wait for no standby"),
+        flag("asynchronous", "bool", "false", "stop waiting for a standby"),
         flag(
           "witness",
           "strings",
           "",
-          "URLs of a cluster in a third place, to fail over by itself",
+          "URLs of a cluster at a third site, for automatic failover",
         ),
         flag("witness-ttl", "duration", "8s", "TTL of the primary's lease at the witness"),
         flag("no-witness", "bool", "false", "remove the witness"),
@@ -278,7 +278,7 @@ export const FEDERATION: Command = {
     {
       name: "divergence",
       args: "[epoch]",
-      summary: "Prints the changes that this cluster lost in a fail-over, as JSON lines",
+      summary: "Prints the changes that this cluster lost in a failover, as JSON lines",
       run: runDivergence,
     },
     {
@@ -294,13 +294,13 @@ export const FEDERATION: Command = {
     {
       name: "rejoin",
       args: "[primary's URLs]",
-      summary: "Makes this cluster follow a primary that it cannot find, or differs from",
+      summary: "Makes this cluster follow a primary that it cannot find or has diverged from",
       run: runRejoin,
     },
     {
       name: "remove",
       args: "<standby>",
-      summary: "Forgets a standby that is gone for good, and frees its name",
+      summary: "Removes a permanently lost standby, and frees its name",
       run: runRemove,
     },
     { name: "status", summary: "Shows the roles, the epoch and the lag", run: runStatus },

@@ -194,7 +194,7 @@ export const MIGRATE: Command = {
     {
       name: "plan",
       args: "[-- etcd <flags of a member>]",
-      summary: "Shows the steps to Skein and back, and what blocks them",
+      summary: "Shows how to migrate to Skein and back, and any blockers",
       flags: [
         {
           name: "back-to",

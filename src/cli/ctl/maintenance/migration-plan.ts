@@ -176,7 +176,7 @@ function textsOf(obstacles: readonly (Obstacle | null)[]): string[] {
 function warningsOf(isRolling: boolean, count: number): string[] {
   const warnings: string[] = [];
   if (!isRolling) {
-    warnings.push("The cluster is unavailable during the move: its etcd cannot run beside Skein.");
+    warnings.push("The cluster is unavailable during the move: its etcd cannot peer with Skein.");
   } else if (count < ROLLING_MEMBERS_MIN) {
     warnings.push("The cluster is unavailable while a member restarts: it has fewer than three.");
   }

@@ -66,7 +66,7 @@ async function allServe(all: readonly DefragTarget[], io: Output): Promise<boole
   if (names.length === 0) return true;
   io.err(
     `Warning: no reads are served by ${names.join(", ")}. The cluster may stall while another ` +
-      `member is defragmented. Going on in ${WARNING_MS / 1000} s; press Ctrl-C to stop.\n`,
+      `member is defragmented. Continuing in ${WARNING_MS / 1000} s; press Ctrl-C to stop.\n`,
   );
   await io.sleep(WARNING_MS);
   return false;

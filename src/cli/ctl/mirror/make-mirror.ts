@@ -20,7 +20,7 @@ const FLAGS: readonly FlagSpec[] = [
   { name: "rev", type: "int64", fallback: "0", usage: "mirror changes from this revision on" },
   { name: "max-txn-ops", type: "int64", fallback: "128", usage: "operations per transaction" },
   { name: "dest-prefix", type: "string", fallback: "", usage: "key prefix at the destination" },
-  { name: "no-dest-prefix", type: "bool", fallback: "false", usage: "copies without the prefix" },
+  { name: "no-dest-prefix", type: "bool", fallback: "false", usage: "strip the prefix" },
   {
     name: "keep-extra-keys",
     type: "bool",

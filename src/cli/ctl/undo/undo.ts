@@ -56,7 +56,7 @@ const FROM_FLAGS: readonly FlagSpec[] = [
     name: "temp-dir",
     type: "string",
     fallback: "",
-    usage: "with --from: directory with capacity for the database (default: the system's)",
+    usage: "with --from: scratch directory with room for the database (default: the system's)",
   },
 ];
 
@@ -253,7 +253,7 @@ async function undo(invocation: Invocation, session: Session, selector: Selector
 export const UNDO: Command = {
   name: "undo",
   args: "[options] <key> [range_end]",
-  summary: "Puts keys or a Kubernetes namespace back as they were, as new writes",
+  summary: "Reverts keys or a Kubernetes namespace to an earlier state, as new writes",
   group: "Key-value commands",
   flags: [
     { name: "prefix", type: "bool", fallback: "false", usage: "all keys that begin with the key" },
@@ -268,7 +268,7 @@ export const UNDO: Command = {
       name: "take-back",
       type: "string",
       fallback: "",
-      usage: "take back the writes of an earlier undo, which has printed these revisions",
+      usage: "revert an earlier undo, given the revisions that it printed",
     },
     { name: "dry-run", type: "bool", fallback: "false", usage: "only show the changes" },
     { name: "yes", type: "bool", fallback: "false", usage: "apply the changes without asking" },

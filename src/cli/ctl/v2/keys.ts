@@ -291,7 +291,7 @@ export const KEY_COMMANDS: readonly Command[] = [
   command(
     "watch <key>",
     "Waits for a change of a key",
-    [flag("forever,f", "bool", "go on after the first change"), AFTER_INDEX, RECURSIVE],
+    [flag("forever,f", "bool", "keep watching after the first change"), AFTER_INDEX, RECURSIVE],
     watch,
   ),
   command(

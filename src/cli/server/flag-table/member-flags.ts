@@ -53,7 +53,7 @@ export const MEMBER_FLAGS = section("Member", [
     "Requests per second from one IP address; 0 is unlimited.",
   ],
   ["rate-limit-per-user", "uint", "0", "Requests per second of one user; 0 is unlimited."],
-  ["trusted-proxies", "sortedList", "", "IP addresses of proxies that may name their clients."],
+  ["trusted-proxies", "sortedList", "", "IP addresses of proxies trusted to identify clients."],
   [
     "max-txn-repeated-keys",
     "uint",
@@ -281,7 +281,7 @@ function discoveryRows(): Parameters<typeof section>[1] {
       `discovery-${name}`,
       kind,
       text,
-      "Setting of the discovery client.",
+      `Like skeinctl's --${name === "request-timeout" ? "command-timeout" : name}.`,
       { file: `discovery-config.client.${file}` },
     ] as const;
   return [

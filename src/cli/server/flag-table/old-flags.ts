@@ -78,7 +78,7 @@ const WITHOUT_SUCCESSOR: readonly OldFlag[] = [
     "discovery",
     "string",
     "3.6",
-    ignored("Only a first start used v2 discovery. With this flag, a member needs its data."),
+    ignored("v2 discovery cannot bootstrap a member, so its data must already exist."),
   ),
   old("discovery-proxy", "string", "3.6", ignored("Skein does not use v2 discovery.")),
   old("experimental-enable-v2v3", "string", "3.5", {

@@ -136,7 +136,7 @@ function fromFile(
   if (ignoredKey !== undefined && !KEY_SETTINGS.some((name) => settings.isSet(name))) {
     const risk = "so the data would not be encrypted";
     return invalid(
-      `${ignoredKey} is ignored beside a configuration file, ${risk}. Set it in ${file}`,
+      `${ignoredKey} is ignored when a configuration file is used, ${risk}. Set it in ${file}`,
       [],
     );
   }

@@ -198,7 +198,7 @@ async function run(invocation: Invocation): Promise<number> {
 export const RESTORE: Command = {
   name: "restore",
   args: "--from <target> --data-dir <directory>",
-  summary: "Makes the data directory of a new cluster's member, as of a revision or time",
+  summary: "Restores one member of a new cluster to a revision or time",
   flags: [...SOURCE_FLAGS, ...FLAGS, ...DESTINATION_FLAGS],
   required: ["from"],
   argCount: 0,

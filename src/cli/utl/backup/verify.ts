@@ -69,7 +69,7 @@ export const VERIFY: Command = {
       name: "temp-dir",
       type: "string",
       fallback: "",
-      usage: "directory with capacity for twice the database (default: the system's)",
+      usage: "scratch directory with room for twice the database (default: the system's)",
     },
   ],
   required: ["from"],

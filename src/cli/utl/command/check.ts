@@ -37,7 +37,7 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   // The writes after such a start have overwritten the evidence, and have not undone the loss.
   const hasCopy = dataDir !== null && hasStandingDoubt(world.disk, dataDir);
   const copy = hasCopy ? doubtedCopyOf(dataDir) : null;
-  const earlier = `a start found that it has probably lost keys, and made the copy ${copy}`;
+  const earlier = `it has probably lost keys, so a server made the copy ${copy} at startup`;
   const report = hasCopy ? { ...judged, doubt: earlier } : judged;
   if (report.warning !== null) {
     const advice =
@@ -54,8 +54,8 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   if (count === 0) {
     const command = recoverCommandFor(copy ?? dataDir ?? path, keyFlagsOf(flags));
     const advice = hasCopy
-      ? "To dismiss this doubt, move the copy out of the data directory"
-      : "Start no etcd on it, because each write can overwrite them";
+      ? "To dismiss this warning, move the copy out of the data directory"
+      : "Do not start etcd on it, because each write can overwrite them";
     const isOnlyValue = !hasCopy && found.doubt === null && lost?.kind === "doubted value";
     const finding = isOnlyValue
       ? "lost a part of a value, and a server would not notice that. To get it back"

@@ -69,7 +69,7 @@ async function run({ flags, world }: Invocation): Promise<number> {
 /** `defrag --data-dir DIR`. */
 export const DEFRAG: Command = {
   name: "defrag",
-  summary: "Gives the free space of a stopped member's database back to the file system",
+  summary: "Returns free space in a stopped member's database to the file system",
   flags: [{ name: "data-dir", type: "string", fallback: "", usage: "the member's data directory" }],
   required: ["data-dir"],
   run,

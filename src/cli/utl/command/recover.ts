@@ -36,7 +36,7 @@ const FLAGS: readonly FlagSpec[] = [
     name: "base",
     type: "string",
     fallback: "",
-    usage: "older snapshot of this cluster, for the WAL to continue",
+    usage: "older snapshot of this cluster, to replay the WAL onto",
   },
   {
     name: "allow-partial",
@@ -146,7 +146,7 @@ async function guardOriginal(world: World, dataDir: string, files: DisposableSta
     );
   } else if (hasStandingDoubt(world.disk, dataDir)) {
     const command = recoverCommandFor(doubtedCopyOf(dataDir));
-    world.err(`Warning: a start has kept a copy, which may have more keys. Run: ${command}\n`);
+    world.err(`Warning: a copy made at startup may have more keys. Run: ${command}\n`);
   }
 }
 
@@ -171,7 +171,7 @@ function originalWalOf(disk: Disk, dataDir: string): string {
 export const RECOVER: Command = {
   name: "recover",
   args: "--data-dir <dir> <output file>",
-  summary: "Makes a snapshot from a data directory on which no server starts",
+  summary: "Recovers a snapshot from a damaged data directory",
   argCount: 1,
   flags: FLAGS,
   run,

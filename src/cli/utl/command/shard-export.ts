@@ -38,7 +38,7 @@ const FLAGS: readonly FlagSpec[] = [
     name: "committed-only",
     type: "bool",
     fallback: "false",
-    usage: "leave out the last writes of keys, which no given log knows to be committed",
+    usage: "leave out recent writes that these logs do not prove committed",
   },
 ];
 

@@ -339,7 +339,7 @@ async function run(invocation: Invocation): Promise<number> {
 export const RESTORE: Command = {
   name: "restore",
   args: "<filename> --data-dir <directory>",
-  summary: "Makes the data directory of a new cluster's member from a snapshot",
+  summary: "Restores one member of a new cluster from a snapshot",
   flags: FLAGS,
   checkFlags: (flags) => UNSIGNED.forEach((name) => unsignedFlag(flags, name)),
   run,

@@ -160,7 +160,7 @@ function choiceLines(report: RecoveryReport): string[] {
   if (choice === null) {
     if (otherHistoryEntry === null) return [];
     const flags = `--from-entry ${otherHistoryEntry} --allow-partial`;
-    return [`if clients went on using that server, get its state instead with ${flags}`];
+    return [`if clients kept using that server, get its state instead with ${flags}`];
   }
   const { older, later, recommended } = choice;
   const advice = (side: string): string => (side === recommended ? " (recommended)" : "");
@@ -297,7 +297,7 @@ function peerAdvice(report: RecoveryReport): string[] {
   return section("Members", [
     `${names || "There may be others"}. If they are a healthy majority, do not use this result.`,
     "Use etcdctl member remove and add, and start empty with --initial-cluster-state=existing.",
-    "Otherwise stop them for good, and recover each that has missed no restore. Take the highest",
+    "Otherwise stop them permanently, and recover each that missed no restore. Take the highest",
     "revision, even if partial, unless it lacks most keys: a lower one loses the writes between.",
     reachText(report),
   ]);

@@ -93,7 +93,7 @@ for (const [rule, words, outcome] of [
   ["a snapshot is needed", "1,2", /^there is no snapshot/],
   ["a log is needed", "s0", /^there is no transaction log.*--log-dir/],
   ["the logs must reach the snapshot", "s3 1,2", /^the logs end at zxid 0x2, but snapshot.3 has/],
-  ["the first log must not be missing", "s1 3", /^a log is missing.*0x1, log.3 goes on with 0x3/],
+  ["the first log must not be missing", "s1 3", /^a log is missing.*0x1, log.3 continues with 0x3/],
   ["a later log must not be missing", "s1 2 4", /^a log is missing/],
   ["an empty log shows a missing one", "s1 2 4-", /^a log is missing/],
   ["a leader's first write must not be missing", "s1 2,100000002", /^a log is missing/],

@@ -115,7 +115,7 @@ function replay(
 
 function checkFollows(last: number, next: number, log: DataFile): void {
   if (next === last + 1 || (next > last && next % ZXIDS_PER_LEADER === 1)) return;
-  const finding = `after zxid ${zxidText(last)}, ${log.path} goes on with ${zxidText(next)}`;
+  const finding = `after zxid ${zxidText(last)}, ${log.path} continues with ${zxidText(next)}`;
   throw new ZkImportError(`a log is missing or does not belong here: ${finding}. ${REMEDY}`);
 }
 
