@@ -1,54 +1,145 @@
 /**
- * `node scripts/generate/docs-commands.ts [--check]`: writes the command tables in
- * docs/reference/skeinctl.md and docs/reference/skeinutl.md from the tools' command trees, or
- * checks that they are up to date.
+ * `node scripts/generate/docs-commands.ts [--check]`: writes the commands and flags in skeinctl.md,
+ * skeinutl.md and subcommands.md of docs/reference from the programs' command trees, or checks that
+ * they are up to date.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+import { isDeepStrictEqual } from "node:util";
 import { type CommandNode, loadAll } from "../../src/cli/common/command-tree.ts";
 import type { FlagSpec } from "../../src/cli/common/flags.ts";
+import { KEY_FLAGS } from "../../src/cli/common/key-flags.ts";
+import { GLOBAL_FLAGS } from "../../src/cli/ctl/command/global-flags.ts";
 import { rootCommand as ctlRoot } from "../../src/cli/ctl/command/root.ts";
+import { DESTINATION_FLAGS } from "../../src/cli/ctl/destination.ts";
+import { SNAPSHOT_FLAGS } from "../../src/cli/ctl/snapshot/flags.ts";
+import { CLIENT_FLAGS } from "../../src/cli/programs/client-flags.ts";
+import { DISCOVERY_FLAGS } from "../../src/cli/programs/discover.ts";
+import { LISTENER_TLS_FLAGS, METRICS_FLAG } from "../../src/cli/programs/listen.ts";
+import { PROCESS_FLAGS } from "../../src/cli/programs/run-program.ts";
+import { SUBCOMMANDS } from "../../src/cli/server/subcommands.ts";
 import { rootCommand as utlRoot } from "../../src/cli/utl/command/root.ts";
+import { RESTORE } from "../../src/cli/utl/command/snapshot-restore.ts";
+import { BACKUP_KEY_FLAGS } from "../../src/programs/backup/repository.ts";
+import { flagItem, markdownOf, updatePage } from "./docs-page.ts";
 
-const START = "<!-- commands: written by scripts/generate/docs-commands.ts -->";
-const END = "<!-- end of commands -->";
+type Command = CommandNode<never>;
 
-/** One row for each command that can run. `above` has its groups, without the root. */
-function rows(command: CommandNode<never>, above: readonly CommandNode<never>[]): string[] {
-  const path = [...above, command];
-  const below = (command.children ?? []).flatMap((child) => rows(child, path));
-  if (command.run === undefined) return below;
-  const words = [...path.map(({ name }) => name), command.args?.replace("[options]", "") ?? ""];
-  const usage = words.join(" ").replace(/ +/g, " ").trim().replaceAll("|", "\\|");
-  const mark = path.some(({ isExtension }) => isExtension === true) ? " †" : "";
-  const specs: FlagSpec[] = [
-    ...(command.flags ?? []),
-    ...path.flatMap((each) => each.sharedFlags ?? []),
-  ];
-  const flags = specs.map(({ name }) => `\`--${name}\``).join(" ");
-  return [`| \`${usage}\`${mark} | ${command.summary} | ${flags} |`, ...below];
+/** Flags that several commands take. A command that has all of them links to one list. */
+interface FlagGroup {
+  readonly title: string;
+  readonly flags: readonly FlagSpec[];
+  /** The page that lists them, if it is another one. */
+  readonly page?: string;
 }
 
-for (const root of [ctlRoot(""), utlRoot("")]) {
-  const { name, children = [] } = await loadAll<never>(root);
-  const sorted = children.toSorted((a, b) => (a.name < b.name ? -1 : 1));
-  const table = [
-    "| Command | Purpose | Flags |",
-    "| --- | --- | --- |",
-    ...sorted.flatMap((child) => rows(child, [])),
-  ];
-  const note = `† Not in ${name.replace("skein", "etcd")} 3.7.`;
-  const page = new URL(`../../docs/reference/${name}.md`, import.meta.url);
-  const text = readFileSync(page, "utf8");
-  const from = text.indexOf(START);
-  const to = text.indexOf(END);
-  if (from < 0 || to < 0) throw new Error(`docs/reference/${name}.md has lost its markers`);
-  const section = `${START}\n\n${table.join("\n")}\n\n${note}\n\n`;
-  const wanted = text.slice(0, from) + section + text.slice(to);
-  if (!process.argv.includes("--check")) writeFileSync(page, wanted);
-  else if (wanted !== text) {
-    console.error(
-      `docs/reference/${name}.md is out of date: run node scripts/generate/docs-commands.ts`,
-    );
-    process.exitCode = 1;
+/** The commands of one page. */
+interface Reference {
+  readonly page: string;
+  readonly commands: readonly Command[];
+  /** The flags of every command. */
+  readonly globalFlags: readonly FlagSpec[];
+  /** Of two groups that overlap, the larger one comes first. */
+  readonly groups: readonly FlagGroup[];
+}
+
+function flagList(specs: readonly FlagSpec[]): string {
+  const items = specs.map((spec) =>
+    flagItem({ ...spec, isSwitch: spec.type === "bool", meaning: markdownOf(spec.usage) }),
+  );
+  return items.join("\n");
+}
+
+function linkTo({ title, page = "" }: FlagGroup): string {
+  const name = title.toLowerCase();
+  return `[${name.replace("tls", "TLS")}](${page}#${name.replaceAll(" ", "-")}-flags)`;
+}
+
+/** A list of `specs`, in which links replace the groups, and which lacks the global flags. */
+function flagBlock(specs: readonly FlagSpec[], reference: Reference): string {
+  const isIn = (list: readonly FlagSpec[], spec: FlagSpec): boolean =>
+    list.some((other) => isDeepStrictEqual(other, spec));
+  let own = specs.filter((spec) => !isIn(reference.globalFlags, spec));
+  const links: string[] = [];
+  for (const group of reference.groups) {
+    if (!group.flags.every((spec) => isIn(own, spec))) continue;
+    own = own.filter((spec) => !isIn(group.flags, spec));
+    links.push(linkTo(group));
   }
+  const shared = links.length === 0 ? "" : `- Also the ${links.join(", ")} flags`;
+  return [flagList(own), shared].filter(Boolean).join("\n");
 }
+
+/** The paragraphs and lists for the last command of `path` and its subcommands. */
+function commandBlocks(path: readonly Command[], reference: Reference): string[] {
+  const command = path.at(-1)!;
+  const words = path.map(({ name }) => name).join(" ");
+  const blocks: string[] = [];
+  if (command.run !== undefined) {
+    const usage = `${words} ${command.args?.replace("[options]", "").trim() ?? ""}`.trim();
+    const mark = path.some(({ isExtension }) => isExtension === true) ? "†" : "";
+    const summary = markdownOf(command.summary).replace(/\.$/, "");
+    blocks.push(`\`${usage}\`${mark}: ${summary}.`, flagBlock(command.flags ?? [], reference));
+  }
+  const { children = [], sharedFlags = [] } = command;
+  blocks.push(...children.flatMap((child) => commandBlocks([...path, child], reference)));
+  if (sharedFlags.length > 0) {
+    if (children.length > 1) blocks.push(`All \`${words}\` commands take:`);
+    blocks.push(flagBlock(sharedFlags, reference));
+  }
+  return blocks.filter(Boolean);
+}
+
+function writeReference(reference: Reference): void {
+  const commands = reference.commands
+    .toSorted((a, b) => (a.name < b.name ? -1 : 1))
+    .flatMap((command) => [`### ${command.name}`, ...commandBlocks([command], reference)]);
+  const groups = reference.groups
+    .filter(({ page }) => page === undefined)
+    .flatMap(({ title, flags }) => [`### ${title} flags`, flagList(flags)]);
+  const global = ["## Options of every command", flagList(reference.globalFlags)];
+  const blocks = ["## Commands", ...commands, "## Shared flags", ...groups, ...global];
+  updatePage(reference.page, "commands", blocks);
+}
+
+/** The flags that describe the restored member, which both restore commands take. */
+const NEW_MEMBER_FLAGS = RESTORE.flags!.filter(({ name }) =>
+  /^(name|(data|wal)-dir|initial-(cluster|advertise).*|shard.*)$/.test(name),
+);
+const KEY_GROUPS: readonly FlagGroup[] = [
+  { title: "Encryption", flags: KEY_FLAGS },
+  { title: "Backup key", flags: BACKUP_KEY_FLAGS },
+];
+
+const utl = await loadAll<never>(utlRoot(""));
+const utlGroups = [{ title: "New member", flags: NEW_MEMBER_FLAGS }, ...KEY_GROUPS];
+writeReference({
+  page: "skeinutl.md",
+  commands: utl.children!,
+  globalFlags: utl.sharedFlags!,
+  groups: utlGroups,
+});
+
+const inUtl = (group: FlagGroup): FlagGroup => ({ ...group, page: "skeinutl.md" });
+writeReference({
+  page: "skeinctl.md",
+  commands: (await loadAll<never>(ctlRoot(""))).children!,
+  globalFlags: GLOBAL_FLAGS,
+  groups: [
+    { title: "Snapshot", flags: SNAPSHOT_FLAGS.filter((spec) => !KEY_FLAGS.includes(spec)) },
+    { title: "Destination", flags: DESTINATION_FLAGS },
+    ...utlGroups.map(inUtl),
+  ],
+});
+
+const programs = SUBCOMMANDS.map(async (each) => loadAll<never>((await each.load()).COMMAND));
+writeReference({
+  page: "subcommands.md",
+  commands: await Promise.all(programs),
+  globalFlags: PROCESS_FLAGS,
+  groups: [
+    { title: "Connection", flags: CLIENT_FLAGS },
+    { title: "TLS", flags: LISTENER_TLS_FLAGS },
+    { title: "Discovery", flags: DISCOVERY_FLAGS },
+    { title: "Metrics", flags: [METRICS_FLAG] },
+    ...KEY_GROUPS.filter(({ flags }) => flags === BACKUP_KEY_FLAGS).map(inUtl),
+  ],
+});
