@@ -114,7 +114,8 @@ function memoryLimitMib() {
 /** Each set of options needs its own compiled code; see scripts/package/compile.cjs. */
 function heapOptions() {
   const limitMib = memoryLimitMib();
-  // Below the advised minimum (docs/reference/memory.md), staying alive matters more than speed.
+  // Below the advised minimum (docs/guides/tuning.md#memory), staying alive matters more than
+  // speed.
   const isTight = limitMib < 256;
   // Below 512 MiB, a smaller heap is worth the more frequent collections.
   const semiSpaceMib = isTight ? 1 : limitMib < 512 ? 4 : 16;
@@ -125,7 +126,8 @@ function heapOptions() {
     `--max-semi-space-size=${semiSpaceMib}`,
     // Buffers count against the heap's limit. Without this V8 has a second limit for them, 64 MiB
     // after the last collection: beyond it each new buffer starts a full collection, five a second.
-    // Such a collection inside a method of Buffer can also abort the process (ADR 0096).
+    // Such a collection inside a method of Buffer can also abort the process
+    // (docs/design/process.md#garbage-collection).
     "--external-memory-accounted-in-global-limit",
     "--external-memory-max-growing-factor=1.15",
     // This is V8's default. The server changes the factor later, if it finds the option here.

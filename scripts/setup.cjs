@@ -1,5 +1,5 @@
 // Prepares a clone for its first command. This is no `pre` hook, because npm skips those for a user
-// who has set `ignore-scripts`. See docs/decisions/0001-an-ordinary-package.md.
+// who has set `ignore-scripts`. See docs/design/process.md#packaging.
 "use strict";
 const { spawnSync } = require("node:child_process");
 const fs = require("node:fs");

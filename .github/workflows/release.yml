@@ -1,5 +1,5 @@
 # Publishes the npm package, the executables and the image for a tag.
-# See docs/internals/releasing.md.
+# See docs/design/releasing.md.
 # A manual run builds and tests everything, and publishes nothing.
 name: release
 

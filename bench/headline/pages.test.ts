@@ -15,7 +15,10 @@ function tableOf(readme: string): string[][] {
   return mediansOf(sections.find(({ rows }) => rows[0]?.headings[1] === "Skein")!);
 }
 
-/** The rows of the front page. They are fixed, whether Skein wins or loses them (ADR 0060). */
+/**
+ * The rows of the front page. They are fixed, whether Skein wins or loses them
+ * (docs/design/testing.md#performance-figures).
+ */
 const FRONT_PAGE = /^The leader|disk hangs|syncs stall|^Puts|CPU per member|memory per member/;
 
 test("both READMEs show the same seven rows of the recorded summary", () => {

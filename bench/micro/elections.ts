@@ -1,6 +1,7 @@
 /**
  * `node bench/micro/elections.ts`: how long four voters without pre-vote take to elect a leader
- * when two of their logs are behind, by the paper's rule for the timer and by etcd's (ADR 0012).
+ * when two of their logs are behind, by the paper's rule for the timer and by etcd's
+ * (docs/design/consensus.md#deviations).
  */
 import { Prng } from "../../src/base/prng.ts";
 import { Lab } from "../../src/raft/testing/lab.ts";

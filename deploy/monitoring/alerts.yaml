@@ -90,7 +90,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damaged data."
           description: Its log says whether it has repaired itself. Check its disk and memory.
-          runbook_url: docs/reference/self-repair.md#what-is-repaired
+          runbook_url: docs/guides/corruption.md#what-is-repaired
       - alert: SkeinDatabaseInDoubt
         expr: skein_database_in_doubt == 1
         labels: { severity: critical }
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not reload its encryption keys, so its next start may fail."
           description: Do not restart it. Put the earlier keys back, and send it SIGHUP. Its log has the cause.
-          runbook_url: docs/reference/encryption.md#rotate-the-key
+          runbook_url: docs/guides/encryption.md#rotate-the-key
       - alert: SkeinSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*skein.*"}[5m])) > 0.25
         for: 10m
@@ -128,7 +128,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory limit."
           description: Raise the limit. The key index grows with the number of keys and revisions.
-          runbook_url: docs/reference/memory.md#memory
+          runbook_url: docs/guides/tuning.md#memory
       - alert: SkeinWatchersLagging
         expr: min_over_time(etcd_debugging_mvcc_slow_watcher_total{job=~".*skein.*"}[10m]) > 0
         for: 10m
@@ -146,35 +146,35 @@ groups:
         annotations:
           summary: Logins to {{ $labels.job }} keep failing.
           description: A client has an old password, or is guessing. The audit log has its address.
-          runbook_url: docs/reference/auth.md#monitoring
+          runbook_url: docs/guides/users.md#errors
       - alert: SkeinCertificateExpiresSoon
         expr: skein_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 14 days."
           description: Replace the file. The member reloads it without a restart.
-          runbook_url: docs/reference/tls.md#rotate-certificates-and-cas
+          runbook_url: docs/guides/secure-cluster.md#rotate-certificates
       - alert: SkeinCertificateExpiresNow
         expr: skein_tls_certificate_expiry_timestamp_seconds - time() < 2 * 86400
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 2 days."
           description: Replace the file. After it expires, new connections fail.
-          runbook_url: docs/reference/tls.md#rotate-certificates-and-cas
+          runbook_url: docs/guides/secure-cluster.md#rotate-certificates
       - alert: SkeinCertificateReloadFailed
         expr: increase(skein_tls_reload_failures_total[1h]) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} ignored an invalid certificate file."
           description: The log names the file. Fix it before the next restart, which would fail.
-          runbook_url: docs/reference/tls.md#rotate-certificates-and-cas
+          runbook_url: docs/guides/secure-cluster.md#rotate-certificates
       - alert: SkeinAuditRecordsLost
         expr: increase(skein_audit_dropped_records_total[15m]) > 0 or increase(skein_audit_write_errors_total[15m]) > 0
         labels: { severity: critical }
         annotations:
           summary: The audit log of {{ $labels.instance }} is incomplete.
           description: Check the disk or the reader of --audit-log.
-          runbook_url: docs/reference/audit.md#when-the-file-is-slow-or-the-disk-is-full
+          runbook_url: docs/guides/audit.md#lost-records
 
   # For `skein backup --metrics-addr`. Name its job "backup" or "backup/NAME", without "skein".
   - name: skein-backup
@@ -220,7 +220,7 @@ groups:
         annotations:
           summary: The last snapshot of {{ $labels.job }} is {{ $value | humanizeDuration }} old.
           description: Restores get slower, and old backups are not deleted. The log gives the reason.
-          runbook_url: docs/reference/backup.md#outages-and-damage
+          runbook_url: docs/guides/backup-restore.md#outages-and-damage
       - alert: SkeinBackupFailing
         expr: increase(skein_backup_failures_total[5m]) > 0
         for: 15m
@@ -228,7 +228,7 @@ groups:
         annotations:
           summary: The operation "{{ $labels.operation }}" of {{ $labels.job }} keeps failing.
           description: Check the target, the endpoints and the login. The log has the errors.
-          runbook_url: docs/reference/backup.md#outages-and-damage
+          runbook_url: docs/guides/backup-restore.md#outages-and-damage
       - alert: SkeinBackupGap
         # A gap that is found at the start is counted before the first scrape.
         expr: skein_backup_gaps_total > 0 unless skein_backup_gaps_total == skein_backup_gaps_total offset 1h
@@ -236,7 +236,7 @@ groups:
         annotations:
           summary: Some revisions cannot be restored from {{ $labels.job }}.
           description: skeinutl backup list shows them. Check that the cluster has not started empty. Raise --max-wals to bridge longer outages.
-          runbook_url: docs/reference/backup.md#outages-and-damage
+          runbook_url: docs/guides/backup-restore.md#outages-and-damage
   # Give the targets of all clusters of one federation the same label "federation". A Prometheus
   # that scrapes only one federation needs none.
   - name: skein-federation
@@ -249,7 +249,7 @@ groups:
         annotations:
           summary: The standby {{ $labels.standby }} is {{ $value | humanizeDuration }} behind.
           description: A fail-over would lose those writes. Check the standby and the link to it.
-          runbook_url: docs/guides/federation.md#monitor
+          runbook_url: docs/guides/standbys.md#monitor
       - alert: SkeinFederationNotServing
         expr: max by (federation, job) (skein_federation_serving) == 0 unless max by (federation, job) (skein_federation_seeding) == 1
         for: 1m
@@ -257,7 +257,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no primary, or is a primary without its lease."
           description: skeinctl federation status gives the reason. If the primary is lost, promote a standby.
-          runbook_url: docs/guides/federation.md#fail-over-by-hand
+          runbook_url: docs/guides/standbys.md#fail-over-manually
       - alert: SkeinSeveralPrimaries
         expr: count by (federation) (max by (federation, job) (skein_federation_is_primary * skein_federation_serving) == 1) > 1
         for: 1m
@@ -265,14 +265,14 @@ groups:
         annotations:
           summary: "{{ $value }} clusters accept writes as the primary."
           description: Stop the one with the lower epoch, or rejoin it. Its new writes will be lost.
-          runbook_url: docs/guides/federation.md#bring-the-old-primary-back
+          runbook_url: docs/guides/standbys.md#bring-the-old-primary-back
       - alert: SkeinEpochChanged
         expr: max by (federation) (skein_federation_epoch) > (max by (federation) (skein_federation_epoch offset 15m) > 0)
         labels: { severity: warning }
         annotations:
           summary: Another cluster has become the primary, in epoch {{ $value }}.
           description: Unless this was a planned switch-over, bring the old primary back as a standby.
-          runbook_url: docs/guides/federation.md#bring-the-old-primary-back
+          runbook_url: docs/guides/standbys.md#bring-the-old-primary-back
       - alert: SkeinEpochBehind
         expr: max by (federation, job) (skein_federation_epoch > 0) < on (federation) group_left max by (federation) (skein_federation_epoch)
         for: 5m
@@ -280,7 +280,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has not followed the last promotion."
           description: Run skeinctl federation rejoin at it, with the URLs of the primary.
-          runbook_url: docs/guides/federation.md#bring-the-old-primary-back
+          runbook_url: docs/guides/standbys.md#bring-the-old-primary-back
       - alert: SkeinSynchronousStandbyInactive
         expr: max by (federation, job) (skein_federation_is_primary * skein_federation_synchronous_wanted) > max by (federation, job) (skein_federation_synchronous_active)
         for: 5m
@@ -288,7 +288,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} is not protected by its synchronous standby."
           description: A fail-over could lose writes, and is not automatic. Check the standby.
-          runbook_url: docs/guides/federation.md#choose-a-mode
+          runbook_url: docs/guides/standbys.md#choose-a-mode
       - alert: SkeinFederationProblem
         expr: skein_federation_has_problem == 1
         for: 5m
@@ -296,14 +296,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot follow the primary, take over or reach the witness."
           description: skeinctl federation status at this member names the problem.
-          runbook_url: docs/guides/federation.md#monitor
+          runbook_url: docs/guides/standbys.md#monitor
       - alert: SkeinWritesLost
         expr: max by (federation, job) (skein_federation_divergence_reports) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} may have lost writes in a fail-over."
           description: Read them with skeinctl federation divergence. Then delete the report files.
-          runbook_url: docs/guides/federation.md#bring-the-old-primary-back
+          runbook_url: docs/guides/standbys.md#bring-the-old-primary-back
   # A member that is cut off takes all shards for lost, so only members with a leader count.
   - name: skein-shards
     rules:

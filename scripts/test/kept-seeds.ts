@@ -1,4 +1,7 @@
-/** The list of seeds that have failed. The sweep adds to it, and CI reads it (ADR 0091). */
+/**
+ * The list of seeds that have failed. The sweep adds to it, and CI reads it
+ * (docs/design/testing.md#seeds).
+ */
 import { readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { countResults, type JobResult } from "./job.ts";

@@ -14,7 +14,10 @@ export interface Run {
   readonly minutes: number;
 }
 
-/** The seed of CI and of the qualification. Never change it to avoid a failure (ADR 0091). */
+/**
+ * The seed of CI and of the qualification. Never change it to avoid a failure
+ * (docs/design/testing.md#seeds).
+ */
 export const SEED = 1;
 /** Every seed is below this number. */
 export const SEED_MAX = 2 ** 32;

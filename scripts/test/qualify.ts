@@ -2,7 +2,7 @@
  * `npm run qualify`: runs the long suites that have no result in test/results.json yet, and records
  * them. Then it sweeps fresh seeds. `npm run qualify -- SUITE...` runs only these suites, even if
  * they have a result. With `--smallest`, they run at the size `ci`, and with `--largest` at the
- * size `full`. See docs/internals/releasing.md.
+ * size `full`. See docs/design/releasing.md.
  */
 import { execFileSync } from "node:child_process";
 import { mkdirSync, renameSync, writeFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-// Reuses the memory that values pass through. See docs/decisions/0078-large-values.md.
+// Reuses the memory that values pass through. See docs/design/storage.md#large-values.
 
 import { assert } from "./assert.ts";
 import { copyBytes } from "./byte-writer.ts";

@@ -12,7 +12,8 @@ const EMPTY = new Uint8Array(0);
 /**
  * V8 stores typed arrays up to this size on its heap. Taking a view moves the array off the heap,
  * which is ten times slower than copying it. The native methods of Buffer move it too, and V8 can
- * abort the process if that starts a garbage collection (ADR 0096).
+ * abort the process if that starts a garbage collection
+ * (docs/design/process.md#garbage-collection).
  */
 export const SMALL_ARRAY_BYTES = 64;
 

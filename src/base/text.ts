@@ -1,4 +1,4 @@
-// The one module that converts between bytes and strings (ADR 0105).
+// The one module that converts between bytes and strings (docs/design/process.md#bytes-and-text).
 //
 // A byte string has one character, from 0 to 255, for each byte. It is not text: JavaScript's `\s`
 // and `trim` take its byte A0 for a space, and that byte is a part of many UTF-8 characters.
@@ -106,7 +106,8 @@ export function trimAscii(text: string): string {
 
 /**
  * Unsigned bytewise order of two byte strings: negative, 0 or positive. Use it instead of
- * `Buffer.compare`, in which V8 can abort the process if an array is short (ADR 0096).
+ * `Buffer.compare`, in which V8 can abort the process if an array is short
+ * (docs/design/process.md#garbage-collection).
  */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
   const shorter = a.length < b.length ? a.length : b.length;

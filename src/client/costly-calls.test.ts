@@ -1,4 +1,7 @@
-/** etcd finishes a hash, or the reading of history, even if the call is cancelled (ADR 0074). */
+/**
+ * etcd finishes a hash, or the reading of history, even if the call is cancelled
+ * (docs/design/backup.md#watch-cost).
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FULL_TIER } from "../base/testing/tier.ts";

@@ -6,9 +6,10 @@ import { BoltError } from "../storage/bolt/pages/error.ts";
 
 /**
  * Wraps a platform so that the first disk fault thrown in a timer or socket callback goes to
- * `onFault`. Readers that can survive a damaged page catch its error before (ADR 0083). Any other
- * work is half done, so the member must stop writing; later errors are ignored. Any other
- * error is a bug and is rethrown. Disk callbacks need no guard, because they read no pages.
+ * `onFault`. Readers that can survive a damaged page catch its error before
+ * (docs/design/damage.md#damaged-pages). Any other work is half done, so the member must stop
+ * writing; later errors are ignored. Any other error is a bug and is rethrown. Disk callbacks need
+ * no guard, because they read no pages.
  */
 export function guardedPlatform(platform: Platform, onFault: (error: Error) => void): Platform {
   const guard = new Guard(onFault);

@@ -1,4 +1,4 @@
-// Keeps reads of files from blocking the event loop. See docs/decisions/0061-reads-that-wait.md.
+// Keeps reads of files from blocking the event loop. See docs/design/threads.md#reads-that-wait.
 
 import { assert } from "../base/assert.ts";
 import type { Sliced } from "../base/sliced.ts";

@@ -54,8 +54,8 @@ export type DiskDone = (error: DiskError | null) => void;
 
 /**
  * The queue in which `Disk.submit` runs a list of operations. The lists of one queue run in order,
- * but the two queues are independent (ADR 0087). The WAL uses "log", and all other files use
- * "data". One open file must be used in only one queue.
+ * but the two queues are independent (docs/design/storage.md#disk-queues). The WAL uses "log", and
+ * all other files use "data". One open file must be used in only one queue.
  */
 export type DiskQueue = "log" | "data";
 

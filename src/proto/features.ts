@@ -1,4 +1,7 @@
-/** Names of the opt-in features that make a cluster incompatible with etcd (ADR 0025). */
+/**
+ * Names of the opt-in features that make a cluster incompatible with etcd
+ * (docs/design/consensus.md#opt-in-features).
+ */
 
 /** Lets a role be denied deletion on a key range. */
 export const DELETE_DENIAL = "delete-denial";
@@ -6,7 +9,7 @@ export const DELETE_DENIAL = "delete-denial";
 /** Lets a voter become a learner. */
 export const MEMBER_DEMOTION = "member-demotion";
 
-/** Lets other clusters follow this one, and take over from it (ADR 0040). */
+/** Lets other clusters follow this one, and take over from it (docs/design/standbys.md). */
 export const FEDERATION = "federation";
 
 /**

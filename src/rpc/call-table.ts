@@ -183,7 +183,7 @@ export class CallTable implements ReplySink {
 
   /**
    * Like `abort`, but lets the client repeat a write. The caller must have proof that the call has
-   * had no effect, and never will (ADR 0090).
+   * had no effect, and never will (docs/design/failover.md#safe-retries).
    */
   sendBack(callId: CallId, error: WireError): void {
     const call = this.find(callId);

@@ -1,4 +1,4 @@
-// Request rates per client address and per user. See docs/reference/rate-limits.md.
+// Request rates per client address and per user. See docs/guides/tuning.md#rate-limits.
 
 import { hostOf } from "../base/address.ts";
 import type { Clock } from "../platform/clock.ts";

@@ -1,4 +1,5 @@
-// Which clients can be sent to another member, and by which status (ADR 0093).
+// Which clients can be sent to another member, and by which status
+// (docs/design/failover.md#redirects).
 import { isRedirect, REDIRECTS_KEY } from "../wire/grpc/redirect.ts";
 import type { Call } from "./call.ts";
 import type { WireError } from "./errors.ts";

@@ -1,5 +1,6 @@
 // The one seam between the core and the features that change where keys are stored, or which log
-// orders them (ADR 0051). It has three implementations, and they exclude each other:
+// orders them (docs/design/standbys.md#key-space). It has three implementations, and they exclude
+// each other:
 //
 //   replica/key-space/local.ts        this replica's log and store
 //   federation/federation.ts          this replica's store, in the order of the primary's log
@@ -59,7 +60,10 @@ export interface KeySpace extends ApplyHook {
   readonly leaseKeeper: LeaseKeeper;
   /** False if another cluster decides when to compact. */
   readonly mayCompact: boolean;
-  /** True if committed entries may be applied before this member's WAL has them (ADR 0088). */
+  /**
+   * True if committed entries may be applied before this member's WAL has them
+   * (docs/design/consensus.md#apply-ahead).
+   */
   readonly appliesUnsynced: boolean;
   /** True if another cluster may have later users than this one, and may replace its database. */
   readonly sharesUsers?: true;

@@ -74,8 +74,9 @@ interface DueCall {
 }
 
 /**
- * Sends clients to another member while this one cannot serve (ADR 0093). It ends only calls that
- * wait for the cluster, so the status, snapshots and serializable reads go on.
+ * Sends clients to another member while this one cannot serve (docs/design/failover.md#redirects).
+ * It ends only calls that wait for the cluster, so the status, snapshots and serializable reads go
+ * on.
  *
  * Invariant: a write is sent elsewhere only if it has no proposal yet, or that was withdrawn.
  * Invariant: a watch stream is sent elsewhere only if `Resumption` has found that to be harmless.

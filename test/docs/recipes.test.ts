@@ -1,5 +1,6 @@
 /**
- * A recipe that replaces data takes the step that can fail first, and stops there (ADR 0076).
+ * A recipe that replaces data takes the step that can fail first, and stops there
+ * (docs/design/process.md#image-and-recipes).
  * Each recipe runs as if it were pasted into a terminal, once for every step that can fail.
  */
 import assert from "node:assert/strict";

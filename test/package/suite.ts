@@ -1,6 +1,7 @@
 /**
- * Builds a release from a copy of the clone, and uses its files as docs/reference/packages.md
- * describes. Then follows the first pages of the documentation in that copy.
+ * Builds a release from a copy of the clone, and uses its files as
+ * docs/tutorial/install.md#choose-a-package describes. Then follows the first pages of the
+ * documentation in that copy.
  */
 import assert from "node:assert/strict";
 import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";

@@ -1,5 +1,6 @@
 // We keep bytes in strings, and JavaScript's rules for white space take the byte A0 for a space.
-// So these rules, and conversions of one's own, are allowed only in one module (ADR 0105).
+// So these rules, and conversions of one's own, are allowed only in one module
+// (docs/design/process.md#bytes-and-text).
 
 import type { Node } from "oxc-parser";
 import type { Finding, Project, SourceFile } from "./project.ts";

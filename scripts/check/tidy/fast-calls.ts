@@ -1,5 +1,6 @@
-// V8 can abort in a native function that gets a new array of up to 64 bytes (ADR 0096). Only the
-// server's launcher prevents that, so embedded members and the tools must avoid such calls.
+// V8 can abort in a native function that gets a new array of up to 64 bytes
+// (docs/design/process.md#garbage-collection). Only the server's launcher prevents that, so
+// embedded members and the tools must avoid such calls.
 
 import type { Finding, Project } from "./project.ts";
 import { isTest, walk } from "./project.ts";

@@ -1,4 +1,5 @@
-// Pages for users take their performance figures from the recorded results. See ADR 0060.
+// Pages for users take their performance figures from the recorded results. See
+// docs/design/testing.md#performance-figures.
 import { anchorOf } from "./markdown.ts";
 import type { Finding, Project } from "./project.ts";
 

@@ -6,7 +6,7 @@ const LINK = /\[[^\]]*\]\(([^)\s]+)\)/g;
 /** A page as comments name it: by its path from the root. */
 const PAGE = /([\w./-]+\.md)\b(?:#([\w-]+))?/g;
 /** A page of the manual, also within a message or a URL. */
-const MANUAL_PAGE = /\b(docs\/[\w/-]+\.md)\b(?:#([\w-]+))?/g;
+const MANUAL_PAGE = /\b((?:test\/)?docs\/[\w/-]+\.md)\b(?:#([\w-]+))?/g;
 const NPM_BUILT_IN = new Set(["install", "ci"]);
 
 /** Links lead somewhere; commands shown in fences exist. */

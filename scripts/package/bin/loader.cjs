@@ -1,5 +1,5 @@
 // Loads the files of `dist`, and keeps the code that V8 has compiled for them; see
-// docs/decisions/0089-small-containers.md. The npm package saves that code on first use. The image
+// docs/design/process.md#compiled-code. The npm package saves that code on first use. The image
 // and the single executable bring it in the folder `compiled`, and never write any.
 //
 // In the executable, this file runs first in every thread. The package's files are the executable's

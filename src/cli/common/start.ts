@@ -1,4 +1,4 @@
-// The start that all programs share; see docs/decisions/0103-one-start-and-one-exit.md. The shared
+// The start that all programs share; see docs/design/process.md#start-and-exit. The shared
 // exit is `exitProcess` and `endBySignal`. A library calls none of them.
 
 import { mayBeUnderNohup } from "../../platform/node/process/nohup.ts";

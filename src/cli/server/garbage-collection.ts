@@ -1,4 +1,5 @@
-// Decides when the process collects garbage and returns memory to the system (ADR 0096).
+// Decides when the process collects garbage and returns memory to the system
+// (docs/design/process.md#garbage-collection).
 //
 // V8 collects when the heap reaches a limit that suits full load. It knows neither the memory limit
 // of the process nor when a burst has ended. Only our own programs run this policy: an embedded

@@ -1,5 +1,5 @@
 // Names `--io-threads` when the main thread is busy with work that I/O threads would take over.
-// See docs/decisions/0097-io-threads-are-off-by-default.md.
+// See docs/design/threads.md#off-by-default.
 
 import { availableParallelism } from "node:os";
 import { LogThrottle } from "../../platform/log-throttle.ts";

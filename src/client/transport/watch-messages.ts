@@ -1,4 +1,5 @@
-// The messages of every watch that the client library or one of our programs makes (ADR 0074).
+// The messages of every watch that the client library or one of our programs makes
+// (docs/design/backup.md#watch-cost).
 //
 // Invariant: no watch asks for fragments. etcd measures a fragment again after each event that it
 // adds, so a deletion of 60,000 keys would cost it a minute of CPU time, which a cancellation does

@@ -1,4 +1,5 @@
-// The one judge of whether a member can complete writes and linearizable reads (ADR 0093).
+// The one judge of whether a member can complete writes and linearizable reads
+// (docs/design/failover.md#redirects).
 //
 //   ticks of an obstacle:   0 ..... 3 .................... 1.5 election timeouts ......
 //                                   proposals stay queued   clients are sent elsewhere

@@ -1,5 +1,6 @@
 // Both ends of the numbering that lets a follower send a batch of proposals again within one term,
-// while the leader appends each batch at most once and in order (ADR 0080).
+// while the leader appends each batch at most once and in order
+// (docs/design/failover.md#lost-proposals).
 //
 // A numbered batch is a MsgProp with fields that etcd leaves empty:
 //

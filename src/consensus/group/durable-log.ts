@@ -83,7 +83,10 @@ export class DurableLog {
     return this.#noteTicket > this.#durableTicket;
   }
 
-  /** Whether a committed entry may be applied now, or has to wait for this disk (ADR 0088). */
+  /**
+   * Whether a committed entry may be applied now, or has to wait for this disk
+   * (docs/design/consensus.md#apply-ahead).
+   */
   mayApply({ type, index }: Entry): boolean {
     const leadEntries = index - this.#node.core.log.stableIndex;
     if (leadEntries <= 0) return true;

@@ -1,4 +1,5 @@
-// Replaces a lost leader without waiting for Raft's random election timer (ADR 0081).
+// Replaces a lost leader without waiting for Raft's random election timer
+// (docs/design/failover.md#early-elections).
 //
 // The voters forget the leader, and ask for pre-votes in the order of their ids. Only the time of
 // each pre-vote is decided here. Raft's rules decide the election, so false evidence costs at most

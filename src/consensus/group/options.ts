@@ -13,7 +13,10 @@ export interface GroupOptions extends Resources {
   readonly start: LogStart;
   readonly log: LogStorage;
   readonly stateMachine: StateMachine;
-  /** True while entries may be applied before `log` has synced them (ADR 0088). Default: never. */
+  /**
+   * True while entries may be applied before `log` has synced them
+   * (docs/design/consensus.md#apply-ahead). Default: never.
+   */
   readonly appliesUnsynced?: () => boolean;
   /**
    * Null unless the disk is hung. Then it is the used part, from 0 to 1, of the memory in which the

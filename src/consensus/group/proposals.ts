@@ -76,7 +76,8 @@ export interface ProposalsOptions {
  * a leadership transfer, while the leader is unreachable or its send queue is full, while apply is
  * behind, and during an `Obstacle`. So under overload, clients are slowed before they are refused.
  *
- * A proposal that a leader has provably lost goes to the next leader (ADR 0080).
+ * A proposal that a leader has provably lost goes to the next leader
+ * (docs/design/failover.md#lost-proposals).
  *
  * Invariant: at most one sending of a proposal can still commit.
  * Invariant: no sending of a proposal that is in the queue can commit.
@@ -353,7 +354,8 @@ export class Proposals {
   /** Repeats or fails the unapplied proposals of the terms before the applied one. */
   #settleOldTerms(): void {
     const { owner, applied } = this.#options;
-    // The proof of a loss (ADR 0080) uses only this member's own record of what it has applied.
+    // The proof of a loss (docs/design/failover.md#lost-proposals) uses only this member's own
+    // record of what it has applied.
     assert(this.#seenIndex === applied().index, "proposals: an applied entry was not examined");
     this.#notePause();
     const again: Proposal[] = [];

@@ -1,4 +1,5 @@
-// Finds the proposals of this member that a leader has lost (ADR 0080).
+// Finds the proposals of this member that a leader has lost
+// (docs/design/failover.md#lost-proposals).
 //
 // A bound batch is appended by the leader of its term, or not at all. Terms never decrease along
 // the log. So a replica that has applied an entry of a later term has met every proposal of that

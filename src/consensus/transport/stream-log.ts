@@ -1,6 +1,7 @@
 // etcd's log lines about the streams between members. Start scripts wait for them, so their texts
-// are an interface (docs/internals/programs.md). Some scripts delete the member's data after a
-// line about a mismatch. Invariant: such a line is written only where etcd would write it.
+// are an interface (docs/design/testing.md#third-party-programs). Some scripts delete the member's
+// data after a line about a mismatch. Invariant: such a line is written only where etcd would write
+// it.
 
 import type { Clock } from "../../platform/clock.ts";
 import { LogThrottle } from "../../platform/log-throttle.ts";

@@ -1,5 +1,5 @@
 // Backpressure for requests. A gRPC message starts with its length, so the server can decide
-// after the first frame whether it has memory for the rest. See docs/reference/memory.md.
+// after the first frame whether it has memory for the rest. See docs/guides/tuning.md#memory.
 
 import { hostOf } from "../../base/address.ts";
 import type { Clock, TimerHandle } from "../../platform/clock.ts";

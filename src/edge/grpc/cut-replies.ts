@@ -1,4 +1,5 @@
-// How a reply ends that cannot be completed, once a part of a message has been sent (ADR 0069).
+// How a reply ends that cannot be completed, once a part of a message has been sent
+// (docs/design/threads.md#interrupted-replies).
 //
 // grpc-go ignores a status that arrives inside a message, and reports `Internal: unexpected EOF`.
 // So the stream is reset, and clients derive their status from the code of the reset:

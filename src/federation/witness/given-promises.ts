@@ -11,7 +11,7 @@ const PROMISED =
 
 /**
  * Promises and intents are entries of the standby's log. Each member counts a promise from when it
- * applies the entry, which is after the primary has asked. See ADR 0086.
+ * applies the entry, which is after the primary has asked. See docs/design/standbys.md#promises.
  *
  * Invariant: a member sends a swap only after its intent is applied, and all promises before that
  * intent had ended when it was proposed.

@@ -40,7 +40,7 @@ interface SitePromise {
 
 /**
  * Requests and renews the standbys' promises not to take over, which let the primary serve without
- * its lease (ADR 0086). Each member of the primary holds its own promises.
+ * its lease (docs/design/standbys.md#promises). Each member of the primary holds its own promises.
  *
  * Invariant: while `areHeld`, no standby has swapped the witness's record, and none can. The
  * exception is a switch-over, in which the primary has first fenced itself in its own log.

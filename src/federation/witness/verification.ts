@@ -1,4 +1,7 @@
-/** Finds out whether a member's state can stand in for the witness's record (ADR 0086). */
+/**
+ * Finds out whether a member's state can stand in for the witness's record
+ * (docs/design/standbys.md#promises).
+ */
 import type { Claim, VouchRequest } from "../../proto/gen/federationpb.ts";
 import type { Context } from "../context.ts";
 import { contains, isInEpoch } from "../history.ts";

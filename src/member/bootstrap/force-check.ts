@@ -1,5 +1,6 @@
 // A forced member stops the members that it leaves behind. So the flag is refused while they have a
-// quorum, as when it was forgotten in a manifest, or is given on the wrong machine (ADR 0108).
+// quorum, as when it was forgotten in a manifest, or is given on the wrong machine
+// (docs/design/split-brain.md).
 // It also acts only once: a start with the flag leaves the mark `forced` until a start without it.
 
 import { addressOf, isHostName, isLoopback, isUnspecified } from "../../base/address.ts";

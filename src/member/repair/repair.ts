@@ -1,4 +1,4 @@
-// The repair of a member whose replica is closed. See docs/decisions/0035-self-repair.md.
+// The repair of a member whose replica is closed. See docs/design/damage.md#self-repair.
 
 import type { Counter, Labelled } from "../../platform/metrics.ts";
 import type { MemberConfig } from "../../replica/config.ts";

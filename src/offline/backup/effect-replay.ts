@@ -6,8 +6,9 @@ import type { LeaseEntries } from "../../state/apply/lease-entries.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 
 /**
- * Applies the effects that a sharded cluster has sent, in place of their entries (ADR 0034), and
- * those that were made from a watch (ADR 0064).
+ * Applies the effects that a sharded cluster has sent, in place of their entries
+ * (docs/design/backup.md#change-stream), and those that were made from a watch
+ * (docs/design/backup.md#backing-up-etcd).
  *
  * Invariant: no part of an effect is applied before its entry, because a backup may end between
  * two parts.

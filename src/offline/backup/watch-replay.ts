@@ -1,4 +1,5 @@
-// What a restore does about the things that a watch cannot carry (ADR 0064).
+// What a restore does about the things that a watch cannot carry
+// (docs/design/backup.md#backing-up-etcd).
 
 import type { Backup } from "../../programs/backup/catalog.ts";
 import { timeText } from "./times.ts";

@@ -1,4 +1,5 @@
-// The properties from which a verdict follows. ADR 0092 has the proof of each.
+// The properties from which a verdict follows. docs/design/damage.md#recovery has the proof of
+// each.
 
 /** What each property claims about a result. */
 export const CLAIMS = {

@@ -215,7 +215,7 @@ export class NodeSocket implements SystemSocket {
   /**
    * Writes directly when the queue is empty. `Writable.write` manages a queue and calls back in a
    * later tick, which takes 8 % of the CPU time of a small request
-   * (docs/decisions/0005-shared-read-buffer.md).
+   * (docs/design/threads.md#shared-read-buffer).
    */
   write(bytes: Uint8Array, highWaterBytes = WRITE_HIGH_WATER_BYTES): boolean {
     const socket = this.#socket;

@@ -1,4 +1,4 @@
-// Decides which client loses when a shared limit is reached. See docs/reference/memory.md.
+// Decides which client loses when a shared limit is reached. See docs/guides/tuning.md#memory.
 
 import { hostOf } from "../../base/address.ts";
 import { Heap } from "../../base/heap.ts";

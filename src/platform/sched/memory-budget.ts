@@ -1,4 +1,4 @@
-// Bounds the memory that load can make a process hold. See docs/reference/memory.md.
+// Bounds the memory that load can make a process hold. See docs/guides/tuning.md#memory.
 
 import { BufferPool } from "../../base/buffer-pool.ts";
 import type { MetricsRegistry } from "../../base/metrics/registry.ts";

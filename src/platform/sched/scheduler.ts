@@ -1,5 +1,5 @@
 // Shares the event loop among all work that could block it. See
-// docs/decisions/0020-scheduler-and-memory-budget.md.
+// docs/design/process.md#scheduler.
 
 import type { Sliced } from "../../base/sliced.ts";
 import type { Clock } from "../clock.ts";

@@ -47,7 +47,7 @@ export interface TransferThrottleOptions {
  * Decides when the time slices of a long transfer run; used by `Scheduler.throttled`. On an idle
  * member they run back to back. Otherwise they get SHARE of the time and most of what would be
  * idle, and yield to writes that have waited long. They make up for that delay afterwards
- * (docs/decisions/0017-throttling-transfers.md).
+ * (docs/design/threads.md#throttled-transfers).
  */
 export class TransferThrottle {
   readonly #clock: Clock;

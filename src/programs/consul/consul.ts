@@ -1,4 +1,4 @@
-// Puts the parts of `skein consul` together. See the README, and ADR 0053.
+// Puts the parts of `skein consul` together. See the README, and docs/design/programs.md#consul.
 //
 // Behavior that the guide leaves out:
 // - `status/leader` is the oldest running agent, and `status/peers` are all running agents.

@@ -77,7 +77,10 @@ export function isReadOnlyTxn(request: Uint8Array): boolean {
 export interface Metadata {
   readonly token: string | undefined;
   readonly needsLeader: boolean;
-  /** True if a member may redirect the call, because its client repeats it (ADR 0093). */
+  /**
+   * True if a member may redirect the call, because its client repeats it
+   * (docs/design/failover.md#redirects).
+   */
   readonly takesRedirects?: boolean;
   /**
    * True if the call continues a client's open stream. A member refuses new calls as soon as it has

@@ -1,4 +1,5 @@
-// How the v2 tree is stored in v3 keys; see ADR 0030. Paths and values are byte strings (Latin-1).
+// How the v2 tree is stored in v3 keys; see docs/design/programs.md#the-v2-api. Paths and values
+// are byte strings (Latin-1).
 //
 //   /skein/v2/keys/app/        dir - - -\n
 //   /skein/v2/keys/app/host/   file update 7 1767225600000/30\n10.0.0.1

@@ -1,4 +1,5 @@
-// etcd's v2 HTTP API on top of the v3 client API. See docs/guides/v2-api.md and ADR 0030.
+// etcd's v2 HTTP API on top of the v3 client API. See docs/guides/v2-api.md and
+// docs/design/programs.md#the-v2-api.
 //
 // Differences from etcd 3.4 that the guide leaves out:
 // - `stream=true` with an old `waitIndex` sends all events since then, and continues.

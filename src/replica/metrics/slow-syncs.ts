@@ -9,7 +9,8 @@ const REPEAT_MS = 60_000;
 
 /**
  * Returns a function that takes the duration of each sync of the WAL, in ms, and logs when they
- * stay slow. Clients do not notice such a disk (ADR 0088), and etcd's warning begins only at 1 s.
+ * stay slow. Clients do not notice such a disk (docs/design/consensus.md#apply-ahead), and etcd's
+ * warning begins only at 1 s.
  */
 export function slowSyncLog(logger: Pick<Logger, "log">): (syncMs: number) => void {
   let inARow = 0;

@@ -1,5 +1,5 @@
 // Decides when a damaged member that still serves stops for its repair.
-// See docs/decisions/0083-one-policy-for-damage.md.
+// See docs/design/damage.md#damaged-pages.
 
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";

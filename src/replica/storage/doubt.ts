@@ -1,5 +1,6 @@
 // A database that has probably lost keys still has them in its free pages, which the next commits
-// would overwrite. So a start first copies the database and the WAL (ADR 0110).
+// would overwrite. So a start first copies the database and the WAL
+// (docs/design/damage.md#a-likely-loss).
 //
 // The copy is the only record of the doubt. The operator dismisses the doubt by moving the copy.
 //

@@ -8,8 +8,8 @@ const REMEDY =
   "this segment and all older ones.";
 
 /**
- * Verifies the WAL segments that the start skipped (ADR 0015), and logs damage. May be ended early
- * with `return`.
+ * Verifies the WAL segments that the start skipped (docs/design/storage.md#old-segments), and logs
+ * damage. May be ended early with `return`.
  */
 export function* checkingOldSegments(
   { disk, logger }: Pick<Platform, "disk" | "logger">,

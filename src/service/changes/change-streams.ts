@@ -1,4 +1,4 @@
-/** skeinpb.Changes: the stream of committed entries (ADR 0034). */
+/** skeinpb.Changes: the stream of committed entries (docs/design/backup.md#change-stream). */
 import { crc32c } from "../../base/crc32c.ts";
 import type { Sliced } from "../../base/sliced.ts";
 import {

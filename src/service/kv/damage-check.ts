@@ -1,5 +1,5 @@
 // An entry that needs a damaged value stops the member, and again at each replay. So a member does
-// not propose a write that may need damage which it knows. See ADR 0083.
+// not propose a write that may need damage which it knows. See docs/design/damage.md#damaged-pages.
 
 import type { Sliced } from "../../base/sliced.ts";
 import { newSpan } from "../../base/span.ts";

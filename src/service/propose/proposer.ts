@@ -369,7 +369,8 @@ export class Proposer implements ProposalOwner {
   /**
    * Ends the calls that began before `beforeMs`.
    *
-   * Invariant: a call is sent back only if the queue has given up its proposal (ADR 0090).
+   * Invariant: a call is sent back only if the queue has given up its proposal
+   * (docs/design/failover.md#safe-retries).
    */
   #expireCalls(beforeMs: number): void {
     const { consensus, timeoutReason } = this.#options;

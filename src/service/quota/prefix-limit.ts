@@ -1,4 +1,4 @@
-// Decides whether the prefix quota refuses a write (ADR 0111).
+// Decides whether the prefix quota refuses a write (docs/design/limits.md#prefix-quota).
 import type { Sliced } from "../../base/sliced.ts";
 import { compareSpans, type ByteSpan, newSpan } from "../../base/span.ts";
 import { rawBytes } from "../../base/text.ts";

@@ -1,4 +1,5 @@
-// `--quota-prefix-percent`: keeps one prefix from filling the database (ADR 0111).
+// `--quota-prefix-percent`: keeps one prefix from filling the database
+// (docs/design/limits.md#prefix-quota).
 import { inOneGo, type Sliced } from "../../base/sliced.ts";
 import type { ByteSpan } from "../../base/span.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";

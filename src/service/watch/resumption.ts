@@ -1,4 +1,5 @@
-// Decides whether a client can resume a watch stream at another member without noticing (ADR 0093).
+// Decides whether a client can resume a watch stream at another member without noticing
+// (docs/design/failover.md#redirects).
 //
 // A client resumes each watcher at a revision that follows from the watcher's last response:
 //

@@ -1,4 +1,4 @@
-// Carries out transactions on the member that a client has called (ADR 0042).
+// Carries out transactions on the member that a client has called (docs/design/shards.md).
 
 import type { Random } from "../../platform/random.ts";
 import { decodeTxnResponse, encodeRequestOpToBytes } from "../../proto/gen/etcdserverpb.ts";

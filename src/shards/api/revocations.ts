@@ -1,4 +1,4 @@
-// Ends leases that have keys. Many leases share one freeze of their groups (ADR 0052).
+// Ends leases that have keys. Many leases share one freeze of their groups (docs/design/shards.md).
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type * as pb from "../../proto/gen/shardpb.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";

@@ -1,5 +1,6 @@
 // The change stream of a sharded cluster: the control log, and the effect of each entry on keys and
-// leases (ADR 0034). The journal has an entry's revisions, and the groups have their changes.
+// leases (docs/design/backup.md#change-stream). The journal has an entry's revisions, and the
+// groups have their changes.
 
 import { DiskWait } from "../../platform/disk-reads.ts";
 import type { LogCursor } from "../../consensus/group/committed-log.ts";

@@ -1,4 +1,5 @@
-// Remembers what the latest entries of the control log did, for the change stream (ADR 0034).
+// Remembers what the latest entries of the control log did, for the change stream
+// (docs/design/backup.md#change-stream).
 
 import { joinBytes, newSpan } from "../../base/span.ts";
 import { LogGoneError } from "../../consensus/group/committed-log.ts";

@@ -1,4 +1,5 @@
-// Makes an ordinary database snapshot from the directories of stopped members (ADR 0042).
+// Makes an ordinary database snapshot from the directories of stopped members
+// (docs/design/shards.md).
 //
 // 1. Each member's control log is replayed. The newest gives users, leases and the ledger.
 // 2. For each group, the replica with the newest log is replayed.

@@ -1,5 +1,6 @@
 // Damage of the shared log. Self-repair gives the member a new id and no replicas, and the planner
-// rebuilds those of the old id. The file of one group is rebuilt alone, in `repair/` (ADR 0043).
+// rebuilds those of the old id. The file of one group is rebuilt alone, in `repair/`
+// (docs/design/shards.md#placement).
 
 import { DamagedFileError, StateLostError } from "../../consensus/multi/files.ts";
 import type { Disk } from "../../platform/disk.ts";

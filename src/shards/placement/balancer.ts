@@ -1,4 +1,5 @@
-// The control group's side of placement: its leader plans moves and chooses the voters (ADR 0043).
+// The control group's side of placement: its leader plans moves and chooses the voters
+// (docs/design/shards.md#placement).
 
 import type { Clock } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";

@@ -1,4 +1,4 @@
-// Replaces a group by two new ones with half of its shards each (ADR 0052).
+// Replaces a group by two new ones with half of its shards each (docs/design/shards.md).
 //
 // 1. The control group creates two empty groups.
 // 2. Its leader copies the old group's history into their logs, while the old group takes writes.

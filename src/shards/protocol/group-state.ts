@@ -1,5 +1,5 @@
 // A group's part of the protocol: it gives slots to requests, and executes them once the control
-// group has resolved those (ADR 0042).
+// group has resolved those (docs/design/shards.md).
 //
 //     apply ──▶ unevaluated ──▶ evaluated ──▶ finished
 //                     evaluate: gives     execute: needs the

@@ -1,4 +1,5 @@
-// The control group's part of the protocol: it numbers the slots of all groups (ADR 0042).
+// The control group's part of the protocol: it numbers the slots of all groups
+// (docs/design/shards.md).
 
 import { assert } from "../../base/assert.ts";
 import { copyOfSpan, newSpan } from "../../base/span.ts";

@@ -1,4 +1,5 @@
-// Which members hold which group. This is replicated state of the control group (ADR 0043).
+// Which members hold which group. This is replicated state of the control group
+// (docs/design/shards.md#placement).
 //
 // A move of a group from member C to D, where D fails and E takes its place:
 //

@@ -1,5 +1,6 @@
 // Decides at the start whether a replica may use its file, and follows the rebuild if it may not.
-// Damage that a running member finds leads here too, through a restart (ADR 0043).
+// Damage that a running member finds leads here too, through a restart
+// (docs/design/shards.md#placement).
 
 import { newSpan } from "../../base/span.ts";
 import { damaged } from "../../consensus/multi/files.ts";

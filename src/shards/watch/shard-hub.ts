@@ -1,4 +1,5 @@
-// The watch hub of a sharded cluster (ADR 0052). Streams and backpressure are the usual ones.
+// The watch hub of a sharded cluster (docs/design/shards.md). Streams and backpressure are the
+// usual ones.
 //
 //     FeedServer ──▶ GroupFeed ──▶ WatchLane ──▶ streams
 //     on a replica   one for each  live, near and far: for each group,

@@ -37,7 +37,7 @@ interface Machine {
 }
 
 /**
- * A disk in memory that fails in the ways of real ones, which docs/internals/simulator.md
+ * A disk in memory that fails in the ways of real ones, which docs/design/testing.md#simulator
  * describes. Each object is the disk of one process; `crash` ends that process and returns the disk
  * for the next.
  */

@@ -31,7 +31,7 @@ export class Quota {
   isSuspended = false;
   /**
    * A prefix quota sets this to the part of the file that no compaction or defragmentation can
-   * give back soon. The quota then limits that part (ADR 0111).
+   * give back soon. The quota then limits that part (docs/design/limits.md#prefix-quota).
    */
   neededBytes: (() => number) | null = null;
   /** True while a file above the quota is no reason to refuse writes. It is still defragmented. */

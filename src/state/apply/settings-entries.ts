@@ -1,4 +1,7 @@
-/** Log entries that change Skein's replicated settings. etcd panics on them (ADR 0025). */
+/**
+ * Log entries that change Skein's replicated settings. etcd panics on them
+ * (docs/design/consensus.md#opt-in-features).
+ */
 import { CAPABILITIES, DELETE_DENIAL, FEDERATION } from "../../proto/features.ts";
 import {
   type ClusterSettings,

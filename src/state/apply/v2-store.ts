@@ -1,6 +1,6 @@
 // Up to 3.5, etcd rebuilds its v2 store at each start, from a `.snap` file and the WAL after it.
 // That store has the true membership, and the database has only a copy, which is often wrong.
-// See docs/decisions/0054-directories-of-old-etcd.md.
+// See docs/design/storage.md#old-etcd-directories.
 
 import { hasV2Store, type Obstacle, releaseObstacle, v2DataObstacle } from "../../base/old-etcd.ts";
 import type { Sliced } from "../../base/sliced.ts";

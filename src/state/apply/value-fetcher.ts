@@ -1,5 +1,5 @@
 // A write to the store cannot give up for a read. So before an entry changes anything, apply pauses
-// until the values that the entry will read are cached. See docs/decisions/0061-reads-that-wait.md.
+// until the values that the entry will read are cached. See docs/design/threads.md#reads-that-wait.
 
 import type { Sliced } from "../../base/sliced.ts";
 import { newSpan } from "../../base/span.ts";

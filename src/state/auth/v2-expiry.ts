@@ -1,5 +1,6 @@
 /**
- * Servers of the v2 API delete a node at the time in its value, with their own rights (ADR 0030).
+ * Servers of the v2 API delete a node at the time in its value, with their own rights
+ * (docs/design/programs.md#the-v2-api).
  * So a put of such a value schedules a deletion, as a put with a lease does.
  */
 import type { PutRequest } from "../../proto/gen/etcdserverpb.ts";

@@ -22,7 +22,10 @@ export interface StoredMembership {
   readonly clusterVersion: string | null;
 }
 
-/** The rules of membership that depend on the key space. Only shards change them (ADR 0043). */
+/**
+ * The rules of membership that depend on the key space. Only shards change them
+ * (docs/design/shards.md#placement).
+ */
 export interface MembershipRules {
   /** What a joining member must know about the key space, in one line; empty if nothing. */
   readonly layout: string;

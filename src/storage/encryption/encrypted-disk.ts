@@ -23,7 +23,7 @@ export interface EncryptedDiskOptions {
 }
 
 /**
- * A Disk that encrypts the contents of all files (docs/decisions/0033-encryption-at-rest.md).
+ * A Disk that encrypts the contents of all files (docs/design/storage.md#encryption).
  * Offsets and sizes refer to the plaintext. Using a file that is plain, or that none of the keys
  * opens, fails with ENOKEY.
  *

@@ -5,7 +5,7 @@ import { WalError } from "./types.ts";
 
 /**
  * Segments are preallocated with zeros in steps of this size, which makes later syncs cheaper
- * (docs/internals/wal.md). One step and its sync take the disk thread about a millisecond.
+ * (docs/design/storage.md#wal). One step and its sync take the disk thread about a millisecond.
  */
 export const GROW_BYTES = 512 * 1024;
 

@@ -1,4 +1,5 @@
-// How a member that cannot serve tells a client to use another member (ADR 0093).
+// How a member that cannot serve tells a client to use another member
+// (docs/design/failover.md#redirects).
 
 /** With this metadata key, a client declares that it repeats a call after `isRedirect`. */
 export const REDIRECTS_KEY = "skein-redirects";

@@ -1,5 +1,5 @@
 // Bounds what the TLS records of established connections can cost a thread
-// (docs/decisions/0067-tls-records-are-metered.md).
+// (docs/design/limits.md#tls-records).
 //
 // In one event-loop iteration, Node reads a socket up to 32 times, and OpenSSL processes all the
 // records of each read. A record costs about the same whether it carries one byte, or none. The

@@ -11,7 +11,7 @@ import { programs, QUICK_START } from "../handover/programs.ts";
 /** Skein's database may be this many times as large as etcd's. */
 const RATIO_MAX = 1.05;
 /**
- * docs/internals/small-differences.md states this ratio for random updates of values of such sizes.
+ * docs/design/small-differences.md states this ratio for random updates of values of such sizes.
  */
 const RANDOM_UPDATES = { ratioMax: 1.09, bytesMin: 1000, bytesMax: 5 * 1024 } as const;
 const PAGE_BYTES = 4096;

@@ -1,5 +1,6 @@
-// A member whose WAL is slow answers writes that only the others have on disk (ADR 0088), and is
-// then killed. etcd and Skein take turns to go on with its directory.
+// A member whose WAL is slow answers writes that only the others have on disk
+// (docs/design/consensus.md#apply-ahead), and is then killed. etcd and Skein take turns to go on
+// with its directory.
 import assert from "node:assert/strict";
 import path from "node:path";
 import { Prng } from "../../../src/base/prng.ts";

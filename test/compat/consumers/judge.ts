@@ -1,5 +1,6 @@
 /**
- * Decides whether consumers have received only what etcd could have given them (ADR 0093).
+ * Decides whether consumers have received only what etcd could have given them
+ * (docs/design/failover.md#redirects).
  *
  * Two runs are not compared message by message, because etcd's own outcome is partly random. The
  * rules here allow every outcome that etcd can have, and nothing else. The run on etcd is judged by

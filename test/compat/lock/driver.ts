@@ -146,7 +146,8 @@ export class LockDriver {
 
   #wait(step: { name: string; lease: bigint }, path: string, request: Uint8Array): null {
     // A waiter outlives its key. If a second call put that key again, etcd could have two holders,
-    // and Skein differs on purpose (docs/reference/lock.md). test/sim/lock covers that case.
+    // and Skein differs on purpose (docs/concepts/leases.md#locks-and-elections). test/sim/lock
+    // covers that case.
     if (this.#waiting.has(idOf(step))) return null;
     const prefix = `${step.name}/`;
     const key = prefix + step.lease.toString(16);

@@ -11,7 +11,10 @@ export interface Packages {
   readonly pip?: readonly string[];
 }
 
-/** The packages of each scenario. docs/internals/programs.md lists the same versions. */
+/**
+ * The packages of each scenario. docs/design/testing.md#third-party-programs lists the same
+ * versions.
+ */
 export const PACKAGES = {
   kubernetes: { conda: ["kubernetes-server=1.34.3", "kubernetes-client=1.34.3"] },
   vault: { conda: ["vault=2.0.1"] },

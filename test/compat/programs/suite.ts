@@ -1,5 +1,6 @@
 /**
- * Runs unmodified third-party programs on a cluster. See docs/internals/programs.md.
+ * Runs unmodified third-party programs on a cluster. See
+ * docs/design/testing.md#third-party-programs.
  */
 import { rmSync } from "node:fs";
 import { parseArgs } from "node:util";

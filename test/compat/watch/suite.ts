@@ -46,7 +46,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
       pair = await WatchPair.start();
     }
     // Last, because Skein sends a watcher that catches up on these revisions shorter responses than
-    // etcd (docs/reference/watch.md).
+    // etcd (docs/concepts/watches.md).
     tell("large revisions", await largeRevisions(pair));
   } finally {
     await pair.stop();

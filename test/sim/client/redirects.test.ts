@@ -1,4 +1,4 @@
-// Our client and a member that cannot serve (ADR 0093).
+// Our client and a member that cannot serve (docs/design/failover.md#redirects).
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Client } from "../../../src/client/index.ts";

@@ -1,4 +1,5 @@
-// The leadership goes to the member that reaches everyone (ADR 0094). Each test is one trap.
+// The leadership goes to the member that reaches everyone (docs/design/failover.md#broken-links).
+// Each test is one trap.
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import type { Logger } from "../../../src/platform/logger.ts";

@@ -1,4 +1,7 @@
-/** A member renews leases while it installs a Raft snapshot on a slow disk (ADR 0109). */
+/**
+ * A member renews leases while it installs a Raft snapshot on a slow disk
+ * (docs/design/consensus.md#renewals).
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { putRequest } from "../../../src/client/ops.ts";

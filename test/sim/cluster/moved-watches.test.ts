@@ -1,4 +1,5 @@
-// Which watch streams a member sends elsewhere, and what it tells their watchers first (ADR 0093).
+// Which watch streams a member sends elsewhere, and what it tells their watchers first
+// (docs/design/failover.md#redirects).
 // The scenario in simulation/consumers combines these cases at random.
 import assert from "node:assert/strict";
 import { test } from "node:test";

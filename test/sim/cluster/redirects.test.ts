@@ -1,4 +1,5 @@
-// A member that cannot serve sends its clients elsewhere (ADR 0093). Each test is one trap.
+// A member that cannot serve sends its clients elsewhere (docs/design/failover.md#redirects). Each
+// test is one trap.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code } from "../../../src/rpc/rpc.ts";

@@ -1,4 +1,4 @@
-// A sick member costs the healthy ones little (ADR 0095).
+// A sick member costs the healthy ones little (docs/design/consensus.md#pacing).
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../../../src/raft/message.ts";

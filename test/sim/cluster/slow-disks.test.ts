@@ -1,4 +1,4 @@
-/** The WAL and the database of a member have very different speeds (ADRs 0087 and 0088). */
+/** The WAL and the database of a member have very different speeds. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";

@@ -1,4 +1,5 @@
-// What a status and a cancellation mean for a write (ADR 0090), in each kind of key space.
+// What a status and a cancellation mean for a write (docs/design/failover.md#safe-retries), in each
+// kind of key space.
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { VirtualClock } from "../../../src/sim/world/clock.ts";

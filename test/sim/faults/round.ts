@@ -120,7 +120,7 @@ class Round {
       if (member !== null) this.#work(member, () => fatal !== null);
     } catch (error) {
       // A failed read of a running member ends the program, which reports it
-      // (docs/reference/self-repair.md).
+      // (docs/guides/corruption.md).
       if (error instanceof DiskError) fatal ??= error;
       else this.#problems.push(`thrown, not told: ${String((error as Error).stack)}`);
     }

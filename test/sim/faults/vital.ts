@@ -16,7 +16,7 @@ export const VITAL_FILES = Object.keys(VITAL_PATHS) as readonly VitalFile[];
 
 /**
  * Notes failed writes and syncs of log and database, after which a member has to stop
- * (docs/reference/self-repair.md). It may survive others: of `.snap` files, checksums or purges,
+ * (docs/guides/corruption.md). It may survive others: of `.snap` files, checksums or purges,
  * and when there is no free space for zeros ahead of the log.
  */
 export class VitalFailures {

@@ -105,8 +105,8 @@ export class HistoryChecker {
 
   /**
    * The further rules of synchronous mode: no epoch loses anything. A standby may bump the revision
-   * only after a restart, which it cannot tell from a rollback (ADR 0040). `restartsMsOf` gives the
-   * times at which the cluster with that site id has restarted a replica.
+   * only after a restart, which it cannot tell from a rollback (docs/design/standbys.md).
+   * `restartsMsOf` gives the times at which the cluster with that site id has restarted a replica.
    */
   judgeSynchronous(
     epochs: readonly Epoch[],

@@ -1,4 +1,7 @@
-/** A primary without its lease serves on the promises of its standbys; see ADR 0086. */
+/**
+ * A primary without its lease serves on the promises of its standbys; see
+ * docs/design/standbys.md#promises.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasAppliedTerm } from "../../../src/federation/context.ts";

@@ -4,7 +4,7 @@ import { runSeeds } from "../seeds/suite.ts";
 import { FAULTS } from "./faults.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
-/** Fails federations over and back under load; see docs/decisions/0040-federation.md. */
+/** Fails federations over and back under load; see docs/design/standbys.md. */
 export function run(options: LongOptions): Promise<LongResult> {
   const served = ["write", "read", "renewal"].flatMap((kind) => [kind, `${kind} at a standby`]);
   const suite = {

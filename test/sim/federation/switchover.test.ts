@@ -1,4 +1,4 @@
-// The primary changes while a write waits for the synchronous standby (ADR 0040).
+// The primary changes while a write waits for the synchronous standby (docs/design/standbys.md).
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";

@@ -43,7 +43,8 @@ class Original {
   tryFlip(at: number, mask: number): Outcome {
     const outcome = this.#tryStart(at, mask);
     const isDoubted = outcome.kind === "crashed" && outcome.message.includes(NEEDLESS_DOUBT);
-    // The doubt is right if the value differs from its logged put (ADR 0110). The member serves it.
+    // The doubt is right if the value differs from its logged put
+    // (docs/design/damage.md#a-likely-loss). The member serves it.
     if (isDoubted && this.regions[at] === "value of key") return { ...outcome, kind: "wrong" };
     const isStale = outcome.kind === "wrong" && this.#leadsToFreePage(at, mask);
     return isStale ? { ...outcome, kind: "stale" } : outcome;

@@ -1,4 +1,5 @@
-// The gRPC proxy moves watches, and their clients notice nothing (ADR 0098).
+// The gRPC proxy moves watches, and their clients notice nothing
+// (docs/design/programs.md#the-grpc-proxy).
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";

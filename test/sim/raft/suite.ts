@@ -7,7 +7,9 @@ import { CRASH_AHEAD } from "./crash-ahead.ts";
 import { DRIVER_CALLS } from "./driver-calls.ts";
 import { runPlan, TROUBLE_MS_MAX } from "./run.ts";
 
-/** Runs a Raft group with all kinds of faults for each seed; see docs/internals/simulator.md. */
+/**
+ * Runs a Raft group with all kinds of faults for each seed; see docs/design/testing.md#simulator.
+ */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
     name: "raft-sim",

@@ -1,6 +1,6 @@
 // Crosses the place of a flipped bit, the work that finds it, and the state of the cluster. Each
 // case follows the remedy until a write succeeds. In some cases the cluster first lives with the
-// damage for a while. See docs/decisions/0083-one-policy-for-damage.md.
+// damage for a while. See docs/design/damage.md#damaged-pages.
 
 import assert from "node:assert/strict";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";

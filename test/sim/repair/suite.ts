@@ -5,7 +5,7 @@ import { REPAIR_FAULTS } from "./faults.ts";
 import { OPERATOR_EVENTS } from "./operator-run.ts";
 import { runPlan, TROUBLE_MS } from "./run.ts";
 
-/** Damages members of simulated clusters under load; see docs/decisions/0035-self-repair.md. */
+/** Damages members of simulated clusters under load; see docs/design/damage.md#self-repair. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
     name: "repair-sim",

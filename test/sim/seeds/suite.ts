@@ -65,7 +65,10 @@ function rangeOf(suite: SeedSuite, { seed, size, args }: LongOptions): Range {
   return { from, to, twiceEvery, without, troubleMsMax: number("--ms", suite.troubleMsMax) };
 }
 
-/** Runs the seeds in several processes and prints all failures; see docs/internals/simulator.md. */
+/**
+ * Runs the seeds in several processes and prints all failures; see
+ * docs/design/testing.md#simulator.
+ */
 export async function runSeeds(suite: SeedSuite, options: LongOptions): Promise<LongResult> {
   const range = rangeOf(suite, options);
   const tally = new Tally();

@@ -24,7 +24,7 @@ const SHARDED =
 
 /** A listing of the top level of a v2 store. The server reads no larger store either. */
 const LISTING_BYTES_MAX = 16 * 1024 * 1024;
-/** Where Skein stores the keys of the v2 API (ADR 0030). */
+/** Where Skein stores the keys of the v2 API (docs/design/programs.md#the-v2-api). */
 const V2_PREFIX = "/skein/v2/";
 /** A path of the v2 API whose reply is short. */
 const V2_PROBE = "/v2/stats/self";

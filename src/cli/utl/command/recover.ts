@@ -84,8 +84,9 @@ async function run({ args, flags, world }: Invocation): Promise<number> {
   const output = args[0]!;
   using files = new DisposableStack();
   await guardOriginal(world, dataDir, files);
-  // V8 can abort in a fast call that hashes or compares a short key (ADR 0096). The option comes
-  // this late because V8 rejects precompiled code after it.
+  // V8 can abort in a fast call that hashes or compares a short key
+  // (docs/design/process.md#garbage-collection). The option comes this late because V8 rejects
+  // precompiled code after it.
   setV8Option("--no-turbo-fast-api-calls");
   const report = await recover(world, {
     dataDir,

@@ -1,4 +1,4 @@
-// Decides which disk thread runs each queue (ADR 0087).
+// Decides which disk thread runs each queue (docs/design/storage.md#disk-queues).
 
 import { assert } from "../../../base/assert.ts";
 import type { DiskQueue } from "../../disk.ts";

@@ -21,7 +21,7 @@ export const LISTS_PER_PROBE = 16;
 
 /**
  * Detects that the only active request is the one waiting for the disk. The event loop may then
- * block during the sync (docs/decisions/0018-waiting-for-a-lone-write.md).
+ * block during the sync (docs/design/threads.md#disk-writes).
  */
 export class QuietLoop {
   #iterations = 0;

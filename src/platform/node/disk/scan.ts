@@ -25,7 +25,7 @@ export interface NodeScanOptions {
 /**
  * Reads cached data synchronously, and other data on the thread pool with O_DIRECT where supported.
  * Filling the OS page cache would cost ten times the CPU and evict pages that requests need
- * (docs/decisions/0019-snapshots-bypass-the-cache.md).
+ * (docs/design/storage.md#sending-snapshots).
  */
 export class NodeScan implements FileScan {
   readonly #options: NodeScanOptions;

@@ -1,4 +1,4 @@
-// Networks and TLS handshakes that run in I/O threads (docs/decisions/0062-io-threads.md).
+// Networks and TLS handshakes that run in I/O threads (docs/design/threads.md#io-threads).
 
 import { MessageChannel } from "node:worker_threads";
 import { assert } from "../../../base/assert.ts";

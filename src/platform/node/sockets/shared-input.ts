@@ -31,7 +31,7 @@ export function firstBytes(length: number): Uint8Array {
 /**
  * The `onread` option of a `net.Socket`, which makes all sockets read into one buffer. By default
  * Node allocates 64 KiB per read, shrinks it and passes it through a stream. That costs a fifth of
- * the CPU time of a single small request (docs/decisions/0005-shared-read-buffer.md).
+ * the CPU time of a single small request (docs/design/threads.md#shared-read-buffer).
  */
 export class SharedInput implements net.OnReadOpts {
   readonly buffer = READ_BUFFER;

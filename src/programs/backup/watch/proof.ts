@@ -1,4 +1,5 @@
-// Decides through etcd's API whether a member has the history of a backup (ADR 0064).
+// Decides through etcd's API whether a member has the history of a backup
+// (docs/design/backup.md#backing-up-etcd).
 
 import { GrpcCode } from "../../../client/errors.ts";
 import { EtcdError } from "../../../client/index.ts";

@@ -209,7 +209,8 @@ export class StateTable {
     const a = readValue(store, this.#a);
     const b = readValue(store, this.#b);
     this.#comparedBytes += a.end - a.start + b.end - b.start;
-    // An array on V8's heap must not reach the native comparison (ADR 0096).
+    // An array on V8's heap must not reach the native comparison
+    // (docs/design/process.md#garbage-collection).
     if (Math.min(a.bytes.length, b.bytes.length) <= SMALL_ARRAY_BYTES) return compareSpans(a, b);
     return compare.call(a.bytes, b.bytes, b.start, b.end, a.start, a.end);
   }

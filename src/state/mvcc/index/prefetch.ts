@@ -9,7 +9,7 @@ const LINKS_MAX = 3;
 
 /**
  * Loads the index memory for a batch of keys into the CPU cache. The loop iterations are
- * independent, so their cache misses overlap (docs/decisions/0013-reads-in-batches.md). It affects
+ * independent, so their cache misses overlap (docs/design/threads.md#batched-reads). It affects
  * speed only.
  */
 export class Prefetch {

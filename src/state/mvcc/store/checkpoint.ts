@@ -2,7 +2,7 @@
  * Saves the index to a file, so that startup need not rebuild it. The file holds the index's memory
  * blocks, perhaps those of the leaves' outlines, a `Table` in JSON, and the table's length and
  * CRC-32C (four bytes each). It is never synced: an incomplete file fails a checksum. See
- * docs/decisions/0014-index-checkpoint.md.
+ * docs/design/storage.md#index-checkpoint.
  */
 import { crc32c, crc32cUpdate } from "../../../base/crc32c.ts";
 import { MemoryDump } from "../../../base/memory-dump.ts";

@@ -95,7 +95,7 @@ const KEPT: readonly [string, readonly string[]][] = [
   ["tptpt", ["3.0t"]],
   ["ptpt", ["3.1t"]],
   ["ppt", ["3.2t"]],
-  // The key ends up live: unlike in etcd, the put is kept on purpose (docs/internals/mvcc.md).
+  // The key ends up live: unlike in etcd, the put is kept on purpose (docs/design/storage.md#mvcc).
   ["tp", ["3.0t", "3.1"]],
   ["tptp", ["3.0t", "3.1", "3.2t", "3.3"]],
   ["ppp", ["3.2"]],

@@ -15,7 +15,7 @@ const TOO_LARGE = -2;
 /**
  * Reads a batch of single keys. In a large store one lookup is dominated by about a dozen
  * consecutive cache misses. Running each stage for all keys together overlaps those misses
- * (docs/decisions/0013-reads-in-batches.md).
+ * (docs/design/threads.md#batched-reads).
  */
 export class KeyLookup {
   /** Keys that were added; they are numbered from 0. */

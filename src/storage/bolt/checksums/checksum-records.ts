@@ -5,7 +5,8 @@ import { pageChecksum } from "./page-checksum.ts";
 import type { PageChecksums } from "./page-checksums.ts";
 
 /**
- * The format of the file of page checksums, docs/internals/bolt.md. All numbers are little-endian.
+ * The format of the file of page checksums, docs/design/storage.md#database. All numbers are
+ * little-endian.
  */
 
 /** Header size: "skeinsum", version, page size, byte-order probe, and a CRC-32C of these. */

@@ -1,4 +1,4 @@
-// The main thread's side of the copier. See docs/decisions/0063-the-main-thread.md.
+// The main thread's side of the copier. See docs/design/threads.md#the-main-thread.
 
 import { assert } from "../../../base/assert.ts";
 import { copyBytes } from "../../../base/byte-writer.ts";

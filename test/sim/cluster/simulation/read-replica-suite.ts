@@ -7,7 +7,7 @@ import { runReadReplicaPlan } from "./run.ts";
 /** The many gets make a virtual second dear. This time has room for about six faults. */
 const TROUBLE_MS = 7000;
 
-/** The cluster simulation for the read rounds of ADR 0099. */
+/** The cluster simulation for the read rounds of docs/design/consensus.md#read-rounds. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
     name: "cluster-sim --read-replicas",

@@ -1,4 +1,5 @@
-// One member of three is alive and sick, and the clients list all members (ADR 0093).
+// One member of three is alive and sick, and the clients list all members
+// (docs/design/failover.md#redirects).
 import type { Prng } from "../../../../src/base/prng.ts";
 import type { CallEnd } from "./calls.ts";
 import type { FaultTarget, Host } from "./fault-target.ts";

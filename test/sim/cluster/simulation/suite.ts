@@ -10,7 +10,7 @@ import { runPlan, TROUBLE_MS } from "./run.ts";
 
 /**
  * Runs clusters of whole members under load and faults, in virtual time; see
- * docs/reference/replication.md.
+ * docs/concepts/failures.md.
  */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {

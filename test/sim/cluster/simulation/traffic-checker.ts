@@ -1,4 +1,5 @@
-// Under any faults, the bytes between members stay in proportion to what clients write (ADR 0095).
+// Under any faults, the bytes between members stay in proportion to what clients write
+// (docs/design/consensus.md#pacing).
 // Only appends, forwarded proposals and Raft snapshots can be large.
 import type { Group } from "../../../../src/consensus/group/group.ts";
 import type { Clock } from "../../../../src/platform/clock.ts";

@@ -123,7 +123,7 @@ export class Checker {
   /**
    * True if this member's cluster was restored, and its new federation has the name of each cluster
    * that remembers the original one, and of that cluster's primary. Such clusters fence nothing
-   * while they are standbys (ADR 0040).
+   * while they are standbys (docs/design/standbys.md).
    */
   hasReplacedAll(host: Host): boolean {
     const { shared } = stateOf(host) ?? {};

@@ -3,7 +3,7 @@ import type { LongOptions, LongResult } from "../../../../scripts/test/long.ts";
 import { runSeeds } from "../../seeds/suite.ts";
 import { KINDS, runPlan, TROUBLE_MS } from "./run.ts";
 
-/** Lets the participants of federations lose state; see docs/decisions/0040-federation.md. */
+/** Lets the participants of federations lose state; see docs/design/standbys.md. */
 export function run(options: LongOptions): Promise<LongResult> {
   const suite = {
     name: "federation-events",

@@ -1,5 +1,6 @@
 // Programs on top of etcd's Go client go through one fault, and must notice nothing that etcd would
-// have spared them (ADR 0093). Nobody compacts during the fault, so no watcher has an excuse.
+// have spared them (docs/design/failover.md#redirects). Nobody compacts during the fault, so no
+// watcher has an excuse.
 import { Prng } from "../../../../../src/base/prng.ts";
 import * as pb from "../../../../../src/proto/gen/etcdserverpb.ts";
 import { field, message } from "../../../../compat/errors/proto-writer.ts";
