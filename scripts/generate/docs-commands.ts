@@ -1,7 +1,6 @@
 /**
- * `node scripts/generate/docs-commands.ts [--check]`: writes the commands and flags in skeinctl.md,
- * skeinutl.md and subcommands.md of docs/reference from the programs' command trees, or checks that
- * they are up to date.
+ * `node scripts/generate/docs-commands.ts [--check]`: writes the commands and flags of skeinctl,
+ * skeinutl and the subcommands of skein into docs/reference, or checks that they are up to date.
  */
 import { isDeepStrictEqual } from "node:util";
 import { type CommandNode, loadAll } from "../../src/cli/common/command-tree.ts";

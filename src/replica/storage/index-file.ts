@@ -68,14 +68,10 @@ export class IndexFile {
       return table?.fingerprint === fingerprint ? yield* readOutlines(disk, file, table) : null;
     });
     if (outlines === null) return null;
-    this.#logger.log(
-      "info",
-      "large values are verified when they are read, and not at startup",
-      {
-        pages: outlines.pages,
-        hint: `To verify them at startup, first delete ${this.#path}.`,
-      },
-    );
+    this.#logger.log("info", "large values are verified when they are read, and not at startup", {
+      pages: outlines.pages,
+      hint: `To verify them at startup, first delete ${this.#path}.`,
+    });
     return outlines;
   }
 

@@ -263,12 +263,7 @@ export const FEDERATION: Command = {
         flag("synchronous", "string", "", "make writes wait for the standby of this name"),
         flag("drop-after", "duration", "0s", "stop waiting after this much silence; 0: never"),
         flag("asynchronous", "bool", "false", "stop waiting for a standby"),
-        flag(
-          "witness",
-          "strings",
-          "",
-          "URLs of a cluster at a third site, for automatic failover",
-        ),
+        flag("witness", "strings", "", "URLs of a cluster at a third site, for automatic failover"),
         flag("witness-ttl", "duration", "8s", "TTL of the primary's lease at the witness"),
         flag("no-witness", "bool", "false", "remove the witness"),
         flag("force", "bool", "false", "remove a witness that no cluster can reach"),

@@ -53,7 +53,7 @@ test("a member with peers is first told to rejoin them", async () => {
   const db = member.commit();
   member.send(put("a", "1"), put("b", "1"));
   const { text } = await run(worldWith({ db, wal: member.wal() }), RECOVER);
-  assert.match(text, /m8, m9.*healthy majority.*for good.*2 entries.*never.*snapshot restore/s);
+  assert.match(text, /m8, m9.*healthy majority.*stop them.*2 entries.*never.*snapshot restore/s);
   assert.match(text, /--initial-cluster-state=existing.*Then add each other member/s);
 });
 
