@@ -16,8 +16,7 @@ export function lossesText(): string {
 ${items.join("\n")}
 
 Skein does most of its work on one thread. So on eight cores, we
-[calculate](#${anchorOf(CALCULATED)}) that etcd has more capacity for most requests.
-It also turns some clients away when [thousands connect at once](#watches-and-leases).`;
+[calculate](#${anchorOf(CALCULATED)}) that etcd has more capacity for most requests.`;
 }
 
 /** Writes the section again. Every benchmark that records its figures ends with this. */

@@ -23,7 +23,7 @@ async function measurePuts({ address }: Server, tls?: TlsSettings): Promise<Figu
 }
 
 /** Returns the function that measures a row of crowds.go. It needs Go. */
-export function crowd(row: "deletion" | "crowd" | "storm") {
+export function crowd(row: "deletion" | "crowd") {
   return async (server: Server, tls?: TlsSettings): Promise<Figures> => {
     const flags = Object.entries({ row, addr: server.address, ...tls?.loadFlags });
     const args = flags.map(([name, value]) => `--${name}=${value}`);

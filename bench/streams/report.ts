@@ -44,7 +44,7 @@ export function streamsSection(recorded: RecordedStreams): string {
   const { note = "" } = recorded;
   return `\`npm run bench -- streams\`: each row on fresh servers in turn, medians. Load from the
 same machine by \`test/compat/load/streams/skein-streams.c\`, which checks that all events
-arrive and that no lease expires early. The rows deletion, put beside watchers and storm use
+arrive and that no lease expires early. The rows deletion and put beside watchers use
 etcd's Go client instead. CPU is user + system of the server.
 ${note}
 

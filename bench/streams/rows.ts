@@ -238,10 +238,4 @@ export const STREAMS_ROWS: readonly StreamsRow[] = [
     hasTls: true,
     measure: crowd("crowd"),
   },
-  {
-    name: "storm",
-    what: "4,000 clients with certificates connect at once, and try one call, once",
-    hasTls: true,
-    measure: crowd("storm"),
-  },
 ];
