@@ -1,4 +1,12 @@
 // The flags of `skein zookeeper`, and their checks.
+//
+// Their counterparts in ZooKeeper:
+// - `--listen-addr` is `clientPort`, and `--secure-listen-addr` is `secureClientPort`.
+// - `--users-file` is the JAAS section `Server`, `--super-user` is `superDigest` or `superUser`,
+//   and `--require-auth` is `enforce.auth.enabled`.
+// - `--max-client-connections` is `maxClientCnxns`.
+// - `--container-check-interval` is `znode.container.checkIntervalMs`.
+// - `--four-letter-words` is `4lw.commands.whitelist`.
 
 import { trimAscii } from "../../base/text.ts";
 import type { Identity } from "../../programs/zookeeper/protocol/codes.ts";
