@@ -3,7 +3,7 @@ import { test } from "node:test";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { EtcdError, GrpcCode } from "../errors.ts";
 import type { Method } from "./method.ts";
-import { progressOvertakesEvents, ProgressSupport } from "./progress-support.ts";
+import { progressOrderOf, progressOvertakesEvents, ProgressSupport } from "./progress-support.ts";
 import type { Rpc } from "./rpc.ts";
 
 /** Members answer with these versions or errors, in this order. */
@@ -45,11 +45,21 @@ test("a connection that takes no call is not asked itself", async () => {
 test("a member that refuses its status is a newer one", async () => {
   for (const refusal of [
     new EtcdError(GrpcCode.permissionDenied, "etcdserver: permission denied"),
-    new EtcdError(GrpcCode.unimplemented, "unknown method"),
+    new EtcdError(GrpcCode.invalidArgument, "etcdserver: user name is empty"),
     new EtcdError(GrpcCode.unauthenticated, "etcdserver: invalid auth token"),
   ]) {
     assert.equal(await newRig(refusal).support.orderAt({ ready: true }), "ordered");
   }
+});
+
+test("a server without Status proves nothing, but is trusted so that no caller hangs", async () => {
+  const error = new EtcdError(GrpcCode.unimplemented, "unknown method");
+  assert.equal(progressOrderOf(error), "unknown");
+  const { asked, support } = newRig(error);
+  const connection = { ready: true };
+  assert.equal(await support.orderAt(connection), "ordered");
+  assert.equal(await support.orderAt(connection), "ordered");
+  assert.equal(asked.length, 1);
 });
 
 test("a member that does not answer is not believed, and is asked again", async () => {

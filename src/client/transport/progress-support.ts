@@ -1,7 +1,7 @@
 /**
  * Finds out whether a member's response to a progress request can be believed. Before 3.4.25 and
  * 3.5.8, etcd responds at once with its newest revision, ahead of events that it has still to send.
- * Its periodic notifications keep their place among the events.
+ * Its periodic notifications keep their place among the events. The gRPC proxy uses the same rule.
  */
 import { decodeStatusResponse } from "../../proto/gen/etcdserverpb.ts";
 import { EtcdError, GrpcCode, isTokenError } from "../errors.ts";
@@ -16,8 +16,6 @@ const FIRST_ORDERED_PATCH: ReadonlyMap<number, number> = new Map([
   [4, 25],
   [5, 8],
 ]);
-/** The old versions give everyone their status, so a refusal shows a newer one. */
-const REFUSALS: readonly number[] = [GrpcCode.permissionDenied, GrpcCode.unimplemented];
 
 /** What is known about the responses of a member. `unknown` means that it has not answered. */
 export type ProgressOrder = "ordered" | "unknown" | { readonly unorderedVersion: string };
@@ -28,6 +26,18 @@ export function progressOvertakesEvents(version: string): boolean {
   if (match === null) return false;
   const minor = Number(match[1]);
   return minor < 4 || Number(match[2]) < (FIRST_ORDERED_PATCH.get(minor) ?? 0);
+}
+
+/**
+ * What the outcome of a `Status` call proves: the member's version, or the call's error. The old
+ * versions give everyone their status, so a demand for a login or a role shows a newer one.
+ * `Unimplemented` proves nothing: every etcd has the method, so some other server has answered.
+ */
+export function progressOrderOf(status: string | EtcdError): ProgressOrder {
+  if (typeof status === "string")
+    return progressOvertakesEvents(status) ? { unorderedVersion: status } : "ordered";
+  const needsLogin = status.grpcCode === GrpcCode.permissionDenied || isTokenError(status);
+  return needsLogin ? "ordered" : "unknown";
 }
 
 /** Asks for the version once for each connection, when the first such response arrives on it. */
@@ -52,13 +62,15 @@ export class ProgressSupport {
     try {
       const options = { timeoutMs: STATUS_TIMEOUT_MS };
       const reply = await this.#rpc.unary(method, new Uint8Array(0), options);
-      const { version } = decodeStatusResponse(reply, 0, reply.length);
-      return progressOvertakesEvents(version) ? { unorderedVersion: version } : "ordered";
+      return progressOrderOf(decodeStatusResponse(reply, 0, reply.length).version);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
-      if (REFUSALS.includes(error.grpcCode) || isTokenError(error)) return "ordered";
-      this.#orders.delete(connection);
-      return "unknown";
+      // A server without `Status` will never tell its version, so a caller that waits for progress
+      // would hang. It is trusted, like a server whose version is not one of etcd's.
+      if (error.grpcCode === GrpcCode.unimplemented) return "ordered";
+      const order = progressOrderOf(error);
+      if (order === "unknown") this.#orders.delete(connection);
+      return order;
     }
   }
 }

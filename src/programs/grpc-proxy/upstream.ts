@@ -28,7 +28,7 @@ import { FORWARDED_FOR, FROM_CONSOLE } from "../../wire/grpc/metadata.ts";
 import { REDIRECTS_KEY } from "../../wire/grpc/redirect.ts";
 import { repeatingClientOf } from "../../rpc/redirect-status.ts";
 import { CallSlots, LOGIN_HOLD_MS, type PacedCall, Receipts, Resets } from "./pacing.ts";
-import { ProgressRequests } from "./progress-support.ts";
+import { ProgressRequests } from "./progress-requests.ts";
 import { isHarmless, mayTakeLong, readsEverything } from "./supervision.ts";
 
 /** How long a call waits while no member is reachable. */

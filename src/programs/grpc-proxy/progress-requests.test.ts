@@ -5,7 +5,7 @@ import type { CallHandler, LiveCall } from "../../client/transport/live-call.ts"
 import type { Logger } from "../../platform/logger.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { Code } from "../../rpc/rpc.ts";
-import { ProgressRequests } from "./progress-support.ts";
+import { ProgressRequests } from "./progress-requests.ts";
 
 /** One Watch call at a member whose status the test answers. */
 function newRig() {
@@ -20,11 +20,11 @@ function newRig() {
     seen.warnings.push(fields.version);
   const support = new ProgressRequests({ log } as unknown as Logger);
   const request = () => support.request(connection as Connection, call as LiveCall);
-  const answer = (code: Code, version = ""): void => {
+  const answer = (code: Code, text = ""): void => {
     const handler = seen.questions.at(-1)!;
-    const status = pb.encodeStatusResponseToBytes({ ...pb.createStatusResponse(), version });
+    const status = pb.encodeStatusResponseToBytes({ ...pb.createStatusResponse(), version: text });
     if (code === Code.ok) handler.onMessage(status);
-    handler.onEnd({ code, message: "", unprocessed: false });
+    handler.onEnd({ code, message: code === Code.ok ? "" : text, unprocessed: false });
   };
   return { seen, request, answer };
 }
@@ -50,6 +50,15 @@ test("a failed question proves nothing, and a demand for a login proves a recent
   answer(Code.unavailable);
   request();
   assert.equal(seen.requests, 0);
-  answer(Code.invalidArgument);
+  answer(Code.invalidArgument, "etcdserver: user name is empty");
   assert.equal(seen.requests, 1);
+});
+
+test("a server without Status gets no progress requests, since it may hide an old etcd", () => {
+  const { seen, request, answer } = newRig();
+  request();
+  answer(Code.unimplemented, "unknown method");
+  request();
+  assert.equal(seen.requests, 0);
+  assert.equal(seen.questions.length, 2, "it is asked again");
 });

@@ -1,9 +1,14 @@
 // Older versions of etcd answer a progress request at once, ahead of events that they have not sent
 // yet. A feed would then skip those events. So such a member gets no progress requests.
+//
+// Unlike the client library, the proxy also sends none to a server that answers `Status` with
+// `Unimplemented`, which may be a gateway in front of an old etcd. One early answer would make all
+// clients of a feed miss events, whereas the proxy can serve watches and reads without progress.
 
+import { EtcdError } from "../../client/errors.ts";
 import type { Connection } from "../../client/transport/connection.ts";
 import type { CallHandler, LiveCall } from "../../client/transport/live-call.ts";
-import { progressOvertakesEvents } from "../../client/transport/progress-support.ts";
+import { progressOrderOf } from "../../client/transport/progress-support.ts";
 import type { Logger } from "../../platform/logger.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
@@ -19,8 +24,6 @@ const STATUS = {
   isOpen: false,
   hasBackpressure: false,
 } as const;
-/** The versions that are too old give their status to anybody. So these codes prove a newer one. */
-const NEEDS_LOGIN: readonly number[] = [Code.invalidArgument, Code.permissionDenied];
 
 /** Asks each connection for its member's version. A member cannot change it without a restart. */
 export class ProgressRequests {
@@ -50,11 +53,11 @@ export class ProgressRequests {
     const handler: CallHandler = {
       onMessage: (message) => (version = versionIn(message)),
       wantsMore: () => true,
-      onEnd: ({ code }) => {
-        if (code !== Code.ok && !NEEDS_LOGIN.includes(code)) return this.#states.delete(connection);
-        const isSafe = !progressOvertakesEvents(version);
-        this.#states.set(connection, isSafe);
-        if (!isSafe) return this.#warn(connection, version);
+      onEnd: ({ code, message }) => {
+        const order = progressOrderOf(code === Code.ok ? version : new EtcdError(code, message));
+        if (order === "unknown") return this.#states.delete(connection);
+        this.#states.set(connection, order === "ordered");
+        if (order !== "ordered") return this.#warn(connection, version);
         for (const call of connection.calls()) if (waiting.has(call)) call.send(PROGRESS_REQUEST);
       },
     };
