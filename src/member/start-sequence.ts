@@ -10,12 +10,7 @@ import { PendingForceError } from "../replica/bootstrap/forced-cluster.ts";
 import { refuseFinalStop } from "../replica/peers/final-stop.ts";
 import { noteFormerMembers } from "../replica/peers/rivals.ts";
 import { hasMoreRevisionsThanEntries } from "../storage/salvage/log-point.ts";
-import {
-  forgetNewCluster,
-  noteNewCluster,
-  readFormerTerm,
-  refuseOtherHistory,
-} from "../replica/peers/lone-member.ts";
+import { forgetNewCluster, noteNewCluster, readFormerTerm } from "../replica/peers/lone-member.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
 import {
@@ -152,9 +147,9 @@ export class StartSequence {
     this.#routine.throwIfStopped();
     prepareDirectories(platform.disk, config);
     refuseSecondLog(platform.disk, config);
-    refuseFinalStop(platform.disk, config);
+    refuseFinalStop(platform.disk, config, ["removed", "rival"]);
     if (config.forceNewCluster) yield* this.#checkForce();
-    else refuseOtherHistory(platform.disk, config);
+    else refuseFinalStop(platform.disk, config, ["other-history"]);
     const isPostponed = yield* this.#repairPending();
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     yield* this.#openReplica(yield* this.#findCluster());

@@ -33,7 +33,6 @@ import { LeaseHandover } from "./lease-handover.ts";
 import { PeerSpace } from "./peer-space.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import { pollPeers } from "../../service/cluster/peer-poll.ts";
-import { noteOtherHistory } from "./lone-member.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
 import { readFormerTerm } from "./lone-member.ts";
 import { Rivals } from "./rivals.ts";
@@ -223,7 +222,7 @@ export class Peers {
       // Deferred, because the peer port is in the middle of a request.
       stop: (id) => {
         platform.clock.defer(() => {
-          if (this.#isRunning) onFatal(noteOtherHistory(platform.disk, config, id));
+          if (this.#isRunning) onFatal(noteFinalStop(platform.disk, config, "other-history", id));
         });
       },
       giveWay: (id) => onFatal(noteFinalStop(platform.disk, config, "rival", id)),

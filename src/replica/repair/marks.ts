@@ -10,8 +10,8 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `rejoining`: this member is being replaced in the membership, and must not run until then.
  * - `disputed`: a repair has met a majority with this other history.
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
- * - `other-history`, `new-cluster`: see `lone-member.ts`.
- * - `removed`, `rival`: see `final-stop.ts`.
+ * - `new-cluster`: see `lone-member.ts`.
+ * - `removed`, `rival`, `other-history`: see `final-stop.ts`.
  * - `forced`, `force-refused`: see `force-check.ts`.
  * - `former-members`: see `rivals.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
