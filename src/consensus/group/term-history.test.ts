@@ -44,10 +44,10 @@ test("a fork and a common past each need proof", () => {
     assert.ok(!parse(gap).sharesPastWith(parse(gap)), gap);
 });
 
-test("a history tells its origin, and the last entry that a leader has committed", () => {
+test("a history tells its initial revision, and the last entry committed by a leader", () => {
   const histories = ["", "1-1-3-5", "1-1-3-5,2-4-9-7", "2-4-9-7"].map(parse);
   assert.deepEqual(
-    histories.map(({ origin }) => origin),
+    histories.map(({ initialRevision }) => initialRevision),
     [0, 5, 5, 0],
   );
   assert.deepEqual(

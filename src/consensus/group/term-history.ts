@@ -20,7 +20,7 @@ export const BOOTSTRAP_TERM = 1;
 const SPANS_MAX = 32;
 /** The bootstrap and the first leaders are never forgotten: they tell two clusters apart. */
 const OLDEST_SPANS_KEPT = 4;
-/** Stands for a digest or an origin that a member does not know. */
+/** Stands for a digest or an initial revision that a member does not know. */
 export const UNKNOWN = 0;
 const SPAN = /^\d{1,15}(?:-\d{1,15}){3}$/u;
 
@@ -29,7 +29,7 @@ export interface Span {
   readonly term: number;
   readonly first: number;
   last: number;
-  /** Of the term's second entry. For BOOTSTRAP_TERM, the `origin` of `resume`. May be UNKNOWN. */
+  /** Of the term's second entry. For BOOTSTRAP_TERM, the initial revision. May be UNKNOWN. */
   digest: TermDigest;
 }
 
@@ -43,7 +43,7 @@ export class TermHistory {
   /** Rises with each new term or digest. */
   version = 0;
   #spans: Span[] = [];
-  #origin = UNKNOWN;
+  #initialRevision = UNKNOWN;
 
   /** Parses the result of `toString`. A malformed text gives an empty history. */
   static parse(text: string): TermHistory {
@@ -59,13 +59,13 @@ export class TermHistory {
   }
 
   /**
-   * The history of a log that was just opened. The log overrules the `stored` text. `origin` is a
-   * positive number for the state with which the cluster began, if the caller knows that state.
+   * The history of a log that was just opened. The log overrules the `stored` text.
+   * `initialRevision` is the revision at which the cluster began, if the caller knows it.
    */
-  static resume(stored: string, start: LogStart, origin = UNKNOWN): TermHistory {
+  static resume(stored: string, start: LogStart, initialRevision = UNKNOWN): TermHistory {
     const { hardState } = start;
     const fromLog = new TermHistory();
-    fromLog.#origin = origin;
+    fromLog.#initialRevision = initialRevision;
     fromLog.#addLog(start);
     const history = TermHistory.parse(stored);
     history.#spans = history.#spans.filter(({ first }) => first <= hardState.commit);
@@ -88,8 +88,8 @@ export class TermHistory {
     return history;
   }
 
-  /** The `origin` with which the log began; 0 if it is unknown. */
-  get origin(): number {
+  /** The revision at which the cluster began: 1, or that of a restore. May be UNKNOWN. */
+  get initialRevision(): number {
     return this.#spans[0]?.term === BOOTSTRAP_TERM ? this.#spans[0].digest : UNKNOWN;
   }
 
@@ -111,7 +111,7 @@ export class TermHistory {
     if (span !== undefined && index <= span.last) return;
     if (span?.term !== term) {
       assert(term > (span?.term ?? 0), "term history: a committed entry has a falling term");
-      const digest = term === BOOTSTRAP_TERM ? this.#origin : UNKNOWN;
+      const digest = term === BOOTSTRAP_TERM ? this.#initialRevision : UNKNOWN;
       spans.push({ term, first: index, last: index, digest });
       if (spans.length > SPANS_MAX) spans.splice(OLDEST_SPANS_KEPT, 1);
       this.version += 1;
@@ -138,15 +138,16 @@ export class TermHistory {
   }
 
   /**
-   * True only with proof: `other` has the same origin, and the digest of each term with proposals.
+   * True only with proof: `other` has the same initial revision, and the digest of each term with
+   * proposals.
    */
   sharesPastWith(other: TermHistory): boolean {
     const isShared = ({ term, first, last, digest }: Span): boolean =>
       digest === UNKNOWN
         ? first === last && term > BOOTSTRAP_TERM
         : other.#spans.some((theirs) => theirs.term === term && theirs.digest === digest);
-    const hasOrigin = this.#spans[0]?.term === BOOTSTRAP_TERM;
-    return hasOrigin && this.#spans.every(isShared) && !this.hasForkedFrom(other);
+    const hasBootstrap = this.#spans[0]?.term === BOOTSTRAP_TERM;
+    return hasBootstrap && this.#spans.every(isShared) && !this.hasForkedFrom(other);
   }
 
   /** True if both logs provably have the same first request of some term above `term`. */

@@ -199,8 +199,8 @@ export class ForkGuard {
    */
   isNamesake(id: bigint, text: string, hasOtherClusterId = false): boolean {
     if (!this.hasRemoved(id)) return false;
-    const ours = this.#options.history.origin;
-    const theirs = TermHistory.parse(text).origin;
+    const ours = this.#options.history.initialRevision;
+    const theirs = TermHistory.parse(text).initialRevision;
     if (hasOtherClusterId) return theirs >= ours;
     return ours !== UNKNOWN && theirs > ours;
   }
@@ -234,7 +234,7 @@ export class ForkGuard {
     const isMember = membership.get(id) !== undefined;
     if (isMember) this.#presented.set(id, { theirs, version: -1 });
     const isAhead = theirs.lastElectedIndex > group().lastIndex;
-    if (isMember && isAhead && theirs.origin === UNKNOWN && history.origin !== UNKNOWN)
+    if (isMember && isAhead && theirs.initialRevision === UNKNOWN && history.initialRevision !== UNKNOWN)
       this.#held.set(id, this.#held.get(id) ?? { ticks: 0, ticksAsLeader: 0 });
     else this.#held.delete(id);
     // The only voter has every committed entry, unless it has lost data. This shows a fork before
@@ -407,7 +407,7 @@ export class ForkGuard {
     // behind to know.
     if (this.#options.membership.get(id)!.clientUrls.length > 0) return false;
     const { isLeader, term, appliedTerm } = this.#options.group();
-    return isLeader && appliedTerm === term && theirs.origin > this.#options.revision();
+    return isLeader && appliedTerm === term && theirs.initialRevision > this.#options.revision();
   }
 
   /** Whether `id` is or was a member of this cluster. */

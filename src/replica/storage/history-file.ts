@@ -11,8 +11,8 @@ import type { ReplicaStorage } from "./replica-storage.ts";
 const EMPTY_REVISION = 1;
 
 /**
- * The history of a replica that was just opened. Its origin is the revision at which the cluster
- * began, which tells a restored cluster from the one that it replaces. @throws DiskError.
+ * The history of a replica that was just opened. Its initial revision tells a restored cluster from
+ * the one that it replaces. @throws DiskError.
  */
 export function openHistory(
   disk: Disk,
