@@ -1,13 +1,9 @@
 /** The position of a watch, and its progress requests. */
-import { encodeWatchRequestToBytes } from "../proto/gen/etcdserverpb.ts";
 import type { ClientPlatform, TimerHandle } from "./platform.ts";
 import { COSTLY_CALL_MS } from "./transport/live-call.ts";
 import type { MoveCheck } from "./transport/move-check.ts";
+import { PROGRESS_REQUEST } from "./transport/progress-support.ts";
 import type { StreamCall } from "./transport/stream-call.ts";
-
-const PROGRESS_REQUEST = encodeWatchRequestToBytes({
-  requestUnion: { case: "progressRequest", value: {} },
-});
 
 /**
  * Initial delay before a progress request is repeated, in ms: the server's watcher sync interval.

@@ -81,7 +81,7 @@ export function ownSiteOf(host: KeySpaceHost, { stored, shared }: FederatedState
 /** True if a forced start of this cluster has removed one of `voters`, which are hexadecimal. */
 export function hasLeftBehindAny({ membership, forks }: KeySpaceHost, voters: string[]): boolean {
   return membership.removed.some(
-    (id) => forks.hasLeftBehind(id) && voters.includes(id.toString(16)),
+    (id) => forks.isForceRemoved(id) && voters.includes(id.toString(16)),
   );
 }
 

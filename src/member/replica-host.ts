@@ -326,7 +326,7 @@ export class ReplicaHost {
       repairHelper: replica.selfCheck,
       versions: () => this.versions(),
       // A forced start serves peers before it has applied its removals.
-      isRemoved: (id) => membership.isRemoved(id) || replica.forks.hasLeftBehind(id),
+      isRemoved: (id) => membership.isRemoved(id) || replica.forks.isForceRemoved(id),
       refusalOf: (message) => refusalOfOutsider(membership, message),
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),

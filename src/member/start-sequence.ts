@@ -8,7 +8,7 @@ import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import type { Joining } from "../replica/bootstrap/joining.ts";
 import { PendingForceError } from "../replica/bootstrap/forced-cluster.ts";
 import { refuseFinalStop } from "../replica/peers/final-stop.ts";
-import { noteFormerMembers } from "../replica/peers/rivals.ts";
+import { noteFormerMembers } from "../replica/peers/split-brain-detector.ts";
 import { hasMoreRevisionsThanEntries } from "../storage/salvage/log-point.ts";
 import { forgetNewCluster, noteNewCluster, readFormerTerm } from "../replica/peers/lone-member.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";

@@ -3,12 +3,16 @@
  * 3.5.8, etcd responds at once with its newest revision, ahead of events that it has still to send.
  * Its periodic notifications keep their place among the events. The gRPC proxy uses the same rule.
  */
-import { decodeStatusResponse } from "../../proto/gen/etcdserverpb.ts";
+import { decodeStatusResponse, encodeWatchRequestToBytes } from "../../proto/gen/etcdserverpb.ts";
 import { EtcdError, GrpcCode, isTokenError } from "../errors.ts";
 import type { CallConnection } from "./live-call.ts";
 import { METHODS } from "./method.ts";
 import type { Rpc } from "./rpc.ts";
 
+/** An encoded progress request. */
+export const PROGRESS_REQUEST = encodeWatchRequestToBytes({
+  requestUnion: { case: "progressRequest", value: {} },
+});
 /** A member answers `Status` by itself. The watch that asks delivers nothing meanwhile. */
 const STATUS_TIMEOUT_MS = 2000;
 /** The first patch release with ordered responses, by the minor version of etcd 3. */

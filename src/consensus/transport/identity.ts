@@ -39,7 +39,7 @@ export const VOTERS_FIELD = "x-skein-voters";
 /** This keeps VOTERS_FIELD near 1 KiB. Without the field, a peer assumes that it has voted. */
 const VOTERS_MAX = 64;
 
-/** The value of VOTERS_FIELD for a cluster of `members`. */
+/** The value of VOTERS_FIELD. It needs no removed members: the sender never dials them. */
 export function votersText(
   members: readonly { id: bigint; isLearner: boolean; isDemoted?: true }[],
 ): string {

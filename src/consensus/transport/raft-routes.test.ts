@@ -18,7 +18,7 @@ function post(caller: bigint, from: bigint): readonly [number, boolean] {
   let isTaken = false;
   const transport: Partial<Transport> = {
     identity: { ...identity, memberId: OWN },
-    admits: () => true,
+    handshake: () => true,
     trafficFrom: () => undefined,
     receive: () => {
       isTaken = true;

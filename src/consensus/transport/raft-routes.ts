@@ -241,7 +241,7 @@ export class RaftRoutes {
       this.#refuse(exchange, 412, "cannot process message to mismatch member");
       return false;
     }
-    if (!this.#transport.admits(caller ?? message.from, historyOf(exchange.request))) {
+    if (!this.#transport.handshake(caller ?? message.from, historyOf(exchange.request))) {
       this.#refuse(exchange, 412, FORKED);
       return false;
     }
@@ -262,7 +262,7 @@ export class RaftRoutes {
       const wantedId = hexId(to);
       if (wantedId !== null) this.#transport.noteMisdirected(from, wantedId);
       this.#refuse(exchange, 412, "to field mismatch");
-    } else if (!this.#transport.admits(from, historyOf(exchange.request))) {
+    } else if (!this.#transport.handshake(from, historyOf(exchange.request))) {
       this.#refuse(exchange, 412, FORKED);
     } else if (!this.#transport.attach(from, kind, open, supportsFailover(exchange))) {
       this.#learnRemote(exchange.request, callerOf(exchange.request));

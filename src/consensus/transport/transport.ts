@@ -37,8 +37,8 @@ export interface TransportGroup {
   readonly writeTimeoutMs?: number;
   /** The enabled features. Peers that do not announce all of them are refused. Default: none. */
   readonly features?: () => readonly string[];
-  /** Whether to serve peer `id`, which has sent this HISTORY_FIELD. Default: always. */
-  readonly admits?: (id: bigint, history: string) => boolean;
+  /** Records the HISTORY_FIELD of peer `id`, and returns whether to serve it. Default: always. */
+  readonly handshake?: (id: bigint, history: string) => boolean;
   /** A message for this member. `supportsFailover`: its connection has a FAILOVER_FIELD. */
   readonly onMessage: (message: Message, supportsFailover: boolean) => void;
   /** The streams to or from member `id` have changed. */
@@ -146,9 +146,9 @@ export class Transport {
     if (message.to === this.identity.memberId) this.#group.onMessage(message, supportsFailover);
   }
 
-  /** See `TransportGroup.admits`. */
-  admits(id: bigint, history: string): boolean {
-    return this.#group?.admits?.(id, history) ?? true;
+  /** See `TransportGroup.handshake`. */
+  handshake(id: bigint, history: string): boolean {
+    return this.#group?.handshake?.(id, history) ?? true;
   }
 
   /** The receive metrics of `id`; undefined unless it is a member. */

@@ -11,11 +11,12 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 
 /** See `ForkGuard`. */
 export interface HistoryJudge {
-  hear(id: bigint, history: string, voters: readonly bigint[] | null): boolean;
-  dialledBy(id: bigint): void;
-  isNamesake(id: bigint, history: string, hasOtherClusterId: boolean): boolean;
-  noteCaller(id: bigint, peerUrls: string, isNamesake: boolean): void;
-  hasLeftBehind(id: bigint): boolean;
+  /** Returns the verdict. Only a `compatible` peer may be served. */
+  recordHandshake(id: bigint, history: string, voters: readonly bigint[] | null): string;
+  recordContact(id: bigint, source: "etcd-dial"): void;
+  recordCaller(id: bigint, peerUrls: string, reusesRemovedId: boolean): void;
+  reusesRemovedId(id: bigint, history: string, hasOtherClusterId: boolean): boolean;
+  isForceRemoved(id: bigint): boolean;
   hasRemoved(id: bigint): boolean;
 }
 
@@ -36,31 +37,28 @@ export function refuseFork(
   if (!isRelatedCluster(cluster, own.clusterId)) {
     // A restore with another list of members keeps this member's id, but not the cluster's.
     const dialsUs = isDial && headers.get("x-raft-to") === own.memberId.toString(16);
-    if (dialsUs) guard.noteCaller(id, peerUrls, guard.hasRemoved(id));
+    if (dialsUs) guard.recordCaller(id, peerUrls, guard.hasRemoved(id));
     return null;
   }
   const history = headers.get(HISTORY_FIELD);
   const hasOtherId = cluster !== own.clusterId.toString(16);
-  const isNamesake = guard.isNamesake(id, history ?? "", hasOtherId);
+  const reusesRemovedId = guard.reusesRemovedId(id, history ?? "", hasOtherId);
   // etcd presents no history, but it dials the streams only of its cluster's members.
-  if (history === undefined && isDial) guard.dialledBy(id);
-  const fits =
-    !guard.hasLeftBehind(id) && (!history || guard.hear(id, history, readVoters(headers)));
-  if (isDial) guard.noteCaller(id, peerUrls, isNamesake);
-  if (isNamesake) return refuse(exchange);
-  if (isDial && hasOtherId && guard.hasRemoved(id)) return tellRemoved(exchange, own, cluster!);
+  if (history === undefined && isDial) guard.recordContact(id, "etcd-dial");
+  const isCompatible =
+    !guard.isForceRemoved(id) &&
+    (!history || guard.recordHandshake(id, history, readVoters(headers)) === "compatible");
+  if (isDial) guard.recordCaller(id, peerUrls, reusesRemovedId);
+  if (reusesRemovedId) return refuse(exchange);
+  // A member from before a restore believes a removal only under its own cluster id.
+  if (isDial && hasOtherId && guard.hasRemoved(id))
+    return refuse(exchange, removedReply({ ...own, clusterId: BigInt(`0x${cluster}`) }));
   // Raft's routes refuse the caller themselves, because etcd's refusals ("removed") come first.
-  return fits || target.startsWith("/raft") ? null : refuse(exchange);
+  return isCompatible || target.startsWith("/raft") ? null : refuse(exchange);
 }
 
-/** For a member from before a restore, which believes a removal only under its own cluster id. */
-function tellRemoved(exchange: Exchange, own: Responder, cluster: string): ReturnType<Serve> {
-  exchange.reply(removedReply({ ...own, clusterId: BigInt(`0x${cluster}`) }));
-  return { onBody: () => {}, onEnd: () => {} };
-}
-
-function refuse(exchange: Exchange): ReturnType<Serve> {
-  // Not 412, which the sender of a promotion takes for the leader's decision.
-  exchange.reply(errorReply(409, FORKED));
+/** The default is not 412, which the sender of a promotion takes for the leader's decision. */
+function refuse(exchange: Exchange, reply = errorReply(409, FORKED)): ReturnType<Serve> {
+  exchange.reply(reply);
   return { onBody: () => {}, onEnd: () => {} };
 }

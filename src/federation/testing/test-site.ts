@@ -177,7 +177,7 @@ export class TestSite {
         group,
         memberId: this.memberId,
         membership: { removed: this.removed },
-        forks: { hasLeftBehind: (id: bigint) => this.leftBehind.includes(id) },
+        forks: { isForceRemoved: (id: bigint) => this.leftBehind.includes(id) },
         storage: { backend: this.backend },
         store: { currentRevision: 1 },
       },

@@ -47,14 +47,14 @@ export interface PacedCall {
   wasRead(): boolean;
 }
 
+/** A unary call of the proxy's own, with an empty message and no login. */
+export function emptyCall(path: string) {
+  const message = new Uint8Array(0);
+  return { path, extraFields: [], message, isOpen: false, hasBackpressure: false };
+}
+
 /** The cheapest call that every member answers, also without a login or a leader. */
-const RECEIPT = {
-  path: "/grpc.health.v1.Health/Check",
-  extraFields: [],
-  message: new Uint8Array(0),
-  isOpen: false,
-  hasBackpressure: false,
-};
+const RECEIPT = emptyCall("/grpc.health.v1.Health/Check");
 
 /**
  * Finds out how far a member has read a connection, by a call behind the others. On a TLS port,

@@ -8,22 +8,14 @@
 import { EtcdError } from "../../client/errors.ts";
 import type { Connection } from "../../client/transport/connection.ts";
 import type { CallHandler, LiveCall } from "../../client/transport/live-call.ts";
-import { progressOrderOf } from "../../client/transport/progress-support.ts";
+import { PROGRESS_REQUEST, progressOrderOf } from "../../client/transport/progress-support.ts";
 import type { Logger } from "../../platform/logger.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import { Code } from "../../rpc/rpc.ts";
+import { emptyCall } from "./pacing.ts";
 
-const PROGRESS_REQUEST = pb.encodeWatchRequestToBytes({
-  requestUnion: { case: "progressRequest", value: pb.createWatchProgressRequest() },
-});
-const STATUS = {
-  path: "/etcdserverpb.Maintenance/Status",
-  extraFields: [],
-  message: new Uint8Array(0),
-  isOpen: false,
-  hasBackpressure: false,
-} as const;
+const STATUS = emptyCall("/etcdserverpb.Maintenance/Status");
 
 /** Asks each connection for its member's version. A member cannot change it without a restart. */
 export class ProgressRequests {

@@ -32,7 +32,7 @@ export function noteFinalStop(disk: Disk, place: Place, stop: FinalStop, peer: b
 }
 
 /** @throws StartError after `noteFinalStop` with one of `stops`; DiskError. */
-export function refuseFinalStop(disk: Disk, { dataDir }: Place, stops: readonly FinalStop[]): void {
+export function refuseFinalStop(disk: Disk, { dataDir }: Place, stops: FinalStop[]): void {
   const marks = new Marks(disk, dataDir);
   for (const stop of stops) {
     if (marks.has(stop)) throw errorOf(marks, stop, marks.read(stop));
@@ -46,8 +46,8 @@ function errorOf(marks: Marks, stop: FinalStop, peer: string): StartError {
         "with another history",
       "Its data directory was wiped or rolled back, or --data-dir is wrong. To return it to that " +
         "cluster, start it on the right directory, or move this one aside and start it once with " +
-        "--rejoin. Keep this directory: only it has the writes that this member took alone. To go " +
-        "on with its data instead, stop the other members, and delete the file " +
+        "--rejoin. Keep this directory: only it has the writes that this member took alone. To " +
+        "go on with its data instead, stop the other members, and delete the file " +
         marks.pathOf(stop),
     );
   }

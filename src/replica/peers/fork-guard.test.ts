@@ -62,17 +62,17 @@ function guarded(members = THREE, isJoining = false) {
     {
       reconnect: () => actions.push("reconnect"),
       raiseAlarm: (id) => actions.push(`alarm ${id.toString(16)}`),
-      stop: (id) => actions.push(`stop ${id}`),
-      giveWay: (id) => actions.push(`give way to ${id}`),
-      examineCaller: (id, _urls, isProven) =>
-        actions.push(`${isProven ? "stranger" : "doubt"} ${id}`),
+      stopAsStale: (id) => actions.push(`stop ${id}`),
+      stopAsSuperseded: (id) => actions.push(`give way to ${id}`),
+      examineCaller: (id, _urls, isOutsider) =>
+        actions.push(`${isOutsider ? "outsider" : "unproven"} ${id}`),
     },
   );
-  const hear = (id: bigint, text: string, voters: readonly bigint[] | null = null): string => {
-    const isAdmitted = guard.hear(id, text, voters);
+  const handshake = (id: bigint, text: string, voters: readonly bigint[] | null = null): string => {
+    const isAdmitted = guard.recordHandshake(id, text, voters) === "compatible";
     return [isAdmitted ? "admit" : "refuse", ...actions.splice(0)].join(", ");
   };
-  return { rig, guard, group, history, alarms, actions, hear };
+  return { rig, guard, group, history, alarms, actions, handshake };
 }
 
 test("a majority stops only if it may have lost something", () => {
@@ -85,12 +85,12 @@ test("a majority stops only if it may have lost something", () => {
     ["a removed member has", 2n, FORK, [2n, REMOVED], "refuse, alarm c1, alarm 2"],
     ["the voters are not known", 2n, FORK, null, "refuse, alarm c1, alarm 2"],
     ["the peer was alone", 2n, FORK, [2n], "refuse"],
-    ["the peer has voted with strangers", 2n, FORK, [2n, UNKNOWN], "refuse"],
+    ["the peer has voted with unknown peers", 2n, FORK, [2n, UNKNOWN], "refuse"],
     ["a restore with a bumped revision", 2n, "1-3-3-1000000005", [1n, 2n], "refuse"],
     ["a removed peer", REMOVED, FORK, [1n, 2n], "refuse"],
     ["an unknown peer", UNKNOWN, FORK, [1n, 2n], "refuse"],
   ] as const)
-    assert.equal(guarded().hear(id, history, voters), outcome, why);
+    assert.equal(guarded().handshake(id, history, voters), outcome, why);
 });
 
 test("a leader raises the alarm for a restored peer that never ran here, and has more", () => {
@@ -100,9 +100,9 @@ test("a leader raises the alarm for a restored peer that never ran here, and has
     [{ isLeader: false }, 11, "refuse"],
     [{ term: 3 }, 11, "refuse"],
   ] as const) {
-    const { group, hear } = guarded(THREE.with(1, member(2, { clientUrls: [] })));
+    const { group, handshake } = guarded(THREE.with(1, member(2, { clientUrls: [] })));
     Object.assign(group, state);
-    assert.equal(hear(2n, `1-3-3-${revision}`), outcome);
+    assert.equal(handshake(2n, `1-3-3-${revision}`), outcome);
   }
 });
 
@@ -114,7 +114,7 @@ test("the only voter follows no unknown etcd member, and stops when one dials it
   ] as const) {
     const { guard, actions } = guarded(members);
     const accepted = [MessageType.app, MessageType.prop].map((type) =>
-      guard.accepts(Object.assign(new Message(type, 1n), { from })),
+      guard.mayDeliver(Object.assign(new Message(type, 1n), { from })),
     );
     const headers = new Map([
       ["x-etcd-cluster-id", "c1"],
@@ -139,55 +139,56 @@ test("the only voter stops when an unknown member has entries that it lacks", ()
     ["a removed peer", REMOVED, FORK, "refuse"],
     ["its own learner", 2n, AHEAD, "refuse, alarm c1, alarm 2"],
   ] as const)
-    assert.equal(guarded(LONE).hear(id, history), outcome, why);
+    assert.equal(guarded(LONE).handshake(id, history), outcome, why);
 });
 
 test("a member that only replays the time when it was alone is not the only voter", () => {
   const replaying = guarded(LONE);
   replaying.group.unapplied = () => [entry(2, 19), entry(2, 20, EntryType.confChange)];
-  for (const { hear } of [replaying, guarded(LONE, true)]) {
-    assert.equal(hear(UNKNOWN, AHEAD), "admit");
-    assert.equal(hear(UNKNOWN, FORK), "refuse");
+  for (const { handshake } of [replaying, guarded(LONE, true)]) {
+    assert.equal(handshake(UNKNOWN, AHEAD), "admit");
+    assert.equal(handshake(UNKNOWN, FORK), "refuse");
   }
 });
 
-test("a leader ignores a peer that is ahead without an origin, until it knows why", () => {
+test("a leader ignores a peer that is ahead with a gap in its history, until it knows why", () => {
   const MIGRATED = "2-150-158-0";
-  const { guard, group, hear } = guarded();
+  const { guard, group, handshake } = guarded();
   const tick = (count: number): void => {
     for (let at = 0; at < count; at += 1) guard.tick();
   };
   const response = Object.assign(new Message(MessageType.appResp, 1n), { from: 2n, term: 9 });
-  assert.equal(hear(2n, MIGRATED), "refuse");
-  assert.equal(guard.accepts(response), false);
+  assert.equal(handshake(2n, MIGRATED), "refuse");
+  assert.equal(guard.mayDeliver(response), false);
   tick(20);
-  assert.equal(hear(2n, MIGRATED), "refuse", "a deposed leader raises no alarm");
+  assert.equal(handshake(2n, MIGRATED), "refuse", "a deposed leader raises no alarm");
   assert.deepEqual(guard.refusals(), []);
   group.isLeader = false;
-  assert.equal(hear(2n, MIGRATED), "refuse", "this side may still elect a leader");
+  assert.equal(handshake(2n, MIGRATED), "refuse", "this side may still elect a leader");
   tick(20);
-  assert.equal(hear(2n, MIGRATED), "admit");
-  assert.equal(guard.accepts(response), true);
+  assert.equal(handshake(2n, MIGRATED), "admit");
+  assert.equal(guard.mayDeliver(response), true);
   group.isLeader = true;
   tick(39);
-  assert.equal(hear(2n, MIGRATED), "refuse");
+  assert.equal(handshake(2n, MIGRATED), "refuse");
   tick(1);
-  assert.equal(hear(2n, MIGRATED), "refuse, alarm c1, alarm 2");
+  assert.equal(handshake(2n, MIGRATED), "refuse, alarm c1, alarm 2");
 });
 
 test("the time for which a member has led after catching up proves nothing", () => {
-  const { guard, group, hear } = guarded();
-  hear(2n, "2-150-158-0");
+  const { guard, group, handshake } = guarded();
+  handshake(2n, "2-150-158-0");
   group.lastIndex = 200;
   for (let at = 0; at < 100; at += 1) guard.tick();
-  assert.equal(hear(2n, "2-150-258-0"), "refuse");
+  assert.equal(handshake(2n, "2-150-258-0"), "refuse");
 });
 
 test("former peers never stop a forced or restored member", () => {
-  const { rig, guard, group, hear } = guarded(LONE);
+  const { rig, guard, group, handshake } = guarded(LONE);
   noteNewCluster(rig.disk, rig.config, 1);
+  guard.start();
   group.leaderChanges = 0;
-  assert.equal(hear(UNKNOWN, FORK), "refuse");
+  assert.equal(handshake(UNKNOWN, FORK), "refuse");
   assert.deepEqual(guard.refusals(), []);
 });
 
@@ -197,18 +198,19 @@ test("a peer that has joined after a forced start or a restore does stop the onl
     [2, AHEAD, "refuse"],
     [1, "3-21-30-0", "refuse"],
   ] as const) {
-    const { rig, hear, history: own } = guarded(LONE);
+    const { rig, guard, handshake, history: own } = guarded(LONE);
     noteNewCluster(rig.disk, rig.config, formerTerm);
+    guard.start();
     own.add(entry(3, 21));
-    assert.equal(hear(UNKNOWN, history), outcome);
+    assert.equal(handshake(UNKNOWN, history), outcome);
   }
 });
 
 test("the alarm needs a leader, and is proposed once per election timeout until active", () => {
-  const { rig, group, alarms, hear } = guarded();
+  const { rig, group, alarms, handshake } = guarded();
   const raisesAfter = (ms: number): boolean => {
     rig.clock.runFor(ms);
-    return hear(2n, FORK).includes("alarm");
+    return handshake(2n, FORK).includes("alarm");
   };
   group.leader = 0n;
   assert.ok(!raisesAfter(5000));
@@ -223,7 +225,7 @@ test("the alarm needs a leader, and is proposed once per election timeout until 
 });
 
 test("reads stop at the first sign of a loss, and while the cluster has its alarm", () => {
-  const { rig, guard, group, alarms, hear } = guarded();
+  const { rig, guard, group, alarms, handshake } = guarded();
   const stopsAfter = (ms: number): boolean => {
     rig.clock.runFor(ms);
     guard.tick();
@@ -233,9 +235,9 @@ test("reads stop at the first sign of a loss, and while the cluster has its alar
   };
   group.leader = 0n;
   alarms.activate(2n, AlarmType.corrupt);
-  hear(2n, FORK, [2n]);
+  handshake(2n, FORK, [2n]);
   assert.ok(!stopsAfter(10));
-  hear(2n, FORK);
+  handshake(2n, FORK);
   assert.equal(stopsAfter(0), true);
   assert.equal(stopsAfter(999), true);
   assert.equal(stopsAfter(1), false);
@@ -262,16 +264,16 @@ test("a member that a force has left behind reaches only Raft's routes, which st
   assert.deepEqual(actions, [], "its history raises no alarm before its removal is applied");
 });
 
-test("an unknown caller is a stranger only if it cannot be a new member", () => {
+test("an unknown caller is an outsider only if it cannot be a new member", () => {
   for (const [members, id, history, expected] of [
-    [[member(1)], UNKNOWN, HISTORY, "stranger"],
+    [[member(1)], UNKNOWN, HISTORY, "outsider"],
     [[member(1)], REMOVED, FORK, null],
-    [THREE, UNKNOWN, HISTORY, "doubt"],
-    [THREE, UNKNOWN, FORK, "stranger"],
+    [THREE, UNKNOWN, HISTORY, "unproven"],
+    [THREE, UNKNOWN, FORK, "outsider"],
   ] as const) {
-    const { guard, actions, hear } = guarded([...members]);
-    hear(id, history);
-    guard.noteCaller(id, "http://x:1", false);
+    const { guard, actions, handshake } = guarded([...members]);
+    handshake(id, history);
+    guard.recordCaller(id, "http://x:1", false);
     assert.deepEqual(actions, expected === null ? [] : [`${expected} ${id}`]);
   }
 });
@@ -279,28 +281,30 @@ test("an unknown caller is a stranger only if it cannot be a new member", () => 
 test("after a force, an unknown sender is heard only while no known member leads", () => {
   const { rig, guard, group } = guarded();
   rig.marks.set("new-cluster", "1");
+  guard.start();
   const heartbeat = Object.assign(new Message(MessageType.heartbeat, 1n), { from: UNKNOWN });
-  assert.equal(guard.accepts(heartbeat), false);
+  assert.equal(guard.mayDeliver(heartbeat), false);
   for (const leader of [0n, UNKNOWN]) {
     group.leader = leader;
-    assert.equal(guard.accepts(heartbeat), true);
+    assert.equal(guard.mayDeliver(heartbeat), true);
   }
 });
 
 test("a forced member that rejoins hears a new leader before it has applied its addition", () => {
   const { rig, guard, group } = guarded([member(2), member(3)], true);
   rig.marks.set("new-cluster", "1");
+  guard.start();
   group.leader = 2n;
   const heartbeat = Object.assign(new Message(MessageType.heartbeat, 1n), { from: UNKNOWN });
-  assert.equal(guard.accepts(heartbeat), true);
+  assert.equal(guard.mayDeliver(heartbeat), true);
 });
 
-test("the only voter gives way to a rival, and one voter of several raises the alarm", () => {
+test("a competing quorum stops a sole voter, and makes one of several raise the alarm", () => {
   const alone = guarded([member(1)]);
-  alone.guard.meetRival(7n);
+  alone.guard.recordContact(7n, "competing-quorum");
   assert.deepEqual(alone.actions, ["give way to 7"]);
   const grown = guarded();
-  grown.guard.meetRival(7n);
+  grown.guard.recordContact(7n, "competing-quorum");
   assert.deepEqual(grown.actions, ["alarm c1", "alarm 7"]);
 });
 
@@ -316,29 +320,29 @@ test("a member refuses clients while peers with another history leave it no quor
   ] as const) {
     const { guard, group } = guarded([...THREE, member(4, { isLearner: true })]);
     group.leaderChanges = leaderChanges;
-    for (const id of peers) guard.admits(id, FORK);
+    for (const id of peers) guard.recordHistory(id, FORK);
     const found = guard
       .refusals()
       .map((each) => [each.name, each.refusesReads, each.explainsNoLeader]);
     assert.deepEqual(found, isRefusing ? [["OTHER_HISTORY", true, true]] : [], String(peers));
-    for (const id of peers) guard.admits(id, HISTORY);
+    for (const id of peers) guard.recordHistory(id, HISTORY);
     assert.deepEqual(guard.refusals(), []);
   }
 });
 
 test("each refused peer is logged once, and unknown peers cannot crowd out members", () => {
   const { rig, guard } = guarded();
-  for (let id = 100n; id < 200n; id += 1n) assert.ok(!guard.admits(id, FORK));
-  for (const id of [2n, 2n]) assert.ok(!guard.admits(id, FORK));
+  for (let id = 100n; id < 200n; id += 1n) assert.equal(guard.recordHistory(id, FORK), "diverged");
+  for (const id of [2n, 2n]) assert.equal(guard.recordHistory(id, FORK), "possible-data-loss");
   assert.equal(rig.logged.length, 17);
   assert.match(rig.logged.at(-1)!, /^error refusing .*"remote-peer-id":"2".*--rejoin/u);
 });
 
 test("an open stream ends with the commit by which this member forks", () => {
   const { guard, history } = guarded();
-  guard.admits(2n, AHEAD);
-  guard.admits(3n, HISTORY);
-  const open = () => [2n, 3n, 4n].filter((id) => guard.stillAdmits(id));
+  guard.recordHistory(2n, AHEAD);
+  guard.recordHistory(3n, HISTORY);
+  const open = () => [2n, 3n, 4n].filter((id) => guard.mayStream(id));
   assert.deepEqual(open(), [2n, 3n, 4n]);
   history.add(entry(3, 21));
   assert.deepEqual(open(), [3n, 4n]);
@@ -355,7 +359,7 @@ test("Raft sees no message of another history, and the members then present thei
   };
   for (const [why, fields, outcome] of [
     ["a refused member", { from: 3n }, "reconnect"],
-    ["a refused stranger", { from: UNKNOWN }, ""],
+    ["a refused unknown peer", { from: UNKNOWN }, ""],
     ["an acknowledgement beyond the log", ack, "reconnect"],
     ["one of the last entry", { ...ack, index: 20 }, "accept"],
     ["one of another term", { ...ack, term: 1 }, "accept"],
@@ -368,9 +372,10 @@ test("Raft sees no message of another history, and the members then present thei
   ] as const) {
     const { guard, group, actions } = guarded();
     group.isLeader = why !== "one for a follower";
-    for (const id of [3n, UNKNOWN]) guard.admits(id, FORK);
+    for (const id of [3n, UNKNOWN]) guard.recordHistory(id, FORK);
     const message = Object.assign(new Message(MessageType.heartbeat, 1n), { from: 2n }, fields);
-    if (guard.accepts(message)) actions.push("accept");
+    if (guard.mayDeliver(message)) actions.push("accept");
+    else guard.recordDropped(message);
     guard.tick();
     guard.tick();
     assert.equal(actions.join(), outcome, why);
@@ -382,13 +387,14 @@ test("a peer whose messages keep showing a fork is logged, and seldom reconnecte
   const fields = { from: 2n, term: 2, index: 21 };
   const message = Object.assign(new Message(MessageType.appResp, 1n), fields);
   for (let tick = 0; tick < 80; tick += 1) {
-    assert.equal(guard.accepts(message), false);
+    assert.equal(guard.mayDeliver(message), false);
+    guard.recordDropped(message);
     guard.tick();
     rig.clock.runFor(100);
   }
   assert.deepEqual(actions, ["reconnect", "reconnect"]);
   assert.equal(rig.logged.filter((line) => /another history.*"remedy"/.test(line)).length, 2);
-  guard.accepts(Object.assign(message, { from: 3n }));
+  guard.recordDropped(Object.assign(message, { from: 3n }));
   guard.tick();
   assert.equal(actions.length, 3, "another peer does not wait");
 });
@@ -429,8 +435,8 @@ test("the history is saved with each new term, if there is a peer and the disk w
 test("a forced member ignores an unknown member before its removals are applied", () => {
   const { rig, guard } = guarded([member(1), member(7)]);
   const heartbeat = Object.assign(new Message(MessageType.heartbeat, 1n), { from: UNKNOWN });
-  assert.equal(guard.accepts(heartbeat), false);
+  assert.equal(guard.mayDeliver(heartbeat), false);
   rig.membership.add(member(2));
   rig.membership.remove(7n);
-  assert.equal(guard.accepts(heartbeat), true, "its cluster may have added that member since");
+  assert.equal(guard.mayDeliver(heartbeat), true, "its cluster may have added that member since");
 });

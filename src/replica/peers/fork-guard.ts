@@ -1,14 +1,6 @@
-// Who stops when two members have different histories (ADR 0035). They never exchange data.
-//
-//   the peer is                        and                                  then
-//   a member                           one of us has voted in its history   our side raises CORRUPT
-//   a member                           none of us has                       we go on without it
-//   unknown, but it knows this member  this member is the only voter        this member stops
-//   unknown                            there are other voters               we go on without it
-//   removed, or left behind by a force                                      it is told, and stops
-//   a namesake of a removed member     its cluster was restored             it may be a rival
-//   of a rival (rivals.ts)             this member is the only voter        this member stops
-//   of a rival                         there are other voters               our side raises CORRUPT
+// Keeps members with different histories from exchanging data (ADR 0035). This file gathers the
+// evidence about each peer, and acts on the verdict of `judgePeer`. Only the methods named
+// `record…`, `start`, `tick` and `close` change what the guard knows or does.
 //
 // etcd serves reads under CORRUPT. A side that may lack acknowledged writes must not, so it raises
 // the alarm for the cluster's id too. That reaches all its members, and outlasts their restarts.
@@ -32,16 +24,20 @@ import { forkRemedy } from "../start-error.ts";
 import { saveHistory } from "../storage/history-file.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { readFormerTerm } from "./lone-member.ts";
+import { judgePeer, type Evidence, type Source, type Verdict } from "./peer-verdict.ts";
 
 /** More unknown peers than this are not remembered: they outnumber any majority already. */
-const STRANGERS_MAX = 16;
+const UNKNOWN_PEERS_MAX = 16;
 /**
  * The least time between two reconnections for one peer. etcd presents no history, so it is
- * admitted again, and its next message shows the same fork.
+ * accepted again, and its next message shows the same fork.
  */
 const RECONNECT_MS = 5000;
 /** A deposed leader steps down within two election timeouts. Twice that proves its quorum. */
-const PROOF_ELECTION_TIMEOUTS = 4;
+const WAIT_ELECTION_TIMEOUTS = 4;
+
+/** The voters that a peer has presented; null if it has not listed them. */
+type Voters = readonly bigint[] | null;
 
 export interface ForkGuardOptions {
   readonly platform: Pick<Platform, "clock" | "disk" | "logger">;
@@ -52,7 +48,7 @@ export interface ForkGuardOptions {
   readonly membership: Membership;
   readonly alarms: Alarms;
   readonly history: TermHistory;
-  /** The revision of the store. The origin of a history is such a revision. */
+  /** The revision of the store. */
   readonly revision: () => number;
   readonly group: () => Pick<
     Group,
@@ -74,11 +70,11 @@ export interface ForkActions {
   /** Raises CORRUPT for a peer or the cluster, until an operator has chosen between the sides. */
   readonly raiseAlarm: (id: bigint) => void;
   /** Ends this member, and keeps it from starting again on this data. */
-  readonly stop: (peer: bigint) => void;
-  /** The same, for a peer of a rival. */
-  readonly giveWay: (peer: bigint) => void;
-  /** See `Rivals.examineCaller`. */
-  readonly examineCaller: (peer: bigint, peerUrls: readonly string[], isProven: boolean) => void;
+  readonly stopAsStale: (peer: bigint) => void;
+  /** The same, for the verdict `superseded`. */
+  readonly stopAsSuperseded: (peer: bigint) => void;
+  /** See `SplitBrainDetector.examineCaller`. */
+  readonly examineCaller: (peer: bigint, peerUrls: readonly string[], isOutsider: boolean) => void;
 }
 
 /**
@@ -86,25 +82,26 @@ export interface ForkActions {
  * Raft would append its entries to this member's data, or replace the data by its snapshot.
  */
 export class ForkGuard {
+  /** The last term before this member was forced or restored; null if it was neither. */
+  formerTerm: number | null = null;
   readonly #options: ForkGuardOptions;
   readonly #actions: ForkActions;
   /** The members that were refused at their last request. */
-  readonly #forked = new Set<bigint>();
+  readonly #diverged = new Set<bigint>();
   /** The same for peers that this member has never known. */
-  readonly #strangers = new Set<bigint>();
+  readonly #divergedUnknown = new Set<bigint>();
   /** The history at each member's last request, and the own version that it was found to fit. */
   readonly #presented = new Map<bigint, { readonly theirs: TermHistory; version: number }>();
   /** The members whose history cannot be compared, and for how many ticks that has lasted. */
-  readonly #held = new Map<bigint, { ticks: number; ticksAsLeader: number }>();
+  readonly #waits = new Map<bigint, { ticks: number; ticksAsLeader: number }>();
   #alarmMs = Number.NEGATIVE_INFINITY;
   /** When a peer last showed a possible loss; null after an election timeout without that. */
   #lossMs: number | null = null;
-  #former: { readonly term: number | null } | null = null;
   #savedVersion = -1;
   #isSaving = false;
   #isClosed = false;
   /** The peers whose messages have shown a fork since the last tick. */
-  readonly #suspects = new Set<bigint>();
+  readonly #reconnectsDue = new Set<bigint>();
   readonly #reconnects = new LogThrottle(RECONNECT_MS);
 
   constructor(options: ForkGuardOptions, actions: ForkActions) {
@@ -112,17 +109,22 @@ export class ForkGuard {
     this.#actions = actions;
   }
 
+  /** Call before serving any peer, once startup has written its marks. @throws DiskError. */
+  start(): void {
+    this.formerTerm = readFormerTerm(this.#options.platform.disk, this.#options.config);
+  }
+
   /** True if this member finds no leader because so many peers have another history. */
   get isOutnumbered(): boolean {
-    const refused = this.#forked.size + this.#strangers.size;
+    const refused = this.#diverged.size + this.#divergedUnknown.size;
     if (refused === 0) return false;
     const { membership, group } = this.#options;
     const members = membership.list();
     const quorum = quorumOf(members);
+    const rest = members.filter(({ id, isLearner }) => !isLearner && !this.#diverged.has(id));
     // On the directory of an earlier cluster, this member knows its peers by other ids.
-    const isAstray = this.#strangers.size > 0 && quorum > 1 && group().leaderChanges === 0;
-    const rest = members.filter(({ id, isLearner }) => !isLearner && !this.#forked.has(id));
-    return rest.length < quorum || (isAstray && refused >= quorum);
+    const mayBeStale = this.#divergedUnknown.size > 0 && quorum > 1 && group().leaderChanges === 0;
+    return rest.length < quorum || (mayBeStale && refused >= quorum);
   }
 
   /** True if a linearizable read could miss acknowledged writes. Cheap enough for every call. */
@@ -131,14 +133,14 @@ export class ForkGuard {
   }
 
   /** True if `--force-new-cluster` has removed member `id`, also before that is applied. */
-  hasLeftBehind(id: bigint): boolean {
+  isForceRemoved(id: bigint): boolean {
     const { start, membership } = this.#options;
     return start.forceRemoved?.has(id) === true || membership.forceRemovedSinceStart.has(id);
   }
 
-  /** True if member `id` was removed or left behind. */
+  /** True if member `id` was removed, also by `--force-new-cluster`. */
   hasRemoved(id: bigint): boolean {
-    return this.#options.membership.isRemoved(id) || this.hasLeftBehind(id);
+    return this.#options.membership.isRemoved(id) || this.isForceRemoved(id);
   }
 
   /** For `Dispatcher.refusals`. */
@@ -157,38 +159,82 @@ export class ForkGuard {
 
   /** The header fields by which a peer's guard can judge a request of this member. */
   historyFields(): HeadField[] {
-    const { start, history } = this.#options;
+    const { start, history, membership } = this.#options;
     return [
       ["X-Server-From", start.memberId.toString(16)],
       ["X-Etcd-Cluster-ID", start.clusterId.toString(16)],
       [HISTORY_FIELD, String(history)],
-      [VOTERS_FIELD, this.votersText()],
+      [VOTERS_FIELD, votersText(membership.list())],
     ];
   }
 
-  /** The value of VOTERS_FIELD. It needs no removed members: this member never dials them. */
-  votersText(): string {
-    return votersText(this.#options.membership.list());
+  /** Judges a request that presents the history `text` and `voters`, and acts on the verdict. */
+  recordHandshake(id: bigint, text: string, voters: Voters): Verdict {
+    const verdict = this.recordHistory(id, text, voters);
+    this.#enforce(id, verdict);
+    return verdict;
   }
 
-  /** Like `admits`, but also decides who stops. `voters` are those that the peer has presented. */
-  hear(id: bigint, text: string, voters: readonly bigint[] | null): boolean {
-    if (this.admits(id, text)) return true;
-    const { membership } = this.#options;
+  /** Like `recordHandshake`, but neither stops this member nor raises an alarm. */
+  recordHistory(id: bigint, text: string, voters: Voters = null): Verdict {
+    const { history, membership, group } = this.#options;
     const theirs = TermHistory.parse(text);
-    if (membership.get(id) !== undefined) {
-      if (this.#forked.has(id) && this.#mayHaveLost(id, theirs, voters)) this.#raiseAlarm(id);
-    } else if (theirs.lastElectedIndex > 0) this.dialledBy(id, theirs);
-    return false;
+    const isMember = membership.get(id) !== undefined;
+    if (isMember) this.#presented.set(id, { theirs, version: -1 });
+    const hasGap = theirs.initialRevision === UNKNOWN && history.initialRevision !== UNKNOWN;
+    if (isMember && hasGap && theirs.lastElectedIndex > group().lastIndex)
+      this.#waits.set(id, this.#waits.get(id) ?? { ticks: 0, ticksAsLeader: 0 });
+    else this.#waits.delete(id);
+    const verdict = judgePeer(this.#evidenceOn(id, "handshake", theirs, voters));
+    if (verdict === "compatible" || verdict === "undecided") {
+      this.#diverged.delete(id);
+      this.#divergedUnknown.delete(id);
+    } else this.#recordDiverged(id, isMember);
+    return verdict;
   }
 
-  /** Peer `id` counts this member as part of its cluster, and shows no history that fits. */
-  dialledBy(id: bigint, theirs = new TermHistory()): void {
-    if (this.knows(id) || !this.#decidesAlone()) return;
-    // After a forced start or a restore, only a peer that has joined since then counts.
-    const term = this.#formerTerm();
-    if (term === null || this.#options.history.sharesTermAfter(term, theirs))
-      this.#actions.stop(id);
+  #recordDiverged(id: bigint, isMember: boolean): void {
+    const { platform, config, membership } = this.#options;
+    const refused = isMember ? this.#diverged : this.#divergedUnknown;
+    if (refused.has(id) || membership.isRemoved(id)) return;
+    if (!isMember && refused.size === UNKNOWN_PEERS_MAX) return;
+    refused.add(id);
+    const fields = { "remote-peer-id": id.toString(16), remedy: forkRemedy(config) };
+    platform.logger.log("error", "refusing a member whose data has another history", fields);
+  }
+
+  /** Judges peer `id` on evidence that comes without a history, and acts on the verdict. */
+  recordContact(id: bigint, source: "etcd-dial" | "competing-quorum"): void {
+    this.#enforce(id, judgePeer(this.#evidenceOn(id, source, new TermHistory(), null)));
+  }
+
+  #evidenceOn(id: bigint, source: Source, theirs: TermHistory, voters: Voters): Evidence {
+    const { history, membership, group, revision } = this.#options;
+    const { isLeader, term, appliedTerm, lastIndex } = group();
+    const member = membership.get(id);
+    const hasNeverRun = member?.clientUrls.length === 0;
+    // A follower may be too far behind to compare revisions.
+    const isCurrent = isLeader && appliedTerm === term;
+    const { formerTerm } = this;
+    return {
+      source,
+      relation: membership.isRemoved(id) ? "removed" : member ? "member" : "unknown",
+      isSoleVoter: this.#isSoleVoter(),
+      hasForked: history.hasForkedFrom(theirs),
+      isAhead: theirs.lastElectedIndex > lastIndex,
+      wait: this.#waitFor(id),
+      hasHadLeader: theirs.lastElectedIndex > 0,
+      // A removed member counts for this side, because its successor has copied this side's data.
+      maySharePastVoters: voters?.some((voter) => voter !== id && this.knows(voter)) ?? true,
+      isRestoredAhead: isCurrent && hasNeverRun && theirs.initialRevision > revision(),
+      mayPredateRecovery: formerTerm !== null && !history.sharesTermAfter(formerTerm, theirs),
+    };
+  }
+
+  #enforce(id: bigint, verdict: Verdict): void {
+    if (verdict === "stale-sole-voter") this.#actions.stopAsStale(id);
+    if (verdict === "superseded") this.#actions.stopAsSuperseded(id);
+    if (verdict === "possible-data-loss" || verdict === "split-brain") this.#raiseAlarm(id);
   }
 
   /**
@@ -197,7 +243,7 @@ export class ForkGuard {
    * If a restore has changed one of the cluster ids, the peer counts as later unless this side is
    * known to be.
    */
-  isNamesake(id: bigint, text: string, hasOtherClusterId = false): boolean {
+  reusesRemovedId(id: bigint, text: string, hasOtherClusterId = false): boolean {
     if (!this.hasRemoved(id)) return false;
     const ours = this.#options.history.initialRevision;
     const theirs = TermHistory.parse(text).initialRevision;
@@ -206,52 +252,12 @@ export class ForkGuard {
   }
 
   /** Call when peer `id` dials, with its header field `X-PeerURLs`, after judging its history. */
-  noteCaller(id: bigint, peerUrls: string, isNamesake: boolean): void {
-    const urls = !this.knows(id) || isNamesake ? readPeerUrls(peerUrls.split(",")) : null;
+  recordCaller(id: bigint, peerUrls: string, reusesRemovedId: boolean): void {
+    const urls = !this.knows(id) || reusesRemovedId ? readPeerUrls(peerUrls.split(",")) : null;
     if (urls === null) return;
     // Without one of these proofs, the caller may be a member whose addition is not applied yet.
-    const isProven = isNamesake || this.#strangers.has(id) || this.#decidesAlone();
-    this.#actions.examineCaller(id, urls, isProven);
-  }
-
-  /** Peer `id` belongs to a rival. The stop of one voter of several would not stop this side. */
-  meetRival(id: bigint): void {
-    if (this.#decidesAlone()) this.#actions.giveWay(id);
-    else this.#raiseAlarm(id);
-  }
-
-  /** Read at the first use, because the start writes the file after this guard is built. */
-  #formerTerm(): number | null {
-    const { platform, config } = this.#options;
-    this.#former ??= { term: readFormerTerm(platform.disk, config) };
-    return this.#former.term;
-  }
-
-  /** Whether to serve a request of peer `id`, which has presented the history `text`. */
-  admits(id: bigint, text: string): boolean {
-    const { platform, config, history, membership, group } = this.#options;
-    const theirs = TermHistory.parse(text);
-    const isMember = membership.get(id) !== undefined;
-    if (isMember) this.#presented.set(id, { theirs, version: -1 });
-    const isAhead = theirs.lastElectedIndex > group().lastIndex;
-    if (isMember && isAhead && theirs.initialRevision === UNKNOWN && history.initialRevision !== UNKNOWN)
-      this.#held.set(id, this.#held.get(id) ?? { ticks: 0, ticksAsLeader: 0 });
-    else this.#held.delete(id);
-    // The only voter has every committed entry, unless it has lost data. This shows a fork before
-    // its first commit, and also where a history has gaps. So does a leader that keeps its quorum.
-    const hasLost = isAhead && (this.#decidesAlone() || this.#isHeldForGood(id));
-    if (!hasLost && !history.hasForkedFrom(theirs)) {
-      this.#forked.delete(id);
-      this.#strangers.delete(id);
-      return !this.#isHeld(id);
-    }
-    const refused = isMember ? this.#forked : this.#strangers;
-    if (refused.has(id) || membership.isRemoved(id)) return false;
-    if (!isMember && refused.size === STRANGERS_MAX) return false;
-    refused.add(id);
-    const fields = { "remote-peer-id": id.toString(16), remedy: forkRemedy(config) };
-    platform.logger.log("error", "refusing a member whose data has another history", fields);
-    return false;
+    const isOutsider = reusesRemovedId || this.#divergedUnknown.has(id) || this.#isSoleVoter();
+    this.#actions.examineCaller(id, urls, isOutsider);
   }
 
   /**
@@ -260,36 +266,31 @@ export class ForkGuard {
    * history. It ignores that peer until it knows which. The alarm then binds the whole cluster.
    * Other members first leave their side the time to elect a leader.
    */
-  #isHeld(id: bigint): boolean {
-    const held = this.#held.get(id);
-    if (held === undefined) return false;
+  #waitFor(id: bigint): Evidence["wait"] {
+    const wait = this.#waits.get(id);
+    if (wait === undefined) return "none";
     const { isLeader, lastIndex, leader } = this.#options.group();
     const { theirs } = this.#presented.get(id)!;
-    if (theirs.lastElectedIndex <= lastIndex) return false;
-    if (isLeader || this.#hasAlarmFor(id)) return true;
-    return leader !== id && theirs.firstIndex > lastIndex && !this.#isProof(held.ticks);
+    if (theirs.lastElectedIndex <= lastIndex) return "none";
+    // `#raiseAlarm` raises both alarms. A differing hash raises only that of the member.
+    if (this.#hasAlarm() && this.#hasAlarm(id)) return "expired";
+    const awaitsElection =
+      leader !== id && theirs.firstIndex > lastIndex && !this.#exceedsWait(wait.ticks);
+    if (!isLeader && !awaitsElection) return "none";
+    return this.#exceedsWait(wait.ticksAsLeader) ? "expired" : "pending";
   }
 
-  #isHeldForGood(id: bigint): boolean {
-    if (!this.#isHeld(id)) return false;
-    return this.#hasAlarmFor(id) || this.#isProof(this.#held.get(id)!.ticksAsLeader);
-  }
-
-  #isProof(ticks: number): boolean {
+  #exceedsWait(ticks: number): boolean {
     const { electionTimeoutMs, heartbeatIntervalMs } = this.#options.config;
-    return ticks * heartbeatIntervalMs >= PROOF_ELECTION_TIMEOUTS * electionTimeoutMs;
-  }
-
-  /** True after `#raiseAlarm`. A differing hash raises only the alarm of the member. */
-  #hasAlarmFor(id: bigint): boolean {
-    return this.#hasAlarm() && this.#hasAlarm(id);
+    return ticks * heartbeatIntervalMs >= WAIT_ELECTION_TIMEOUTS * electionTimeoutMs;
   }
 
   /**
    * Whether an open stream may still carry data to or from peer `id`. It turns false with the
-   * commit by which this member forks, before the peer can know. Cheap enough for every frame.
+   * commit by which this member forks, before the peer can know. Cheap enough for every frame,
+   * because a positive answer is cached until the own history has a new term or digest.
    */
-  stillAdmits(id: bigint): boolean {
+  mayStream(id: bigint): boolean {
     const { history } = this.#options;
     const presented = this.#presented.get(id);
     if (presented === undefined || presented.version === history.version) return true;
@@ -299,28 +300,32 @@ export class ForkGuard {
   }
 
   /** Whether Raft may see `message`. A log can also fork while its streams are open. */
-  accepts(message: Message): boolean {
-    if (this.#strangers.size > 0 && this.#strangers.has(message.from)) return false;
-    if (this.#held.size > 0 && this.#isHeld(message.from)) return false;
-    // etcd presents no history. But the only voter knows every member, so it follows no other. A
+  mayDeliver(message: Message): boolean {
+    return !this.#ignoresSender(message) && !this.#showsFork(message);
+  }
+
+  /** Call after `mayDeliver` has said no. A forked sender must present its history again. */
+  recordDropped(message: Message): void {
+    if (!this.#ignoresSender(message)) this.#reconnectsDue.add(message.from);
+  }
+
+  #ignoresSender({ type, from }: Message): boolean {
+    if (this.#divergedUnknown.size > 0 && this.#divergedUnknown.has(from)) return true;
+    if (this.#waits.size > 0 && this.#waitFor(from) !== "none") return true;
+    // etcd presents no history. But a sole voter knows every member, so it follows no other. A
     // learner that rejoins proposes under its new id.
-    const isUnknown = message.type !== MessageType.prop && !this.knows(message.from);
-    if (isUnknown && !this.#mayNeedUnknownPeer()) return false;
-    const isForked = this.#forked.size > 0 && this.#forked.has(message.from);
-    if (!isForked && !this.#showsFork(message)) return true;
-    this.#suspects.add(message.from);
-    return false;
+    return type !== MessageType.prop && !this.knows(from) && !this.#mayNeedUnknownPeer();
   }
 
   /** Call once a tick. */
   tick(): void {
-    for (const id of this.#suspects) this.#reconnect(id);
-    this.#suspects.clear();
+    for (const id of this.#reconnectsDue) this.#reconnect(id);
+    this.#reconnectsDue.clear();
     // Ticks, unlike the clock, stand still while this process is frozen.
-    for (const [id, held] of this.#held) {
-      held.ticks += 1;
-      const isBehind = this.#options.group().isLeader && this.#isHeld(id);
-      held.ticksAsLeader = isBehind ? held.ticksAsLeader + 1 : 0;
+    for (const [id, wait] of this.#waits) {
+      wait.ticks += 1;
+      const isBehind = this.#options.group().isLeader && this.#waitFor(id) !== "none";
+      wait.ticksAsLeader = isBehind ? wait.ticksAsLeader + 1 : 0;
     }
     const { platform, config, start, history, membership } = this.#options;
     const nowMs = platform.clock.monotonicMs();
@@ -328,7 +333,7 @@ export class ForkGuard {
     const { version } = history;
     if (this.#isSaving || version === this.#savedVersion || isStalled(platform.disk)) return;
     // A single member needs its history only to tell later members from former ones.
-    if (membership.list().length < 2 && this.#formerTerm() === null) return;
+    if (membership.list().length < 2 && this.formerTerm === null) return;
     this.#isSaving = true;
     const text = String(history);
     start.wal.whenDurable(history.lastElectedIndex, (error) => {
@@ -336,9 +341,9 @@ export class ForkGuard {
     });
   }
 
-  #reconnect(suspect: bigint): void {
+  #reconnect(peer: bigint): void {
     const { platform, config } = this.#options;
-    const id = suspect.toString(16);
+    const id = peer.toString(16);
     if (!this.#reconnects.isDue(platform.clock.monotonicMs(), "", id)) return;
     const fields = { "remote-peer-id": id, remedy: forkRemedy(config) };
     platform.logger.log("error", "ignoring a member whose messages show another history", fields);
@@ -364,7 +369,8 @@ export class ForkGuard {
   }
 
   /** Without a fork, the current leader has every committed entry (Raft paper, section 5.4). */
-  #showsFork({ type, term, index, entries, reject }: Message): boolean {
+  #showsFork({ from, type, term, index, entries, reject }: Message): boolean {
+    if (this.#diverged.size > 0 && this.#diverged.has(from)) return true;
     const group = this.#options.group();
     if (type === MessageType.appResp) {
       return !reject && group.isLeader && term === group.term && index > group.lastIndex;
@@ -376,38 +382,23 @@ export class ForkGuard {
   /** Whether an unknown sender can be a new member that this member must hear to catch up. */
   #mayNeedUnknownPeer(): boolean {
     const { membership, group, start } = this.#options;
-    if (this.#decidesAlone()) return false;
+    if (this.#isSoleVoter()) return false;
     // A forced start has yet to apply its removals.
-    if (membership.list().some(({ id }) => this.hasLeftBehind(id))) return false;
+    if (membership.list().some(({ id }) => this.isForceRemoved(id))) return false;
     // Before its own addition is applied, a member that rejoins never forgets a silent leader.
     if (membership.get(start.memberId) === undefined) return true;
     // The former cluster may have unknown members too, and a known leader is enough to catch up.
-    return this.#formerTerm() === null || !this.knows(group().leader);
+    return this.formerTerm === null || !this.knows(group().leader);
   }
 
   /** True if no entry can be committed without this member, now or after those in its log. */
-  #decidesAlone(): boolean {
+  #isSoleVoter(): boolean {
     const { membership, start, group } = this.#options;
     // A member that has just joined passes through the cluster's early memberships.
     if (start.joining !== null || !membership.isOnlyVoter(start.memberId)) return false;
     return group()
       .unapplied()
       .every(({ type }) => type === EntryType.normal);
-  }
-
-  /**
-   * Whether this side may have acknowledged writes that only peer `id` still has. A removed member
-   * counts for this side, because its successor has copied this side's data.
-   */
-  #mayHaveLost(id: bigint, theirs: TermHistory, voters: readonly bigint[] | null): boolean {
-    if (voters?.some((voter) => voter !== id && this.knows(voter)) === false) return false;
-    if (theirs.lastElectedIndex > 0) return true;
-    // The peer was restored, and nobody has voted since. Its revision may be bumped, so a higher
-    // one shows a loss only if this side has begun without the peer. A follower may be too far
-    // behind to know.
-    if (this.#options.membership.get(id)!.clientUrls.length > 0) return false;
-    const { isLeader, term, appliedTerm } = this.#options.group();
-    return isLeader && appliedTerm === term && theirs.initialRevision > this.#options.revision();
   }
 
   /** Whether `id` is or was a member of this cluster. */

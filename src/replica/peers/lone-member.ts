@@ -24,9 +24,8 @@ export function noteNewCluster(disk: Disk, { dataDir }: Place, term: number): vo
  */
 export function forgetNewCluster(disk: Disk, { dataDir }: Place): void {
   const marks = new Marks(disk, dataDir);
-  for (const mark of ["new-cluster", "former-members"] as const) {
-    if (marks.has(mark)) marks.clear(mark);
-  }
+  marks.clear("new-cluster");
+  marks.clear("former-members");
 }
 
 /** The `term` of `noteNewCluster`; null if it was never called. @throws DiskError. */

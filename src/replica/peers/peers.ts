@@ -4,6 +4,7 @@ import { RequestField } from "../../proto/log-request.ts";
 import type { KeySpace } from "../../service/key-space.ts";
 import type { Alarms } from "../../state/membership/alarms.ts";
 import type { ClusterMember, Membership } from "../../state/membership/membership.ts";
+import { votersText } from "../../consensus/transport/identity.ts";
 import type { OutgoingSnapshot } from "../../consensus/transport/snapshot-post.ts";
 import type { Transport } from "../../consensus/transport/transport.ts";
 import type { Group } from "../../consensus/group/group.ts";
@@ -34,9 +35,8 @@ import { PeerSpace } from "./peer-space.ts";
 import type { Quota } from "../../state/apply/quota.ts";
 import { pollPeers } from "../../service/cluster/peer-poll.ts";
 import { RemoteLeases } from "../../service/lease/remote-leases.ts";
-import { readFormerTerm } from "./lone-member.ts";
-import { Rivals } from "./rivals.ts";
 import { SelfPromotion } from "./self-promotion.ts";
+import { SplitBrainDetector } from "./split-brain-detector.ts";
 import { UnsafePeers } from "./unsafe-peers.ts";
 import { VersionMonitor } from "./version-monitor.ts";
 
@@ -84,7 +84,7 @@ export class Peers {
   readonly forks: ForkGuard;
   readonly leaseHandover: LeaseHandover;
   readonly #space: PeerSpace;
-  readonly #rivals: Rivals;
+  readonly #detector: SplitBrainDetector;
   readonly #versions: VersionMonitor;
   readonly #unsafe: UnsafePeers;
   readonly #corruption: CorruptionMonitor;
@@ -152,7 +152,7 @@ export class Peers {
       onMismatch: options.onMismatch,
     });
     this.forks = this.#newForkGuard();
-    this.#rivals = this.#newRivals();
+    this.#detector = this.#newDetector();
     this.#promotion = new SelfPromotion({ platform, config, memberId, membership, service });
     this.#versions = this.#newVersionMonitor(isLeader);
     this.#policy = this.#newLeaderPolicy();
@@ -220,31 +220,25 @@ export class Peers {
         raiseCorrupt(platform.logger, service(), id, reason);
       },
       // Deferred, because the peer port is in the middle of a request.
-      stop: (id) => {
+      stopAsStale: (id) => {
         platform.clock.defer(() => {
           if (this.#isRunning) onFatal(noteFinalStop(platform.disk, config, "other-history", id));
         });
       },
-      giveWay: (id) => onFatal(noteFinalStop(platform.disk, config, "rival", id)),
-      examineCaller: (id, urls, isProven) => this.#rivals.examineCaller(id, urls, isProven),
+      stopAsSuperseded: (id) => onFatal(noteFinalStop(platform.disk, config, "rival", id)),
+      examineCaller: (id, urls, isOutsider) => this.#detector.examineCaller(id, urls, isOutsider),
     });
   }
 
-  #newRivals(): Rivals {
+  #newDetector(): SplitBrainDetector {
     const { platform, config, membership, transport, service } = this.#options;
     const isConnected = ({ id }: ClusterMember): boolean => transport.activeSinceMs(id) !== null;
-    return new Rivals({
+    return new SplitBrainDetector({
       platform,
-      dataDir: config.dataDir,
-      electionTimeoutMs: config.electionTimeoutMs,
+      config,
       identity: () => transport.identity,
-      historyFields: () => this.forks.historyFields(),
-      hasBegunAnew: () => readFormerTerm(platform.disk, config) !== null,
-      hasLeftBehind: (id) => this.forks.hasLeftBehind(id),
-      isMember: (id) => membership.get(id) !== undefined,
-      knows: (id) => this.forks.knows(id),
-      isOwnUrl: (url) =>
-        membership.get(transport.identity.memberId)?.peerUrls.includes(url) === true,
+      guard: this.forks,
+      memberOf: (id) => membership.get(id),
       isConnectedTo: (url) =>
         membership.list().some((each) => each.peerUrls.includes(url) && isConnected(each)),
       read: (done) =>
@@ -252,7 +246,7 @@ export class Peers {
           () => done(true),
           () => done(false),
         ),
-      onRival: (id) => this.forks.meetRival(id),
+      onCompetingQuorum: (id) => this.forks.recordContact(id, "competing-quorum"),
     });
   }
 
@@ -266,6 +260,7 @@ export class Peers {
   /** Takes over the transport and connects to the other members. */
   start(): void {
     if (this.#phase !== "new") return;
+    this.forks.start();
     this.#phase = "started";
     const { platform, config, start, group, openSnapshot } = this.#options;
     this.transport.start({
@@ -276,11 +271,11 @@ export class Peers {
         oldestVersion: oldestPeerVersion(config.servesV2 === true),
         peerUrls: config.initialAdvertisePeerUrls.map(({ text }) => text),
         history: this.#options.history,
-        voters: () => this.forks.votersText(),
+        voters: () => votersText(this.#options.membership.list()),
         runId: platform.random.uint32().toString(16),
         leaderPriority: config.leaderPriority,
       },
-      admits: (id, history) => this.forks.admits(id, history),
+      handshake: (id, history) => this.forks.recordHistory(id, history) === "compatible",
       features: () => this.#options.membership.features,
       readTimeoutMs: config.raftReadTimeoutMs,
       writeTimeoutMs: config.raftWriteTimeoutMs,
@@ -293,7 +288,7 @@ export class Peers {
       onRemoved: (teller) => this.#toldRemoved(teller),
     });
     this.changed();
-    this.#rivals.start();
+    this.#detector.start();
   }
 
   get #isRunning(): boolean {
@@ -302,7 +297,7 @@ export class Peers {
 
   /** Detects lost data: a heartbeat never commits beyond what this member has acknowledged. */
   #receive(message: Message, supportsFailover: boolean): void {
-    if (!this.forks.accepts(message)) return;
+    if (!this.forks.mayDeliver(message)) return this.forks.recordDropped(message);
     const group = this.#options.group();
     const { type, term, commit } = message;
     if (type === MessageType.prop && !message.entries.every(this.#isValid))
@@ -395,7 +390,7 @@ export class Peers {
     const wasRunning = this.#isRunning;
     this.#phase = "stopped";
     this.forks.close();
-    this.#rivals.stop();
+    this.#detector.stop();
     this.leases.stop();
     if (!wasRunning) return;
     this.transport.stop();
@@ -408,8 +403,8 @@ export class Peers {
    */
   #toldRemoved(teller: bigint): void {
     // A member of the former cluster may still run at the URL of a member that was added since.
-    // `Rivals` finds out whether it has a quorum.
-    if (this.forks.hasLeftBehind(teller) || !this.#isRunning) return;
+    // `SplitBrainDetector` finds out whether it has a quorum.
+    if (this.forks.isForceRemoved(teller) || !this.#isRunning) return;
     const { platform, config, start, membership, group, onFatal } = this.#options;
     if (membership.isRemoved(start.memberId)) return this.#removed();
     const stop = (): void => {

@@ -13,7 +13,7 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `new-cluster`: see `lone-member.ts`.
  * - `removed`, `rival`, `other-history`: see `final-stop.ts`.
  * - `forced`, `force-refused`: see `force-check.ts`.
- * - `former-members`: see `rivals.ts`.
+ * - `former-members`: see `split-brain-detector.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
  * - `history`: see `history-file.ts`.
  * - `fenced`: see `federation/start.ts`.

@@ -62,7 +62,7 @@ export class PeerStreams {
     return {
       onBody: (bytes, start, end) => {
         if (isOver) return;
-        if (this.#options.forks().stillAdmits(from)) handler!.onData(bytes.subarray(start, end));
+        if (this.#options.forks().mayStream(from)) handler!.onData(bytes.subarray(start, end));
         else refuse(409, FORKED);
       },
       onEnd: () => refuse(400, "stream ended"),
@@ -87,7 +87,7 @@ export class PeerStreams {
           socket.write(encodeHead(`POST ${PATH} HTTP/1.1`, fields));
         },
         write: (bytes) => {
-          if (forks().stillAdmits(to)) return socket.write(bytes);
+          if (forks().mayStream(to)) return socket.write(bytes);
           socket.destroy();
           return false;
         },
