@@ -79,6 +79,8 @@ function hex(value: number, digits: number): string {
  * UTF-8.
  */
 export function goQuote(bytes: string): string {
+  // For printable ASCII, JSON has the same escapes.
+  if (!/[^ -~]/.test(bytes)) return JSON.stringify(bytes);
   let out = '"';
   for (let at = 0; at < bytes.length;) {
     const { code, width } = runeAt(bytes, at);
