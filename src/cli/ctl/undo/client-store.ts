@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from "node:timers/promises";
-import { byteText, rawBytes } from "../../../base/text.ts";
+import { byteBuffer, byteText, rawBytes } from "../../../base/text.ts";
 import {
   type Client,
   compare,
@@ -44,8 +44,8 @@ export function wireRange({ start, end }: KeyRange): { key: Uint8Array; rangeEnd
 }
 
 function operationOf({ key, past }: Write) {
-  if (past === undefined) return ops.delete(rawBytes(key));
-  return ops.put(rawBytes(key), rawBytes(past.value), { lease: BigInt(past.lease ?? 0) });
+  if (past === undefined) return ops.delete(byteBuffer(key));
+  return ops.put(byteBuffer(key), byteBuffer(past.value), { lease: BigInt(past.lease ?? 0) });
 }
 
 /** See `Store.history`. Only a progress notification shows that no more events will come. */
@@ -116,10 +116,10 @@ export function clientStore(client: Client, timeoutMs: number): Store {
     async txn(expected, writes) {
       const parts = {
         compare: expected.map((each) =>
-          compare.modRevision(rawBytes(each.key), "=", each.modRevision),
+          compare.modRevision(byteBuffer(each.key), "=", each.modRevision),
         ),
         success: writes.map(operationOf),
-        failure: writes.map(({ key }) => ops.get(rawBytes(key), { keysOnly: true })),
+        failure: writes.map(({ key }) => ops.get(byteBuffer(key), { keysOnly: true })),
       };
       const { succeeded, header, responses } = await kv.runTxn(parts, { timeoutMs });
       const found = responses.flatMap((each) =>

@@ -200,3 +200,12 @@ test("the finalizers are named also when the mark is compacted", async (t) => {
   for (const line of [key, "--namespace shop"])
     await undo(line, 1, /waits for the finalizers a.io/);
 });
+
+test("a preview that is printed in several pieces lists each key once, in order", async (t) => {
+  const { kv, undo } = await cluster(t);
+  const keys = Array.from({ length: 40 }, (_, at) => `${"k".repeat(1000)}${100 + at}`);
+  await Promise.all(keys.map((key) => kv.put(key, "old")));
+  const { header } = await kv.delete("k", { prefix: true });
+  const out = await undo(`k --prefix --to-revision ${header.revision - 1}`, 0, /Put back 40 keys/);
+  assert.ok(out.startsWith(`${keys.map((key) => `+ ${key} old\n`).join("")}40 keys`));
+});

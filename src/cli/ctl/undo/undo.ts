@@ -29,6 +29,8 @@ import * as texts from "./texts.ts";
 /** The exit code if the undo leaves out or skips some keys. `diff` uses it for differences. */
 const EXIT_LEFT_OUT = 6;
 const UNCHANGED = "Nothing was changed.";
+/** The preview is printed in pieces of about this size, to save a system call for each key. */
+const PIECE_BYTES = 16 * 1024;
 
 const FROM_FLAGS: readonly FlagSpec[] = [
   {
@@ -140,12 +142,18 @@ async function preview(context: UndoContext, selector: Selector): Promise<Previe
     onlyCreates: spans === null && flags.flag("only-create"),
     isForced: flags.flag("force"),
   };
-  const planning = planUndo(options, (change) => {
+  let lines = "";
+  const flush = (): void => {
     progress.end();
-    io.out(texts.changeLine(change, values));
-    if (showsChanges) io.out(values.changes(change.current, change.past));
+    io.out(lines);
+    lines = "";
+  };
+  const planning = planUndo(options, (change) => {
+    lines += texts.changeLine(change, values);
+    if (showsChanges) lines += values.changes(change.current, change.past);
+    if (lines.length >= PIECE_BYTES) flush();
   });
-  const plan = await progress.during("comparing keys", planning);
+  const plan = await progress.during("comparing keys", planning).finally(flush);
   for (const each of plan.notes.leftOut) {
     io.out(texts.leftOutLine(each, values.isHex) + (showsObjects ? values.block(each.kv) : ""));
   }
@@ -224,6 +232,7 @@ async function apply(
 async function undo(invocation: Invocation, session: Session, selector: Selector): Promise<number> {
   const { flags, io } = invocation;
   if (flags.text("write-out") !== "simple") unsupported(flags.text("write-out"));
+  io.omitTextForms?.();
   const stop = new AbortController();
   const { signal } = stop;
   io.interruption().addEventListener("abort", () => stop.abort(new Error("interrupted")));
