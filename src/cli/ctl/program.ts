@@ -133,6 +133,7 @@ export async function main(): Promise<never> {
   const input = new StandardInput();
   const warnOfFileModes = fileModeWarner();
   let holdsLease = false;
+  let isErrorTerminal: boolean | undefined;
   const signals = new Signals((text) => log(io, "warn", text));
   const queues = { 1: new QueuedOutput(1), 2: new QueuedOutput(2) };
   const write = (descriptor: 1 | 2, text: string): void => {
@@ -143,7 +144,8 @@ export async function main(): Promise<never> {
     out: (text) => write(1, text),
     err: (text) => write(2, text),
     get isTerminal() {
-      return stderrIsTerminal();
+      // A progress bar asks for each key, and the answer takes a system call.
+      return (isErrorTerminal ??= stderrIsTerminal());
     },
     isReadByPerson: isReadByPerson("skeinctl"),
     readAll: () => input.readAll(),

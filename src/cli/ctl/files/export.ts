@@ -31,6 +31,7 @@ async function exportKeys({ args, flags, io }: Invocation, session: Session): Pr
   const path = fromByteString(flags.text("output"));
   const { kv } = await session.client(await endpointsOfOneCluster(session, io));
   const { timeoutMs } = session;
+  io.omitTextForms?.();
   const keys = await pinKeys({ kv, prefix: rawBytes(prefix), revision, timeoutMs });
   const file = path === "-" ? null : onFile(() => io.newFile(path));
   const progress = new ProgressBar(io);

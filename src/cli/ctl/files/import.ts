@@ -4,7 +4,7 @@ import type { FileHandle } from "node:fs/promises";
 import { setV8Option } from "../../../platform/node/assets.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
-import { fromByteString, rawBytes, toByteString } from "../../../base/text.ts";
+import { byteBuffer, fromByteString, toByteString } from "../../../base/text.ts";
 import { type Client, compare, EtcdError, ops } from "../../../client/index.ts";
 import { type Entry, KeyFileError } from "../../../key-file/fields.ts";
 import {
@@ -37,7 +37,7 @@ const LEFT_OUT: Readonly<Partial<Record<Outcome, string>>> = {
 function clientTarget(client: Client, timeoutMs: number): ImportTarget {
   return {
     async read(keys) {
-      const success = keys.map((key) => ops.get(rawBytes(key)));
+      const success = keys.map((key) => ops.get(byteBuffer(key)));
       const { responses } = await client.kv.runTxn({ success }, { timeoutMs });
       return responses.map((each) => {
         const kv = each.kind === "range" ? each.result.kvs[0] : undefined;
@@ -47,8 +47,8 @@ function clientTarget(client: Client, timeoutMs: number): ImportTarget {
     async write(entries, onlyIfAbsent) {
       const absent = onlyIfAbsent ? entries : [];
       const parts = {
-        compare: absent.map(({ key }) => compare.modRevision(rawBytes(key), "=", 0)),
-        success: entries.map(({ key, value }) => ops.put(rawBytes(key), rawBytes(value))),
+        compare: absent.map(({ key }) => compare.modRevision(byteBuffer(key), "=", 0)),
+        success: entries.map(({ key, value }) => ops.put(byteBuffer(key), byteBuffer(value))),
       };
       return (await client.kv.runTxn(parts, { timeoutMs })).succeeded;
     },
