@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { toByteString } from "../../base/text.ts";
+import { lossyText, toByteString } from "../../base/text.ts";
 import { listingJson } from "./json.ts";
 import { ROOT_NODE } from "./snapshot.ts";
 import type { Listing } from "./store.ts";
@@ -27,4 +27,11 @@ test("short and long values are escaped alike, and come in short pieces", () => 
 
 test("a short node is one piece", () => {
   assert.equal(piecesOf("v", 101).length - piecesOf("v", 1).length, 100);
+});
+
+test("an incomplete character does not swallow the quote or the escape after it", () => {
+  for (const value of ["\xe4\xb8", '\xf0\x9f"', "\xc3\n"]) {
+    const { node } = JSON.parse(piecesOf(value, 1).join(""));
+    assert.equal(node.nodes[0].value, lossyText(value));
+  }
 });

@@ -19,23 +19,21 @@ interface JsonNode {
 }
 
 const GO_ESCAPED = /[<>&\u2028\u2029]/g;
-const NOT_ASCII = /[^\0-\x7f]/;
+/** The bytes that Go escapes, and those that are not ASCII. */
+const NEEDS_CHANGE = /[<>&\x80-\xff]/;
 /** A longer string is encoded in pieces. */
 const SHORT_STRING_BYTES = 2048;
 
 /** One short line of JSON, as Go's encoder writes it. */
 export function jsonLine(value: object): string {
-  return `${goJson(value)}\n`;
-}
-
-function goJson(value: object | string): string {
-  return JSON.stringify(value).replace(GO_ESCAPED, unicodeEscape);
+  return `${JSON.stringify(value).replace(GO_ESCAPED, unicodeEscape)}\n`;
 }
 
 /** Like `jsonLine`, for a value of any size. Strings are byte strings, and iterables are arrays. */
 function* linePieces(value: object): Generator<string> {
-  yield* jsonPieces(value);
-  yield "\n";
+  const json = shortJson(value);
+  if (json === null) yield* jsonPieces(value);
+  yield `${json ?? ""}\n`;
 }
 
 /** Each piece passes through the generators of all its ancestors, so short values are one piece. */
@@ -58,21 +56,16 @@ function* jsonPieces(value: object | string): Generator<string> {
 
 /** The JSON of a value; null if it contains an array or a long string. */
 function shortJson(value: unknown): string | null {
-  if (typeof value === "string") {
-    if (value.length > SHORT_STRING_BYTES) return null;
-    return goJson(NOT_ASCII.test(value) ? lossyText(value) : value);
-  }
-  if (typeof value !== "object" || value === null) return JSON.stringify(value);
-  if (Symbol.iterator in value) return null;
-  let fields = "";
-  for (const name in value) {
-    const each = (value as Record<string, unknown>)[name];
-    if (each === undefined) continue;
-    const json = shortJson(each);
-    if (json === null) return null;
-    fields += `${fields === "" ? "" : ","}"${name}":${json}`;
-  }
-  return `{${fields}}`;
+  if (!isShort(value)) return null;
+  // JSON adds and escapes only ASCII, so its bytes decode as those of each string would.
+  const json = JSON.stringify(value);
+  return NEEDS_CHANGE.test(json) ? lossyText(json).replace(GO_ESCAPED, unicodeEscape) : json;
+}
+
+function isShort(value: unknown): boolean {
+  if (typeof value === "string") return value.length <= SHORT_STRING_BYTES;
+  if (typeof value !== "object" || value === null) return true;
+  return !(Symbol.iterator in value) && Object.values(value).every(isShort);
 }
 
 function jsonNode(node: TreeNode, nowMs: number, nodes?: Iterable<JsonNode>): JsonNode {
