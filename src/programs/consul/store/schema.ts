@@ -19,12 +19,23 @@ function refuse(name: string, expected: string): never {
 function entriesOf(value: unknown, name: string): [string, unknown][] {
   const given = value ?? {};
   if (typeof given !== "object" || Array.isArray(given)) refuse(name, "an object");
-  if (Object.keys(given).length > ITEMS_MAX) refuse(name, `at most ${ITEMS_MAX} fields long`);
-  return Object.entries(given);
+  const keys = Object.keys(given);
+  if (keys.length > ITEMS_MAX) refuse(name, `at most ${ITEMS_MAX} fields long`);
+  return keys.map((key) => [key, (given as Record<string, unknown>)[key]]);
 }
 
 function normalized(field: string): string {
   return field.toLowerCase().replaceAll("_", "");
+}
+
+/** Returns the search for a field's position in `names`. Most callers spell a name as we do. */
+function finderOf(names: readonly string[]): (field: string) => number | undefined {
+  const spellings = names.flatMap((name, at) => [
+    [name, at] as const,
+    [normalized(name), at] as const,
+  ]);
+  const positions = new Map(spellings);
+  return (field) => positions.get(field) ?? positions.get(normalized(field));
 }
 
 /** Any value, or null. */
@@ -88,14 +99,17 @@ export function mapOf<T>(item: Decoder<T>): Decoder<Readonly<Record<string, T>> 
 /** An object with these fields, which may also be written in snake case. Ignores other fields. */
 export function struct<T>(fields: { [Name in keyof T]: Decoder<T[Name]> }): Decoder<Readonly<T>> {
   const decoders = Object.entries<Decoder<unknown>>(fields);
+  const find = finderOf(Object.keys(fields));
   return (value, name) => {
-    const given = new Map<string, unknown>();
+    const given: unknown[] = [];
     for (const [key, each] of entriesOf(value, name)) {
-      given.set(normalized(key), each);
+      const at = find(key);
+      if (at !== undefined) given[at] = each;
     }
-    return Object.fromEntries(
-      decoders.map(([key, decode]) => [key, decode(given.get(key.toLowerCase()), key)]),
-    ) as T;
+    // A copy has all the fields already, which is cheaper than adding them one by one.
+    const record: Record<string, unknown> = { ...fields };
+    for (const [at, [key, decode]] of decoders.entries()) record[key] = decode(given[at], key);
+    return record as T;
   };
 }
 
@@ -105,11 +119,9 @@ export function strictStruct<T>(
   ignored: readonly string[] = [],
 ): Decoder<Readonly<T>> {
   const decode = struct<T>(fields);
-  const known = [...Object.keys(fields), ...ignored].map(normalized);
+  const find = finderOf([...Object.keys(fields), ...ignored]);
   return (value, name) => {
-    const other = entriesOf(value, name).find(
-      ([key, each]) => each && !known.includes(normalized(key)),
-    );
+    const other = entriesOf(value, name).find(([key, each]) => each && find(key) === undefined);
     if (other) throw new HttpError(400, `Request decode failed: json: unknown field "${other[0]}"`);
     return decode(value, name);
   };
