@@ -1,6 +1,7 @@
 // The command line of `skein SUBCOMMAND`. Arguments are ordinary strings, not byte strings.
 
 import { undecodedProblem } from "../../base/text.ts";
+import { omitTextForms } from "../../client/json.ts";
 import { exitProcess, programName, setProcessName } from "../../platform/node/host.ts";
 import { commandNameOf, type CommandNode, execute } from "../common/command-tree.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
@@ -43,6 +44,7 @@ export function refuseUndecoded(name: string, text: string): void {
 /** Runs `command` with the arguments of this process, and ends the process. */
 export async function runSubcommand(command: ProgramCommand): Promise<never> {
   setProcessName(programName("skein"));
+  omitTextForms();
   const root = { name: "skein", summary: "", children: [command] };
   const given = process.argv.slice(2);
   try {
