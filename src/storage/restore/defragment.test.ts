@@ -8,7 +8,7 @@ import { buildDatabase, type Item } from "../testing/build-database.ts";
 import { BoltReader } from "../bolt/tree/reader.ts";
 import { CountedPages } from "./counted-pages.ts";
 import { DamagedDatabaseError, defragment } from "./defragment.ts";
-import { readSnapshotStatus, type SnapshotStatus } from "./snapshot-status.ts";
+import { readSnapshotStatus, type SnapshotStatus } from "../../offline/snapshot-status.ts";
 import { makeDatabase } from "./testing/make-database.ts";
 import { bytesOf, newRig, someChanges, writeFile } from "./testing/rig.ts";
 
@@ -16,7 +16,7 @@ const DB = "/db";
 
 function statusOf(disk: Disk): SnapshotStatus {
   const file = disk.openSync(DB, {});
-  const status = readSnapshotStatus(new CountedPages(disk, file, DB));
+  const status = readSnapshotStatus(new CountedPages(disk, file, DB), 1);
   disk.closeSync(file);
   return status;
 }

@@ -1,6 +1,6 @@
 import { newProgress, type World } from "../../../offline/world.ts";
 import { checkDatabase } from "../../../storage/bolt/pages/check.ts";
-import { CountedPages } from "../../../storage/restore/counted-pages.ts";
+import { ScannedPages } from "../../../storage/restore/counted-pages.ts";
 import {
   digestProblem,
   lengthProblem,
@@ -8,10 +8,8 @@ import {
   SnapshotFileError,
   snapshotShape,
 } from "../../../storage/restore/snapshot-file.ts";
-import {
-  readSnapshotStatus,
-  type SnapshotStatus,
-} from "../../../storage/restore/snapshot-status.ts";
+import { readSnapshotStatus, type SnapshotStatus } from "../../../offline/snapshot-status.ts";
+import { useHardwareCrcUnderLoad } from "../../../platform/node/hardware-crc.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { warnOfLoss } from "../../../offline/check.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
@@ -23,8 +21,8 @@ import { formatOf, statusText } from "../print/print.ts";
 /** Reads the status. @throws SnapshotFileError for a damaged page or a wrong SHA-256. */
 function statusOf(world: World, file: number, path: string): SnapshotStatus {
   const progress = newProgress(world);
-  const pagesOf = (what: string): CountedPages =>
-    new CountedPages(world.disk, file, path, (done, total) => progress.show(what, done, total));
+  const pagesOf = (what: string): ScannedPages =>
+    new ScannedPages(world.disk, file, path, (done, total) => progress.show(what, done, total));
   try {
     const { problems } = checkDatabase(pagesOf("checking pages"));
     if (problems.length > 0) {
@@ -42,7 +40,8 @@ function statusOf(world: World, file: number, path: string): SnapshotStatus {
     if (problem !== null) {
       throw new SnapshotFileError(`snapshot file integrity check failed. ${problem}`);
     }
-    return readSnapshotStatus(pagesOf("reading pages"));
+    useHardwareCrcUnderLoad(world.clock);
+    return readSnapshotStatus(pagesOf("reading pages"), world.hashSeed);
   } finally {
     progress.end();
   }

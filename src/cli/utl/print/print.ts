@@ -1,6 +1,6 @@
 import type { CheckReport } from "../../../offline/check.ts";
 import { humanBytes } from "../../../base/units.ts";
-import type { SnapshotStatus } from "../../../storage/restore/snapshot-status.ts";
+import type { SnapshotStatus } from "../../../offline/snapshot-status.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { renderTable } from "../../common/table.ts";
 import { goJsonString, goQuote } from "../../../base/go/go-text.ts";

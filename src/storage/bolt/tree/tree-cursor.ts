@@ -82,6 +82,11 @@ export class TreeCursor {
     return this.#top().index;
   }
 
+  get isLastOfLeaf(): boolean {
+    const { index, count } = this.#top();
+    return index === count - 1;
+  }
+
   /** True if the current page has overflow pages. */
   get hasOverflow(): boolean {
     const { bytes, start } = this.#top();

@@ -1,12 +1,17 @@
-import { crc32cUpdate } from "../../base/crc32c.ts";
-import { type ByteSpan, newSpan } from "../../base/span.ts";
-import { byteBuffer, byteText } from "../../base/text.ts";
-import { decodeKeyValue } from "../../proto/gen/mvccpb.ts";
-import { ProtoError } from "../../proto/wire.ts";
-import { readBuckets } from "../bolt/tree/bucket-trees.ts";
-import { KEY_BUCKET, readRevisionKey } from "../bolt/pages/revision-key.ts";
-import { TreeCursor } from "../bolt/tree/tree-cursor.ts";
-import type { PageFile } from "../bolt/pages/page-file.ts";
+import { copyBytes } from "../base/byte-writer.ts";
+import { crc32cUpdate } from "../base/crc32c.ts";
+import { Slab } from "../base/slab.ts";
+import { type ByteSpan, newSpan } from "../base/span.ts";
+import { byteBuffer, byteText } from "../base/text.ts";
+import { decodeKeyValue } from "../proto/gen/mvccpb.ts";
+import { ProtoError } from "../proto/wire.ts";
+import { hashKey } from "../state/mvcc/index/key-hash.ts";
+import { LoadTable } from "../state/mvcc/index/load-table.ts";
+import { FLAG_TOMBSTONE, Records } from "../state/mvcc/index/records.ts";
+import { readBuckets } from "../storage/bolt/tree/bucket-trees.ts";
+import { KEY_BUCKET, readRevisionKey } from "../storage/bolt/pages/revision-key.ts";
+import { TreeCursor } from "../storage/bolt/tree/tree-cursor.ts";
+import type { PageFile } from "../storage/bolt/pages/page-file.ts";
 
 /** The output of `etcdutl snapshot status`. */
 export interface SnapshotStatus {
@@ -31,21 +36,23 @@ const VERSION_KEY = "storageVersion";
  * @throws BoltError if the `key` bucket has a key that is not a revision or a value that is not a
  *   KeyValue.
  */
-export function readSnapshotStatus(pages: PageFile): SnapshotStatus {
-  const keys = new LiveKeys();
+export function readSnapshotStatus(pages: PageFile, hashSeed: number): SnapshotStatus {
+  const keys = new LiveKeys(hashSeed);
   const hash = new SpanHash();
   let revision = 0;
   let version = "";
   for (const [name, root] of readBuckets(pages, pages.meta.rootPage)) {
     hash.add(newSpan(byteBuffer(name)));
-    const tree = new TreeCursor(pages, root);
+    const tree = new TreeCursor(pages, root, newSpan());
     tree.rewind();
     while (tree.next()) {
       const { key, value } = tree;
       hash.add(key);
       // Go's ForEach passes a nested bucket without a value.
+      if (!tree.isBucket) hash.add(value);
+      // The next leaf is read into the same buffer.
+      if (tree.isLastOfLeaf) hash.flush();
       if (tree.isBucket) continue;
-      hash.add(value);
       if (name === KEY_BUCKET) revision = countKey(pages, tree, keys);
       else if (name === META_BUCKET && textOf(key) === VERSION_KEY) version = textOf(value);
     }
@@ -54,7 +61,7 @@ export function readSnapshotStatus(pages: PageFile): SnapshotStatus {
   return { hash: hash.flush(), revision, totalKey: keys.count, totalSize, version };
 }
 
-/** The CRC-32C of spans whose bytes do not change. The pairs of a leaf are hashed as one block. */
+/** The CRC-32C of spans, which must not change before `flush`. Adjacent ones form one block. */
 class SpanHash {
   readonly #block = newSpan();
   #crc = 0;
@@ -85,9 +92,7 @@ function countKey(pages: PageFile, tree: TreeCursor, keys: LiveKeys): number {
   const { bytes, start, end } = tree.value;
   try {
     const { key } = decodeKeyValue(bytes, start, end);
-    const span = { bytes: key, start: 0, end: key.length };
-    if (id.isTombstone) keys.delete(span);
-    else keys.add(span);
+    keys.apply(newSpan(key), id.isTombstone);
   } catch (error) {
     if (!(error instanceof ProtoError)) throw error;
     const which = `${id.main}.${id.sub}`;
@@ -100,30 +105,38 @@ function textOf({ bytes, start, end }: ByteSpan): string {
   return byteText(bytes.subarray(start, end));
 }
 
-/** One Set holds at most 2^24 values; this many Sets are enough for all keys that fit on a disk. */
-const PARTS = 256;
+/** As in the index: four-byte alignment makes 16 GiB of keys addressable. */
+const KEY_UNIT_SHIFT = 2;
 
-/** Counts live user keys exactly. Each key costs its length plus about 60 bytes of memory. */
+/** Counts live user keys exactly. A key, even a deleted one, costs its length plus 80 bytes. */
 export class LiveKeys {
-  readonly #parts = Array.from({ length: PARTS }, () => new Set<string>());
+  count = 0;
+  readonly #records = new Records();
+  readonly #keys = new Slab(KEY_UNIT_SHIFT);
+  readonly #table = new LoadTable(this.#records, this.#keys);
+  readonly #hashSeed: number;
 
-  get count(): number {
-    return this.#parts.reduce((sum, { size }) => sum + size, 0);
+  constructor(hashSeed: number) {
+    this.#hashSeed = hashSeed;
   }
 
-  add(key: ByteSpan): void {
-    this.#partOf(key).add(textOf(key));
+  /** Records a put or a deletion of `key`. */
+  apply(key: ByteSpan, isTombstone: boolean): void {
+    const hash = hashKey(key, this.#hashSeed);
+    let record = this.#table.find(key, hash);
+    if (record === 0) record = this.#add(key, hash);
+    else if (this.#records.flags(record) !== FLAG_TOMBSTONE) this.count -= 1;
+    this.#records.setChange(record, 0, 0, isTombstone ? FLAG_TOMBSTONE : 0, 0);
+    if (!isTombstone) this.count += 1;
   }
 
-  delete(key: ByteSpan): void {
-    this.#partOf(key).delete(textOf(key));
-  }
-
-  #partOf({ bytes, start, end }: ByteSpan): Set<string> {
-    // Keys with a running number differ in their last bytes.
-    const from = Math.max(start, end - 4);
-    let sum = 0;
-    for (let i = from; i < end; i++) sum = (sum * 31 + bytes[i]!) & 0xff;
-    return this.#parts[sum]!;
+  #add(key: ByteSpan, hash: number): number {
+    const keys = this.#keys;
+    const location = keys.alloc(key.end - key.start);
+    copyBytes(key.bytes, key.start, key.end, keys.bytes(location), keys.start(location));
+    const record = this.#records.allocate();
+    this.#records.setKeyLocation(record, location);
+    this.#table.add(record, hash);
+    return record;
   }
 }

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { crc32cUpdate } from "../../base/crc32c.ts";
-import { CountedPages } from "./counted-pages.ts";
+import { crc32cUpdate } from "../base/crc32c.ts";
+import { ScannedPages } from "../storage/restore/counted-pages.ts";
 import { LiveKeys, readSnapshotStatus } from "./snapshot-status.ts";
-import { BoltReader } from "../bolt/tree/reader.ts";
-import { bytesOf, newRig, someChanges, writeSnapshot } from "./testing/rig.ts";
+import { BoltReader } from "../storage/bolt/tree/reader.ts";
+import { bytesOf, newRig, someChanges, writeSnapshot } from "../storage/restore/testing/rig.ts";
 
 test("hash over all buckets, last revision, live keys, size, version", () => {
   const { disk } = newRig();
@@ -28,7 +28,7 @@ test("hash over all buckets, last revision, live keys, size, version", () => {
       add(tree.value.bytes, tree.value.start, tree.value.end);
     }
   }
-  assert.deepEqual(readSnapshotStatus(new CountedPages(disk, file, "/snap")), {
+  assert.deepEqual(readSnapshotStatus(new ScannedPages(disk, file, "/snap"), 1), {
     hash,
     revision: 701,
     totalKey: live.size,
@@ -39,15 +39,18 @@ test("hash over all buckets, last revision, live keys, size, version", () => {
 });
 
 test("live keys: bytes count, not texts", () => {
-  const keys = new LiveKeys();
+  const keys = new LiveKeys(1);
   const span = (...bytes: number[]) => ({
     bytes: Uint8Array.from(bytes),
     start: 0,
     end: bytes.length,
   });
-  for (const key of [span(0xff), span(0xc3, 0xbf), span(0xff), span(), span(0)]) keys.add(key);
+  for (const key of [span(0xff), span(0xc3, 0xbf), span(0xff), span(), span(0)]) {
+    keys.apply(key, false);
+  }
   assert.equal(keys.count, 4);
-  keys.delete(span(0xff));
-  keys.delete(span(7));
+  for (const key of [span(0xff), span(0xff), span(7)]) keys.apply(key, true);
   assert.equal(keys.count, 3);
+  keys.apply(span(0xff), false);
+  assert.equal(keys.count, 4);
 });
