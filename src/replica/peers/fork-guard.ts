@@ -1,6 +1,6 @@
-// Keeps members with different histories from exchanging data (ADR 0035). This file gathers the
-// evidence about each peer, and acts on the verdict of `judgePeer`. Only the methods named
-// `record…`, `start`, `tick` and `close` change what the guard knows or does.
+// Keeps members with different histories from exchanging data (docs/design/split-brain.md). This
+// file gathers the evidence about each peer, and acts on the verdict of `judgePeer`. Only the
+// methods named `record…`, `start`, `tick` and `close` change what the guard knows or does.
 //
 // etcd serves reads under CORRUPT. A side that may lack acknowledged writes must not, so it raises
 // the alarm for the cluster's id too. That reaches all its members, and outlasts their restarts.

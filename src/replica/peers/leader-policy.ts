@@ -1,5 +1,5 @@
 // Decides when a leader hands over by itself: for its health, its reach, or `--leader-priority`.
-// ADRs 0072, 0082 and 0094 have the reasons.
+// See docs/design/failover.md.
 
 import { IdMap } from "../../base/id-map.ts";
 import type { Availability } from "../../consensus/group/availability.ts";

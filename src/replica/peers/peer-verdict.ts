@@ -1,6 +1,6 @@
 // Decides what a peer means for this member: whether they may exchange data, and whether this
 // member may continue to serve. `ForkGuard` gathers the evidence, and acts on the verdict
-// (ADR 0108).
+// (docs/design/split-brain.md).
 
 /**
  * How the evidence has arrived.

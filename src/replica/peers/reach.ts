@@ -1,4 +1,5 @@
-// Finds a voter that reaches more voters than this leader does (ADR 0094). A search asks:
+// Finds a voter that reaches more voters than this leader does
+// (docs/design/failover.md#broken-links). A search asks:
 //
 //   1. Which suspects are lost? A silent one is. Any other is lost if a round trip to it fails.
 //   2. Which voters reach a lost one, and all the others?

@@ -1,5 +1,6 @@
 // Looks for a competing quorum: another cluster that serves in place of this one, after this member
-// was forced or restored (ADR 0108). It only gathers evidence; `judgePeer` decides what follows.
+// was forced or restored (docs/design/split-brain.md). It only gathers evidence; `judgePeer`
+// decides what follows.
 //
 // Members that `--force-new-cluster` has removed usually dial the forced member, hear that they
 // were removed, and stop. A cluster competes if it does not stop in this way:
