@@ -15,6 +15,8 @@ import { type Step, stepsOfSection } from "./page.ts";
 const REPLACES_DATA = /(snapshot|backup|--rm) restore|force-new-cluster|set_aside|\bmv |\brm -r/;
 const RUNBOOK = "docs/guides/runbook.md";
 const BACKUP_GUIDE = "docs/guides/backup-restore.md";
+const PROGRAMS = path.join(import.meta.dirname, "recipe-programs.sh");
+const skip = process.platform !== "linux" && "needs Bash, flock and GNU mv";
 
 interface Recipe {
   /** The data directories that exist before the recipe, unless the disks are lost. */
@@ -99,9 +101,8 @@ function paste(script: string, recipe: Recipe, accident: Accident) {
       writeFileSync(path.join(cwd, dir, "member/data"), `old ${dir}\n`);
     }
     for (const file of ["steps", "started"]) writeFileSync(path.join(cwd, file), "");
-    const programs = path.join(import.meta.dirname, "recipe-programs.sh");
     const env = { ...process.env, FAIL_AT: String(accident.failAt), FAILURE: accident.failure };
-    spawnSync("bash", ["-c", `source '${programs}'\n${script}\nwait`], { cwd, env });
+    spawnSync("bash", ["-c", `source '${PROGRAMS}'\n${script}\nwait`], { cwd, env });
 
     const steps = linesOf("steps");
     const started = linesOf("started");
@@ -125,7 +126,6 @@ function paste(script: string, recipe: Recipe, accident: Accident) {
 }
 
 for (const [section, recipe] of Object.entries(RECIPES)) {
-  const skip = process.platform !== "linux" && "needs Bash and GNU mv";
   test(`${section} stops at a step that fails`, { skip }, async () => {
     const script = scriptOf(section, recipe);
     for (const disks of ["intact", "lost"] as const) {
@@ -144,6 +144,25 @@ for (const [section, recipe] of Object.entries(RECIPES)) {
     }
   });
 }
+
+test("no recipe of the runbook's shell moves the data of a running member", { skip }, async () => {
+  for (const [section, recipe] of Object.entries(RECIPES)) {
+    const script = scriptOf(section, recipe);
+    if (!script.includes("set_aside") || recipe.old.length === 0) continue;
+    await withTempDir(async (cwd) => {
+      // A member that `stop` has missed still holds the lock on its database.
+      const locks = MEMBERS.map((dir, at) => {
+        mkdirSync(path.join(cwd, dir, "member/snap"), { recursive: true });
+        return `exec ${7 + at}> ${dir}/member/snap/db; flock ${7 + at}`;
+      });
+      const commands = [`source '${PROGRAMS}'`, ...locks, script, "wait"].join("\n");
+      spawnSync("bash", ["-c", commands], { cwd, env: { ...process.env, FAIL_AT: "0" } });
+      for (const dir of MEMBERS) {
+        assert.ok(existsSync(path.join(cwd, dir, "member/snap/db")), `${section} has moved ${dir}`);
+      }
+    });
+  }
+});
 
 test("every section whose commands replace data is listed", () => {
   const pages = globSync(["README.md", "docs/{guides,reference,tutorial}/*.md"], { cwd: ROOT });
