@@ -55,7 +55,7 @@ export const SETTINGS_FLAGS: readonly FlagSpec[] = [
     "0s",
     "compacts the whole cluster to this much history, or less if space is short; 0: never",
   ),
-  flag("four-letter-words", "strings", "ruok,srvr,mntr,conf,isro", "commands to allow, or *"),
+  flag("four-letter-words", "strings", "ruok,srvr,mntr,conf,isro", "words to answer, or *"),
   flag("report-standalone", "bool", "false", "never report leader or follower, as behind a proxy"),
   flag("users-file", "string", "", "file with lines of name:password; turns SASL DIGEST-MD5 on"),
   flag("super-user", "string", "", "passes all ACLs: digest:NAME:HASH, sasl:NAME or x509:SUBJECT"),

@@ -25,15 +25,15 @@ function startWith(type: ConfChangeType, nodeId: bigint, term: number, isNewcome
 }
 
 test("a newcomer tells its own forced changes from those that its leader sent", () => {
-  assert.throws(() => startWith(ConfChangeType.removeNode, OTHER, 2), /cut off/);
-  assert.throws(() => startWith(ConfChangeType.addNode, OWN, 2), /cut off/);
+  assert.throws(() => startWith(ConfChangeType.removeNode, OTHER, 2), /was interrupted/);
+  assert.throws(() => startWith(ConfChangeType.addNode, OWN, 2), /was interrupted/);
   startWith(ConfChangeType.removeNode, FORMER, 2);
   startWith(ConfChangeType.addNode, OTHER, 2);
   startWith(ConfChangeType.addNode, OWN, 1);
 });
 
 test("a learner whose forced start wrote no more than its promotion is refused, too", () => {
-  assert.throws(() => startWith(ConfChangeType.addNode, OWN, 2, false), /cut off/);
+  assert.throws(() => startWith(ConfChangeType.addNode, OWN, 2, false), /was interrupted/);
   startWith(ConfChangeType.addNode, OWN, 1, false);
 });
 
