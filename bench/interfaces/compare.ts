@@ -21,9 +21,9 @@ const SCALE_MIN = 0.02;
 const ABOUT = `Each row runs on a small input and on one ten times larger, with new processes
 and the packaged programs, and checks its result. CPU time is the sum over the servers, proxies and
 commands that do the job, without the load generator. A ratio is Skein ÷ peer, so below 1 is better.
-Growth is Skein's CPU time on the large input ÷ that on the small one. Skein's v2, Consul and
-ZooKeeper rows count two processes, and one member stores the data. Values have 256 bytes unless the
-row says otherwise. The bulk rows write transactions of 1 MB.`;
+CPU ms is Skein's time on the large input, and growth is that time ÷ the small input's. Skein's
+v2, Consul and ZooKeeper rows count two processes, and one member stores the data. Values have 256
+bytes unless the row says otherwise. The bulk rows write transactions of 1 MB.`;
 
 async function costOf(row: Row, stage: Stage, size: number): Promise<Cost> {
   await using _stage = stage;

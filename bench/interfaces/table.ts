@@ -22,7 +22,7 @@ export interface Outcome {
 const GROWTH_SLACK = 1.5;
 
 export const HEADINGS = [
-  ...["row", "peer", "large input", "CPU ms, small", "CPU ms, large", "ratio, small"],
+  ...["row", "peer", "large input", "CPU ms", "ratio, small"],
   ...["ratio, large", "elapsed ÷ peer", "growth", "verdict"],
 ];
 
@@ -52,7 +52,7 @@ export function cellsOf(outcome: Outcome): string[] {
     outcome.name,
     outcome.peerName,
     `${outcome.sizes[1].toLocaleString("en-US")} ${outcome.unit}`,
-    ...[skein[0], skein[1]].map((cost) => significant(cost?.cpuMs ?? NaN)),
+    significant(skein[1]?.cpuMs ?? NaN),
     ...ratios.map((each) => significant(each, 2)),
     verdicts.filter((each) => each !== false).join(", "),
   ];
