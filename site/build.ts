@@ -24,11 +24,14 @@ async function buildApiReference(): Promise<void> {
   const manifest = readFileSync(path.join(ROOT, "package.json"), "utf8");
   const { name, exports } = JSON.parse(manifest) as {
     name: string;
-    exports: Record<string, { types: string }>;
+    exports: Record<string, string | { "skein-source": string }>;
   };
+  const sources = Object.entries(exports).flatMap(([subpath, target]) =>
+    typeof target === "string" ? [] : [{ subpath, file: path.join(ROOT, target["skein-source"]) }],
+  );
   const typedoc = await Application.bootstrap({
     name: "Skein's API for Node",
-    entryPoints: Object.values(exports).map(({ types }) => path.join(ROOT, types)),
+    entryPoints: sources.map(({ file }) => file),
     tsconfig: path.join(SITE, "tsconfig.api.json"),
     navigationLinks: { Documentation: base },
     readme: "none",
@@ -41,7 +44,7 @@ async function buildApiReference(): Promise<void> {
     sortEntryPoints: false,
   });
   const entryPoints = typedoc.getEntryPoints()!;
-  for (const [at, subpath] of Object.keys(exports).entries()) {
+  for (const [at, { subpath }] of sources.entries()) {
     entryPoints[at].displayName = path.posix.join(name, subpath);
   }
   await typedoc.generateDocs(typedoc.converter.convert(entryPoints), path.join(outDir, "api"));
