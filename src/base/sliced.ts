@@ -25,3 +25,33 @@ export function* inSteps(
     yield;
   }
 }
+
+/**
+ * Lets sliced work recurse to any depth, by keeping the nested calls off the call stack. All levels
+ * of one piece of work share an instance. An exception skips the levels in between.
+ */
+export class Recursion {
+  readonly #calls: Sliced<unknown>[] = [];
+  #result: unknown;
+
+  /** `yield* recursion.call(work)` has the effect of `yield* work`. */
+  *call<T>(work: Sliced<T>): Sliced<T> {
+    const calls = this.#calls;
+    // The outermost call runs all others, and resumes each caller when its callee has returned.
+    if (calls.push(work) > 1) yield;
+    else yield* this.#runAll();
+    return this.#result as T;
+  }
+
+  *#runAll(): Sliced<void> {
+    const calls = this.#calls;
+    while (calls.length > 0) {
+      const step = calls.at(-1)!.next();
+      if (step.done !== true) yield;
+      else {
+        calls.pop();
+        this.#result = step.value;
+      }
+    }
+  }
+}

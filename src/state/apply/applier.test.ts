@@ -113,6 +113,12 @@ function entry(index: number, request: InternalRaftRequest["request"]): Entry {
 const put = (index: number, key: string): Entry =>
   entry(index, { case: "put", value: { ...createPutRequest(), key: utf8(key) } });
 
+function field(tag: number, body: Uint8Array): Buffer {
+  const length = Buffer.alloc(varintSize(body.length));
+  writeVarint(body.length, length, 0);
+  return Buffer.concat([Buffer.of(tag), length, body]);
+}
+
 function applyAll({ applier }: Machine, entries: readonly Entry[]): void {
   for (let at = 0; at < entries.length;) at += applier.apply(entries, at);
 }
@@ -140,11 +146,6 @@ test("a logged name that is not UTF-8 stops no member, and is nobody's name", ()
 });
 
 test("a logged put takes effect with any unknown field that etcd 3.5 accepts", () => {
-  const field = (tag: number, body: Buffer): Buffer => {
-    const length = Buffer.alloc(varintSize(body.length));
-    writeVarint(body.length, length, 0);
-    return Buffer.concat([Buffer.of(tag), length, body]);
-  };
   const oddFields = {
     "a number above 2^29": "a88080801005",
     "a varint above 2^64": `9806${"ff".repeat(9)}7f`,
@@ -383,6 +384,38 @@ test("a transaction of very many operations is decoded, planned and applied in s
   for (let done = 0; done < 2;) done += applier.apply(refused, done);
   assert.equal(said.at(-1), "failed 4: noSpace");
 });
+
+/** An etcd member's entry: `levels` nested transactions around a put of `key`, as `username`. */
+function deepPut(index: number, levels: number, key: string, username = ""): Entry {
+  let txn = field(0x12, field(0x12, field(0x0a, utf8(key))));
+  for (let level = 1; level < levels; level += 1) txn = field(0x12, field(0x22, txn));
+  const header = { ...createRequestHeader(), id: BigInt(index), username, authRevision: 99 };
+  const rest = encodeInternalRaftRequestToBytes({ ...createInternalRaftRequest(), header });
+  return { ...put(index, ""), data: Buffer.concat([rest, field(0x32, txn)]) };
+}
+
+// 1,300 levels are still short enough to be decoded at once.
+for (const levels of [1300, 4999]) {
+  test(`${levels} nested transactions are applied, charged and authorized`, () => {
+    const machine = newMachine();
+    const user = { password: "", hashedPassword: "", options: undefined };
+    applyAll(machine, [
+      deepPut(1, levels, "a"),
+      entry(2, { case: "authUserAdd", value: { ...user, name: "ann" } }),
+      entry(3, { case: "authUserAdd", value: { ...user, name: "root" } }),
+      entry(4, { case: "authUserGrantRole", value: { user: "root", role: "root" } }),
+      entry(5, { case: "authEnable", value: {} }),
+      deepPut(6, levels, "b", "ann"),
+      deepPut(7, levels, "c", "root"),
+      entry(8, { case: "alarm", value: { action: 1, memberID: 9n, alarm: 1 } }),
+      deepPut(9, levels, "d", "root"),
+    ]);
+    assert.deepEqual(
+      machine.said.filter((line) => /^(txn|failed)/u.test(line)),
+      ["txn 1 at 2", "failed 6: permissionDenied", "txn 7 at 3", "failed 9: noSpace"],
+    );
+  });
+}
 
 test("v2 entries set the version and a member's name, and v2 keys stop the member", () => {
   const field = (tag: number, text: string): number[] => [tag, text.length, ...utf8(text)];

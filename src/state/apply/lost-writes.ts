@@ -178,11 +178,8 @@ class LaterWrites {
       this.leases.add(request.value.id);
     this.hasRevocation ||= request.case === "leaseRevoke";
     this.hasCompaction ||= request.case === "compaction";
-    const requests: (LogRequest | pb.RequestOp["request"])[] = [request];
-    for (const each of requests) {
-      if (each?.case === "txn" || each?.case === "requestTxn") {
-        for (const op of [...each.value.success, ...each.value.failure]) requests.push(op.request);
-      } else if (each?.case === "put" || each?.case === "requestPut")
+    for (const each of partsOf(request)) {
+      if (each?.case === "put" || each?.case === "requestPut")
         this.#keys.add(byteText(each.value.key));
       else if (each?.case === "deleteRange" || each?.case === "requestDeleteRange") {
         const start = byteText(each.value.key);
@@ -330,15 +327,24 @@ function newestChange(reader: BackendReader, lastMain: number): NewestChange | n
   return { key, value: changes.isTombstone ? null : value };
 }
 
-/** Whether any branch of `request` can make `change`. Null stands for an unknown deletion. */
-function mayHaveMade(
-  request: LogRequest | pb.RequestOp["request"],
-  change: NewestChange | null,
-): boolean {
-  if (request?.case === "txn" || request?.case === "requestTxn") {
-    const { success, failure } = request.value;
-    return [...success, ...failure].some((op) => mayHaveMade(op.request, change));
+type Part = LogRequest | pb.RequestOp["request"];
+
+/** The request, and the operations in all branches of its transactions, at any depth. */
+function partsOf(request: Part): Part[] {
+  const parts = [request];
+  for (const part of parts) {
+    if (part?.case !== "txn" && part?.case !== "requestTxn") continue;
+    for (const op of [...part.value.success, ...part.value.failure]) parts.push(op.request);
   }
+  return parts;
+}
+
+/** Whether any branch of `request` can make `change`. Null stands for an unknown deletion. */
+function mayHaveMade(request: Part, change: NewestChange | null): boolean {
+  return partsOf(request).some((part) => makes(part, change));
+}
+
+function makes(request: Part, change: NewestChange | null): boolean {
   if (change === null || change.value === null) {
     if (request?.case !== "deleteRange" && request?.case !== "requestDeleteRange") {
       return request?.case === "leaseRevoke";

@@ -6,7 +6,7 @@
  * Delete denials are the only exception, and they cannot exist in a mixed cluster.
  */
 import { assert } from "../../base/assert.ts";
-import type { Sliced } from "../../base/sliced.ts";
+import { Recursion, type Sliced } from "../../base/sliced.ts";
 import { type ByteSpan, newSpan } from "../../base/span.ts";
 import type {
   DeleteRangeRequest,
@@ -149,16 +149,18 @@ export class Authorizer {
   }
 
   /** The rule for a transaction, in steps. `txn` is closed before and after. */
-  *checkLongTxn(info: AuthInfo, txn: LongTxn): Sliced<Verdict> {
+  *checkLongTxn(info: AuthInfo, txn: LongTxn, recursion = new Recursion()): Sliced<Verdict> {
     if (!this.#auth.isEnabled) return null;
-    // etcd logs such a caller's transaction, which can be nested too deeply for this recursion.
+    // etcd logs such a caller's transaction. Refusing it costs nothing.
     if (info.username === "") return "userEmpty";
     yield* txn.open();
     let verdict = this.#checkCompares(info, txn);
     for (const op of txn.success.concat(txn.failure)) {
       const inner = op.request?.value;
       verdict ??=
-        inner instanceof LongTxn ? yield* this.checkLongTxn(info, inner) : this.#checkOp(info, op);
+        inner instanceof LongTxn
+          ? yield* recursion.call(this.checkLongTxn(info, inner, recursion))
+          : this.#checkOp(info, op);
       if (txn.counter.isDue()) yield;
     }
     txn.close();

@@ -16,14 +16,20 @@ export function putCost(keyBytes: number, valueBytes: number): number {
 }
 
 /**
- * Maximum nesting depth of transactions, which prevents a stack overflow. It is far above what the
- * default `--max-txn-ops` allows.
+ * Maximum nesting depth of a client's transaction, which prevents a stack overflow. It is far above
+ * what the default `--max-txn-ops` allows. An entry that an etcd member has logged can be deeper.
  */
 export const TXN_NESTING_MAX = 1000;
 
+/**
+ * Bounds the recursion of `txnCost`. A transaction with more levels is a `LongTxn`, whose cost
+ * comes from `prescanTxn`: a level takes six of the `SHORT_TXN_BYTES`, apart from the innermost 32.
+ */
+const COST_LEVELS_MAX = 1400;
+
 /** Estimated bytes that a transaction adds: the costlier branch, including nested transactions. */
 export function txnCost(request: TxnRequest): number {
-  return nestedCost(request, TXN_NESTING_MAX);
+  return nestedCost(request, COST_LEVELS_MAX);
 }
 
 function nestedCost(request: TxnRequest, levels: number): number {

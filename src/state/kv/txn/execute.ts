@@ -1,5 +1,5 @@
 import { retrying } from "../../../platform/disk-reads.ts";
-import { inOneGo, type Sliced } from "../../../base/sliced.ts";
+import { inOneGo, Recursion, type Sliced } from "../../../base/sliced.ts";
 import { ByteWriter } from "../../../base/byte-writer.ts";
 import { ChunkWriter } from "../../../base/chunk-writer.ts";
 import { copyOf, copyOfSpan, newSpan } from "../../../base/span.ts";
@@ -50,6 +50,8 @@ export interface TxnRun {
    * If false, the read of that page throws.
    */
   survivesDamage: boolean;
+  /** Null until a nested transaction runs. */
+  recursion: Recursion | null;
 }
 
 /** The result of a deletion. */
@@ -104,6 +106,7 @@ export class Executor {
       failure: null,
       ops: 0,
       survivesDamage: false,
+      recursion: null,
     };
   }
 
@@ -231,7 +234,10 @@ export class Executor {
   }
 
   *#runOther({ op, nested }: TxnStep, run: TxnRun): Sliced<OpResult> {
-    if (nested !== null) return { op: "txn", result: yield* this.#runPlan(nested, run) };
+    if (nested !== null) {
+      run.recursion ??= new Recursion();
+      return { op: "txn", result: yield* run.recursion.call(this.#runPlan(nested, run)) };
+    }
     const { request } = op;
     if (request?.case === "requestDeleteRange") return yield* this.delete(request.value, run);
     if (request?.case === "requestRange") return yield* this.#range(request.value, run);
@@ -357,10 +363,11 @@ export function readsFirst(request: PutRequest): boolean {
 }
 
 /** True when the metrics count more than one operation for `plan`, its compares aside. */
-export function hasSeveralOperations({ steps }: TxnPlan): boolean {
+export function hasSeveralOperations(plan: TxnPlan): boolean {
+  let { steps } = plan;
+  while (steps.length === 1 && steps[0].nested !== null) steps = steps[0].nested.steps;
   if (steps.length !== 1) return steps.length > 1;
-  const { op, nested } = steps[0];
-  if (nested !== null) return hasSeveralOperations(nested);
-  if (op.request?.case === "requestPut") return readsFirst(op.request.value);
-  return op.request?.case === "requestDeleteRange" && op.request.value.prevKv;
+  const request = steps[0].op?.request;
+  if (request?.case === "requestPut") return readsFirst(request.value);
+  return request?.case === "requestDeleteRange" && request.value.prevKv;
 }

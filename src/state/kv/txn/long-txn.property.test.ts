@@ -139,20 +139,23 @@ test("a transaction is long by its field count, not by its size", () => {
   assert.equal(isLong(field(TxnTag.success, repeated([OpTag.put, 0, OpTag.range, 0], 2500))), true);
 });
 
-test("the prescan rejects deep nesting like the decoder, and charges for supported levels", () => {
+test("the prescan rejects deep nesting like the decoder, and charges at any depth", () => {
   let deep: Uint8Array = field(TxnTag.success, field(OpTag.put, field(0x0a, Uint8Array.of(1))));
   const costs: (number | string)[] = [];
   for (let level = 0; level < 5002; level += 1) {
-    if (level === 998 || level === 999 || level === 1000 || level > 4990) {
-      const at = deep;
-      const whole = tried(() => txnCost(decodeTxnRequest(at, 0, at.length)));
+    const at = deep;
+    if (level > 1300 && !isLongTxn(at, 0, at.length)) {
+      assert.equal(txnCost(decodeTxnRequest(at, 0, at.length)), 257, `${level} levels`);
+    }
+    if (level > 4990) {
+      const whole = tried(() => decodeTxnRequest(at, 0, at.length) && 257);
       const cost = tried(() => inOneGo(prescanTxn(at, 0, at.length)));
       assert.equal(cost, whole);
       costs.push(cost);
     }
     deep = field(TxnTag.success, field(OpTag.txn, deep));
   }
-  assert.deepEqual(costs.slice(0, 3), [257, 257, 0]);
+  assert.equal(costs[0], 257);
   assert.match(String(costs.at(-1)), /recursion depth/);
   assert.deepEqual(decodeTxnRequest(new Uint8Array(0), 0, 0), createTxnRequest());
 });

@@ -1,4 +1,4 @@
-import type { Sliced } from "../../../base/sliced.ts";
+import { Recursion, type Sliced } from "../../../base/sliced.ts";
 import { newSpan } from "../../../base/span.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { newKeyState } from "../../mvcc/types.ts";
@@ -40,6 +40,7 @@ export function* planTxn(
   request: TxnRequest,
   comparer: Pick<Comparer, "holdAllInSteps">,
   revision: number,
+  outer?: Recursion,
 ): Sliced<TxnPlan> {
   const long = request instanceof LongTxn ? request : null;
   if (long !== null) yield* long.open();
@@ -48,7 +49,9 @@ export function* planTxn(
   for (const op of succeeded ? request.success : request.failure) {
     const inner = op.request;
     if (inner?.case === "requestTxn") {
-      steps.push({ op: null, nested: yield* planTxn(inner.value, comparer, revision) });
+      const recursion = outer ?? new Recursion();
+      const nested = yield* recursion.call(planTxn(inner.value, comparer, revision, recursion));
+      steps.push({ op: null, nested });
     } else steps.push({ op, nested: null });
     if (long?.counter.isDue() === true) yield;
   }
@@ -84,10 +87,13 @@ export class PlanChecker {
   *checkInSteps(
     plan: TxnPlan,
     revision = this.#store.currentRevision,
+    recursion = new Recursion(),
   ): Sliced<RequestError | null> {
     for (const { op, nested } of plan.steps) {
       const error =
-        nested !== null ? yield* this.checkInSteps(nested, revision) : this.#checkOp(op, revision);
+        nested !== null
+          ? yield* recursion.call(this.checkInSteps(nested, revision, recursion))
+          : this.#checkOp(op, revision);
       if (error !== null) return error;
       if (this.#counter.isDue()) yield;
     }

@@ -1,6 +1,6 @@
 import type { Sliced } from "../../../base/sliced.ts";
 import { Cursor, enter, leave, readLength, readTag, skipField } from "../../../proto/wire.ts";
-import { putCost, TXN_NESTING_MAX } from "../gate.ts";
+import { putCost } from "../gate.ts";
 import { StepCounter } from "./step-counter.ts";
 import { OpTag, TxnTag } from "./tags.ts";
 
@@ -68,8 +68,6 @@ class Prescan {
   /** Reused stack frames; those up to `#depth` are active. */
   readonly #levels: Level[] = [new Level()];
   #depth = 0;
-  /** Number of active frames that are transactions. */
-  #txns = 1;
 
   constructor(bytes: Uint8Array, start: number, end: number, outerLevels: number) {
     this.#c = new Cursor(bytes, start, end);
@@ -105,7 +103,6 @@ class Prescan {
       return skipField(this.#c, tag);
     }
     if (op.member !== tag) op.selectField(tag);
-    if (tag === OpTag.txn) this.#txns += 1;
     this.#enter(tag === OpTag.txn ? "txn" : "leaf");
   }
 
@@ -139,12 +136,8 @@ class Prescan {
       if (level.isFailure) around.failureCost += level.cost();
       else around.successCost += level.cost();
     } else if (level.kind === "txn") {
-      // Deeper nesting is rejected later. As in `txnCost`, it adds no cost.
-      if (this.#txns <= TXN_NESTING_MAX) {
-        around.successCost += level.successCost;
-        around.failureCost += level.failureCost;
-      }
-      this.#txns -= 1;
+      around.successCost += level.successCost;
+      around.failureCost += level.failureCost;
     }
     return true;
   }
