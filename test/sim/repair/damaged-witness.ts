@@ -65,8 +65,11 @@ function lastSegment({ machine: { disk } }: RepairHost) {
   return { path, usedBytes: contentOf(disk, path).findLastIndex((byte) => byte !== 0) };
 }
 
-/** Lets `mishap` happen to a cluster that has been founded. @throws Violation */
-export function damageWitness(accidents: Accidents, mishap: Mishap, prng: Prng): void {
+/**
+ * Lets `mishap` happen to a cluster that has been founded, and leaves the witness stopped. `right`
+ * has the directories that the others had before their setback.
+ */
+export function strandWitness(accidents: Accidents, mishap: Mishap, prng: Prng) {
   const { cluster, operator } = accidents;
   const { machines } = cluster;
   const witness = cluster.leader()!;
@@ -84,7 +87,7 @@ export function damageWitness(accidents: Accidents, mishap: Mishap, prng: Prng):
   if (mishap.setback === "intact") {
     for (const host of others) host.start();
     for (let round = 0; round < mishap.laterRounds; round += 1) accidents.requireWrites(others);
-    return requireRepair(accidents, witness);
+    return { witness, others, right: null };
   }
   const right = others.map((host, at) => {
     const volume = operator.mount(host, mishap.setback === "rolled back" ? copies[at] : undefined);
@@ -94,6 +97,14 @@ export function damageWitness(accidents: Accidents, mishap: Mishap, prng: Prng):
   const wrongSide = new Accidents(cluster, operator);
   for (const host of others) host.start();
   for (let round = 0; round < mishap.laterRounds; round += 1) wrongSide.requireWrites(others);
+  return { witness, others, right };
+}
+
+/** Lets `mishap` happen, and then requires a standoff or a repair. @throws Violation */
+export function damageWitness(accidents: Accidents, mishap: Mishap, prng: Prng): void {
+  const { cluster, operator } = accidents;
+  const { witness, others, right } = strandWitness(accidents, mishap, prng);
+  if (right === null) return requireRepair(accidents, witness);
   for (const start of ["first", "second"]) requireStandoff(cluster, witness, start);
   cluster.tally.count("damaged witness kept");
   // The operator finds the right directories. The witness then needs no further help.
@@ -141,7 +152,7 @@ export function witnessSimulation(plan: Plan, prng: Prng, world: ClusterWorld) {
     const damages = Object.keys(DAMAGES) as Mishap["damage"][];
     const damage = damages[prng.below(damages.length)]!;
     // A database alone has no digest, and a wiped or restored majority uses its term again.
-    // That fault is open: test/open-faults/lone-database.ts has its cases.
+    // damaged-witness.test.ts checks what is still guaranteed then.
     const isRollback = prng.chance(0.5) || damage === "a deleted log and --rejoin";
     const setback = isRollback ? "rolled back" : SETBACKS[prng.below(SETBACKS.length)]!;
     const rounds = { lostRounds: prng.between(1, 6), laterRounds: prng.between(1, 9) };
