@@ -78,7 +78,9 @@ func compact(c *clientv3.Client, start, end time.Time) {
 // Times how long the watch of a quiet kind takes to reach the current revision, as a consistent
 // read from a watch cache has to.
 func awaitProgress(c *clientv3.Client, end time.Time) {
-	responses := c.Watch(ctx, prefixOf(events), clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	// An API server also asks for periodic notifications. Without them, kine reports no progress.
+	responses := c.Watch(ctx, prefixOf(events), clientv3.WithPrefix(), clientv3.WithCreatedNotify(),
+		clientv3.WithProgressNotify())
 	<-responses
 	for ; time.Now().Before(end); time.Sleep(progressPeriod) {
 		wanted, start := currentRevision(c), time.Now()
