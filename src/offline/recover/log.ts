@@ -69,6 +69,8 @@ export class DamagedLog {
   readonly #segments: readonly Segment[];
   /** True if records may have been lost since the last entry. */
   #followsDamage = false;
+  /** True after the state of a new cluster, whose members may snapshot the bootstrap entries. */
+  #beginsWithBootstrap = false;
   #window: Uint8Array = new Uint8Array(0);
   #windowStart = 0;
   #crc = 0;
@@ -165,12 +167,16 @@ export class DamagedLog {
       } else if (type === RecordType.state) {
         const { term, vote, commit } = decodeState(data);
         this.commitIndex = Math.max(this.commitIndex, commit);
-        this.beginsWithRestore ||= isFramed && term === BOOTSTRAP_TERM && vote !== 0n;
+        if (isFramed && term === BOOTSTRAP_TERM) {
+          if (vote !== 0n) this.beginsWithRestore = true;
+          else if (commit > 0) this.#beginsWithBootstrap = true;
+        }
       } else if (type === RecordType.snapshot && isFramed) {
         const { index, term } = decodeSnapshot(data);
         this.commitIndex = Math.max(this.commitIndex, index);
         this.snapshotIndex = index;
-        this.beginsWithRestore ||= term === BOOTSTRAP_TERM && index > 0;
+        this.beginsWithRestore ||=
+          term === BOOTSTRAP_TERM && index > 0 && !this.#beginsWithBootstrap;
         // A snapshot from the leader replaces the log, which may have ended with lost proposals.
         const isReceived =
           index > (this.runs.at(-1)?.last ?? 0) ||

@@ -9,7 +9,7 @@ import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { lostTreeProblem } from "../../storage/salvage/lost-tree.ts";
 import { UNEXPLAINED_KEYS } from "../../storage/salvage/restored-keys.ts";
 import { writeEntry } from "../../storage/schema/entry.ts";
-import { encodeSnapshot } from "../../storage/wal/codec.ts";
+import { encodeSnapshot, encodeState } from "../../storage/wal/codec.ts";
 import { RecordType } from "../../storage/wal/format.ts";
 import { judgeWithProgress } from "../check.ts";
 import { machineWith, PATH } from "../testing/machine.ts";
@@ -216,6 +216,22 @@ test("later writes of the former cluster in free pages are not taken unasked", a
   assert.equal(open.choice.later.keys, 55);
   const own = await recovered(member, files, { allowsRollback: true, allowsPartial: true });
   assert.equal(own.state, stateText(member.state));
+});
+
+test("a snapshot of the bootstrap entries is not taken for a restore", async () => {
+  const member = fill(new Recording(), 10);
+  const [first, ...rest] = member.entries;
+  const wasRestored = async (vote: bigint): Promise<boolean> => {
+    const wal = segmentOf([
+      { ...first!, term: 1 },
+      [RecordType.state, encodeState({ term: 1, vote, commit: 1 })],
+      [RecordType.snapshot, encodeSnapshot({ index: 1, term: 1, confState: null })],
+      ...rest,
+    ]);
+    return (await recoveredLast(member, { db: member.commit(), wal })).wasRestored;
+  };
+  assert.equal(await wasRestored(0n), false);
+  assert.equal(await wasRestored(7n), true);
 });
 
 test("a sound restored store with writes of its own is recommended before a mix", async () => {

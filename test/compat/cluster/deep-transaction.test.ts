@@ -42,7 +42,7 @@ test("a Skein member applies the deepest transaction that etcd admits", OPTIONS,
   await cluster.end(skein, "SIGTERM");
   const { exitCode, stdout } = await skeinutl()([
     "recover",
-    "--allow-partial",
+
     `--data-dir=${skein.dataDir}`,
     `${skein.dataDir}.db`,
   ]);
