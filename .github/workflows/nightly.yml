@@ -41,6 +41,10 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - if: matrix.suite == 'kubernetes-storage'
         run: npm run oracles -- kubernetes kubernetes-1.38
+      - if: matrix.suite == 'programs --newest-kubernetes'
+        run: npm run oracles -- control-plane
+      - if: matrix.suite == 'juicefs'
+        run: npm run oracles -- juicefs
       - if: matrix.suite == 'old-etcd'
         run: npm run oracles -- etcd-3.5-early
       - name: Install the programs that some suites drive

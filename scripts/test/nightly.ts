@@ -2,6 +2,7 @@
  * Plans the nightly workflow. Prints the runs for its matrix as `suites=JSON`. On standard error,
  * it prints a warning in GitHub's format that names the runs which this machine cannot do.
  */
+import { debianMirrors } from "../../test/hosts/machines/cache.ts";
 import { hasHybridCgroups } from "../../test/hosts/machines/cgroups.ts";
 import { missingWine } from "../../test/platforms/wine-machine.ts";
 import { RUNS } from "./long-runs.ts";
@@ -23,6 +24,7 @@ if (import.meta.main) {
   // The workflow provides for every other need, so a suite that misses one of those must fail.
   const lacking: Need[] = [];
   if (process.getuid?.() !== 0) lacking.push("root");
+  if (debianMirrors().length === 0) lacking.push("Debian");
   if (!hasHybridCgroups()) lacking.push("cgroup v1");
   if (missingWine() !== null) lacking.push("Wine 10");
   const { suites, leftOut } = planNightly(lacking);

@@ -26,7 +26,10 @@ import {
 } from "../../test/compat/oracles/oracles.ts";
 
 /** No test uses debug information, which takes much of the linker's time. */
-const FLAGS = ["-trimpath", "-ldflags=-w"];
+function flagsOf({ variables = {} }: OracleModule): string[] {
+  const settings = Object.entries(variables).map(([name, value]) => ` -X ${name}=${value}`);
+  return ["-trimpath", `-ldflags=-w${settings.join("")}`];
+}
 
 /** Runs the Go tool in the oracle's module and returns its standard output. */
 function go(oracle: OracleModule, args: readonly string[]): string {
@@ -53,7 +56,7 @@ function buildTests(oracle: OracleModule, from: string, dir: string): void {
   const packages = Object.keys(oracle.programs).map((name) =>
     path.posix.join(from, oracle.testsIn ?? "", path.parse(name).name),
   );
-  const flags = ["-c", ...FLAGS, "-vet=off", "-tags=e2e"];
+  const flags = ["-c", ...flagsOf(oracle), "-vet=off", "-tags=e2e"];
   go(oracle, ["test", ...flags, "-o", `${dir}/`, ...packages]);
   const source = go(oracle, ["list", "-m", "-f", "{{.Dir}}", from]);
   if (!existsSync(path.join(source, "fixtures"))) return;
@@ -68,8 +71,8 @@ function build(oracle: OracleModule): void {
   const partial = `${target}.partial-${process.pid}`;
   rmSync(partial, { recursive: true, force: true });
   mkdirSync(partial, { recursive: true });
-  if (oracle.testsOf === undefined) go(oracle, ["build", ...FLAGS, "-o", `${partial}/`, "tool"]);
-  else buildTests(oracle, oracle.testsOf, partial);
+  if (oracle.testsOf !== undefined) buildTests(oracle, oracle.testsOf, partial);
+  else go(oracle, ["build", ...flagsOf(oracle), "-o", `${partial}/`, "tool"]);
   for (const [name, built] of Object.entries(oracle.programs)) {
     if (name !== built) renameSync(path.join(partial, built), path.join(partial, name));
     chmodSync(path.join(partial, name), 0o755);

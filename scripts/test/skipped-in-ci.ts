@@ -65,6 +65,9 @@ export const SKIPPED_RUNS: Readonly<Record<string, string>> = {
 
   clients: "drives the API that `differential` guards with other clients",
   programs: "drives the API that `differential` guards with other programs",
+  "programs --newest-kubernetes": "repeats `programs` with another Kubernetes",
+  juicefs: "drives the API that `differential` guards with another program's tests",
+  patroni: "drives the gateway that `differential` guards with another program's tests",
   "kubernetes-storage": "drives the API that `differential` and `watch` guard as Kubernetes does",
   "consul-differential": "compares only answers with Consul's; `consul-faults` guards the data",
   "consul-go": "drives the API that test/integration/consul guards with another client",

@@ -28,6 +28,7 @@ export type Need =
   | "Chromium"
   | "micromamba"
   | "namespaces"
+  | "Debian"
   | "root"
   | "cgroup v1"
   | "Wine 10";
@@ -586,6 +587,27 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     options: "--only, --etcd, --shards N, --members N",
     needs: ["micromamba"],
     release: { size: "full", lane: "shared", minutes: 10 },
+    variants: {
+      "--newest-kubernetes": {
+        proves: "the same for Kubernetes 1.38, which lists with RangeStream",
+        release: { size: "full", lane: "shared", minutes: 8 },
+      },
+    },
+  },
+  juicefs: {
+    proves: "JuiceFS's own tests of its metadata engine, with etcd as the control",
+    group: "Other projects' tests and clients",
+    module: "test/compat/own-suites/juicefs.ts",
+    needs: ["oracles"],
+    release: { size: "full", lane: "shared", minutes: 4 },
+  },
+  patroni: {
+    proves: "Patroni's own behave suite, with etcd as the control",
+    group: "Other projects' tests and clients",
+    module: "test/compat/own-suites/patroni.ts",
+    options: "--only",
+    needs: ["oracles", "micromamba", "namespaces", "Debian"],
+    release: { size: "full", lane: "shared", minutes: 25 },
   },
   "zookeeper-differential": {
     proves: "random programs and imports, beside ZooKeeper 3.9.6",

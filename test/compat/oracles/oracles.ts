@@ -24,6 +24,8 @@ export type OracleName =
   | "kine"
   | "etcd3.test"
   | "cacher.test"
+  | "meta.test"
+  | keyof typeof CONTROL_PLANE
   | "bbolt"
   | "h2spec"
   | "readers"
@@ -50,6 +52,8 @@ export interface OracleModule {
   readonly isOptional?: true;
   /** Set when the project, or a library of it, needs Go 1.27. See `AS_GO_1_26`. */
   readonly isOfGo127?: true;
+  /** Go variables that the project's own build sets when it links, by their full names. */
+  readonly variables?: Readonly<Record<string, string>>;
 }
 
 /**
@@ -61,6 +65,13 @@ export const AS_GO_1_26 = { GOEXPERIMENT: "nojsonv2" } as const;
 /** Skein's own test programs around etcd's raft library. */
 const RAFT_PROGRAMS = { "raft-golden": "raft-golden", "raft-bench": "raft-bench" } as const;
 const ETCD_PROGRAMS = { etcd: "server", etcdctl: "etcdctl", etcdutl: "etcdutl" } as const;
+const CONTROL_PLANE = {
+  "kube-apiserver": "kube-apiserver",
+  "kube-controller-manager": "kube-controller-manager",
+  "kube-scheduler": "kube-scheduler",
+  kubeadm: "kubeadm",
+  kubectl: "kubectl",
+} as const;
 
 /** All modules, in the order in which they are built: what most tests need comes first. */
 export const ORACLE_MODULES: readonly OracleModule[] = [
@@ -138,6 +149,30 @@ export const ORACLE_MODULES: readonly OracleModule[] = [
     programs: { "etcd3.test": "etcd3.test", "cacher.test": "cacher.test" },
     testsOf: "k8s.io/apiserver",
     testsIn: "pkg/storage",
+    isOptional: true,
+  },
+  {
+    // conda-forge's newest Kubernetes predates RangeStream.
+    module: "control-plane",
+    cacheName: "control-plane-1.38.0",
+    version: "1.38",
+    isOfGo127: true,
+    programs: CONTROL_PLANE,
+    variables: {
+      "k8s.io/component-base/version.gitVersion": "v1.38.0",
+      "k8s.io/component-base/version.gitMajor": "1",
+      "k8s.io/component-base/version.gitMinor": "38",
+    },
+    isOptional: true,
+  },
+  {
+    module: "juicefs",
+    cacheName: "juicefs-1.4.2",
+    version: "1.4",
+    isOfGo127: true,
+    programs: { "meta.test": "meta.test" },
+    testsOf: "github.com/juicedata/juicefs",
+    testsIn: "pkg",
     isOptional: true,
   },
 ];

@@ -25,7 +25,9 @@ export const PACKAGES = {
   python: {
     conda: ["python=3.15", "pip", "postgresql=18.6"],
     pip: [
-      "patroni[etcd3,consul]==4.1.6",
+      "patroni[etcd3,consul]==5.0.0",
+      "behave==1.3.3",
+      "coverage==7.19.0",
       "psycopg2-binary==2.9.13",
       "tooz==9.2.0",
       "etcd3gw==2.8.0",

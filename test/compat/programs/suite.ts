@@ -2,11 +2,14 @@
  * Runs unmodified third-party programs on a cluster. See
  * docs/design/testing.md#third-party-programs.
  */
+import assert from "node:assert/strict";
 import { rmSync } from "node:fs";
+import path from "node:path";
 import { parseArgs } from "node:util";
 import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { HELM } from "../../deploy/rendering.ts";
 import { SHAPE_OPTIONS } from "../cluster/cluster-shape.ts";
+import { missingOracle, oraclePath } from "../oracles/oracles.ts";
 import { coredns } from "./coredns.ts";
 import { events } from "./events.ts";
 import { flood } from "./flood.ts";
@@ -33,24 +36,32 @@ const SCENARIOS = [
   { scenario: rollout, packages: { conda: [...PACKAGES.kubernetes.conda, ...HELM.conda] } },
 ];
 
+/** The folder of the control plane that `npm run oracles` builds from Kubernetes' sources. */
+function newestKubernetes(): string {
+  return path.dirname(oraclePath("kubeadm") ?? assert.fail(missingOracle("kubeadm")));
+}
+
 /**
  * `--only REGEX` selects scenarios by name. `--etcd` runs them on etcd 3.7 as a control, and
  * `--shards N` on a sharded cluster. `--members N` gives the size of the cluster; the default is 3.
+ * `--newest-kubernetes` runs only the scenarios of Kubernetes, with that control plane.
  */
 export async function run({ args }: LongOptions): Promise<LongResult> {
   const options = {
     only: { type: "string", default: "" },
     etcd: { type: "boolean" },
+    "newest-kubernetes": { type: "boolean" },
     ...SHAPE_OPTIONS,
   } as const;
-  const { only, etcd, shards, members } = parseArgs({ args: [...args], options }).values;
+  const { values } = parseArgs({ args: [...args], options });
+  const { only, etcd, shards, members, "newest-kubernetes": isNewest = false } = values;
   const shape = { members: Number(members ?? 3), shards: Number(shards ?? 0) };
   // A sharded cluster has no prefix quota. The cluster of `events` is etcd, which has no shards.
   // `restore` makes ordinary directories.
   const unsharded = [flood, events, restore];
   const possible = SCENARIOS.filter(
     ({ scenario }) => shape.shards === 0 || !unsharded.includes(scenario),
-  );
+  ).filter(({ packages }) => !isNewest || packages.conda[0]!.startsWith("kubernetes"));
   const selected = possible.filter(({ scenario }) => new RegExp(only).test(scenario.name));
   if (selected.length === 0) {
     throw new Error(
@@ -60,7 +71,8 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
   let failed = 0;
   for (const { scenario, packages } of selected) {
     const maker = etcd === true || scenario === events ? "etcd" : "skein";
-    const harness = new Harness(maker, install(packages), shape);
+    const bin = isNewest ? `${newestKubernetes()}:${install(packages)}` : install(packages);
+    const harness = new Harness(maker, bin, shape);
     try {
       await scenario(harness);
       await harness.verifyCluster();

@@ -66,7 +66,7 @@ export function requirePackages(packageOf: Readonly<Record<string, string>>): vo
 }
 
 /** Debian 12's containerd and Docker are too old for our Kubernetes and Compose. */
-const DEBIAN_RELEASE = "trixie";
+export const DEBIAN_RELEASE = "trixie";
 const MACHINE_PACKAGES = [
   "systemd systemd-sysv dbus kmod iproute2 iptables conntrack procps curl jq openssl libatomic1",
   "containerd runc containernetworking-plugins docker.io docker-cli docker-compose docker-buildx",
@@ -74,7 +74,7 @@ const MACHINE_PACKAGES = [
 ].flatMap((line) => line.split(" "));
 
 /** The mirror that this machine's apt uses, if its sources are in Debian's usual file. */
-function debianMirrors(): string[] {
+export function debianMirrors(): string[] {
   const sources = "/etc/apt/sources.list.d/debian.sources";
   if (!existsSync(sources)) return [];
   const mirror = /^URIs: *(\S+)/m.exec(readFileSync(sources, "utf8"))?.[1];
