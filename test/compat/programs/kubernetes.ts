@@ -88,6 +88,15 @@ export async function kubernetes(harness: Harness): Promise<void> {
   await untilScheduled(0);
   await harness.until("all watch events", () => events("ADDED") === 20 && events("DELETED") === 20);
   await harness.until("the API server's health checks", () => kubectl("get --raw /readyz"));
+  await assertStreamsLists(harness);
+}
+
+/** From 1.37 on, an API server lists with RangeStream. If that is missing, it silently pages. */
+async function assertStreamsLists(harness: Harness): Promise<void> {
+  const version = await harness.run("kubeadm", "version", "-o", "short");
+  if (Number(version.split(".")[1]) < 37) return;
+  const metrics = `kubectl ${KUBECONFIG} get --raw /metrics | grep ^etcd_requests_total`;
+  assert.match(await harness.run("sh", "-c", metrics), /operation="listStream"/u);
 }
 
 /** Starts the members, and an API server that stores its data in them. Returns their URLs. */

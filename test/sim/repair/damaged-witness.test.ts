@@ -36,8 +36,8 @@ for (const damage of Object.keys(DAMAGES) as Mishap["damage"][]) {
   });
 }
 
-// Without its log and `member/history`, a member knows only the term and index of its database. Such
-// a majority uses that term again, so the member cannot see the fork (docs/limitations.md).
+// Without its log and `member/history`, a member knows only the term and index of its database.
+// Such a majority uses that term again, so the member cannot see the fork (docs/limitations.md).
 for (const setback of ["wiped", "restored"] as const) {
   test(`a member that rejoins a ${setback} majority with only its database sets that aside`, () => {
     const accidents = found(10);
