@@ -20,6 +20,8 @@ import (
 const (
 	writers, putsPerSecond = 10, 1000
 	valueBytes             = 8000
+	// Without a limit, the puts that queue during one stall can exhaust the memory of both sides.
+	inFlightMax = 128
 	// An API server asks for progress this often while a consistent read waits.
 	progressPeriod = 100 * time.Millisecond
 )
@@ -41,19 +43,15 @@ func write(start time.Time) {
 	for n := range clients {
 		clients[n] = dial(members()...)
 	}
-	var group sync.WaitGroup
-	for n := range int(*seconds * putsPerSecond) {
+	parallel(int(*seconds*putsPerSecond), inFlightMax, func(n int) {
 		due := start.Add(time.Duration(n) * time.Second / putsPerSecond)
 		time.Sleep(time.Until(due))
-		group.Go(func() {
-			value := string(filler[rand.Intn(len(filler)-valueBytes):][:valueBytes])
-			retry(func() (*clientv3.PutResponse, error) {
-				return clients[n%writers].Put(ctx, keyOf(pods, n%*podCount), value)
-			})
-			puts.add(due)
+		value := string(filler[rand.Intn(len(filler)-valueBytes):][:valueBytes])
+		retry(func() (*clientv3.PutResponse, error) {
+			return clients[n%writers].Put(ctx, keyOf(pods, n%*podCount), value)
 		})
-	}
-	group.Wait()
+		puts.add(due)
+	})
 }
 
 // Each compaction keeps the history since the one before.
@@ -86,7 +84,9 @@ func awaitProgress(c *clientv3.Client, end time.Time) {
 		wanted, start := currentRevision(c), time.Now()
 		for reached := int64(0); reached < wanted; {
 			if time.Since(start) > time.Minute {
-				log.Fatalf("the watch has not reached revision %d in a minute", wanted)
+				log.Printf("the watch has not reached revision %d in a minute", wanted)
+				failures.Add(1)
+				break
 			}
 			retry(func() (any, error) { return nil, c.RequestProgress(ctx) })
 			for again := time.After(progressPeriod); again != nil && reached < wanted; {

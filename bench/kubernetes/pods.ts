@@ -36,8 +36,8 @@ function about({ pods, seconds, compaction }: Size): string {
   return `This is the load of \`clusterloader2/testing/etcd\` in kubernetes/perf-tests, from our own
 generator with etcd's Go client. One member without TLS holds ${pods} pods. Ten clients overwrite
 them with 1,000 puts a second in all, and a physical compaction runs every ${compaction} s. Our run
-lasts ${seconds} s instead of 900, and a pod is 8 KB of random bytes. Latency counts from the time
-at which a put was due. We add a watch of a quiet prefix, and time how long it takes to report the
+lasts ${seconds} s instead of 900, and a pod is 8 KB of random bytes. At most 128 puts are in flight, and
+latency counts from the time at which a put was due. We add a watch of a quiet prefix, and time how long it takes to report the
 current revision, which Kubernetes' consistent reads wait for. Memory is the mean RSS. kine uses
 SQLite with its default settings, which do not sync each write.`;
 }
@@ -69,7 +69,7 @@ export async function runPods(argv: readonly string[]): Promise<number> {
     args: argv.slice(1),
     options: {
       pods: { type: "string", default: "150000" },
-      seconds: { type: "string", default: "300" },
+      seconds: { type: "string", default: "200" },
       compaction: { type: "string", default: "90" },
       servers: { type: "string", default: "skein,etcd,kine" },
       dir: { type: "string", default: chooseDir() },
