@@ -36,11 +36,12 @@ function about({ pods, seconds, compaction }: Size): string {
   return `This is the load of \`clusterloader2/testing/etcd\` in kubernetes/perf-tests, from our own
 generator with etcd's Go client. One member without TLS holds ${pods} pods. Ten clients overwrite
 them with 1,000 puts a second in all, and a physical compaction runs every ${compaction} s. Our run
-lasts ${seconds} s instead of 900, and a pod is 8 KB of random bytes. At most 128 puts are in flight, and
-latency counts from the time at which a put was due. We add a watch of a quiet prefix, and time how long it takes to report the
-current revision, which Kubernetes' consistent reads wait for. Memory is the mean RSS. kine uses
-SQLite with its default settings, which do not sync each write. A server that cannot keep up
-still gets every put, so its latencies then depend on the length of the run.`;
+lasts ${seconds} s instead of 900, and a pod is 8 KB of random bytes. At most 128 puts are in
+flight, and latency counts from the time at which a put was due. We add a watch of a quiet
+prefix, and time how long it takes to report the current revision, which Kubernetes' consistent
+reads wait for. Memory is the mean RSS. kine uses SQLite with its default settings, which do not
+sync each write. A server that cannot keep up still gets every put, so its latencies then depend
+on the length of the run.`;
 }
 
 /** Starts kine on SQLite. Both of its ports would otherwise listen on all interfaces. */
