@@ -28,7 +28,7 @@ const STEPS = {
 const RESTORE = "sed -n '/snapshot restore/,/^$/p' report.txt | sh -e";
 
 /** A node has no systemd. node-setup.sh starts the kubelet, unless this function has stopped it. */
-const SYSTEMCTL = `systemctl() {
+export const SYSTEMCTL = `systemctl() {
   case "$*" in
     "stop kubelet") touch /run/kubelet.stopped; pid=$(cat /run/kubelet.pid); kill $pid
       tail --pid=$pid -f /dev/null ;;

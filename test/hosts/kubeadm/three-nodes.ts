@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { KUBEADM_ETCD_IMAGE } from "../machines/kubeadm-cluster.ts";
 import { FIRST_IMAGE, NEXT_IMAGE, type Steps } from "./control-plane.ts";
+import { SYSTEMCTL } from "./rescue.ts";
 
 export const THREE_NODES: Steps = {
   async init(plane) {
@@ -53,6 +54,9 @@ export const THREE_NODES: Steps = {
 
   async "reset removes a member"(plane) {
     const node = plane.cluster.nodes.at(-1)!;
+    // kubeadm does this through systemd. Otherwise, the kubelet can restart the pod on the emptied
+    // directory, where its flags create a new cluster.
+    await node.run(`${SYSTEMCTL}\nsystemctl stop kubelet`);
     await plane.follow(node, "add-or-remove-a-node/2");
     plane.members.delete(node);
     assert.equal(await node.run("ls -A /var/lib/etcd"), "");
