@@ -47,8 +47,12 @@ export async function singleMemberScenarios(lan: Lan, guide: Guide): Promise<voi
 
   await scenario("the backup starts while the member is stopped, and waits for it", async () => {
     await stopCleanly(box, "skein");
-    await box.run(guide.commands("back-up-and-restore/1"));
-    await box.run("systemctl start skein");
+    const startMember = async (): Promise<void> => {
+      await box.until("journalctl --unit skein-backup | grep -q 'the member is down'", PATIENCE_MS);
+      assert.equal(await propertyOf(box, "skein-backup", "ActiveState"), "activating");
+      await box.run("systemctl start skein");
+    };
+    await Promise.all([box.run(guide.commands("back-up-and-restore/1")), startMember()]);
     await backedUp(box, await keys.put("key", "second"));
     await assertConfined(box, "skein-backup");
   });
