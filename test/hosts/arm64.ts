@@ -1,6 +1,6 @@
 /** The package on arm64, under QEMU's emulation of user space. etcd then reads its files. */
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, rmSync } from "node:fs";
 import path from "node:path";
 import type { LongOptions, LongResult } from "../../scripts/test/long.ts";
 import { oraclePath } from "../compat/oracles/oracles.ts";
@@ -75,17 +75,15 @@ export async function onLan(lan: Lan): Promise<void> {
   const load = new Load({ writers: 4, pauseMs: 0, valueBytes: () => 3000 });
   const member = new Program(emulated("skein", dataDir), env, lan.folder);
 
-  await lan.scenario(
-    "the member serves, and locks its files with the library for arm64",
-    async () => {
-      load.start(CONNECTION);
-      await load.progress(500);
-      await load.stop();
-      await load.verify(CONNECTION);
-      const mapped = readFileSync(`/proc/${member.child.pid}/maps`, "utf8");
-      assert.ok(mapped.includes("linux-arm64/fs-native-extensions.node"), "the library is loaded");
-    },
-  );
+  await lan.scenario("the member serves, and takes both of etcd's file locks", async () => {
+    load.start(CONNECTION);
+    await load.progress(500);
+    await load.stop();
+    await load.verify(CONNECTION);
+    const locks = execute(["grep", "--recursive", "^lock:", `/proc/${member.child.pid}/fdinfo`]);
+    assert.match(locks, /FLOCK +ADVISORY +WRITE/u, "the database");
+    assert.match(locks, /OFDLCK +ADVISORY +WRITE/u, "the WAL");
+  });
   // The member loads this library only at a rate of writes that the emulator may not reach.
   await lan.scenario("the checksum library gives the check value of CRC-32C", () => {
     const script = 'require("@node-rs/crc32").crc32c("123456789").toString(16)';
