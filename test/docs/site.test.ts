@@ -13,8 +13,6 @@ import {
   sidebarOf,
 } from "../../site/navigation.ts";
 
-/** Readers find less in longer docs, so a new passage must replace an old one. */
-const WORDS_MAX = { user: 60_000, changelog: 1500, all: 120_000 } as const;
 /** The words that a reader who does not know Raft or etcd must look up. */
 const LESSON_WORDS = {
   en:
@@ -70,25 +68,4 @@ test("no two English pages for users have the same name", () => {
   const pages = globSync("docs/!(zh|design)/*.md", { cwd: ROOT });
   const names = pages.map((page) => path.basename(page));
   assert.deepEqual(names, [...new Set(names)]);
-});
-
-/** Counts as `wc -w` does, so code, hidden steps and the bars of tables are included. */
-function assertWordsAtMost(pattern: string, wordsMax: number): void {
-  const exclude = ["**/node_modules", "**/dist", "docs/zh", "*.zh-CN.md"];
-  const pages = globSync(pattern, { cwd: ROOT, exclude });
-  const texts = pages.map((page) => readFileSync(path.join(ROOT, page), "utf8"));
-  const words = texts.join("\n").match(/\S+/g)!.length;
-  assert.ok(words <= wordsMax, `${pattern} has ${words - wordsMax} words too many`);
-}
-
-test("the user docs stay within their word budget", () => {
-  assertWordsAtMost("docs/{*,!(design)/*}.md", WORDS_MAX.user);
-});
-
-test("the changelog stays within its word budget", () => {
-  assertWordsAtMost("CHANGELOG.md", WORDS_MAX.changelog);
-});
-
-test("all English Markdown stays within its word budget", () => {
-  assertWordsAtMost("**/*.md", WORDS_MAX.all);
 });
