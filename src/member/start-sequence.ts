@@ -13,11 +13,7 @@ import { hasMoreRevisionsThanEntries } from "../storage/salvage/log-point.ts";
 import { forgetNewCluster, noteNewCluster, readFormerTerm } from "../replica/peers/lone-member.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
-import {
-  checkRestoredAlone,
-  checkRestoredStart,
-  refuseLoneRestore,
-} from "./bootstrap/first-start.ts";
+import { findOldCluster } from "./bootstrap/restored-start.ts";
 import { checkForce } from "./bootstrap/force-check.ts";
 import { joinCluster, UnreachedError } from "./bootstrap/join.ts";
 import { checkPeerReleases, peersToCheck } from "./bootstrap/old-peers.ts";
@@ -338,13 +334,7 @@ export class StartSequence {
   *#checkRestored(restored: Joining): Steps<void> {
     const { platform, config, peerPort } = this.#options;
     const isAlone = restored.members.length === 1;
-    if (isAlone) refuseLoneRestore(restored.members[0]!, config);
-    // The old cluster knows this member by another id if it has ever replaced it.
-    const callers = isAlone ? yield* listenForMembers(this.#routine, peerPort, 0, restored) : [];
-    const refusal = yield* this.#routine.request<StartError | null>((scoped, done) => {
-      if (isAlone) checkRestoredAlone(scoped, restored, callers, done);
-      else checkRestoredStart(scoped, restored, done);
-    });
+    const refusal = yield* findOldCluster({ config, routine: this.#routine, peerPort }, restored);
     if (refusal !== null) throw refusal;
     if (!isAlone) noteFormerMembers(platform.disk, config.dataDir, restored);
     noteNewCluster(platform.disk, config, BOOTSTRAP_TERM);

@@ -8,12 +8,8 @@ import { SeededRandom } from "../../sim/world/random.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
 import type { CallingMember } from "./callers.ts";
-import {
-  checkFirstJoin,
-  checkFirstStart,
-  checkRestoredAlone,
-  checkRestoredStart,
-} from "./first-start.ts";
+import { checkFirstJoin, checkFirstStart } from "./first-start.ts";
+import { checkRestoredAlone, checkRestoredStart } from "./restored-start.ts";
 
 const idOf = (n: number): bigint => memberId(nodeCrypto, member(n).peerUrls, "etcd-cluster");
 const ran = (n: number, id = idOf(n)) => member(n, { id });

@@ -1,25 +1,16 @@
 // A member whose files say that it has never run asks its peers whether that is true. If it has
 // run, it has forgotten votes and acknowledgements on which the peers rely.
 
-import { comparableUrl } from "../../base/address.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { InitialMember, MemberConfig } from "../../replica/config.ts";
-import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.ts";
 import { replacesVoter } from "../../replica/repair/replacement-id.ts";
-import {
-  MissingDataError,
-  majorityRecovery,
-  OLDER_DATA_REMEDY,
-  StartError,
-} from "../../replica/start-error.ts";
+import { MissingDataError, majorityRecovery, type StartError } from "../../replica/start-error.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import type { Joining } from "../../replica/bootstrap/joining.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import { readCluster, type ReportedCluster } from "../../replica/bootstrap/member-list.ts";
-import { DEFAULT_URL } from "../moved-urls.ts";
-import type { CallingMember } from "./callers.ts";
 
 /** etcd's timeout. It is short because etcd members that bootstrap together do not respond yet. */
 const RESPONSE_TIMEOUT_MS = 1000;
@@ -111,72 +102,16 @@ export function checkFirstJoin(platform: PeerPlatform, joining: Joining, done: D
   askAll(platform, others, remembers, (isKnown) => done(isKnown ? alreadyBootstrapped(id) : null));
 }
 
-/** For the first start after a restore. `done` gets null unless the old cluster still runs. */
-export function checkRestoredStart(platform: PeerPlatform, restored: Joining, done: Done): void {
-  const others = restored.members.filter(({ id }) => id !== restored.memberId);
-  const remembers = (cluster: ReportedCluster): boolean => remembersFirstMember(cluster, restored);
-  askAll(platform, others, remembers, (isKnown) => done(isKnown ? oldClusterRuns(restored) : null));
-}
-
-/**
- * The same for a member that was restored as a cluster of one, and so has nobody to ask. The old
- * cluster still runs if `callers`, which dial this member, are a majority of it. Fewer are
- * what a disaster has left. etcd does not name its voters, so one such caller is asked whether it
- * has a quorum.
- */
-export function checkRestoredAlone(
-  platform: PeerPlatform,
-  restored: Omit<Joining, "members">,
-  callers: readonly CallingMember[],
-  done: Done,
-): void {
-  // A cluster id depends on all first members, so the old cluster may have another one.
-  const former = callers.filter(({ clusterId: id }) => /^[0-9a-f]{1,16}$/u.test(id));
-  const hasMajority = ({ voters }: CallingMember): boolean =>
-    voters !== null && former.filter(({ id }) => voters.includes(id)).length > voters.length / 2;
-  if (former.some(hasMajority)) return done(oldClusterRuns(restored));
-  const etcd = former.find(({ voters }) => voters === null);
-  if (etcd === undefined) return done(null);
-  const query = { clusterId: BigInt(`0x${etcd.clusterId}`), timeoutMs: quorumAnswerMs(0) };
-  confirmQuorum(platform, etcd.peerUrls, query, (isConfirmed) =>
-    done(isConfirmed ? oldClusterRuns(restored) : null),
-  );
-}
-
-/**
- * A restore without `--initial-cluster` gives a cluster of one. If it was repeated on each host,
- * each would serve alone. With its own URL, the member may be the first of a cluster that regrows.
- * @throws StartError.
- */
-export function refuseLoneRestore(member: ClusterMember, config: MemberConfig): void {
-  if (config.initialCluster.length < 2) return;
-  const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
-  const listed = config.initialCluster.find(({ name }) => name === config.name)?.peerUrls ?? [];
-  const given = advertised.join() === DEFAULT_URL ? listed : advertised;
-  const restored = member.peerUrls.map((url) => comparableUrl(url));
-  if (given.some((url) => restored.includes(comparableUrl(url)))) return;
-  throw new StartError(
-    `this directory was restored as a cluster of one member at ${member.peerUrls.join()}, but ` +
-      "the flags name several members, and another peer URL for this one",
-    "Restore each member again, with its --name, --initial-advertise-peer-urls and " +
-      "--initial-cluster. To run this member alone, name only it in --initial-cluster.",
-  );
-}
-
-function oldClusterRuns(restored: Pick<Joining, "memberId">): StartError {
-  const message =
-    `member ${restored.memberId.toString(16)} was restored from a snapshot, ` +
-    "but other members still run the cluster that it belonged to";
-  return new StartError(message, OLDER_DATA_REMEDY);
-}
-
 /** A member publishes its client URLs at each start. Only a member itself replaces its id. */
 function hasRun({ id, clientUrls }: ClusterMember): boolean {
   return clientUrls.length > 0 || replacesVoter(id);
 }
 
 /** Whether one of a cluster's first members has run in it, or has been removed from it. */
-function remembersFirstMember(cluster: ReportedCluster, ids: Omit<Joining, "members">): boolean {
+export function remembersFirstMember(
+  cluster: ReportedCluster,
+  ids: Omit<Joining, "members">,
+): boolean {
   const listed = cluster.members.find(({ id }) => id === ids.memberId);
   if (listed !== undefined) return hasRun(listed);
   const isRelated = isRelatedCluster(cluster.clusterId.toString(16), ids.clusterId);
@@ -184,7 +119,7 @@ function remembersFirstMember(cluster: ReportedCluster, ids: Omit<Joining, "memb
 }
 
 /** Asks every peer, because the first to answer may have lost its data too. */
-function askAll(
+export function askAll(
   platform: PeerPlatform,
   peers: readonly { readonly peerUrls: readonly string[] }[],
   remembers: (cluster: ReportedCluster) => boolean,
