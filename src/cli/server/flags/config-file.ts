@@ -21,6 +21,8 @@ const FILE_KEYS = SETTINGS.flatMap(({ fileKey }) => fileKey?.join(".").toLowerCa
  */
 const GO_ACCESS_FIELD = /^(?:(?:Client|Peer)TLSInfo\.|HostWhitelist$)/iu;
 const NS_PER_MS = 1e6;
+/** Ten times etcd's commented sample. The parser can take 500 bytes of memory for each byte. */
+const FILE_KIB_MAX = 64;
 /** Lists that are one comma separated string in the file. */
 const COMMA_STRINGS: ReadonlySet<string> = new Set(["cors", "host-whitelist"]);
 /** Strings that YAML parses as numbers unless they are quoted. etcd demands the quotes. */
@@ -40,6 +42,10 @@ const URL_LABELS: Readonly<Record<string, string>> = {
  * An unknown key gets a warning. Errors begin with `name` and the line.
  */
 export function readConfigFile(text: string, name = "the configuration file"): FileResult {
+  if (text.length > FILE_KIB_MAX * 1024) {
+    const remedy = "Check that --config-file names a configuration file";
+    return { error: `${name} is larger than ${FILE_KIB_MAX} KiB. ${remedy}`, plain: false };
+  }
   let file: YamlFile;
   try {
     file = parseGoYaml(text);

@@ -28,6 +28,8 @@ const FLOAT = /^[-+]?(?:\.\d+|\d+(?:\.\d*)?)(?:[eE][-+]?\d+)?$/u;
 const NEEDS_INDENT = /^Missing closing .quote|must be sufficiently indented/u;
 /** Deeper than any key of a configuration file. */
 const INDENT = " ".repeat(40);
+/** Each line that must be indented costs another parse. This allows 100 in a file of 5 kB. */
+const PARSED_LENGTH_MAX = 1_000_000;
 
 /** The first document of `text`. @throws Error if it is malformed. */
 export function parseGoYaml(text: string): YamlFile {
@@ -71,19 +73,26 @@ function firstDocument(
   yaml: typeof Yaml,
   text: string,
 ): { document: Yaml.Document | undefined; lineCounter: Yaml.LineCounter } {
-  const lineCounter = new yaml.LineCounter();
-  const options = { schema: "failsafe", uniqueKeys: false, lineCounter };
-  const [document] = yaml.parseAllDocuments(text, options);
-  const errors = document?.errors.filter(({ message }) => !message.startsWith("Comments must be"));
-  const error = errors?.[0];
-  if (error === undefined) return { document, lineCounter };
+  for (let parsedLength = text.length; ; parsedLength += text.length) {
+    const lineCounter = new yaml.LineCounter();
+    const options = { schema: "failsafe", uniqueKeys: false, lineCounter };
+    const [document] = yaml.parseAllDocuments(text, options);
+    const error = document?.errors.find(({ message }) => !message.startsWith("Comments must be"));
+    if (error === undefined) return { document, lineCounter };
+    if (parsedLength > PARSED_LENGTH_MAX) throw error;
+    text = withIndent(text, error);
+  }
+}
+
+/** Indents the line that `error` is about. @throws `error` if that would not cure it. */
+function withIndent(text: string, error: Yaml.YAMLError): string {
   // The error is at the start of that line, or at the end of an earlier one.
   const next = error.pos[0] + text.slice(error.pos[0]).search(/[^ \t\n]|$/u);
   const before = text.slice(0, next);
   if (!NEEDS_INDENT.test(error.message) || !/\n[ \t]*$/u.test(before)) throw error;
   const lineStart = before.lastIndexOf("\n") + 1;
   if (next === text.length || text.startsWith(INDENT, lineStart)) throw error;
-  return firstDocument(yaml, before.slice(0, lineStart) + INDENT + text.slice(next));
+  return before.slice(0, lineStart) + INDENT + text.slice(next);
 }
 
 /** A merge overrides the keys above it. In a list of merges, the first map wins. */
