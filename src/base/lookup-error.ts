@@ -19,6 +19,11 @@ export function lookupErrorText(name: string, server: string | undefined, code: 
   return `lookup ${name}${where}: ${REASONS[code] ?? code}`;
 }
 
+/** True if a name server has answered that the name does not exist, and has not merely failed. */
+export function isUnknownName({ message }: Error): boolean {
+  return message.endsWith(`: ${REASONS["ENOTFOUND"]}`);
+}
+
 function withPort(server: string): string {
   if (/^\[.*\]:\d+$|^[^:]+:\d+$/u.test(server)) return server;
   return server.includes(":") ? `[${server}]:53` : `${server}:53`;

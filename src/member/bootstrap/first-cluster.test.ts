@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
 import { setImmediate } from "node:timers/promises";
 import { test } from "node:test";
+import { lookupErrorText } from "../../base/lookup-error.ts";
+import type { ServiceRecord } from "../../platform/resolver.ts";
 import type { LogFields, Logger } from "../../platform/logger.ts";
 import { VirtualClock } from "../../sim/world/clock.ts";
 import { VirtualResolver } from "../../sim/world/resolver.ts";
@@ -99,7 +101,7 @@ test("--discovery-srv-name asks for a service of that name", async () => {
 
 test("a member that is not in DNS does not start, and says what it was told", async () => {
   const rig = new Rig();
-  const { services, hosts } = rig.resolver;
+  const { services } = rig.resolver;
   const nobody = (name: string): string => `lookup ${name} on 10.0.0.1:53: no such host`;
   const setup = "error setting up initial cluster: ";
   assert.equal(
@@ -117,11 +119,56 @@ test("a member that is not in DNS does not start, and says what it was told", as
     await rig.sendRequest(),
     /bootstrap at https:\/\/a.example.com:1 from DNS for etcd-server-ssl has scheme mismatch/u,
   );
-  hosts.delete("a.example.com");
-  assert.equal(
-    await rig.sendRequest(),
-    `0 s: ${setup}${nobody("a.example.com")}\n${nobody("a.example.com")}`,
-  );
+});
+
+const ALL = "a=http://a.example.com:1,0=http://b.example.com:1,1=http://c.example.com:1";
+
+function recordsOf(...names: string[]): ServiceRecord[] {
+  return names.map((name) => ({ host: `${name}.example.com`, port: 1 }));
+}
+
+for (const late of [["b", "c"], ["a"]]) {
+  test(`no cluster is formed while the records of ${late.join(" and ")} do not resolve`, async () => {
+    const rig = new Rig();
+    const { services, hosts } = rig.resolver;
+    services.set(PLAIN, recordsOf("a", "b", "c"));
+    const names = late.map((name) => `${name}.example.com`);
+    for (const name of names) {
+      const address = hosts.get(name)!;
+      hosts.delete(name);
+      rig.clock.startTimer(100_000, () => void hosts.set(name, address));
+    }
+    assert.equal(await rig.sendRequest(), ALL);
+    const waits = rig.lines.filter(([message]) => message.startsWith("waiting"));
+    assert.equal(waits.length, 4, "once in 30 s");
+    assert.deepEqual(waits[0]![1]["names"], names);
+  });
+}
+
+test("the wait ends when the stale record is removed, and a member that joins skips it", async () => {
+  const rig = new Rig();
+  const { services } = rig.resolver;
+  services.set(PLAIN, recordsOf("a", "gone", "b", "c"));
+  assert.equal(await rig.sendRequest({ initialClusterState: "existing" }), ALL);
+  assert.equal(await rig.sendRequest({ rejoin: true }), ALL);
+  rig.clock.startTimer(5000, () => void services.set(PLAIN, recordsOf("a", "b", "c")));
+  assert.equal(await rig.sendRequest(), ALL);
+  assert.ok(rig.clock.monotonicMs() > 5000);
+});
+
+test("records of the other scheme are awaited for 30 s if the name server fails", async () => {
+  const rig = new Rig();
+  const { clock, resolver } = rig;
+  resolver.services.set(PLAIN, recordsOf("a")).set(SECURE, recordsOf("b"));
+  const answer = resolver.lookupServices.bind(resolver);
+  let failsUntilMs = 20_000;
+  resolver.lookupServices = (name, done) => {
+    if (name === PLAIN || clock.monotonicMs() >= failsUntilMs) return answer(name, done);
+    clock.startTimer(1, () => done(new Error(lookupErrorText(name, undefined, "ESERVFAIL"))));
+  };
+  assert.equal(await rig.sendRequest(), "0=https://b.example.com:1,a=http://a.example.com:1");
+  failsUntilMs = Infinity;
+  assert.equal(await rig.sendRequest(), "a=http://a.example.com:1");
 });
 
 test("an address that --initial-cluster has by name is waited for, 30 s at most", async () => {

@@ -3,7 +3,7 @@ import type { Platform } from "../../platform/platform.ts";
 import { RETRY_MS } from "../../platform/sched/retry.ts";
 
 /** How long etcd waits for names that DNS does not know yet. */
-const RESOLVE_MS = 30_000;
+export const RESOLVE_MS = 30_000;
 
 /** The parts of the platform that DNS lookups use. */
 export type DnsPlatform = Pick<Platform, "clock" | "resolver" | "logger">;

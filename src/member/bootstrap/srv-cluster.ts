@@ -1,11 +1,13 @@
 import { joinHostPort } from "../../base/address.ts";
-import type { Platform } from "../../platform/platform.ts";
+import { isUnknownName } from "../../base/lookup-error.ts";
 import type { ServiceRecord } from "../../platform/resolver.ts";
+import { RETRY_MS } from "../../platform/sched/retry.ts";
 import type { InitialMember, MemberConfig } from "../../replica/config.ts";
 import { StartError } from "../../replica/start-error.ts";
-import { lookupHost } from "./resolved-urls.ts";
+import { type DnsPlatform, lookupHost, RESOLVE_MS } from "./resolved-urls.ts";
 
-type DnsPlatform = Pick<Platform, "resolver" | "logger">;
+/** How often the log repeats what the discovery waits for. */
+const WAIT_LOG_MS = 30_000;
 
 /** One kind of SRV record: members with and without TLS have different service names. */
 interface Kind {
@@ -24,6 +26,12 @@ interface Found {
   readonly url: string;
 }
 
+/** What DNS has answered in one round of lookups, by the name that was looked up. */
+interface Answers {
+  readonly services: ReadonlyMap<string, readonly ServiceRecord[] | Error>;
+  readonly addresses: ReadonlyMap<string, string | Error>;
+}
+
 /**
  * The initial cluster from the SRV records of `--discovery-srv`. As in etcd, the record with this
  * member's address gets its name, and the others are named 0, 1 and so on.
@@ -34,10 +42,11 @@ export async function srvCluster(
   config: MemberConfig,
 ): Promise<readonly InitialMember[]> {
   const { logger } = platform;
+  const answers = await completeAnswers(platform, config);
   const found: Found[] = [];
   const errors: string[] = [];
   for (const kind of KINDS) {
-    const members = await membersOf(platform, config, kind);
+    const members = membersOf(platform, config, kind, answers);
     const error = members instanceof Error ? members.message : undefined;
     if (members instanceof Error) errors.push(members.message);
     else found.push(...members);
@@ -85,31 +94,89 @@ function refusal({ discoverySrv }: MemberConfig, why: string): StartError {
   );
 }
 
+/**
+ * Asks DNS until all names resolve. Members that each saw a part of the records would form
+ * separate clusters. A member that joins forms no cluster, so it takes the first answers.
+ */
+async function completeAnswers(platform: DnsPlatform, config: MemberConfig): Promise<Answers> {
+  const { clock, logger } = platform;
+  const startMs = clock.monotonicMs();
+  let loggedMs = -Infinity;
+  for (;;) {
+    const answers = await lookupAll(platform, config);
+    const hasRecords = answers.services.values().some((each) => !(each instanceof Error));
+    if (!hasRecords || config.initialClusterState === "existing" || config.rejoin) return answers;
+    const nowMs = clock.monotonicMs();
+    // Most clusters have records of only one kind, and some name servers fail on every name that
+    // they do not know. So a failed lookup of the other kind is not repeated forever.
+    const services = nowMs - startMs < RESOLVE_MS ? failuresIn(answers.services) : [];
+    const missing = [
+      ...services.filter(([, error]) => !isUnknownName(error)),
+      ...failuresIn(answers.addresses),
+    ];
+    if (missing.length === 0) return answers;
+    if (nowMs - loggedMs >= WAIT_LOG_MS) {
+      loggedMs = nowMs;
+      logger.log("warn", "waiting until DNS resolves all members of the new cluster", {
+        names: [...new Set(missing.map(([name]) => name.replace(/\.$/u, "")))],
+        error: missing[0]![1].message,
+        remedy: "Create the address records of these names, or remove their SRV records.",
+      });
+    }
+    await new Promise<void>((resolve) => clock.startTimer(RETRY_MS.configuration, resolve));
+  }
+}
+
+function failuresIn(answers: ReadonlyMap<string, unknown>): [name: string, error: Error][] {
+  return [...answers].filter((entry): entry is [string, Error] => entry[1] instanceof Error);
+}
+
+/** Looks up the records of both kinds, their hosts, and the hosts that this member advertises. */
+async function lookupAll(platform: DnsPlatform, config: MemberConfig): Promise<Answers> {
+  const services = new Map<string, readonly ServiceRecord[] | Error>();
+  const hosts = config.initialAdvertisePeerUrls.flatMap(({ address }) =>
+    address.kind === "unix" ? [] : [address.host],
+  );
+  for (const kind of KINDS) {
+    const name = recordName(kind, config);
+    const records = await lookupServices(platform, name);
+    services.set(name, records);
+    if (!(records instanceof Error)) hosts.push(...records.map(({ host }) => `${host}.`));
+  }
+  const lookups = hosts.map(async (host) => [host, await lookupHost(platform, host)] as const);
+  return { services, addresses: new Map(await Promise.all(lookups)) };
+}
+
+function recordName(kind: Kind, config: MemberConfig): string {
+  return `_${serviceName(kind, config)}._tcp.${config.discoverySrv}`;
+}
+
 /** The members from records of one kind; an error when there is none. */
-async function membersOf(
+function membersOf(
   platform: DnsPlatform,
   config: MemberConfig,
   kind: Kind,
-): Promise<readonly Found[] | Error> {
-  const own = await ownAddresses(platform, config);
+  { services, addresses }: Answers,
+): readonly Found[] | Error {
+  const own = ownAddresses(config, addresses);
   if (own instanceof Error) return own;
   const service = serviceName(kind, config);
-  const named = await lookupServices(platform, `_${service}._tcp.${config.discoverySrv}`);
+  const named = services.get(recordName(kind, config))!;
   const records = named instanceof Error ? [] : named;
   let why = named instanceof Error ? named.message : "";
   const found: Found[] = [];
   let unnamed = 0;
   for (const { host, port } of records) {
-    const url = `${kind.scheme}://${hostPort(host, port)}`;
-    const address = await lookupHost(platform, `${host}.`);
+    const url = `${kind.scheme}://${joinHostPort(host, port)}`;
+    const address = addresses.get(`${host}.`)!;
     if (address instanceof Error) {
-      // Skipped, as in etcd. Members that can resolve it will bootstrap a different cluster.
+      // Only a member that joins gets here, and it compares the result with the running cluster.
       const fields = { url, error: address.message };
       platform.logger.log("warn", "a member that DNS names is left out", fields);
       why = address.message;
       continue;
     }
-    const ownUrl = own.get(hostPort(address, port));
+    const ownUrl = own.get(joinHostPort(address, port));
     const name = ownUrl === undefined ? String(unnamed++) : config.name;
     if (ownUrl === undefined || ownUrl.startsWith(`${kind.scheme}:`)) found.push({ name, url });
     else {
@@ -123,22 +190,18 @@ async function membersOf(
 }
 
 /** This member's advertised URLs, keyed by resolved address and port. */
-async function ownAddresses(
-  platform: DnsPlatform,
+function ownAddresses(
   { initialAdvertisePeerUrls }: MemberConfig,
-): Promise<ReadonlyMap<string, string> | Error> {
+  addresses: Answers["addresses"],
+): ReadonlyMap<string, string> | Error {
   const urls = new Map<string, string>();
   for (const { address: at, text } of initialAdvertisePeerUrls) {
     if (at.kind === "unix") continue;
-    const address = await lookupHost(platform, at.host);
+    const address = addresses.get(at.host)!;
     if (address instanceof Error) return address;
-    urls.set(hostPort(address, at.port), text);
+    urls.set(joinHostPort(address, at.port), text);
   }
   return urls;
-}
-
-function hostPort(host: string, port: number): string {
-  return joinHostPort(host, port);
 }
 
 function lookupServices(
