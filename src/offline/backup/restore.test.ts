@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { backupOf } from "../../programs/backup/testing/backups.ts";
-import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
+import type { Backup } from "../../programs/backup/catalog.ts";
+import { backupOf, pointAt } from "../../programs/backup/testing/backups.ts";
+import { ADVISED_BUMP, restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { END } from "./rebuild.ts";
 import { choose, hasDoubtfulTimes, requireNotEmptied, revisionBeyond } from "./restore.ts";
 
@@ -37,12 +38,32 @@ test("the newest backup is not taken unasked if the revision has fallen before i
   const lost = backupOf(10, 500);
   const emptied = backupOf(1, 2, { history: "emptied" });
   const emptiedAgain = backupOf(2, 3, { history: "emptied again" });
-  const restored = backupOf(1000, 1001, { history: "restored" });
+  const restored = backupOf(ADVISED_BUMP, ADVISED_BUMP + 1, { history: "restored" });
   const choice = RegExp(`before .revision 500., add --backup ${lost.id}. For its newest`);
   assert.throws(() => requireNotEmptied([lost, emptied], emptied), choice);
   assert.throws(() => requireNotEmptied([lost, emptied, emptiedAgain], emptiedAgain), choice);
   assert.doesNotThrow(() => requireNotEmptied([lost, emptied, restored], restored));
   assert.doesNotThrow(() => requireNotEmptied([emptied], emptied), "--backup has chosen it");
+});
+
+test("nor is a cluster that began empty and has overtaken the revision of the lost one", () => {
+  const lost = backupOf(2, 5);
+  const after = (index: number, revision: number, fields: Partial<Backup> = {}): Backup =>
+    backupOf(0, revision, { history: "new", start: { ...pointAt(revision), index }, ...fields });
+  const emptied = after(14, 11);
+  const choice = RegExp(`--backup ${lost.id}. For its newest .* --backup ${emptied.id}`);
+  assert.throws(() => requireNotEmptied([lost, emptied], emptied), choice);
+  // These have no position in a log that could show a restore.
+  for (const fields of [{ isWatched: true }, { isSharded: true }, { hasChanges: false }]) {
+    const unproven = after(0, 11, fields);
+    assert.throws(() => requireNotEmptied([lost, unproven], unproven), /Nothing was restored/);
+    const bumped = after(0, 5 + ADVISED_BUMP, fields);
+    assert.doesNotThrow(() => requireNotEmptied([lost, bumped], bumped));
+  }
+  const restored = after(3, 5);
+  const later = after(90, 50);
+  assert.doesNotThrow(() => requireNotEmptied([lost, restored, later], later));
+  assert.doesNotThrow(() => requireNotEmptied([backupOf(1, 1), emptied], emptied), "no data lost");
 });
 
 test("times in the future are doubted, and for --to-time also those that are out of order", () => {

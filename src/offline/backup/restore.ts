@@ -10,7 +10,8 @@ import {
 import { BackupError } from "../../programs/backup/target.ts";
 import { beginRestore } from "../../storage/restore/half-restored.ts";
 import { restore, type Restore } from "../../storage/restore/restore.ts";
-import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
+import { ADVISED_BUMP, restoredRevision } from "../../storage/restore/restored-revisions.ts";
+import { hasMoreRevisionsThanEntries } from "../../storage/salvage/log-point.ts";
 import { Creations } from "../creations.ts";
 import { type Goal, rebuild, type Rebuild, type Rebuilt } from "./rebuild.ts";
 import { timeText } from "./times.ts";
@@ -67,19 +68,30 @@ export function choose(backups: readonly Backup[], { revision, timeMs }: Goal): 
   throw new BackupError(`no backup has revision ${revision}; ${remedy}`);
 }
 
+/** True if the cluster of this backup cannot have counted its revisions up from an empty store. */
+function hasInheritedRevisions({ start, hasChanges, isWatched, isSharded }: Backup): boolean {
+  const hasLogPosition = hasChanges && isWatched !== true && isSharded !== true;
+  return start.revision >= ADVISED_BUMP || (hasLogPosition && hasMoreRevisionsThanEntries(start));
+}
+
 /**
  * A cluster that has lost its disks may start empty, and is then backed up like any other. A script
- * would go on after a warning, and put that cluster in the place of the lost one.
- * @throws BackupError if the revisions of `backup` are below those of an earlier history.
+ * would continue after a warning, and put that cluster in the place of the lost one.
+ * @throws BackupError if an earlier history has data, unless the history of `backup` provably
+ * began with data too, and its revision is not lower.
  */
 export function requireNotEmptied(backups: readonly Backup[], backup: Backup): void {
-  const earlier = beforeHistoryOf(backups, backup).findLast(
-    ({ end }) => end.revision > backup.end.revision,
+  const withData = beforeHistoryOf(backups, backup).filter(({ end }) => end.revision > 1);
+  const higher = withData.findLast(({ end }) => end.revision > backup.end.revision);
+  const beganWithData = backups.some(
+    (each) => each.history === backup.history && hasInheritedRevisions(each),
   );
+  const earlier = higher ?? (beganWithData ? undefined : withData.at(-1));
   if (earlier === undefined) return;
+  const evidence = higher === undefined ? "may have begun empty" : "its revision fell";
   throw new BackupError(
     `the cluster was emptied, restored or replaced after ${timeText(earlier.end.completeMs)}, ` +
-      "and its revision fell. Nothing was restored. For its data from before " +
+      `and ${evidence}. Nothing was restored. For its data from before ` +
       `(revision ${earlier.end.revision}), add --backup ${earlier.id}. For its newest data ` +
       `(revision ${backup.end.revision}), add --backup ${backup.id}`,
   );

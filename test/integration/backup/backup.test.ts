@@ -170,7 +170,7 @@ test("a restored cluster takes writes, whatever alarms its backup has", async (t
   });
 });
 
-test("--to-time leaves out later changes, and warns if it may lack earlier ones", async (t) => {
+test("--to-time leaves out later changes, and exits with 7 if it may lack earlier ones", async (t) => {
   const rig = new Rig(t);
   const { client, endpoints } = await testMember(t);
   await rig.start(endpoints);
@@ -178,13 +178,14 @@ test("--to-time leaves out later changes, and warns if it may lack earlier ones"
   await waitFor("a later time", async () => Date.now() > end.timeMs + 1);
   await rig.put(client, "a", "bad");
   await rig.stop();
-  const at = (timeMs: number) =>
-    rig.restored([`--to-time=${new Date(timeMs).toISOString()}`], async ({ kv }, { err }) => [
-      await kv.getText("a"),
-      /Warning: changes between/.test(err),
-    ]);
-  assert.equal((await at(end.timeMs))[0], "good");
-  assert.deepEqual(await at(Date.now() + HOUR_MS), ["bad", true]);
+  const valueWith = (flags: string[]) => rig.restored(flags, ({ kv }) => kv.getText("a"));
+  const toTime = (timeMs: number): string => `--to-time=${new Date(timeMs).toISOString()}`;
+  assert.equal(await valueWith([toTime(end.timeMs), "--allow-gap"]), "good");
+  const inGap = await rig.utl("restore", `--data-dir=${rig.dir}/gap`, toTime(Date.now() + HOUR_MS));
+  assert.equal(inGap.code, 7);
+  // The chart shows only the line of the error.
+  const advice = /^Error: changes between .* restore with (.*)/m.exec(inGap.err)![1]!;
+  assert.equal(await valueWith(advice.split(" ")), "bad");
   assert.match(await rig.failure("restore", "--to-time=2001-01-01T00:00:00Z"), /that old/);
   assert.match(await rig.failure("restore", "--to-time=9000d"), /that old/);
   for (const time of ["2031-02-30T00:00:00Z", "yesterday"]) {

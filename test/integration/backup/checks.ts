@@ -74,10 +74,10 @@ export class Place {
     return { code: await runUtl(args, world, "test"), out, err };
   }
 
-  /** The flags that restore the newest state. It takes none, unless the revision has fallen. */
+  /** The flags that restore the newest state. It takes none while there is only one history. */
   async newest(): Promise<string[]> {
-    const revisions = (await this.backups()).map(({ end }) => end.revision);
-    return revisions.at(-1)! < Math.max(...revisions) ? ["--to-time=2100-01-01T00:00:00Z"] : [];
+    const histories = new Set((await this.backups()).map(({ history }) => history));
+    return histories.size > 1 ? ["--to-time=2100-01-01T00:00:00Z", "--allow-gap"] : [];
   }
 
   /** Restores with `flags`, and starts a member on the result for `use`. */

@@ -64,7 +64,7 @@ test(`skein backup follows a sharded member, for restores and undo (SEED=${SEED}
   assert.match(verified.out + verified.err, RegExp(`^.*hash matches at revision ${revision + 1}`));
   for (const [expected, ...flags] of [
     [middle, `--to-revision=${middle.revision}`, "--shards=2"],
-    [middle, `--to-time=${new Date(end.timeMs).toISOString()}`],
+    [middle, `--to-time=${new Date(end.timeMs).toISOString()}`, "--allow-gap"],
     [await describe(client)],
   ] as const) {
     assert.deepEqual(await rig.restored(["--no-bump", ...flags], describe), expected);

@@ -205,7 +205,8 @@ test("undo and restore warn of a time in a gap of the backup, however short", as
   const time = `--to-time=${new Date(timeMs).toISOString()}`;
   const warns = async (): Promise<void> => {
     await expect(`undo u/1 ${time} --from ${rig.location} --dry-run`, 0, /undone too/);
-    assert.match(await rig.restored([time], async (_, { err }) => err), /may be missing/);
+    const warning = await rig.restored([time, "--allow-gap"], async (_, { err }) => err);
+    assert.match(warning, /may be missing/);
   };
   await warns();
   await rig.start(endpoints);

@@ -16,7 +16,7 @@ import { newProgress } from "../../../offline/world.ts";
 import { isAhead } from "../../../programs/backup/catalog.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
-import { Exit } from "../../../base/terminal/exit.ts";
+import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { byteBuffer } from "../../../base/text.ts";
 import { clusterIdFor } from "../../../storage/restore/restored-ids.ts";
@@ -40,6 +40,12 @@ const FLAGS: readonly FlagSpec[] = [
     type: "string",
     fallback: "",
     usage: "stop at this time, such as 2026-01-02T15:04:05Z; for one member also 03:12 or 10m",
+  },
+  {
+    name: "allow-gap",
+    type: "bool",
+    fallback: "false",
+    usage: "succeed even if the backup may lack changes from just before --to-time",
   },
   {
     name: "bump-revision",
@@ -179,8 +185,8 @@ async function run(invocation: Invocation): Promise<number> {
     },
   );
   const complete = timeText(rebuilt.completeMs);
-  if (rebuilt.hasGap)
-    world.err(`Warning: changes between ${complete} and --to-time may be missing.\n`);
+  const gap = `changes between ${complete} and --to-time may be missing`;
+  if (rebuilt.hasGap && flags.flag("allow-gap")) world.err(`Warning: ${gap}.\n`);
   const isDoubtful = hasDoubtfulTimes(backups, backup, goal, world.clock.wallMs());
   if (isDoubtful) world.err(CLOCK_WARNING);
   if (isAhead(newestEndMs, bumpTimeMs)) world.err(BUMP_WARNING);
@@ -191,6 +197,10 @@ async function run(invocation: Invocation): Promise<number> {
   world.out(`Restored ${from} into ${givenDirsOf(flags).dataDir}.\n`);
   if (!isDoubtful) world.out(`It has every change before ${complete}.\n`);
   world.out(`The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`);
+  if (rebuilt.hasGap && !flags.flag("allow-gap")) {
+    const same = `--to-time=${new Date(goal.timeMs).toISOString()} --allow-gap`;
+    throw new ToolError(Exit.inDoubt, `${gap}. To accept this state, restore with ${same}`);
+  }
   return isDoubtful && goal.timeMs !== Infinity ? Exit.inDoubt : Exit.ok;
 }
 
