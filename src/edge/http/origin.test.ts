@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HttpRequest } from "../../platform/http.ts";
-import { judgeOrigin } from "./origin.ts";
+import { judgeOrigin, judgePage } from "./origin.ts";
 
 const REMOTE = { host: "db.example:2379", remoteAddress: "10.0.0.9:50000" };
 const EVIL = "http://evil.example";
@@ -34,11 +34,31 @@ test("by default, only local pages reach a local member without authentication",
   assert.equal(verdict(EVIL, { ...REMOTE, host: "a.localhost:23790" }), "refused", "a gateway");
 });
 
-test("otherwise any page may call, as in etcd, but without cookies", () => {
-  for (const situation of [REMOTE, { hasAuth: true }, { cors: ["*"] }]) {
-    assert.equal(verdict(EVIL, situation), "anonymous");
-  }
+test("a foreign page cannot use a member without authentication on another machine", () => {
+  assert.equal(verdict(EVIL, REMOTE), "refused");
+  assert.equal(verdict("null", { ...REMOTE, host: "10.0.0.1:2379" }), "refused");
+  assert.equal(verdict("http://localhost:3000", REMOTE), "anonymous");
   assert.equal(verdict("http://db.example:2379", REMOTE), "trusted");
+});
+
+test("nor can a page that has rebound its name to that machine", () => {
+  const judge = (host: string, hosts: string[], hasAuth: boolean, agent = "Mozilla/5.0") => {
+    const headers = new Map([["user-agent", agent]]);
+    const request = { ...REMOTE, host, headers, target: "/v2/keys" } as unknown as HttpRequest;
+    return judgePage(request, { origins: [], hosts }, () => hasAuth);
+  };
+  assert.equal(judge("evil.example:2379", ["db.example"], false), "refused");
+  assert.equal(judge("db.example:2379", ["db.example"], false), "trusted");
+  assert.equal(judge("10.0.0.1:2379", [], false), "trusted");
+  assert.equal(judge("db.example:2379", [], true), "trusted");
+  assert.equal(judge("db.example:2379", [], false, "curl/8"), "trusted");
+});
+
+test("with authentication or --cors=*, any page may call, but without cookies", () => {
+  for (const situation of [{ hasAuth: true }, { cors: ["*"] }]) {
+    assert.equal(verdict(EVIL, situation), "anonymous");
+    assert.equal(verdict(EVIL, { ...REMOTE, ...situation }), "anonymous");
+  }
 });
 
 test("a list in --cors admits only those origins and the member's own", () => {

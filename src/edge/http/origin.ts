@@ -12,7 +12,7 @@ export type OriginVerdict = "trusted" | "anonymous" | "refused";
 export interface PagePolicy {
   /** `--cors`; empty if it is not set. */
   readonly origins: readonly string[];
-  /** The host names that a browser on this machine may use, or `*`. */
+  /** The host names that a browser may use without TLS, or `*`. */
   readonly hosts: readonly string[];
 }
 
@@ -29,18 +29,20 @@ export function judgePage(
   isAuthEnabled: () => boolean,
 ): OriginVerdict {
   if (EXEMPT_TARGET.test(request.target)) return "trusted";
-  if (mayBeRebound(request, policy)) return "refused";
+  // A login protects a member from a rebound page on another machine.
+  const isExposed = (): boolean => isLocalClient(request) || !isAuthEnabled();
+  if (mayBeRebound(request, policy) && isExposed()) return "refused";
   return judgeOrigin(request, policy.origins, isAuthEnabled);
 }
 
 /**
- * True if a browser on this machine uses a host name that the operator has not listed. After DNS
- * rebinding, a page has the same origin as the listener, and its GET requests have no `Origin`.
+ * True if a browser uses a host name that the operator has not listed. After DNS rebinding,
+ * a page has the same origin as the listener, and its GET requests have no `Origin`.
  */
 export function mayBeRebound(request: HttpRequest, { origins, hosts }: PagePolicy): boolean {
   if (request.secure || request.headers.has("sec-fetch-site") || !isBrowser(request)) return false;
   const name = hostName(request.host).toLowerCase();
-  if (!isLocalClient(request) || !isHostName(name) || name === "localhost") return false;
+  if (!isHostName(name) || name === "localhost") return false;
   if (isOwnTlsPage(request)) return false;
   const origin = request.headers.get("origin") ?? `http://${request.host}`;
   if (origins.includes("*") || origins.includes(origin)) return false;
@@ -92,11 +94,12 @@ export function judgeOrigin(
   }
   const isOwn = origin === `http://${host}`;
   if (allowed.includes("*")) return isOwn ? "trusted" : "anonymous";
-  // Listening on loopback is such a member's only protection, and a browser would bypass it.
   const isLocal =
     isLocalClient(request) || isLoopbackHost(host) || LOCAL_ALIAS.test(hostName(host));
   const isLocalPage = isLoopbackHost(origin.replace(/^https?:\/\//, ""));
-  if (isLocal && !isLocalPage && !isAuthEnabled()) return "refused";
+  // Without a login, only its loopback or private address protects a member. A browser that can
+  // reach that address would bypass this for any page on the internet.
+  if ((isLocal || !isOwn) && !isLocalPage && !isAuthEnabled()) return "refused";
   if (isOwn) return "trusted";
   return allowed.length === 0 ? "anonymous" : "refused";
 }

@@ -1,5 +1,5 @@
 import { byteText } from "../../base/text.ts";
-import { mayBeRebound, type PagePolicy } from "../../edge/http/origin.ts";
+import { isLocalClient, mayBeRebound, type PagePolicy } from "../../edge/http/origin.ts";
 import type { ByteSocket } from "../../platform/network.ts";
 import { requestOf } from "../../wire/http1/head.ts";
 import { Http1Reader } from "../../wire/http1/message-reader.ts";
@@ -24,7 +24,10 @@ export class PageFilter {
     };
     this.#reader = new Http1Reader(
       {
-        onHead: (head) => decide(mayBeRebound(requestOf(head, client), policy)),
+        onHead(head) {
+          const request = requestOf(head, client);
+          decide(isLocalClient(request) && mayBeRebound(request, policy));
+        },
         onBody() {},
         onEnd() {},
         // A page must not get past by a head that only etcd can read.
