@@ -13,6 +13,7 @@ import { reportEverySignal } from "../../platform/node/process/child-signals.ts"
 import type { Resource } from "./resource.ts";
 import { render } from "./template/evaluator.ts";
 
+/** The mode of a new file, before the umask. */
 const DEFAULT_MODE = 0o644;
 /** The end of a command's output that an error message shows. */
 const OUTPUT_CHARS_MAX = 8192;
@@ -51,11 +52,18 @@ export async function findChange(resource: Resource, content: Buffer): Promise<C
   const old = await readState(resource.dest);
   const wanted = {
     content,
-    mode: resource.mode ?? old?.mode ?? DEFAULT_MODE,
-    uid: resource.uid ?? process.geteuid?.() ?? 0,
-    gid: resource.gid ?? process.getegid?.() ?? 0,
+    mode: resource.mode ?? old?.mode ?? DEFAULT_MODE & ~currentUmask(),
+    uid: resource.uid ?? old?.uid ?? process.geteuid?.() ?? 0,
+    gid: resource.gid ?? old?.gid ?? process.getegid?.() ?? 0,
   };
   return isSame(old, wanted) ? undefined : { old, wanted };
+}
+
+/** The umask can be read only by setting it. A strict one is safe for files created meanwhile. */
+function currentUmask(): number {
+  const umask = process.umask(0o077);
+  process.umask(umask);
+  return umask;
 }
 
 async function readState(path: string): Promise<FileState | undefined> {
@@ -131,8 +139,10 @@ async function stage(path: string, wanted: FileState, logger: Logger): Promise<F
   try {
     await file.writeFile(wanted.content);
     // confd ignores this failure, and existing directories rely on that.
-    await file.chown(wanted.uid, wanted.gid).catch((error: Error) => {
+    await file.chown(wanted.uid, wanted.gid).catch(async (error: Error) => {
       logger.log("warn", "cannot set uid and gid; run as root", { error: error.message });
+      // Any user may choose among its own groups.
+      await file.chown(-1, wanted.gid).catch(() => {});
     });
     await file.chmod(wanted.mode);
     await file.sync();

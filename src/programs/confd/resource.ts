@@ -22,6 +22,7 @@ export interface Resource {
   /** The paths to read, with the prefix, as byte strings. */
   readonly paths: readonly string[];
   /** Undefined for the ids of this process. */
+  /** Undefined to keep the owner of the existing file; the same for `gid`. */
   readonly uid: number | undefined;
   readonly gid: number | undefined;
   /** Undefined to keep the mode of the existing file. */

@@ -71,6 +71,29 @@ test("--onetime changes a file only if it differs, and --noop only shows how", a
   assert.equal(read("reloads"), "\n");
 });
 
+test("a new file obeys the umask, and a replaced file keeps its owner and mode", async (t) => {
+  const { client, endpoints } = await testMember(t);
+  const { dir, read, confd } = confdir(t, '{{getv "/password"}}', 'keys = ["/password"]');
+  const render = async (password: string): Promise<fs.Stats> => {
+    await client.kv.put("/password", password);
+    const umask = process.umask(0o077);
+    const program = confd("-onetime", "-node", endpoints[0]!);
+    process.umask(umask);
+    assert.equal((await program.exited).code, 0, program.stderr);
+    assert.equal(read("out"), password);
+    return fs.statSync(`${dir}/out`);
+  };
+  assert.equal((await render("first")).mode & 0o777, 0o600);
+  // Only root can give a file away.
+  if (process.geteuid!() === 0) fs.chownSync(`${dir}/out`, 1234, 5678);
+  fs.chmodSync(`${dir}/out`, 0o640);
+  const before = fs.statSync(`${dir}/out`);
+  const after = await render("second");
+  assert.equal(after.mode, before.mode);
+  assert.equal(after.uid, before.uid);
+  assert.equal(after.gid, before.gid);
+});
+
 test("--watch survives the loss of each member, and a signal lets a reload finish", async (t) => {
   const cluster = await testCluster(t);
   const reload = "touch DIR/began; while [ -e DIR/hold ]; do sleep 0.05; done; cp DIR/out DIR/live";
