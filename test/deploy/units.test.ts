@@ -12,3 +12,10 @@ for (const unit of ["skein.service", "skein-backup.service"]) {
     assert.doesNotMatch(readFileSync(path.join(ROOT, "deploy", unit), "utf8"), PRIVATE_TMP);
   });
 }
+
+for (const recipe of ["deploy/skein.service", "deploy/compose.yaml", "docs/guides/hosts.md"]) {
+  test(`${recipe} compacts the history, which would otherwise end in NOSPACE`, () => {
+    const text = readFileSync(path.join(ROOT, recipe), "utf8");
+    assert.match(text, /^[^#`]*auto.compaction.retention[:= ]+1h/imu);
+  });
+}
