@@ -1,5 +1,5 @@
 import { constants } from "node:crypto";
-import { createSecureContext, type SecureContext } from "node:tls";
+import { createSecureContext, type SecureContext, type TLSSocket } from "node:tls";
 import type { Certificate } from "../../../x509/certificate.ts";
 import {
   certificatesPem,
@@ -51,6 +51,10 @@ const REVOKE_ALL = Buffer.from("revoke all");
 /** The revoked serial numbers, or "all". @throws TlsFileError */
 function parseRevoked(file: TlsFile): Set<bigint> | "all" {
   return file.bytes.equals(REVOKE_ALL) ? "all" : parseRevocations(file);
+}
+
+function revokedText(serial: bigint): string {
+  return `transport: certificate serial ${serial.toString(16)} revoked`;
 }
 
 /** The last valid content of files that must change together. */
@@ -117,6 +121,8 @@ export class Credentials {
   readonly #clientPair: Reloadable<KeyPair> | undefined;
   readonly #authorities: Reloadable<Certificate[]> | undefined;
   readonly #revoked: Reloadable<Set<bigint> | "all"> | undefined;
+  /** The open connections, with the serial numbers of the certificates that each has sent. */
+  readonly #connections = new Map<TLSSocket, readonly bigint[]>();
   #systemRoots: readonly Certificate[] | undefined;
   #serverContext: SecureContext | null = null;
   #clientContext: SecureContext | null = null;
@@ -160,7 +166,26 @@ export class Credentials {
     if (!parts.map((part) => part.reload(logger, onFailure, read)).includes(true)) return false;
     this.#serverContext = null;
     this.#clientContext = null;
+    this.#closeRevoked();
     return true;
+  }
+
+  /** Closes `stream` as soon as a reloaded CRL lists one of the certificates that it has sent. */
+  closeOnRevocation(stream: TLSSocket, sent: readonly Certificate[]): void {
+    if (this.#revoked === undefined) return;
+    const serials = sent.map(({ serial }) => serial);
+    this.#connections.set(stream, serials);
+    stream.once("close", () => this.#connections.delete(stream));
+  }
+
+  #closeRevoked(): void {
+    const revoked = this.#revoked?.value;
+    // A CRL that is missing or half written must not disconnect every client and peer.
+    if (revoked === undefined || revoked === "all") return;
+    for (const [stream, serials] of this.#connections) {
+      const serial = serials.find((each) => revoked.has(each));
+      if (serial !== undefined) stream.destroy(new Error(revokedText(serial)));
+    }
   }
 
   /** The contents that are in use, from which another thread can make the same credentials. */
@@ -199,7 +224,7 @@ export class Credentials {
     const serials = this.#revoked?.value;
     if (serials === "all") return `the CRL file ${this.#options.crlFile} cannot be used`;
     const revoked = sent.find(({ serial }) => serials?.has(serial));
-    return revoked ? `transport: certificate serial ${revoked.serial.toString(16)} revoked` : null;
+    return revoked ? revokedText(revoked.serial) : null;
   }
 
   /** The certificates in use, by the path of their file. */

@@ -141,7 +141,7 @@ for (const maxVersion of ["TLS1.2", "TLS1.3"] as const) {
     writeFileSync(files.trustedCaFile, otherCa.own.cert);
     assert.equal(await echoes(connect(rig, { ...good, session })), false);
     assert.ok(await echoes(connect(rig, stranger)));
-    assert.ok(await echoes(first));
+    assert.equal(await echoes(first), false, "the CRL has listed its certificate");
   });
 
   both(`${maxVersion}: peers that reject each other learn the reason`, async (t) => {
@@ -392,6 +392,27 @@ both(
     assert.equal(rig.warnings.filter((line) => line.startsWith("failed to reload")).length, 1);
   },
 );
+
+both("a valid CRL closes the connections that it lists, and an unusable one none", async (t) => {
+  const crlFile = file(await ca.revoke());
+  const rig = await TlsRig.open(t, { ...MUTUAL, crlFile });
+  const revoked = connect(rig, good);
+  const kept = connect(rig, chained);
+  const poll = async (): Promise<void> => {
+    await rig.advance(10_000);
+    await t.io?.flush();
+  };
+  assert.ok(await echoes(revoked));
+  assert.ok(await echoes(kept));
+  const list = await ca.revoke(good);
+  writeFileSync(crlFile, list.subarray(0, -1));
+  await poll();
+  assert.ok(await echoes(revoked), "the list is cut off");
+  writeFileSync(crlFile, list);
+  await poll();
+  assert.equal(await echoes(revoked), false);
+  assert.ok(await echoes(kept));
+});
 
 both("nobody gets in while the CRL is missing or cut off", async (t) => {
   const list = await ca.revoke(good);

@@ -245,6 +245,7 @@ export class Handshake {
       const sent = readSentChain(stream);
       this.#certificate = sent[0];
       if (this.#certificate === undefined) return NO_CERTIFICATE;
+      credentials.closeOnRevocation(stream, sent);
       return (
         chainError(sent, { roots: credentials.roots, usage, nowMs: clock.wallMs() }) ??
         allowListError(this.#certificate, options) ??
