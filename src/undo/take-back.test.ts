@@ -38,7 +38,7 @@ test("a take-back reverts the writes of an undo, and not those between or after 
   });
 });
 
-test("a transaction with an unknown outcome is taken back too", async () => {
+test("an unknown outcome is taken back only by its revision, not with later writes", async () => {
   const store = new MemoryStore({ a: "1", b: "1" }, { a: null, b: null });
   const plan = await store.plan();
   store.beforeTxn = () => {
@@ -49,8 +49,12 @@ test("a transaction with an unknown outcome is taken back too", async () => {
   const text = spansText(writtenSpans(await apply({ ...plan, txnOps: 1 }), 2));
   assert.equal(text, "3-");
   store.beforeTxn = () => {};
-  await takeAllBack(store, text);
-  assert.deepEqual(store.values, {});
+  store.write({ c: "theirs", d: "theirs" });
+  for (const wereCreated of [false, true]) {
+    await assert.rejects(takeAllBack(store, text, wereCreated), /3-4 \(1 key each\), 5 \(2 keys\)/);
+  }
+  await takeAllBack(store, "3-4,6-");
+  assert.deepEqual(store.values, { c: "theirs", d: "theirs" });
 });
 
 test("created keys are taken back without the history, unless they are new ones", async () => {

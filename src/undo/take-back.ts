@@ -56,10 +56,36 @@ async function* only(kvs: AsyncIterable<Kv>, wants: (kv: Kv) => boolean): AsyncG
   for await (const kv of kvs) if (wants(kv)) yield kv;
 }
 
+/** The number of runs of revisions that the refusal of an open span lists. */
+const LISTED_RUNS_MAX = 30;
+
+/**
+ * Nothing tells the writes of an undo from those of other clients, so only the user can say which
+ * revisions of an open span are the undo's. `counts` has the number of keys that each has written.
+ */
+function openSpanError(counts: ReadonlyMap<number, number>): UndoError {
+  const runs: { first: number; last: number; count: number }[] = [];
+  for (const [revision, count] of [...counts].sort(([a], [b]) => a - b)) {
+    const run = runs.at(-1);
+    if (run?.last === revision - 1 && run.count === count) run.last = revision;
+    else runs.push({ first: revision, last: revision, count });
+  }
+  const texts = runs.slice(0, LISTED_RUNS_MAX).map((run) => {
+    const keys = run.count === 1 ? "1 key" : `${run.count} keys`;
+    return `${spansText([run])} (${keys}${run.first === run.last ? "" : " each"})`;
+  });
+  if (runs.length > texts.length) texts.push("and later ones");
+  return new UndoError(
+    "an open range could also revert the writes of other clients. It covers the revisions " +
+      `${texts.join(", ")}. Preview them with --dry-run, and give --take-back only the undo's`,
+  );
+}
+
 /**
  * Selects the keys of `scope` that were written at `spans`, as they were before. With
  * `wereCreated`, it only deletes the keys that were created then, and so needs no history.
- * @throws UndoError if it needs a history that is compacted, and the errors of the store.
+ * @throws UndoError if it needs a history that is compacted, or if an open span has any write; and
+ * the errors of the store.
  */
 export async function takeBack(
   store: Store,
@@ -70,13 +96,19 @@ export async function takeBack(
   const { keys, container } = scope;
   const { first } = spans[0]!;
   const now = await store.revision(keys.start || "\0");
+  const openFrom = spans.find(({ last }) => last === Infinity)?.first ?? Infinity;
   const isListed = (at: number): boolean =>
-    spans.some((span) => at >= span.first && at <= span.last);
+    at < openFrom && spans.some((span) => at >= span.first && at <= span.last);
+  const openCounts = new Map<number, number>();
+  const countIfOpen = (at: number): void => {
+    if (at >= openFrom) openCounts.set(at, (openCounts.get(at) ?? 0) + 1);
+  };
   const written = new Map<ByteString, "put" | "deleted">();
   if (!wereCreated) {
     const last = Math.min(spans.at(-1)!.last, now);
     const since = await store.history(keys, first, last, ({ key, modRevision, isDeletion }) => {
       if (isListed(modRevision)) written.set(key, isDeletion ? "deleted" : "put");
+      countIfOpen(modRevision);
     });
     if (since > first) {
       throw new UndoError(
@@ -85,7 +117,10 @@ export async function takeBack(
           `--to-revision ${first - 1}`,
       );
     }
+  } else if (openFrom !== Infinity) {
+    for await (const { createRevision } of scope.scan(now)) countIfOpen(createRevision);
   }
+  if (openCounts.size > 0) throw openSpanError(openCounts);
   let ownsContainer = false;
   if (container !== undefined) {
     for await (const kv of store.scan({ start: container, end: `${container}\0` }, now)) {

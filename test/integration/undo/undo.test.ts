@@ -337,7 +337,7 @@ test("an undo that stops halfway prints a command that takes back its part", asy
     "undo --prefix p/ --take-back 6-",
     "undo --prefix p/ --take-back 6-7",
   ]);
-  await expect(`${commands[0]} --user u:x --dry-run`, 0, /0 to create, 0 to update, 2 to delete/);
+  await expect(`${commands[0]} --user u:x --yes`, 1, /revisions 6-7 \(1 key each\)/);
   await expect(`${commands[1]} --user u:x --yes`, 0, /Put back 2 keys/);
   await expect("auth disable --user root:x", 0, /./);
   assert.deepEqual(await keys(), ["p/c"]);

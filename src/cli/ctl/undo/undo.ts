@@ -195,11 +195,12 @@ async function apply(
   const onlyCreates = plan.counts.create === plan.writes;
   const printWayBack = (heading: string, spans: readonly Span[]): void => {
     const command = texts.takeBackCommand(invocation, { prefix, onlyCreates }, spans);
-    const others = spans.at(-1)!.last === Infinity ? ", and the later ones of other clients" : "";
-    print(`${heading}${others}, run with the same connection flags:\n  ${command}\n`);
+    const isOpen = spans.at(-1)!.last === Infinity;
+    const how = isOpen ? "list their possible revisions" : "run";
+    print(`${heading}, ${how} with the same connection flags:\n  ${command}\n`);
   };
   let start = 0;
-  // Prints, before the writes, a command that takes them back. If the process is killed between two
+  // Prints, before the writes, a command that finds them. If the process is killed between two
   // transactions, it can no longer print the revisions that it has written.
   const printForKill = (): void =>
     printWayBack("If this undo is killed: to take back its writes", [
