@@ -151,26 +151,27 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
   "a read replica waits for the voters' limit, and has their TLS and users": switchOnReadReplicas,
   "a read replica does not join with certificates that lack its name": joinWithOldCertificates,
 
-  async "with a bad password, the upgrade and the pod say that the store is open"() {
+  async "with a bad password, a pod serves only a store that has authentication"() {
     const pods = new Pods(helmRelease(BASE));
-    const upgrade = async (rootPasswordSecret: string): Promise<void> => {
+    const upgrade = async (rootPasswordSecret: string, isServed = true): Promise<void> => {
       const release = helmRelease({ ...BASE, auth: { enabled: true, rootPasswordSecret } });
       pods.apply(release);
       await pods.delete(0);
       pods.create(0);
-      await pods.ready(0);
+      const isRefused = (): boolean => pods.log(0).includes("asks for authentication");
+      await pods.until("a verdict", async () => isRefused() || (await pods.probe(0, "/readyz")));
+      assert.equal(!isRefused(), isServed);
       await pods.hook({ ...release, hook: release.authHook! }).done;
     };
     pods.create(0);
     await pods.ready(0);
-    const open = /the store is open.*has a line break/;
-    await assert.rejects(upgrade("bad-password"), open);
-    await pods.logged(0, open);
+    await assert.rejects(upgrade("bad-password", false), /has a line break/);
+    await pods.logged(0, /has a line break.*will not serve/);
 
     await upgrade("root-password");
     await assert.rejects(upgrade("bad-password"), /has a line break/);
     await pods.logged(0, /has a line break/);
-    assert.doesNotMatch(pods.log(0), open, "the store has kept its authentication");
+    assert.doesNotMatch(pods.log(0), /the store is open/, "the store has kept its authentication");
   },
 
   async "skein consul serves HTTPS, and lends no caller the rights of its certificate"() {

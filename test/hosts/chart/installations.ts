@@ -81,10 +81,9 @@ async function enableAuthLater(_: Context, namespace: Namespace): Promise<void> 
   await namespace.run(
     "echo secret | kubectl create secret generic root --from-file=password=/dev/stdin",
   );
-  await namespace.fails(enable, /the store is open.*has a line break[^]*post-upgrade/);
+  await namespace.fails(enable.replace(" --wait", ""), /has a line break[^]*post-upgrade/);
   assert.match(await namespace.run("helm status skein"), /DESCRIPTION: .*fails-if-store-is-open/);
-  await namespace.until("kubectl describe pod skein-0 | grep 'StoreIsOpen.*has a line break'");
-  await namespace.logged("skein-0", "has a line break");
+  await namespace.logged("skein-0", "will not serve a store without authentication");
   await namespace.run(`
     kubectl delete secret root
     kubectl create secret generic root --from-literal=password=secret
@@ -104,7 +103,8 @@ async function installAgain(_: Context, namespace: Namespace): Promise<void> {
   await namespace.run(`${uninstall}
     echo secret | kubectl create secret generic root --from-file=password=/dev/stdin`);
   const auth = `--set replicas=2,${PASSWORD_LOGIN}`;
-  await namespace.fails(`${install} ${auth}`, /the store is open.*has a line break/);
+  await namespace.fails(`${install.replace(" --wait", "")} ${auth}`, /has a line break/);
+  await namespace.logged("skein-0", "will not serve a store without authentication");
 }
 
 async function useHostPath({ guide }: Context, namespace: Namespace): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Enables authentication in a running cluster. If that fails, the cluster goes on serving the
- * clients that it had, and both the first pod and the upgrade say that it is open.
+ * Enables authentication in a running cluster, when the rollout reaches the first pod. A pod that
+ * knows that this cannot succeed does not serve an open store.
  */
 import { postWarning } from "./api.mts";
 import { clientUrl, log, POD, pods, readyAmong, retry } from "./pod.mts";
@@ -9,6 +9,17 @@ import { Accounts, passwordProblem, requireUsablePasswords, USERS } from "./user
 const OPEN = "the store is open: every client that connects can read and write all keys";
 /** Kubernetes deletes an event after an hour, so a lasting warning is repeated. */
 const WARNING_INTERVAL_MS = 20 * 60_000;
+
+/**
+ * The variables that make the server refuse a store without authentication, if root's password
+ * cannot be set. A store that has authentication already is served.
+ */
+export function openStoreRefusal(): NodeJS.ProcessEnv {
+  const problem = passwordProblem("root", process.env["ROOT_PASSWORD"]);
+  if (problem === undefined) return {};
+  log(`${problem}. Until then, this pod will not serve a store without authentication`);
+  return { ALLOW_NONE_AUTHENTICATION: "no" };
+}
 
 /** A rolling update ends with the first pod, so all pods have root's password by then. */
 export async function applyUsers(): Promise<void> {

@@ -26,7 +26,7 @@
 import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:http";
 import { basename } from "node:path";
-import { applyUsers, awaitAuth } from "./enable-auth.mts";
+import { applyUsers, awaitAuth, openStoreRefusal } from "./enable-auth.mts";
 import { ownIdentity, reportedCluster, requireOwnCluster, TRUST_FILE } from "./identity.mts";
 import { adoptOnlyMember, join, promote, REJOIN_FILE, shrink } from "./membership.mts";
 import {
@@ -206,7 +206,8 @@ async function start(extraFlags: string[]): Promise<void> {
     ...(settings().tls ? tlsFlags() : []),
   ];
   const args = [String(flags.length), ...flags, ...extraFlags];
-  process.execve!("/bin/sh", ["sh", "-c", SUPERVISOR, "sh", ...args], process.env);
+  const env = { ...process.env, ...openStoreRefusal() };
+  process.execve!("/bin/sh", ["sh", "-c", SUPERVISOR, "sh", ...args], env);
 }
 
 async function finish(): Promise<void> {
