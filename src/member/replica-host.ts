@@ -7,6 +7,7 @@ import type { Sliced } from "../base/sliced.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Versions } from "../edge/http/health-source.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
+import { isOnlyMember, passesSeal, refuseAtSeal, SEALED } from "../edge/peer/sealed-port.ts";
 import { refuseFork } from "../edge/peer/fork-gate.ts";
 import { PeerRoutes } from "../edge/peer/peer-routes.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
@@ -63,6 +64,8 @@ export class ReplicaHost {
   readonly #options: ReplicaHostOptions;
   readonly #diskMonitor: DiskMonitor;
   #replica: Replica | null = null;
+  /** The configuration with which `#replica` was opened. */
+  #config: MemberConfig | null = null;
   #phase: "empty" | "opening" | "open" | "installing" = "empty";
   #isServing = false;
   /** Shared by successive replicas, so that clients stay logged in. */
@@ -140,6 +143,7 @@ export class ReplicaHost {
     const metrics = this.#options.platform.metrics.scope();
     const platform = { ...this.#options.platform, metrics };
     const events = this.#events(config, metrics);
+    this.#config = config;
     try {
       const tokens = (this.#tokens ??= newTokenProvider(this.#options.platform, config.authToken));
       yield* this.keySpaces.opening(config);
@@ -327,10 +331,20 @@ export class ReplicaHost {
       versions: () => this.versions(),
       // A forced start serves peers before it has applied its removals.
       isRemoved: (id) => membership.isRemoved(id) || replica.forks.isForceRemoved(id),
-      refusalOf: (message) => refusalOfOutsider(membership, message),
+      refusalOf: (message) =>
+        refusalOfOutsider(membership, message) ??
+        (this.#isPeerPortSealed() && !passesSeal(membership, message) ? SEALED : null),
+      isSealed: () => this.#isPeerPortSealed(),
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),
     });
+  }
+
+  #isPeerPortSealed(): boolean {
+    const { authStore, membership, start } = this.replica;
+    const { clientCertAuth, trustedCaFile } = this.#config!.clientTls;
+    const hasLogin = authStore.isEnabled || Boolean(clientCertAuth || trustedCaFile);
+    return hasLogin && isOnlyMember(membership, start.memberId);
   }
 
   #servePeers(): void {
@@ -340,6 +354,7 @@ export class ReplicaHost {
     this.#options.peerPort.attach(
       (exchange, connection) =>
         refuseFork(exchange, identity, replica.forks) ??
+        (this.#isPeerPortSealed() ? refuseAtSeal(exchange) : null) ??
         this.keySpaces.servePeer(exchange, connection) ??
         routes.serve(exchange, connection),
     );

@@ -16,6 +16,7 @@ import {
 import type { PendingReads } from "../../service/reads.ts";
 import { errorReply, methodNotAllowed } from "../../wire/http1/reply.ts";
 import { gapsText, readGaps } from "../../state/mvcc/store/hash-gaps.ts";
+import { SEALED } from "./sealed-port.ts";
 
 /** A request holds one number. */
 const REQUEST_BYTES_MAX = 4096;
@@ -38,12 +39,20 @@ export interface Comparing {
   readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
 }
 
+/** What `serveHash` needs besides the request. */
+export interface HashRouteOptions {
+  readonly clusterId: bigint;
+  readonly hashes: KvHashes;
+  /** Null if self-repair is off. */
+  readonly comparing: Comparing | null;
+  /** See `sealed-port.ts`. The hashes of successive revisions would give away short values. */
+  readonly isSealed: boolean;
+}
+
 /** Serves `/members/hashkv`, which members use for corruption checks. */
 export function serveHash(
   exchange: Exchange,
-  clusterId: bigint,
-  hashes: KvHashes,
-  comparing: Comparing | null = null,
+  { clusterId, hashes, comparing, isSealed }: HashRouteOptions,
 ): ReturnType<Serve> {
   const { method, headers } = exchange.request;
   const cluster = clusterId.toString(16);
@@ -55,6 +64,8 @@ export function serveHash(
       exchange.reply(errorReply(412, "cluster ID mismatch"));
     } else if (revision === null) {
       exchange.reply(errorReply(400, "error unmarshalling request"));
+    } else if (isSealed && revision >= 0) {
+      exchange.reply(errorReply(409, SEALED));
     } else if (hashes.inFlight >= IN_FLIGHT_MAX) {
       exchange.reply(errorReply(503, BUSY));
     } else if (comparing !== null && headers.has(COMPARE_FIELD)) {

@@ -46,6 +46,8 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
   /** See `Replica.keepsEtcdOut`. */
   readonly keepsEtcdOut: () => boolean;
+  /** See `sealed-port.ts`. */
+  readonly isSealed: () => boolean;
   readonly versions: () => Versions;
   /** Null if self-repair is off. */
   readonly repairHelper: RepairHelper | null;
@@ -88,8 +90,11 @@ export class PeerRoutes {
     const { clusterId, hashes, reads, repairHelper: helper } = this.#options;
     if (path === IDLE_LEASES_PATH)
       return serveIdleLeases(exchange, clusterId, this.#options.onIdleLeases);
-    if (path === HASH_PATH)
-      return serveHash(exchange, clusterId, hashes, helper && { helper, reads });
+    if (path === HASH_PATH) {
+      const comparing = helper && { helper, reads };
+      const isSealed = this.#options.isSealed();
+      return serveHash(exchange, { clusterId, hashes, comparing, isSealed });
+    }
     if (path === SNAPSHOT_REQUEST_PATH && helper !== null) {
       return { onBody: () => {}, onEnd: () => serveSnapshotRequest(exchange, helper, reads) };
     }

@@ -192,7 +192,12 @@ test("members that ask for hashes faster than they are computed are refused", ()
       request: head,
       reply: ({ status }: { status: number }) => statuses.push(status),
     };
-    const request = serveHash(exchange as unknown as Exchange, 1n, hashes);
+    const request = serveHash(exchange as unknown as Exchange, {
+      clusterId: 1n,
+      hashes,
+      comparing: null,
+      isSealed: false,
+    });
     request.onBody(Buffer.from("{}"), 0, 2);
     request.onEnd();
   };

@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ByteSocket } from "../../../src/platform/network.ts";
 import { encodeMessage } from "../../../src/consensus/transport/message-codec.ts";
-import { encodeMemberAddRequestToBytes } from "../../../src/proto/gen/etcdserverpb.ts";
+import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { Message, MessageType } from "../../../src/raft/message.ts";
+import { IDLE_LEASES_PATH } from "../../../src/service/lease/peer-leases.ts";
 import { encodeHead } from "../../../src/wire/http1/head.ts";
 import { ClusterWorld, peerUrl } from "./world.ts";
 
@@ -126,6 +127,54 @@ test("a snapshot that announces a message of more than 64 MiB is refused", () =>
   assert.equal(impersonate(5)("/raft/snapshot"), refusal);
 });
 
+test("the peer port of a single member with a login reveals and changes nothing", () => {
+  const world = new ClusterWorld(8, 1);
+  world.start();
+  const leader = world.newLeader();
+  const { memberId, clusterId } = leader.member!.replica.start;
+  const call = (method: string, request: Uint8Array): void =>
+    assert.ok(world.call(leader, `etcdserverpb.${method}`, request).ok, method);
+  const statusOf = (line: string, body: Uint8Array = new Uint8Array(0)): string => {
+    const head = encodeHead(`${line} HTTP/1.1`, [
+      ["Host", "m0"],
+      ["Content-Length", String(body.length)],
+      ["X-Server-Version", "3.7.1"],
+      ["X-Etcd-Cluster-ID", clusterId.toString(16)],
+    ]);
+    return exchange(world, Buffer.concat([head, body])).split(" ")[1]!;
+  };
+  const post = (from: bigint): string => {
+    const message = Object.assign(new Message(MessageType.prop, memberId), { from });
+    message.entries = [{ type: 0, term: 0, index: 0, data: new Uint8Array(0) }];
+    return statusOf("POST /raft", encodeMessage(message));
+  };
+  const hashAt = (revision: number): string =>
+    statusOf("GET /members/hashkv", Buffer.from(JSON.stringify({ revision })));
+  const renewal = pb.encodeLeaseKeepAliveRequestToBytes({ id: 7n });
+  call("Lease/LeaseGrant", pb.encodeLeaseGrantRequestToBytes({ id: 7n, ttl: 100 }));
+  assert.equal(statusOf("POST /leases", renewal), "200", "without a login");
+  assert.equal(post(0xbadn), "204", "without a login");
+
+  const root = { ...pb.createAuthUserAddRequest(), name: "root", options: { noPassword: true } };
+  call("Auth/UserAdd", pb.encodeAuthUserAddRequestToBytes(root));
+  call(
+    "Auth/UserGrantRole",
+    pb.encodeAuthUserGrantRoleRequestToBytes({ user: "root", role: "root" }),
+  );
+  call("Auth/AuthEnable", new Uint8Array(0));
+  for (const path of ["/leases", "/leases/internal", IDLE_LEASES_PATH, "/raft/snapshot"]) {
+    assert.equal(statusOf(`POST ${path}`, renewal), "409", path);
+  }
+  assert.equal(post(0xbadn), "409");
+  assert.equal(post(memberId), "409");
+  assert.equal(hashAt(1), "409");
+  // The startup guards, and members that join or rejoin, need these.
+  assert.equal(hashAt(-1), "200");
+  for (const path of ["/members", "/version", "/raft/probing", "/skein/status"]) {
+    assert.equal(statusOf(`GET ${path}`), "200", path);
+  }
+});
+
 /** What a member does about its `nth` request for the version, counted from 0. */
 type VersionAnswer = (nth: number) => { readonly version: string; readonly delayMs: number };
 
@@ -193,7 +242,7 @@ test("a member that is added twice within a second is refused for its id", () =>
   const world = new ClusterWorld(7, 1);
   world.start();
   const leader = world.newLeader();
-  const request = encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("m1")], isLearner: true });
+  const request = pb.encodeMemberAddRequestToBytes({ peerURLs: [peerUrl("m1")], isLearner: true });
   const add = (): string => {
     const outcome = world.call(leader, "Cluster/MemberAdd", request);
     return outcome.ok ? "added" : outcome.text;

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { TlsConfig } from "../../../src/platform/tls.ts";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { httpUrl } from "../../../src/replica/config.ts";
 import type { StartError } from "../../../src/replica/start-error.ts";
@@ -16,8 +17,9 @@ import type { RepairHost } from "./host.ts";
 const PATIENCE_MS = 40_000;
 
 /** A cluster of `size` members, and one further machine that has never been a member. */
-function founded(size: number) {
-  const world = new ClusterWorld(1, size + 1, { config: { strictReconfigCheck: false } });
+function founded(size: number, clientTls: TlsConfig = {}) {
+  const config = { strictReconfigCheck: false, clientTls };
+  const world = new ClusterWorld(1, size + 1, { config });
   const cluster = new RepairCluster(world);
   const accidents = new Accidents(cluster);
   const hosts = cluster.machines.slice(0, size) as [RepairHost, RepairHost, RepairHost];
@@ -57,6 +59,23 @@ for (const size of [1, 3]) {
     accidents.requireWrites(hosts);
   });
 }
+
+test("a single member that guards its peer port can grow, and its learner can rejoin", () => {
+  const { cluster, accidents, hosts, stranger, members, until } = founded(1, {
+    clientCertAuth: true,
+  });
+  const request = { peerURLs: [peerUrl(stranger.name)], isLearner: true };
+  const added = pb.encodeMemberAddRequestToBytes(request);
+  assert.ok(cluster.world.call(hosts[0].machine, "Cluster/MemberAdd", added).ok);
+  stranger.machine.cluster = [hosts[0].name, stranger.name];
+  stranger.flags = { initialClusterState: "existing" };
+  stranger.start();
+  until(() => stranger.isServing);
+  const oldId = replicaOf(stranger)!.start.memberId;
+  accidents.operator.rejoin(stranger);
+  stranger.start();
+  until(() => stranger.isServing && !members().some(({ id }) => id === oldId));
+});
 
 test("a stranger cannot take a member's name, or its URL, also while that member is down", () => {
   const { hosts, stranger, refusalOf } = founded(3);
