@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import fs from "node:fs";
 import { test } from "node:test";
-import { ADVISED_BUMP } from "../../src/storage/restore/restored-revisions.ts";
+import { restoredRevision } from "../../src/storage/restore/restored-revisions.ts";
 import { Prng } from "../../src/base/prng.ts";
 import { Client, EtcdError, ops } from "../../src/client/index.ts";
 import { type EmbeddedMember, startMember } from "../../src/embed/embedded-member.ts";
@@ -278,11 +278,11 @@ test("only root may save a sharded cluster, and its restore still needs a login"
     await assert.rejects(maintenance.hashKv(), /user name is empty/u);
     await save(source.client(root), `${dir}/snapshot`);
     const dataDir = `${dir}/data`;
-    assert.equal(
-      await utl("snapshot", "restore", `${dir}/snapshot`, `--data-dir=${dataDir}`, "--shards=3"),
-      "",
-    );
+    const time = "2026-01-02T15:04:05Z";
+    const flags = [`--data-dir=${dataDir}`, "--shards=3", `--bump-time=${time}`];
+    assert.equal(await utl("snapshot", "restore", `${dir}/snapshot`, ...flags), "");
     await using member = await startMember({ dataDir });
     await assert.rejects(member.client().kv.put("k", "v"), /user name is empty/u);
-    assert.equal((await member.client(root).kv.put("k", "v")).header.revision, ADVISED_BUMP + 1);
+    const { header } = await member.client(root).kv.put("k", "v");
+    assert.equal(header.revision, restoredRevision(1, Date.parse(time)) + 1);
   }));

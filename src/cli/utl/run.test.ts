@@ -17,7 +17,7 @@ import {
   writeSnapshot,
 } from "../../storage/restore/testing/rig.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
-import { ADVISED_BUMP } from "../../storage/restore/restored-revisions.ts";
+import { ADVISED_BUMP, restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import { runUtl } from "./run.ts";
 
 const CHANGES = someChanges(400);
@@ -198,9 +198,17 @@ test("the ids are etcd's: SHA-1 of URLs and token", async () => {
   assert.ok(machine.disk.existsSync("default.etcd/member/snap/db"));
 });
 
+const NOW = "2026-05-01T12:00:00Z";
+const NOW_MS = Date.parse(NOW);
+const SEVERAL = "--initial-cluster=default=http://localhost:2380,b=http://b:2380";
+
+const restoreOf = (changes: readonly Change[], ...flags: string[]) =>
+  restoreAt(NOW_MS, changes, ...flags);
+
 /** Restores `changes` on a machine of its own, and returns what the result has. */
-async function restoreOf(changes: readonly Change[], ...flags: string[]) {
+async function restoreAt(wallMs: number, changes: readonly Change[], ...flags: string[]) {
   const machine = new Machine(changes);
+  machine.clock.wallMs = () => wallMs;
   const { code, err } = await machine.run(
     "snapshot",
     "restore",
@@ -215,30 +223,80 @@ async function restoreOf(changes: readonly Change[], ...flags: string[]) {
   return { clusterId: clusterId!, memberId, revision, err };
 }
 
-test("a restore bumps the revision, unless its flags ask for etcdutl's result", async () => {
+test("a second restore of one member from the same snapshot reuses no revision", async () => {
+  const first = await restoreAt(NOW_MS, CHANGES);
+  const second = await restoreAt(NOW_MS + 1000, CHANGES);
+  assert.equal(first.revision, restoredRevision(1, NOW_MS));
+  assert.equal(second.revision, first.revision + 100_000);
+  assert.notEqual(second.clusterId, first.clusterId);
+  assert.doesNotMatch(first.err, /Warning/);
+  assert.match((await restoreAt(0, CHANGES)).err, /Warning: .* ahead of the clock/);
+});
+
+test("the hosts of several members restore the same cluster, whatever their clocks", async () => {
   const kept = await restoreOf(CHANGES, "--no-bump");
-  const bumped = await restoreOf(CHANGES);
-  assert.equal(bumped.revision, kept.revision + ADVISED_BUMP);
-  assert.match(bumped.err, /marking revision compacted.*a higher --bump-revision.*--no-bump/s);
-  for (const [amount, ...flags] of [[0], [7, "--mark-compacted"]] as const) {
+  for (const [flags, revision] of [
+    [[SEVERAL], kept.revision + ADVISED_BUMP],
+    [[SEVERAL, `--bump-time=${NOW}`], restoredRevision(1, NOW_MS)],
+  ] as const) {
+    const first = await restoreAt(NOW_MS, CHANGES, ...flags);
+    const second = await restoreAt(NOW_MS + 5000, CHANGES, ...flags);
+    assert.equal(first.revision, revision);
+    assert.equal(second.revision, revision);
+    assert.equal(second.clusterId, first.clusterId);
+    assert.equal(/Warning: .* same --bump-time/.test(first.err), flags.length === 1);
+  }
+});
+
+test("a restore refuses flags that name no single bump, and creates nothing", async () => {
+  const time = `--bump-time=${NOW}`;
+  for (const [flags, message] of [
+    [["--no-bump", "--bump-revision=7"], /--bump-revision or --no-bump, not both/],
+    [["--no-bump", time], /--bump-time or --no-bump, not both/],
+    [["--bump-revision=7", "--mark-compacted", time], /--bump-revision or --bump-time, not both/],
+    [[SEVERAL, "--bump-time=03:12"], /for several members, --bump-time must be a time with a zone/],
+    [["--bump-time=soon"], /--bump-time must be/],
+    [["--bump-time=2600-01-01T00:00:00Z"], /too high\. Check the clock/],
+  ] as const) {
+    const machine = new Machine();
+    const { code, err } = await machine.run("snapshot", "restore", "/snap", ...flags);
+    assert.notEqual(code, 0);
+    assert.match(err, message);
+    assert.equal(machine.disk.existsSync("default.etcd"), false);
+  }
+});
+
+test("the cluster id depends on the bump, and only --no-bump keeps etcdutl's", async () => {
+  const kept = await restoreOf(CHANGES, "--no-bump");
+  const ids = new Set([kept.clusterId]);
+  for (const [amount, ...flags] of [
+    [0],
+    [7, "--mark-compacted"],
+    [8, "--mark-compacted"],
+  ] as const) {
     const explicit = await restoreOf(CHANGES, `--bump-revision=${amount}`, ...flags);
     assert.equal(explicit.revision, kept.revision + amount);
-    assert.equal(explicit.clusterId, kept.clusterId);
-    assert.doesNotMatch(explicit.err, /--no-bump/);
+    ids.add(explicit.clusterId);
   }
-  const both = ["snapshot", "restore", "/snap", "--no-bump", "--bump-revision=7"];
-  assert.match((await new Machine().run(...both)).err, /--bump-revision or --no-bump, not both/);
+  assert.equal(ids.size, 4);
 });
 
 test("a restore keeps the member ids, and the cluster id depends on the content", async () => {
   const before = await restoreOf([{ key: "k", value: "1" }], "--no-bump");
-  for (const flags of [[], ["--skip-hash-check"]]) {
+  for (const flags of [
+    [],
+    ["--skip-hash-check"],
+    ["--bump-revision=2000000000", "--mark-compacted"],
+  ]) {
     const first = await restoreOf([{ key: "k", value: "1" }], ...flags);
     const other = await restoreOf([{ key: "k", value: "2" }], ...flags);
     assert.equal(first.memberId, before.memberId);
     assert.equal(new Set([before, first, other].map(({ clusterId }) => clusterId)).size, 3);
     assert.ok(isRelatedCluster(first.clusterId, BigInt(`0x${before.clusterId}`)));
-    assert.equal((await restoreOf([{ key: "k", value: "1" }])).clusterId, first.clusterId);
+    assert.equal(
+      (await restoreOf([{ key: "k", value: "1" }], ...flags)).clusterId,
+      first.clusterId,
+    );
   }
 });
 

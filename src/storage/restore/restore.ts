@@ -46,6 +46,9 @@ export interface RestoredCluster {
   readonly members: readonly MemberRecord[];
 }
 
+/** The amount (≥ 1) to add to a snapshot's latest revision, or a function of that revision. */
+export type Bump = number | ((revision: number) => number);
+
 /** What to restore, and where to. */
 export interface Restore {
   readonly disk: Disk;
@@ -63,10 +66,10 @@ export interface Restore {
   /** Accept a file without a digest, and do not check one that is there. */
   readonly skipDigest: boolean;
   /**
-   * Raise the latest revision by this amount (≥ 1) and compact everything below it, so that clients
-   * never see a revision number reused. Null keeps the revision.
+   * Raise the latest revision and compact everything below it, so that clients never see a
+   * revision number reused. Null keeps the revision.
    */
-  readonly bumpRevision: number | null;
+  readonly bumpRevision: Bump | null;
   /** Each stage ends with a call in which `done` is `total`. */
   readonly onProgress: (stage: "copying" | "checking", done: number, total: number) => void;
   /** Called with the old and the new revision, for the log. */
@@ -222,7 +225,7 @@ function openBackend(
  * `--bump-revision`, as etcd does it: adds a change with an empty value at the new revision, and
  * schedules a compaction at it.
  */
-function bump(backend: Backend, amount: number, onBump: Restore["onBump"]): void {
+function bump(backend: Backend, amount: Bump, onBump: Restore["onBump"]): void {
   // A promotion in a federation raises the revision with a compaction mark alone.
   const mark = readEntry(backend, SCHEDULED);
   const last = Math.max(lastMain(backend), mark?.length === REVISION_BYTES ? mainAt(mark, 0) : 0);
@@ -234,9 +237,10 @@ function bump(backend: Backend, amount: number, onBump: Restore["onBump"]): void
 export function scheduleBump(
   backend: Backend,
   main: number,
-  amount: number,
+  by: Bump,
   onBump: Restore["onBump"],
 ): number {
+  const amount = typeof by === "number" ? by : by(main);
   const bumped = main + amount;
   if (!Number.isSafeInteger(bumped)) {
     throw new SnapshotFileError(`revision ${main} cannot be raised by ${amount}: beyond 2^53`);

@@ -1,10 +1,12 @@
+import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { NodeDisk } from "../../../src/platform/node/disk.ts";
 import { BoltReader } from "../../../src/storage/bolt/tree/reader.ts";
+import { isRelatedCluster } from "../../../src/storage/restore/restored-ids.ts";
 import { SnapDirectory } from "../../../src/storage/snap/snap-directory.ts";
 import { decodeV2Tree } from "../../../src/storage/snap/v2-decode.ts";
-import { readWal, validSnapshots } from "../../../src/storage/wal/wal.ts";
+import { decodeMetadata, readWal, validSnapshots } from "../../../src/storage/wal/wal.ts";
 import { expectEqual } from "./started.ts";
 
 const BEGINNING = { index: 0, term: 0 };
@@ -42,14 +44,24 @@ export function withKeyOutOfOrder(file: string): Uint8Array {
   return bytes;
 }
 
-/** Compares two restored data directories. @throws Error with the first difference. */
-export function compareDirectories(ours: string, theirs: string): void {
+/**
+ * Compares two restored data directories, and returns the cluster id of `ours`. A bump changes
+ * that id, and nothing else may differ. @throws Error with the first difference.
+ */
+export function compareDirectories(ours: string, theirs: string, isBumped: boolean): string {
   const disk = new NodeDisk();
   const walOf = (dir: string) => {
     const place = { disk, dir: path.join(dir, "member/wal") };
-    return { content: readWal(place, BEGINNING), snapshots: validSnapshots(place) };
+    const { metadata, ...content } = readWal(place, BEGINNING);
+    const { clusterId, nodeId } = decodeMetadata(metadata);
+    return { clusterId, log: { nodeId, content, snapshots: validSnapshots(place) } };
   };
-  expectEqual("log", walOf(ours), walOf(theirs));
+  const ourWal = walOf(ours);
+  const theirWal = walOf(theirs);
+  expectEqual("log", ourWal.log, theirWal.log);
+  const clusterId = ourWal.clusterId.toString(16);
+  assert.ok(isRelatedCluster(clusterId, theirWal.clusterId));
+  assert.equal(ourWal.clusterId !== theirWal.clusterId, isBumped);
   const snapOf = (dir: string) => {
     const snapshot = new SnapDirectory(disk, path.join(dir, "member/snap")).peekNewest(() => true);
     return snapshot === null ? null : { ...snapshot, data: decodeV2Tree(snapshot.data) };
@@ -60,4 +72,5 @@ export function compareDirectories(ours: string, theirs: string): void {
   const [found, wanted] = [ours, theirs].map((dir) => pairsOf(path.join(dir, "member/snap/db")));
   expectEqual("pairs", found!.length, wanted!.length);
   found!.forEach((pair, at) => expectEqual(`pair ${at}`, pair, wanted![at]));
+  return clusterId;
 }

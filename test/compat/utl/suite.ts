@@ -281,18 +281,19 @@ class Scenario {
       ...["snapshot", "restore", file, "--data-dir", to],
       ...flags,
     ];
-    const asEtcdutl = flags.includes("--mark-compacted") ? [] : ["--no-bump"];
+    const isBumped = flags.includes("--mark-compacted");
+    const asEtcdutl = isBumped ? [] : ["--no-bump"];
     const outcome = await this.#both.ours([...args(ours), ...asEtcdutl]);
     expectEqual(flags.join(" "), outcome, await this.#both.theirs(args(theirs)));
     expectEqual("exit code", outcome.exitCode, 0);
-    compareDirectories(ours, theirs);
+    const clusterId = compareDirectories(ours, theirs, isBumped);
     bboltCheck(path.join(ours, "member/snap/db"));
-    return { ours, theirs };
+    return { ours, theirs, clusterId };
   }
 
   async #restore(flags: readonly string[]): Promise<void> {
     const url = "http://127.0.0.1:12380";
-    const { ours, theirs } = await this.#restoreBoth(this.#files.underLoad, [
+    const { ours, theirs, clusterId } = await this.#restoreBoth(this.#files.underLoad, [
       ...["--name", "m1", "--initial-cluster", `m1=${url}`, "--initial-cluster-token", "new"],
       ...["--initial-advertise-peer-urls", url],
       ...flags,
@@ -300,8 +301,8 @@ class Scenario {
     const onOurs = await skeinStartedOn(ours);
     const onTheirs = await skeinStartedOn(theirs);
     const [found, wanted] = await Promise.all([startedOn(ours), startedOn(theirs)]);
-    expectEqual("what etcd says", found, wanted);
-    expectEqual("what Skein says after skeinutl", onOurs, wanted);
+    expectEqual("what etcd says", found, { ...wanted, clusterId });
+    expectEqual("what Skein says after skeinutl", onOurs, { ...wanted, clusterId });
     expectEqual("what Skein says after etcdutl", onTheirs, wanted);
   }
 

@@ -42,7 +42,10 @@ test("the printed command restores the member as a new cluster", needs("POSIX pa
   const { code, text } = await run(world, `${RECOVER} -w json`);
   assert.equal(code, 0);
   const [restore] = (JSON.parse(text) as { commands: [string] }).commands;
-  assert.match(restore, /m7=http:\/\/host7:2380 .*token recovered-\w+ --bump-revision \d+ --mark-/);
+  assert.match(
+    restore,
+    /m7=http:\/\/host7:2380 .*urls http:\/\/host7:2380 --bump-revision \d+ --mark-/,
+  );
   assert.equal((await run(world, restore.replace("skeinutl ", ""))).code, 0);
   assert.equal((await run(world, "check /out")).code, 0);
   assert.doesNotMatch(world.disk.listSync("/").join(), /recovering/u);

@@ -4,7 +4,7 @@ import { type Alarm, alarmName, AlarmType } from "../../../state/membership/alar
 import { DiskError, type FileId } from "../../../platform/disk.ts";
 import { Creations, resolved } from "../../../offline/creations.ts";
 import { isHalfRestored } from "../../../storage/restore/half-restored.ts";
-import type { restore, Restore } from "../../../storage/restore/restore.ts";
+import type { Bump, restore, Restore } from "../../../storage/restore/restore.ts";
 import { clusterIdFor } from "../../../storage/restore/restored-ids.ts";
 import { ADVISED_BUMP } from "../../../storage/restore/restored-revisions.ts";
 import { scanSnapshot, snapshotShape } from "../../../storage/restore/snapshot-file.ts";
@@ -17,6 +17,8 @@ import { warnOfLoss } from "../../../offline/check.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
+import { BUMP_TIME_FLAG, refuseRelativeTime, timeOf } from "../time-flags.ts";
+import { revisionBeyond } from "../../../offline/backup/restore.ts";
 import { quoted } from "../print/print.ts";
 import { matchesKeys, refuseSharded, warnOfChecksums } from "../../../offline/open-database.ts";
 import type { ClusterSettings } from "../../../proto/gen/skeinpb.ts";
@@ -83,9 +85,10 @@ const FLAGS: readonly FlagSpec[] = [
   {
     name: "bump-revision",
     type: "string",
-    fallback: String(ADVISED_BUMP),
-    usage: "amount to add to the latest revision; if given, the cluster id is etcdutl's",
+    fallback: "0",
+    usage: "amount to add to the revision, instead of one that grows with the time",
   },
+  BUMP_TIME_FLAG,
   {
     name: "no-bump",
     type: "bool",
@@ -104,12 +107,18 @@ const FLAGS: readonly FlagSpec[] = [
 export const BOTH_BUMP_FLAGS = "give --bump-revision or --no-bump, not both";
 
 const NEW_HISTORY_NOTE =
-  `The revision was raised by ${ADVISED_BUMP} and marked compacted, so that watchers resync, and ` +
-  "the cluster id depends on the snapshot. Restore all members from this file, with this tool.\n" +
-  "To restore this or an older snapshot again later, give a higher --bump-revision with " +
-  "--mark-compacted, or revisions will be reused.\n" +
+  "The revision was raised and marked compacted, so that watchers resync. The cluster id depends " +
+  "on the snapshot and the bump, so restore all members from this file, with this tool.\n" +
   "To read old revisions, or to mix with members that etcd's etcdutl restores, use --no-bump. " +
   "Delete denials and a standby's queued writes are kept either way.\n";
+
+const FIXED_BUMP_WARNING =
+  `Warning: the revision was raised by ${ADVISED_BUMP}, so another restore of this snapshot would ` +
+  "reuse revisions. To avoid that, give all members the same --bump-time, set to the present.\n";
+
+const AHEAD_WARNING =
+  "Warning: the snapshot's revision is ahead of the clock, so another restore of it could reuse " +
+  "revisions. Check the clock, or give that restore a higher --bump-revision.\n";
 
 /** Flags of etcdutl with an unsigned number, which are parsed here. */
 const UNSIGNED = ["initial-memory-map-size", "bump-revision"] as const;
@@ -130,36 +139,69 @@ function withoutSlash(path: string): string {
   return path.length > 1 ? path.replace(/(?<=.)\/+$/, "") : path;
 }
 
-/** Unless the flags ask for etcdutl's result, a restore bumps the revision and changes the id. */
-function startsNewHistory(flags: FlagSet): boolean {
-  return !flags.flag("no-bump") && !flags.changed("bump-revision");
+/** How a restore raises the revision. */
+interface BumpChoice {
+  /** Null keeps the revision. */
+  readonly amount: Bump | null;
+  /** Equal on two hosts only if they raise a snapshot to the same revision. */
+  readonly label: string;
+  /** Printed if a default has added just ADVISED_BUMP, which a later restore would not exceed. */
+  readonly warning?: string;
 }
 
-/** The amount to add to the revision, or null. @throws UsageError, ToolError */
-function bumpOf(flags: FlagSet): number | null {
-  const isGiven = flags.changed("bump-revision");
-  if (isGiven && flags.flag("no-bump")) throw new UsageError(BOTH_BUMP_FLAGS);
-  const amount = isGiven ? unsignedFlag(flags, "bump-revision") : 0;
-  if (amount > 0 !== flags.flag("mark-compacted")) {
-    throw new ToolError(Exit.badArgs, "--mark-compacted required if --revision-bump > 0");
-  }
-  if (startsNewHistory(flags)) return ADVISED_BUMP;
-  return amount === 0 ? null : amount;
+/** The amount in `--bump-revision`; 0 without that flag. @throws UsageError, ToolError */
+function givenAmountOf(flags: FlagSet): number {
+  const [first, second] = ["bump-revision", "bump-time", "no-bump"].filter((name) =>
+    name === "no-bump" ? flags.flag(name) : flags.changed(name),
+  );
+  if (second !== undefined) throw new UsageError(`give --${first} or --${second}, not both`);
+  const amount = unsignedFlag(flags, "bump-revision");
+  if (amount > 0 === flags.flag("mark-compacted")) return amount;
+  throw new ToolError(Exit.badArgs, "--mark-compacted required if --revision-bump > 0");
 }
 
-function restoreOf(invocation: Invocation): Restore {
-  const { args, flags } = invocation;
-  const [source] = args;
-  if (source === undefined || args.length !== 1) {
-    throw new ToolError(Exit.badArgs, "snapshot restore requires exactly one argument");
+/** @throws UsageError, ToolError */
+function bumpOf(invocation: Invocation): BumpChoice {
+  const { flags, world } = invocation;
+  const amount = givenAmountOf(flags);
+  if (flags.flag("no-bump") || flags.changed("bump-revision")) {
+    return { amount: amount === 0 ? null : amount, label: String(amount) };
   }
-  const bumpRevision = bumpOf(flags);
-  refuseSharded(invocation.world, source);
+  const memberCount = clusterOfFlags(invocation).members.length;
+  refuseRelativeTime(flags, "bump-time", memberCount);
+  const hasTime = flags.changed("bump-time");
+  // Each host restores its member alone, so it must not read its own clock.
+  if (memberCount > 1 && !hasTime) {
+    return { amount: ADVISED_BUMP, label: String(ADVISED_BUMP), warning: FIXED_BUMP_WARNING };
+  }
+  const nowMs = world.clock.wallMs();
+  const timeMs = hasTime ? timeOf(flags, "bump-time", nowMs) : nowMs;
   return {
-    ...destinationOf(invocation),
+    amount: (revision) => revisionBeyond(revision, timeMs, timeMs) - revision,
+    label: `at ${timeMs}`,
+    warning: AHEAD_WARNING,
+  };
+}
+
+function sourceOf({ args }: Invocation): string {
+  const [source] = args;
+  if (source !== undefined && args.length === 1) return source;
+  throw new ToolError(Exit.badArgs, "snapshot restore requires exactly one argument");
+}
+
+function restoreOf(invocation: Invocation, source: string, bump: BumpChoice): Restore {
+  const { flags, world } = invocation;
+  refuseSharded(world, source);
+  const destination = destinationOf(invocation);
+  return {
+    ...destination,
     source,
     skipDigest: flags.flag("skip-hash-check"),
-    bumpRevision,
+    bumpRevision: bump.amount,
+    onBump: (from, to) => {
+      destination.onBump?.(from, to);
+      if (to - from === ADVISED_BUMP && bump.warning !== undefined) world.err(bump.warning);
+    },
   };
 }
 
@@ -280,10 +322,21 @@ export async function shardedRestoreOf(
   };
 }
 
-/** A text that tells restored states apart: the snapshot's digest, if it has one, and the bump. */
-function stateOf({ disk, bumpRevision }: Restore, file: FileId): string {
-  const { digest } = snapshotShape(disk, file);
-  return ` ${Buffer.from(digest ?? []).toString("hex")} ${bumpRevision}`;
+/**
+ * The cluster of a restore that reaches `state`, a text that tells restored states apart. Members
+ * that were restored to different states get different cluster ids, and so cannot join. Only
+ * shards change the member ids too, and `shardSuffix` is null without them.
+ */
+export function clusterInState(
+  invocation: Invocation,
+  shardSuffix: string | null,
+  state: string,
+): Restore["cluster"] {
+  if (shardSuffix !== null) return clusterOfFlags(invocation, shardSuffix + state);
+  const named = clusterOfFlags(invocation);
+  const digest = invocation.world.newDigest();
+  digest.update(byteBuffer(state));
+  return { ...named, clusterId: clusterIdFor(digest.finish(), named.clusterId) };
 }
 
 /** The SHA-256 of the database. The digest in the file counts only if the restore checks it. */
@@ -295,11 +348,12 @@ function digestOf({ disk, source, newDigest, skipDigest }: Restore, file: FileId
 }
 
 async function run(invocation: Invocation): Promise<number> {
-  const { world } = invocation;
-  const work = restoreOf(invocation);
-  const { source } = work;
-  const { dataDir, walDir } = givenDirsOf(invocation.flags);
-  const sharded = await shardedRestoreOf(invocation.flags);
+  const { world, flags } = invocation;
+  const source = sourceOf(invocation);
+  const bump = bumpOf(invocation);
+  const work = restoreOf(invocation, source, bump);
+  const { dataDir, walDir } = givenDirsOf(flags);
+  const sharded = await shardedRestoreOf(flags);
   const paths = { path: source, "wal-dir": walDir, "data-dir": dataDir };
   const places = { ...paths, "snap-dir": `${dataDir}/member/snap` };
   logInfo(world, "restoring snapshot", places);
@@ -307,15 +361,12 @@ async function run(invocation: Invocation): Promise<number> {
   warnOfChecksums(world, source);
   using opened = await openSource(world, { path: source });
   warnOfLoss(world, opened.file, source);
-  // Members that were restored from different snapshots get different cluster ids, and cannot join.
-  const named =
-    sharded === null
-      ? work.cluster
-      : clusterOfFlags(invocation, sharded.tokenSuffix + stateOf(work, opened.file));
-  const isNewHistory = startsNewHistory(invocation.flags);
-  const cluster = isNewHistory
-    ? { ...named, clusterId: clusterIdFor(digestOf(work, opened.file), named.clusterId) }
-    : named;
+  const state = (): string =>
+    ` ${Buffer.from(digestOf(work, opened.file)).toString("hex")} ${bump.label}`;
+  const keepsId = flags.flag("no-bump") && sharded === null;
+  const cluster = keepsId
+    ? work.cluster
+    : clusterInState(invocation, sharded?.tokenSuffix ?? null, state());
   // A partially restored directory must not be left for a member to start from.
   using made = new Creations(world);
   made.member(work, sharded !== null);
@@ -331,7 +382,7 @@ async function run(invocation: Invocation): Promise<number> {
     });
   }
   logInfo(world, "restored snapshot", places);
-  if (isNewHistory) world.err(NEW_HISTORY_NOTE);
+  if (bump.amount !== null) world.err(NEW_HISTORY_NOTE);
   return Exit.ok;
 }
 

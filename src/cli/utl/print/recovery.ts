@@ -59,7 +59,6 @@ export function restoreCommands(report: RecoveryReport, place: RestorePlace): st
     "--name": name,
     "--initial-cluster": urls.map((url) => `${name}=${url}`).join(),
     "--initial-advertise-peer-urls": urls.join(),
-    "--initial-cluster-token": `recovered-${place.suffix}`,
     "--bump-revision": String(report.advisedBump),
   };
   const walDir = place.walDir === "" ? `${dataDir}/member/wal` : absolutePath(place.walDir);
