@@ -107,6 +107,12 @@ table("a running member must serve, keep up, and match the others", [
   ["?metrics", third(NO_METRICS)],
   ["two-voters", factsOf([{}, {}])],
   ["?members", factsOf([{}, {}], { listError: "x" })],
+  ["", third({ vitals: { clusterId: "c1" } })],
+  ["!mixed-cluster-ids", third({ vitals: { clusterId: "c2", hasLeader: false } })],
+  [
+    "!mixed-cluster-ids",
+    factsOf([{ vitals: { clusterId: "c2" } }, { vitals: { clusterId: "c3" } }], { clusterId: "" }),
+  ],
   ["!other-cluster", factsOf([{}], { foreignEndpoints: ["x:1"] })],
   [
     "!split-cluster ?status",

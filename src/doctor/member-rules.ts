@@ -59,6 +59,8 @@ export function memberFindings(facts: Facts): Finding[] {
   }
   // All other advice rests on the member list of one side, which may be the wrong one.
   if (facts.splitEndpoints.length > 0) return [split(facts), ...certificates];
+  const mixed = mixedClusterIds(facts);
+  if (mixed !== null) return [mixed, ...certificates];
   return [
     ...(lacksQuorum ? [missingLeader(facts)] : []),
     ...members.flatMap((member) =>
@@ -82,6 +84,16 @@ function split({ splitEndpoints }: Facts): Finding {
     return { words: ["member", "list", "--consistency=s"], flags: { endpoints } };
   });
   return critical("split-cluster", { endpoints: splitEndpoints.join(", ") }, ...lists);
+}
+
+/** A member with another cluster id than its peers never finds a leader, as after a bad restore. */
+function mixedClusterIds({ members, clusterId }: Facts): Finding | null {
+  const known = members.flatMap(({ name, vitals }) =>
+    vitals?.clusterId ? [{ name, id: vitals.clusterId }] : [],
+  );
+  if (known.every(({ id }) => id === (clusterId || known[0]!.id))) return null;
+  const ids = known.map(({ name, id }) => `${name} has ${id}`).join(", ");
+  return critical("mixed-cluster-ids", { ids }, at(members, "endpoint", "health"));
 }
 
 /** The cluster has no leader only if the voters that did not say so are too few to elect one. */

@@ -28,6 +28,13 @@ give it up, restart the only other voter once with --force-new-cluster.`,
     "{endpoints} belongs to another cluster",
     "Clients with these endpoints see two different stores. Correct their endpoints.",
   ],
+  "mixed-cluster-ids": [
+    "The members have different cluster ids, and refuse each other: {ids}",
+    `They were restored from different snapshots or with different bumps, or created with \
+different flags. Each may have writes that the others lack, so keep all data directories. Restore \
+all members from one snapshot, with the same flags. To keep a majority that serves instead, move \
+the other members' directories aside, and start them with --rejoin.`,
+  ],
   "split-cluster": [
     "The members at {endpoints} have one cluster id, but are not one cluster",
     `One was removed, started with --force-new-cluster, or formed a cluster of its own. Each side \
@@ -93,8 +100,9 @@ start it again.`,
   ],
   "member-unjoined": [
     "{name} is one of the first members, but has never joined this cluster",
-    `If it runs or has data, it may belong to an earlier cluster, and have the only copy of your \
-keys. Keep its directory, and run the doctor on it before you write here. Otherwise start it.`,
+    `If it runs or has data, it may belong to an earlier cluster or come from another snapshot, \
+and have the only copy of your keys. Keep its directory, and run the doctor with its endpoint too \
+before you write here. Otherwise start it.`,
   ],
   "member-stuck": [
     "{name} runs, but serves no current reads: {error}",

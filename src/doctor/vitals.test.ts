@@ -38,6 +38,7 @@ test("recent durations are those between the two scrapes", () => {
     runningHashes: 1,
     diskWaitMs: 0,
     advisedIoThreads: 0,
+    clusterId: "",
     doubtedCopy: "",
     unsafePeers: [],
     hasKeyReloadFailed: false,
@@ -77,4 +78,8 @@ test("the copy of a database in doubt is named until the doubt is dismissed", ()
   const copy = String.raw`/数 据\n"/member/doubted`;
   assert.equal(vitalsOf(null, scrape(0, `${series} 1`)).doubtedCopy, copy);
   assert.equal(vitalsOf(null, scrape(0, `${series} 0`)).doubtedCopy, "");
+});
+
+test("the metrics of a Skein member name its cluster", () => {
+  assert.equal(vitalsOf(null, scrape(0, 'skein_cluster_id{cluster_id="c1"} 1')).clusterId, "c1");
 });

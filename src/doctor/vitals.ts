@@ -40,6 +40,8 @@ export interface Vitals {
   readonly diskWaitMs: number;
   /** The value of `--io-threads` that a busy Skein member asks for, or 0. */
   readonly advisedIoThreads: number;
+  /** Hexadecimal; empty for etcd. A Skein member tells it even while it answers no call. */
+  readonly clusterId: string;
   /** If a Skein member's database has probably lost keys: the path of its copy. Otherwise empty. */
   readonly doubtedCopy: string;
   /** The releases of etcd beside which a Skein member with authentication can lose writes. */
@@ -109,6 +111,7 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
       total(after, /^grpc_server_handled_total\{.*"HashKV"/),
     diskWaitMs: ages.includes(0) ? 0 : 1000 * Math.max(...ages),
     advisedIoThreads: after.get("skein_io_threads_advised") ?? 0,
+    clusterId: labelsOf(after, /^skein_cluster_id\{cluster_id="(\w+)"/u)[0] ?? "",
     doubtedCopy: unescaped(labelsOf(after, /^skein_database_in_doubt\{copy="(.+)"\}/su)[0] ?? ""),
     unsafePeers: labelsOf(after, /^skein_unsafe_etcd_peer\{version="([\d.]+)"/u),
     hasKeyReloadFailed: after.get("skein_encryption_reload_failed") === 1,

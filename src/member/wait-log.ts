@@ -1,5 +1,6 @@
 // Says what a member waits for: once when the wait has lasted a few seconds, and once at its end.
 
+import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { LogFields } from "../platform/logger.ts";
 import type { Platform } from "../platform/platform.ts";
@@ -118,7 +119,7 @@ function quorumWait({ config, host, transport }: WaitSources): Wait {
   const ownUrls = members.find(({ id }) => id === start.memberId)?.peerUrls ?? [];
   const remedy =
     schemeRemedy(ownUrls, config) ??
-    mismatchRemedy(unreachable) ??
+    mismatchRemedy(unreachable, start) ??
     movedRemedy(movedUrls(own, config), config) ??
     (reached < needed
       ? "Start the unreachable members, or correct what keeps this member from connecting to them."
@@ -137,8 +138,17 @@ function movedRemedy(moved: MovedUrls | null, config: WaitSources["config"]): st
 }
 
 /** The first start fixes the cluster id, so the flags of a later start cannot correct it. */
-function mismatchRemedy(unreachable: readonly string[]): string | null {
+function mismatchRemedy(unreachable: readonly string[], start: Replica["start"]): string | null {
   if (!unreachable.some((each) => each.includes("cluster ID mismatch"))) return null;
+  // A restore ends the log with a snapshot. The first leader raises the term.
+  if (start.snapshotTerm === BOOTSTRAP_TERM && start.hardState.term === BOOTSTRAP_TERM) {
+    return (
+      "This member was restored, but those peers were not restored from the same snapshot, or " +
+      "not with the same tool and flags. Restore all members from one file, with the same bump " +
+      "and --initial-cluster. To keep a majority that serves instead, move this member's data " +
+      "directory aside, and start it with --rejoin."
+    );
+  }
   return (
     "Members must be created or restored with the same --initial-cluster and token. If this is " +
     "a new member that has never served, run skeinctl member add, move its data directory " +

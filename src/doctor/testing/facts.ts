@@ -36,6 +36,7 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
     runningHashes: 0,
     diskWaitMs: 0,
     advisedIoThreads: 0,
+    clusterId: "",
     doubtedCopy: "",
     unsafePeers: [],
     hasKeyReloadFailed: false,
