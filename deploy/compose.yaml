@@ -88,7 +88,7 @@ services:
         for name in a b c; do
           rm -rf $$name/restoring
           skeinutl backup restore --from=backups --name=$$name --data-dir=$$name/restoring \
-            --initial-cluster=$$ETCD_INITIAL_CLUSTER --initial-cluster-token=$$now \
+            --initial-cluster=$$ETCD_INITIAL_CLUSTER \
             --initial-advertise-peer-urls=http://$$name:2380 --bump-time=$$time "$$@"
         done
         # The old data is set aside only after all three restores have succeeded.

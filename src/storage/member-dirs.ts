@@ -95,7 +95,7 @@ const SNAP_FILES = [
   /^[\da-f]{16}(-[\da-f]{16}\.snap(\.broken)?|\.snap\.db)$/u,
 ];
 const MEMBER_FILES = [
-  /^(db\.(sums|index)(\.new|\.tmp)?|tmp|joining|restoring|history(\..*tmp)?)$/u,
+  /^(db\.(sums|index)(\.new|\.tmp)?|tmp|joining|restoring|restored-from(\.tmp)?|history(\..*tmp)?)$/u,
   /^(needs-repair|copied|rejoining|disputed|separate-wal|other-history|new-cluster)(\.tmp)?$/u,
   /^(own-writes|removed|rival|forced|force-refused|former-members|joined|fenced)(\.tmp)?$/u,
   /^divergence(\.part|-[\d-]+\.jsonl)$/u,

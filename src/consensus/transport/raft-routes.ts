@@ -332,6 +332,11 @@ export function callerOf({ headers }: HttpRequest): bigint | null {
   return hexId(headers.get("x-server-from") ?? "");
 }
 
+/** The member that a request for a stream is addressed to, or null. */
+export function dialledIdOf({ headers }: HttpRequest): bigint | null {
+  return hexId(headers.get("x-raft-to") ?? "");
+}
+
 function supportsFailover({ request }: Exchange): boolean {
   return request.headers.has(FAILOVER_FIELD);
 }

@@ -1,11 +1,13 @@
 import { HISTORY_FIELD, readVoters } from "../../consensus/transport/identity.ts";
 import {
   callerOf,
+  dialledIdOf,
   FORKED,
   removedReply,
   type Responder,
 } from "../../consensus/transport/raft-routes.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
+import type { UnrelatedDial } from "../../storage/restore/restore-source.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import type { Exchange, Serve } from "../../wire/http1/server.ts";
 
@@ -14,7 +16,12 @@ export interface HistoryJudge {
   /** Returns the verdict. Only a `compatible` peer may be served. */
   recordHandshake(id: bigint, history: string, voters: readonly bigint[] | null): string;
   recordContact(id: bigint, source: "etcd-dial"): void;
-  recordCaller(id: bigint, peerUrls: string, reusesRemovedId: boolean): void;
+  recordCaller(
+    id: bigint,
+    peerUrls: string,
+    reusesRemovedId: boolean,
+    unrelated?: UnrelatedDial,
+  ): void;
   reusesRemovedId(id: bigint, history: string, hasOtherClusterId: boolean): boolean;
   isForceRemoved(id: bigint): boolean;
   hasRemoved(id: bigint): boolean;
@@ -35,9 +42,9 @@ export function refuseFork(
   const isDial = target === `/raft/stream/message/${id.toString(16)}`;
   const peerUrls = headers.get("x-peerurls") ?? "";
   if (!isRelatedCluster(cluster, own.clusterId)) {
-    // A restore with another list of members keeps this member's id, but not the cluster's.
-    const dialsUs = isDial && headers.get("x-raft-to") === own.memberId.toString(16);
-    if (dialsUs) guard.recordCaller(id, peerUrls, guard.hasRemoved(id));
+    // A restore with another token or list of members has nothing of its source's cluster id.
+    const unrelated = { clusterId: cluster ?? "", dialledId: dialledIdOf(exchange.request) };
+    if (isDial) guard.recordCaller(id, peerUrls, guard.hasRemoved(id), unrelated);
     return null;
   }
   const history = headers.get(HISTORY_FIELD);

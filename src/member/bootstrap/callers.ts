@@ -2,10 +2,11 @@
 // dialling its peer URL, and each of their requests says who they are.
 
 import { readVoters } from "../../consensus/transport/identity.ts";
-import { callerOf } from "../../consensus/transport/raft-routes.ts";
+import { callerOf, dialledIdOf } from "../../consensus/transport/raft-routes.ts";
 import { type PeerPort, UNAVAILABLE } from "../../edge/peer/peer-port.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { readPeerUrls } from "../../state/membership/peer-urls.ts";
+import type { UnrelatedDial } from "../../storage/restore/restore-source.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 
 /** Skein and etcd dial a lost peer ten times a second, so all that run are heard in this time. */
@@ -25,16 +26,23 @@ export interface CallingMember {
   readonly voters: readonly bigint[] | null;
 }
 
+/** A caller counts if it dials this member, belongs to this cluster, or passes `isSource`. */
+interface WantedCallers {
+  readonly memberId: bigint;
+  readonly clusterId?: bigint;
+  readonly isSource?: (dial: CallingMember & UnrelatedDial) => boolean;
+}
+
 /**
  * Listens on the peer port, which no replica may be using, and refuses all requests. Returns the
  * callers after half a second. If there are none, it goes on listening for up to `patienceMs`.
- * With `own`, a caller counts only if it dials that member, or belongs to that cluster.
+ * Without `own`, every caller counts.
  */
 export function* listenForMembers(
   routine: Routine,
   peerPort: Pick<PeerPort, "attach" | "detach">,
   patienceMs: number,
-  own?: { readonly memberId: bigint; readonly clusterId?: bigint },
+  own?: WantedCallers,
 ): Steps<readonly CallingMember[]> {
   const callers = new Map<bigint, CallingMember>();
   peerPort.attach((exchange, connection) => {
@@ -42,13 +50,15 @@ export function* listenForMembers(
     const id = callerOf(exchange.request);
     const clusterId = headers.get("x-etcd-cluster-id") ?? "";
     const peerUrls = readPeerUrls((headers.get("x-peerurls") ?? "").split(","));
+    if (id === null || peerUrls === null) return UNAVAILABLE(exchange, connection);
+    const caller = { id, clusterId, peerUrls, voters: readVoters(headers) };
+    const dialledId = dialledIdOf(exchange.request);
     const isWanted =
       own === undefined ||
-      headers.get("x-raft-to") === own.memberId.toString(16) ||
-      (own.clusterId !== undefined && isRelatedCluster(clusterId, own.clusterId));
-    if (isWanted && id !== null && peerUrls !== null && callers.size < CALLERS_MAX) {
-      callers.set(id, { id, clusterId, peerUrls, voters: readVoters(headers) });
-    }
+      dialledId === own.memberId ||
+      (own.clusterId !== undefined && isRelatedCluster(clusterId, own.clusterId)) ||
+      own.isSource?.({ ...caller, dialledId }) === true;
+    if (isWanted && callers.size < CALLERS_MAX) callers.set(id, caller);
     return UNAVAILABLE(exchange, connection);
   });
   try {

@@ -1,6 +1,5 @@
 // The first start after a restore asks whether the cluster that the snapshot came from still runs.
 
-import { comparableUrl } from "../../base/address.ts";
 import type { PeerPort } from "../../edge/peer/peer-port.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { Joining } from "../../replica/bootstrap/joining.ts";
@@ -10,6 +9,14 @@ import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.t
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { OLDER_DATA_REMEDY, StartError } from "../../replica/start-error.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
+import {
+  isDialOfSource,
+  isSourceMember,
+  readRestoreSource,
+  replacesSource,
+  type RestoreSource,
+  sharesUrl,
+} from "../../storage/restore/restore-source.ts";
 import { DEFAULT_URL } from "../moved-urls.ts";
 import { type CallingMember, listenForMembers } from "./callers.ts";
 import { askAll, remembersFirstMember } from "./first-start.ts";
@@ -30,19 +37,53 @@ export function* findOldCluster(
 ): Steps<StartError | null> {
   const isAlone = restored.members.length === 1;
   if (isAlone) refuseLoneRestore(restored.members[0]!, config);
-  // The old cluster knows this member by another id if it has ever replaced it.
-  const callers = isAlone ? yield* listenForMembers(routine, peerPort, 0, restored) : [];
-  return yield* routine.request<StartError | null>((scoped, done) => {
-    if (isAlone) checkRestoredAlone(scoped, restored, callers, done);
-    else checkRestoredStart(scoped, restored, done);
+  const source = yield* routine.request<RestoreSource | null>(({ disk }, done) => {
+    done(readRestoreSource(disk, config.dataDir));
   });
+  if (!isAlone) {
+    return yield* routine.request((scoped, done) =>
+      checkRestoredStart(scoped, restored, done, source),
+    );
+  }
+  // A restore without the member's flags stores the default URL, so the flags count too.
+  const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
+  const ownUrls = [...restored.members[0]!.peerUrls, ...advertised];
+  const callers = yield* listenForMembers(routine, peerPort, 0, {
+    memberId: restored.memberId,
+    clusterId: restored.clusterId,
+    isSource: (dial) => isDialOfSource(source, ownUrls, dial),
+  });
+  return yield* routine.request((scoped, done) =>
+    checkRestoredAlone(scoped, restored, callers, done),
+  );
 }
 
 /** For the first start after a restore. `done` gets null unless the old cluster still runs. */
-export function checkRestoredStart(platform: PeerPlatform, restored: Joining, done: Done): void {
+export function checkRestoredStart(
+  platform: PeerPlatform,
+  restored: Joining,
+  done: Done,
+  source: RestoreSource | null = null,
+): void {
   const others = restored.members.filter(({ id }) => id !== restored.memberId);
-  const remembers = (cluster: ReportedCluster): boolean => remembersFirstMember(cluster, restored);
+  const ownUrls = restored.members.find(({ id }) => id === restored.memberId)?.peerUrls ?? [];
+  const remembers = (cluster: ReportedCluster): boolean =>
+    remembersFirstMember(cluster, restored) ||
+    (source !== null && remembersPredecessor(cluster, source, ownUrls));
   askAll(platform, others, remembers, (isKnown) => done(isKnown ? oldClusterRuns(restored) : null));
+}
+
+/** Like `remembersFirstMember`, for the member of `source` that had the address `ownUrls`. */
+function remembersPredecessor(
+  { members }: ReportedCluster,
+  source: RestoreSource,
+  ownUrls: readonly string[],
+): boolean {
+  if (!replacesSource(source, ownUrls)) return false;
+  const listed = members.find(({ peerUrls }) => sharesUrl(peerUrls, ownUrls));
+  const hasRun = ({ clientUrls }: ClusterMember): boolean => clientUrls.length > 0;
+  if (listed !== undefined) return hasRun(listed);
+  return members.some((member) => hasRun(member) && isSourceMember(source, member));
 }
 
 /**
@@ -80,8 +121,7 @@ export function refuseLoneRestore(member: ClusterMember, config: MemberConfig): 
   const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
   const listed = config.initialCluster.find(({ name }) => name === config.name)?.peerUrls ?? [];
   const given = advertised.join() === DEFAULT_URL ? listed : advertised;
-  const restored = member.peerUrls.map((url) => comparableUrl(url));
-  if (given.some((url) => restored.includes(comparableUrl(url)))) return;
+  if (sharesUrl(given, member.peerUrls)) return;
   throw new StartError(
     `this directory was restored as a cluster of one member at ${member.peerUrls.join()}, but ` +
       "the flags name several members, and another peer URL for this one",

@@ -24,7 +24,7 @@ export function revisionBeyond(revisionMax: number, nowMs: number, endMs: number
   const revision = restoredRevision(revisionMax, nowMs, endMs);
   if (revision <= RESTORED_REVISION_MAX) return revision;
   throw new BackupError(
-    `at this time, the backup would be restored at revision ${revision}, which is too high. ` +
+    `at this time, the restore would begin at revision ${revision}, which is too high. ` +
       "Check the clock, or give --bump-revision",
   );
 }
@@ -125,7 +125,14 @@ export async function restoreBackup(
     progress.end();
     const cluster = work.cluster(rebuilt);
     const bumpRevision = work.bump?.(rebuilt) ?? destination.bumpRevision;
-    const replayed = { ...destination, source: path, skipDigest: true, cluster, bumpRevision };
+    const replayed = {
+      ...destination,
+      source: path,
+      sourceClusterId: work.backup.clusterId,
+      skipDigest: true,
+      cluster,
+      bumpRevision,
+    };
     const clusterId = (work.restoreShards ?? restore)(replayed);
     disk.unlinkSync(path);
     made.keep();

@@ -17,6 +17,7 @@ import { NO_REFUSALS, type Refusal } from "../../rpc/refusal.ts";
 import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import { readPeerUrls } from "../../state/membership/peer-urls.ts";
+import type { UnrelatedDial } from "../../storage/restore/restore-source.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { MemberConfig } from "../config.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
@@ -74,7 +75,12 @@ export interface ForkActions {
   /** The same, for the verdict `superseded`. */
   readonly stopAsSuperseded: (peer: bigint) => void;
   /** See `SplitBrainDetector.examineCaller`. */
-  readonly examineCaller: (peer: bigint, peerUrls: readonly string[], isOutsider: boolean) => void;
+  readonly examineCaller: (
+    peer: bigint,
+    peerUrls: readonly string[],
+    isOutsider: boolean,
+    unrelated?: UnrelatedDial,
+  ) => void;
 }
 
 /**
@@ -252,12 +258,17 @@ export class ForkGuard {
   }
 
   /** Call when peer `id` dials, with its header field `X-PeerURLs`, after judging its history. */
-  recordCaller(id: bigint, peerUrls: string, reusesRemovedId: boolean): void {
+  recordCaller(
+    id: bigint,
+    peerUrls: string,
+    reusesRemovedId: boolean,
+    unrelated?: UnrelatedDial,
+  ): void {
     const urls = !this.knows(id) || reusesRemovedId ? readPeerUrls(peerUrls.split(",")) : null;
     if (urls === null) return;
     // Without one of these proofs, the caller may be a member whose addition is not applied yet.
     const isOutsider = reusesRemovedId || this.#divergedUnknown.has(id) || this.#isSoleVoter();
-    this.#actions.examineCaller(id, urls, isOutsider);
+    this.#actions.examineCaller(id, urls, isOutsider, unrelated);
   }
 
   /**

@@ -2,6 +2,7 @@
 // begin a new cluster on its directory must outlast its process.
 
 import type { Disk } from "../../platform/disk.ts";
+import { forgetRestoreSource } from "../../storage/restore/restore-source.ts";
 import type { MemberConfig } from "../config.ts";
 import { Marks } from "../repair/marks.ts";
 
@@ -24,6 +25,7 @@ export function noteNewCluster(disk: Disk, { dataDir }: Place, term: number): vo
  */
 export function forgetNewCluster(disk: Disk, { dataDir }: Place): void {
   const marks = new Marks(disk, dataDir);
+  forgetRestoreSource(disk, dataDir);
   marks.clear("new-cluster");
   marks.clear("former-members");
 }

@@ -226,7 +226,7 @@ export class Peers {
         });
       },
       stopAsSuperseded: (id) => onFatal(noteFinalStop(platform.disk, config, "rival", id)),
-      examineCaller: (id, urls, isOutsider) => this.#detector.examineCaller(id, urls, isOutsider),
+      examineCaller: (...caller) => this.#detector.examineCaller(...caller),
     });
   }
 

@@ -12,7 +12,8 @@
 // So the detector polls the former members, and examines the unknown peers that dial this member.
 // A restored member tells nobody of a removal, so every former quorum that dials it competes.
 // A forced etcd ignores a cluster whose id a restore has changed, so that cluster looks for it.
-// After a restore with another list of members, only the member's id shows its former quorum.
+// A restore with another token or list of members gives an unrelated cluster id. The former quorum
+// is then recognized by this member's id, or by the restore's record of its source.
 
 import {
   type Identity,
@@ -26,6 +27,12 @@ import type { PeerMember } from "../../consensus/transport/transport.ts";
 import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
+import {
+  isDialOfSource,
+  readRestoreSource,
+  type RestoreSource,
+  type UnrelatedDial,
+} from "../../storage/restore/restore-source.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
 import { encodeMember } from "../../storage/schema/members.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
@@ -52,6 +59,9 @@ const FORMER_MEMBERS_MAX = 64;
 const ANSWER_BYTES_MAX = 1024 * 1024;
 
 type Members = readonly ClusterMember[];
+
+/** A peer that dials this member. If its cluster is unrelated, it may use another id for it. */
+type Caller = PeerMember & { readonly dialledId?: bigint | null | undefined };
 
 /** Records the members before a force or after a restore, this one included. @throws DiskError. */
 export function noteFormerMembers(disk: Disk, dataDir: string, former: FormerCluster): void {
@@ -127,6 +137,7 @@ export class SplitBrainDetector {
   readonly #callers = new Map<bigint, number>();
   /** Null unless this member was forced or restored, and runs. A lone restore has no list. */
   #former: Members | null = null;
+  #source: RestoreSource | null = null;
 
   constructor(options: SplitBrainDetectorOptions) {
     this.#options = options;
@@ -137,18 +148,37 @@ export class SplitBrainDetector {
     const { platform, config, identity, guard } = this.#options;
     const stored = readFormerMembers(platform.disk, config.dataDir);
     this.#former = stored ?? (guard.formerTerm === null ? null : []);
+    this.#source = readRestoreSource(platform.disk, config.dataDir);
     for (const peer of this.#former ?? []) {
       if (peer.id !== identity().memberId) this.#run((routine) => this.#poll(routine, peer));
     }
   }
 
-  /** Examines peer `id`, which dials this member. `isOutsider`: it is provably no member here. */
-  examineCaller(id: bigint, peerUrls: readonly string[], isOutsider: boolean): void {
+  /**
+   * Examines peer `id`, which dials this member. `isOutsider`: it is provably no member here.
+   * `unrelated` is given if no restore can have made the one cluster id from the other.
+   */
+  examineCaller(
+    id: bigint,
+    peerUrls: readonly string[],
+    isOutsider: boolean,
+    unrelated?: UnrelatedDial,
+  ): void {
+    if (unrelated !== undefined && !this.#mayBeFormerCluster({ id, peerUrls }, unrelated)) return;
     const dials = this.#callers.get(id);
     if (dials !== undefined) return void this.#callers.set(id, dials + 1);
     if (this.#former === null || this.#callers.size >= CALLERS_MAX) return;
     this.#callers.set(id, 0);
-    this.#run((routine) => this.#examine(routine, { id, peerUrls }, isOutsider));
+    const caller = { id, peerUrls, dialledId: unrelated?.dialledId };
+    this.#run((routine) => this.#examine(routine, caller, isOutsider));
+  }
+
+  /** An unrelated cluster may have been given this member's URL by mistake. */
+  #mayBeFormerCluster(peer: PeerMember, dial: UnrelatedDial): boolean {
+    const { memberId, peerUrls: advertised } = this.#options.identity();
+    if (dial.dialledId === memberId) return true;
+    const stored = this.#options.memberOf(memberId)?.peerUrls ?? [];
+    return isDialOfSource(this.#source, [...stored, ...advertised], { ...peer, ...dial });
   }
 
   /** Ends all requests. */
@@ -219,7 +249,7 @@ export class SplitBrainDetector {
     return holder === undefined || guard.knows(holder.id);
   }
 
-  *#examine(routine: Routine, peer: PeerMember, isOutsider: boolean): Steps<void> {
+  *#examine(routine: Routine, peer: Caller, isOutsider: boolean): Steps<void> {
     const finding = yield* this.#probeCaller(routine, peer, isOutsider);
     if (finding === "quorum-lists-us" || finding === "quorum-removed-us") {
       if (this.#options.guard.isForceRemoved(peer.id)) yield* this.#presentHistory(routine, peer);
@@ -229,7 +259,7 @@ export class SplitBrainDetector {
     this.#callers.delete(peer.id);
   }
 
-  *#probeCaller(routine: Routine, peer: PeerMember, isOutsider: boolean): Steps<CallerFinding> {
+  *#probeCaller(routine: Routine, peer: Caller, isOutsider: boolean): Steps<CallerFinding> {
     if (!isOutsider) {
       // After a linearizable read of its own, this member knows every member that can dial it.
       const isCurrent = yield* routine.request<boolean>((_, done) => this.#options.read(done));
@@ -263,12 +293,13 @@ export class SplitBrainDetector {
   }
 
   /** Whether the caller counts this member in, and has a quorum of members that nothing stops. */
-  *#probeQuorumListingUs(routine: Routine, { id, peerUrls }: PeerMember): Steps<boolean> {
+  *#probeQuorumListingUs(routine: Routine, caller: Caller): Steps<boolean> {
+    const { id, peerUrls } = caller;
     const cluster = yield* clusterAt(routine, peerUrls);
     if (cluster === null) return false;
     const { clusterId, members: theirs } = cluster;
     const isRelated = this.#isRelated(clusterId);
-    const us = this.#ownPlaceIn(theirs, { id, peerUrls }, isRelated);
+    const us = this.#ownPlaceIn(theirs, caller, isRelated);
     if (us === undefined) return false;
     const voters = theirs.filter((member) => member !== us && !member.isLearner);
     // The caller's URL may lead to another member by now, even to one of this cluster.
@@ -282,11 +313,10 @@ export class SplitBrainDetector {
   }
 
   /** This member in the list of `peer`. A cluster that has replaced it has only its address. */
-  #ownPlaceIn(theirs: Members, peer: PeerMember, isRelated: boolean): ClusterMember | undefined {
+  #ownPlaceIn(theirs: Members, peer: Caller, isRelated: boolean): ClusterMember | undefined {
     const { identity, memberOf } = this.#options;
     const { memberId } = identity();
-    const listed = theirs.find(({ id }) => id === memberId);
-    // An unrelated cluster may have been given this member's URL by mistake, so only the id counts.
+    const listed = theirs.find(({ id }) => id === (peer.dialledId ?? memberId));
     if (listed !== undefined || !isRelated || this.#isCopy(theirs, peer)) return listed;
     // The flag with the peer URLs may be missing or stale, so the membership decides.
     const ownUrls = memberOf(memberId)?.peerUrls ?? [];

@@ -24,6 +24,7 @@ import { CountedPages } from "./counted-pages.ts";
 import { beginRestore, endRestore } from "./half-restored.ts";
 import { digestProblem, SnapshotFileError, snapshotShape, scanSnapshot } from "./snapshot-file.ts";
 import { RESTORE_BITS } from "./restored-ids.ts";
+import { writeRestoreSource } from "./restore-source.ts";
 import { lastMain } from "./last-revision.ts";
 import type { ClusterSettings } from "../../proto/gen/skeinpb.ts";
 import { readSettings, writeSettings } from "../schema/settings.ts";
@@ -58,6 +59,8 @@ export interface Restore {
   readonly source: string;
   /** An open file with the content of `source`, such as an unpacked copy. The caller closes it. */
   readonly sourceFile?: FileId | undefined;
+  /** The hexadecimal id of the cluster that `source` is from. Only a backup knows it. */
+  readonly sourceClusterId?: string;
   /** Missing or empty; `member/snap/` is made in it. */
   readonly dataDir: string;
   /** Missing or empty; the log is made there. */
@@ -111,6 +114,7 @@ export function restore(restoring: Restore): bigint {
       cluster.clusterId ^= RESTORE_BITS.withoutAlarms;
       restoring.onAlarms?.(alarms);
     }
+    writeRestoreSource(disk, restoring.dataDir, backend, restoring.sourceClusterId ?? null);
     clearMembers(backend);
     writeSettings(backend, kept);
     for (const member of restoring.cluster.members) writeMember(backend, member);

@@ -4,6 +4,8 @@ import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { renameSync, rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { Prng } from "../../../src/base/prng.ts";
+import { readRestoreSource } from "../../../src/storage/restore/restore-source.ts";
+import { NodeDisk } from "../../../src/platform/node/disk.ts";
 import { Client } from "../../../src/client/index.ts";
 import { startMember } from "../../../src/embed/embedded-member.ts";
 import { testCluster, testMember } from "../../../src/embed/testing.ts";
@@ -57,10 +59,15 @@ test(`restores equal the source, across a restart and a compaction (SEED=${SEED}
   });
   const nowMs = Date.now();
   const bumpTime = (afterMs: number) => `--bump-time=${new Date(nowMs + afterMs).toISOString()}`;
+  const { header, members: listed } = await client.cluster.memberList();
   const idAt = async (revision: number): Promise<string> => {
     const dataDir = `${rig.dir}/${randomBytes(4).toString("hex")}`;
     const flags = [`--data-dir=${dataDir}`, `--to-revision=${revision}`, bumpTime(0)];
-    return /id is (\w+)/.exec((await rig.utl("restore", ...flags)).out)![1]!;
+    const { out } = await rig.utl("restore", ...flags);
+    const source = readRestoreSource(new NodeDisk(), dataDir)!;
+    assert.equal(source.clusterId, header.clusterId.toString(16));
+    assert.deepEqual(source.members, [{ id: header.memberId, peerUrls: listed[0]!.peerURLs }]);
+    return /id is (\w+)/.exec(out)![1]!;
   };
   const revisions: number[] = [];
   for (const flags of [[bumpTime(0)], [bumpTime(1000), `--to-revision=${end.revision - 1}`]]) {

@@ -138,10 +138,10 @@ export class Operator {
     return contentOf(host.disk, DATABASE);
   }
 
-  /** Restores `snapshot` with the flags of the first start, which give the same member ids. */
-  restore(host: RepairHost, snapshot: Uint8Array, bump: Bump = null): void {
+  /** Restores `snapshot`. The default token is that of the first start, and gives the same ids. */
+  restore(host: RepairHost, snapshot: Uint8Array, bump: Bump = null, token = "etcd-cluster"): void {
     this.mount(host, this.#newVolume("restored"));
-    const idOf = (name: string): bigint => memberId(nodeCrypto, [peerUrl(name)], "etcd-cluster");
+    const idOf = (name: string): bigint => memberId(nodeCrypto, [peerUrl(name)], token);
     const names = host.machine.cluster.toSorted((a, b) => (idOf(a) < idOf(b) ? -1 : 1));
     const members = names.map((name) => {
       return { id: idOf(name), name, peerUrls: [peerUrl(name)], clientUrls: [], isLearner: false };

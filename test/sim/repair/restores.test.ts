@@ -1,21 +1,27 @@
 // A default restore starts a new history, and a force acts once.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import { restartConfig } from "../../../src/member/repair/restarts.ts";
 import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
 import type { StartError } from "../../../src/replica/start-error.ts";
+import { restore as restoreSnapshot } from "../../../src/storage/restore/restore.ts";
+import { newDigest } from "../../../src/storage/restore/testing/rig.ts";
 import { ClusterWorld, peerUrl } from "../cluster/world.ts";
 import { Accidents } from "./accidents.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
 import { DIRECTORIES } from "./files.ts";
 import type { RepairHost } from "./host.ts";
+import { writeFile } from "./operator.ts";
 
 const SETTLE_MS = 8000;
 const FORCE = { forceNewCluster: true };
 
-function founded() {
+const TOKENS = ["etcd-cluster", "restore-1"];
+
+/** `token` is that of the restores. */
+function founded(token?: string) {
   const world = new ClusterWorld(1, 3);
   world.tuning = { ...world.tuning, walSegmentBytes: 32 * 1024 };
   const cluster = new RepairCluster(world);
@@ -26,13 +32,13 @@ function founded() {
   const snapshot = accidents.operator.snapshot(hosts[0]);
   for (const host of hosts) host.crash("kill");
   const restore = (host: RepairHost, from = snapshot): void =>
-    accidents.operator.restore(host, from, "default");
+    accidents.operator.restore(host, from, "default", token);
   const refusalOf = (host: RepairHost, flags: RepairHost["flags"]): string => {
     start(host, flags);
     cluster.run(SETTLE_MS, () => host.exit !== null);
     return `${host.exit?.message}. ${(host.exit as StartError | null)?.remedy}`;
   };
-  return { world, cluster, accidents, hosts, restore, refusalOf };
+  return { world, cluster, accidents, hosts, snapshot, restore, refusalOf };
 }
 
 function start(host: RepairHost, flags: RepairHost["flags"] = {}): void {
@@ -126,37 +132,55 @@ function restoredAlone(rig = founded()) {
   return rig;
 }
 
-test("a member that was restored alone outlasts one old member, but not their quorum", () => {
-  const { cluster, accidents, hosts, refusalOf } = restoredAlone();
-  const [restored, ...others] = hosts;
-  start(others[0]);
-  cluster.run(SETTLE_MS);
-  accidents.requireWrites([restored]);
-  start(others[1]);
-  cluster.run(SETTLE_MS);
-  assert.match(String(restored.exit), /has a quorum too/u);
-  accidents.requireWrites(others);
-  for (const host of others) host.crash("kill");
-  assert.match(refusalOf(restored, {}), /delete the file data\/member\/rival/u);
-});
+for (const token of TOKENS) {
+  test(`a restored member does not start while the old cluster runs (token ${token})`, () => {
+    const { accidents, hosts, restore, refusalOf } = founded(token);
+    const [restored, ...others] = hosts;
+    for (const host of others) start(host);
+    accidents.requireWrites(others);
+    for (const members of [restored.machine.cluster, [restored.name]]) {
+      restored.machine.cluster = members;
+      restore(restored);
+      assert.match(refusalOf(restored, {}), /other members still run the cluster/u);
+    }
+    accidents.requireWrites(others);
+  });
 
-test("a cluster that has regrown from a lone restore raises CORRUPT for the old quorum", () => {
-  const { world, cluster, accidents, hosts } = restoredAlone();
-  const [restored, ...others] = hosts;
-  const fresh = world.newMachine([restored.name, "m3"]);
-  const addition = { peerURLs: [peerUrl(fresh.name)], isLearner: false };
-  const request = pb.encodeMemberAddRequestToBytes(addition);
-  assert.ok(world.call(restored.machine, "Cluster/MemberAdd", request).ok);
-  assert.equal(world.join(fresh), undefined);
-  accidents.requireWrites([restored]);
-  for (const host of others) start(host);
-  cluster.run(SETTLE_MS);
-  assert.equal(replicaOf(restored)!.forks.mayLackWrites, true);
-  accidents.requireWrites(others);
-});
+  test(`a member restored alone outlasts one old member, but not their quorum (${token})`, () => {
+    const { cluster, accidents, hosts, refusalOf } = restoredAlone(founded(token));
+    const [restored, ...others] = hosts;
+    start(others[0]);
+    cluster.run(SETTLE_MS);
+    accidents.requireWrites([restored]);
+    start(others[1]);
+    cluster.run(SETTLE_MS);
+    assert.match(String(restored.exit), /has a quorum too/u);
+    accidents.requireWrites(others);
+    for (const host of others) host.crash("kill");
+    assert.match(refusalOf(restored, {}), /delete the file data\/member\/rival/u);
+  });
 
-test("an unrelated cluster that lists only its URL does not stop a restored member", () => {
-  const rig = founded();
+  test(`a cluster regrown from a lone restore raises CORRUPT for the old quorum (${token})`, () => {
+    const { world, cluster, accidents, hosts } = restoredAlone(founded(token));
+    const [restored, ...others] = hosts;
+    const fresh = world.newMachine([restored.name, "m3"]);
+    addMember(world, restored, fresh.name);
+    assert.equal(world.join(fresh), undefined);
+    accidents.requireWrites([restored]);
+    for (const host of others) start(host);
+    cluster.run(SETTLE_MS);
+    assert.equal(replicaOf(restored)!.forks.mayLackWrites, true);
+    accidents.requireWrites(others);
+  });
+}
+
+function addMember(world: ClusterWorld, via: RepairHost, name: string): void {
+  const request = pb.encodeMemberAddRequestToBytes({ peerURLs: [peerUrl(name)], isLearner: false });
+  assert.ok(world.call(via.machine, "Cluster/MemberAdd", request).ok);
+}
+
+test("a restored member gives way to its source, which knows its URL by a later id", () => {
+  const rig = founded("restore-1");
   const { world, cluster, accidents, hosts } = rig;
   const [restored, ...others] = hosts;
   for (const host of hosts) start(host);
@@ -165,12 +189,41 @@ test("an unrelated cluster that lists only its URL does not stop a restored memb
   assert.ok(world.call(others[0].machine, "Cluster/MemberRemove", removal).ok);
   cluster.run(SETTLE_MS);
   restoredAlone(rig);
-  const addition = { peerURLs: [peerUrl(restored.name)], isLearner: false };
-  const request = pb.encodeMemberAddRequestToBytes(addition);
-  assert.ok(world.call(others[0].machine, "Cluster/MemberAdd", request).ok);
+  addMember(world, others[0], restored.name);
   cluster.run(SETTLE_MS);
-  accidents.requireWrites([restored]);
+  assert.match(String(restored.exit), /has a quorum too/u);
   accidents.requireWrites(others);
+});
+
+test("a copy at another peer URL never dials its source, and neither side stops", () => {
+  const { world, cluster, accidents, hosts, snapshot } = founded();
+  for (const host of hosts) start(host);
+  cluster.run(SETTLE_MS);
+  const copy = world.newMachine(["m3"]);
+  const { name, disk } = copy;
+  const member = { id: 7n, name, peerUrls: [peerUrl(name)], clientUrls: [], isLearner: false };
+  writeFile(disk, "snapshot", snapshot);
+  restoreSnapshot({
+    ...DIRECTORIES,
+    disk,
+    clock: world.clock,
+    newDigest,
+    source: "snapshot",
+    cluster: { clusterId: 0xc1n, memberId: member.id, members: [member] },
+    skipDigest: true,
+    bumpRevision: 1000,
+    onProgress: () => {},
+  });
+  const connect = mock.method(cluster.hub, "connect");
+  assert.equal(world.join(copy, "new"), undefined);
+  // The source is given the copy's URL by mistake, and so dials it.
+  addMember(world, hosts[0], name);
+  cluster.run(SETTLE_MS);
+  assert.ok(world.put(copy, "k", "v").ok);
+  accidents.requireWrites(hosts);
+  const dialling = connect.mock.calls.map((call) => call.arguments[0]);
+  assert.ok(dialling.includes(hosts[0].name));
+  assert.ok(!dialling.includes(name));
 });
 
 /** Forces the first member, and regrows to `size`. All keep the flag, as in one unit file. */
@@ -184,9 +237,7 @@ function regrown(size = 3) {
     if (host === forced) continue;
     accidents.operator.mount(host);
     cluster.run(SETTLE_MS);
-    const addition = { peerURLs: [peerUrl(host.name)], isLearner: false };
-    const request = pb.encodeMemberAddRequestToBytes(addition);
-    assert.ok(world.call(forced.machine, "Cluster/MemberAdd", request).ok);
+    addMember(world, forced, host.name);
     host.machine.cluster = hosts.slice(0, at + 1).map(({ name }) => name);
     host.machine.state = "existing";
     start(host, FORCE);

@@ -6,29 +6,28 @@ import {
   revisionBeyond,
   historyWarning,
 } from "../../../offline/backup/restore.ts";
-import {
-  isAbsoluteTime,
-  parsePeriod,
-  TIME_FORMS,
-  timeText,
-} from "../../../offline/backup/times.ts";
+import { timeText } from "../../../offline/backup/times.ts";
 import { newProgress } from "../../../offline/world.ts";
 import { isAhead } from "../../../programs/backup/catalog.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
-import { byteBuffer } from "../../../base/text.ts";
-import { clusterIdFor } from "../../../storage/restore/restored-ids.ts";
 import {
-  BOTH_BUMP_FLAGS,
+  clusterInState,
   clusterOfFlags,
   DESTINATION_FLAGS,
   destinationOf,
   givenDirsOf,
   shardedRestoreOf,
 } from "../command/snapshot-restore.ts";
-import { type Command, type Invocation, textFlag } from "../invocation.ts";
+import { type Command, type Invocation } from "../invocation.ts";
+import {
+  BUMP_TIME_FLAG,
+  refuseRelativeTime,
+  refuseSeveralBumps,
+  timeOf,
+} from "../restore-flags.ts";
 import { END, type Goal, type Rebuilt } from "../../../offline/backup/rebuild.ts";
 import { openSource, SOURCE_FLAGS } from "./source.ts";
 import { watchNote } from "../../../offline/backup/watch-replay.ts";
@@ -53,12 +52,7 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "0",
     usage: "amount to add to the revision, instead of one that grows with --bump-time",
   },
-  {
-    name: "bump-time",
-    type: "string",
-    fallback: "",
-    usage: "the present time, the same for all members; a single member does not need it",
-  },
+  BUMP_TIME_FLAG,
   {
     name: "no-bump",
     type: "bool",
@@ -82,30 +76,12 @@ function goalOf(flags: FlagSet, nowMs: number): Goal {
   return { ...END, timeMs: timeOf(flags, "to-time", nowMs) };
 }
 
-function timeOf(flags: FlagSet, name: string, nowMs: number): number {
-  const period = parsePeriod(textFlag(flags, name), nowMs);
-  if (period !== null) return period[0];
-  throw new UsageError(`--${name} must be ${TIME_FORMS}`);
-}
-
-/** The hosts of several members differ in their clocks and zones, but must restore one state. */
-function refuseRelativeTimes(invocation: Invocation): void {
-  const { flags } = invocation;
-  const name = ["to-time", "bump-time"].find(
-    (each) => flags.changed(each) && !isAbsoluteTime(textFlag(flags, each)),
-  );
-  if (name === undefined || clusterOfFlags(invocation).members.length === 1) return;
-  throw new UsageError(
-    `for several members, --${name} must be a time with a zone, such as 2026-01-02T15:04:05Z`,
-  );
-}
-
 /** The amount that the flags ask for; null for none, and `by time` if they name no amount. */
 function bumpOf(flags: FlagSet): number | null | "by time" {
-  const isGiven = flags.changed("bump-revision");
-  if (!flags.flag("no-bump")) return isGiven ? positive(flags, "bump-revision") : "by time";
-  if (!isGiven) return null;
-  throw new UsageError(BOTH_BUMP_FLAGS);
+  // The Compose file always passes --bump-time, so the other two flags may override it.
+  refuseSeveralBumps(flags, ["bump-revision"]);
+  if (flags.flag("no-bump")) return null;
+  return flags.changed("bump-revision") ? positive(flags, "bump-revision") : "by time";
 }
 
 /** All members need the same revision, so each must not read its own clock. */
@@ -140,7 +116,9 @@ const BUMP_WARNING =
 
 async function run(invocation: Invocation): Promise<number> {
   const { world, flags } = invocation;
-  refuseRelativeTimes(invocation);
+  const memberCount = clusterOfFlags(invocation).members.length;
+  refuseRelativeTime(flags, "to-time", memberCount);
+  refuseRelativeTime(flags, "bump-time", memberCount);
   const goal = goalOf(flags, world.clock.wallMs());
   const bump = bumpOf(flags);
   const bumpTimeMs = bump === "by time" ? bumpTimeOf(invocation) : Infinity;
@@ -152,15 +130,9 @@ async function run(invocation: Invocation): Promise<number> {
   const beyond = bump === "by time" ? revisionBeyond(revisionMax, bumpTimeMs, newestEndMs) : 0;
   const bumpAt = (revision: number) => (bump === "by time" ? beyond - revision : bump);
   const destination = { ...place, bumpRevision: null };
-  // Members that were restored to different states get different cluster ids, and so cannot join.
   const cluster = ({ index, revision }: Rebuilt) => {
     const state = ` ${backup.id} ${index} ${revision} ${bumpAt(revision)}`;
-    if (sharded !== null) return clusterOfFlags(invocation, sharded.tokenSuffix + state);
-    // The member ids stay: the guards against split brain recognize the old cluster by them.
-    const named = clusterOfFlags(invocation);
-    const digest = world.newDigest();
-    digest.update(byteBuffer(state));
-    return { ...named, clusterId: clusterIdFor(digest.finish(), named.clusterId) };
+    return clusterInState(invocation, sharded?.tokenSuffix ?? null, state);
   };
   const progress = newProgress(world);
   const skipsHashes = flags.flag("skip-hash-check");
@@ -192,7 +164,7 @@ async function run(invocation: Invocation): Promise<number> {
   if (isAhead(newestEndMs, bumpTimeMs)) world.err(BUMP_WARNING);
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   if (backup.isWatched) world.err(watchNote(backup, rebuilt.guessedLeases));
-  if (clusterOfFlags(invocation).members.length === 1) world.err(ONE_MEMBER_NOTE);
+  if (memberCount === 1) world.err(ONE_MEMBER_NOTE);
   const from = `revision ${rebuilt.revision} from ${backup.id}`;
   world.out(`Restored ${from} into ${givenDirsOf(flags).dataDir}.\n`);
   if (!isDoubtful) world.out(`It has every change before ${complete}.\n`);

@@ -17,7 +17,12 @@ import { warnOfLoss } from "../../../offline/check.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
-import { BUMP_TIME_FLAG, refuseRelativeTime, timeOf } from "../time-flags.ts";
+import {
+  BUMP_TIME_FLAG,
+  refuseRelativeTime,
+  refuseSeveralBumps,
+  timeOf,
+} from "../restore-flags.ts";
 import { revisionBeyond } from "../../../offline/backup/restore.ts";
 import { quoted } from "../print/print.ts";
 import { matchesKeys, refuseSharded, warnOfChecksums } from "../../../offline/open-database.ts";
@@ -85,7 +90,7 @@ const FLAGS: readonly FlagSpec[] = [
   {
     name: "bump-revision",
     type: "string",
-    fallback: "0",
+    fallback: "",
     usage: "amount to add to the revision, instead of one that grows with the time",
   },
   BUMP_TIME_FLAG,
@@ -102,9 +107,6 @@ const FLAGS: readonly FlagSpec[] = [
     usage: "mark the bumped revision as compacted (with --bump-revision only)",
   },
 ];
-
-/** The usage error of both restore commands. */
-export const BOTH_BUMP_FLAGS = "give --bump-revision or --no-bump, not both";
 
 const NEW_HISTORY_NOTE =
   "The revision was raised and marked compacted, so that watchers resync. The cluster id depends " +
@@ -123,8 +125,9 @@ const AHEAD_WARNING =
 /** Flags of etcdutl with an unsigned number, which are parsed here. */
 const UNSIGNED = ["initial-memory-map-size", "bump-revision"] as const;
 
-/** The value of an unsigned flag. @throws UsageError with Go's texts. */
+/** The value of an unsigned flag; 0 if it is not given. @throws UsageError with Go's texts. */
 function unsignedFlag(flags: FlagSet, name: string): number {
+  if (!flags.changed(name)) return 0;
   const text = withoutUnit(name, textFlag(flags, name));
   const digits = /^(0[xX][0-9a-fA-F]+|0[oO][0-7]+|0[bB][01]+|\d+)$/.test(text);
   const value = digits ? BigInt(/^0\d+$/.test(text) ? `0o${text.slice(1)}` : text) : -1n;
@@ -151,10 +154,7 @@ interface BumpChoice {
 
 /** The amount in `--bump-revision`; 0 without that flag. @throws UsageError, ToolError */
 function givenAmountOf(flags: FlagSet): number {
-  const [first, second] = ["bump-revision", "bump-time", "no-bump"].filter((name) =>
-    name === "no-bump" ? flags.flag(name) : flags.changed(name),
-  );
-  if (second !== undefined) throw new UsageError(`give --${first} or --${second}, not both`);
+  refuseSeveralBumps(flags, ["bump-revision", "bump-time"]);
   const amount = unsignedFlag(flags, "bump-revision");
   if (amount > 0 === flags.flag("mark-compacted")) return amount;
   throw new ToolError(Exit.badArgs, "--mark-compacted required if --revision-bump > 0");

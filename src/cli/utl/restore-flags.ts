@@ -1,4 +1,4 @@
-// The flags of the two restore commands that name a time.
+// The flags for times and bumps, which both restore commands have.
 
 import { isAbsoluteTime, parsePeriod, TIME_FORMS } from "../../offline/backup/times.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
@@ -11,6 +11,13 @@ export const BUMP_TIME_FLAG: FlagSpec = {
   fallback: "",
   usage: "the present time, the same for all members; a single member does not need it",
 };
+
+/** @throws UsageError if more than one of the flags `names` and `--no-bump` is given. */
+export function refuseSeveralBumps(flags: FlagSet, names: readonly string[]): void {
+  const given = names.filter((name) => flags.changed(name));
+  if (flags.flag("no-bump")) given.push("no-bump");
+  if (given.length > 1) throw new UsageError(`give --${given[0]} or --${given[1]}, not both`);
+}
 
 /** The time in the flag `name`, in ms since 1970. @throws UsageError */
 export function timeOf(flags: FlagSet, name: string, nowMs: number): number {
