@@ -92,7 +92,7 @@ function mixedClusterIds({ members, clusterId }: Facts): Finding | null {
     vitals?.clusterId ? [{ name, id: vitals.clusterId }] : [],
   );
   if (known.every(({ id }) => id === (clusterId || known[0]!.id))) return null;
-  const ids = known.map(({ name, id }) => `${name} has ${id}`).join(", ");
+  const ids = known.map(({ name, id }) => `${name}=${id}`).join(", ");
   return critical("mixed-cluster-ids", { ids }, at(members, "endpoint", "health"));
 }
 
