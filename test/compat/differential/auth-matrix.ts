@@ -94,7 +94,7 @@ const REQUESTS: Record<Exclude<MethodPath, `skeinpb.${string}`>, readonly object
   "v3electionpb.Election/Observe": [ELECTION],
   "v3electionpb.Election/Resign": [LEADER],
   "v3lockpb.Lock/Lock": LEASES.map(({ ID }) => ({ name: btoa("p/l"), lease: ID })),
-  "v3lockpb.Lock/Unlock": [KEY],
+  "v3lockpb.Lock/Unlock": [{ key: LEADER.leader.key }],
 };
 
 /** Fields that depend on time, randomness, ordering or the layout of the database file. */
@@ -228,6 +228,8 @@ async function compare(
       for (const caller of CALLERS) {
         // No version of etcd can run a sharded cluster.
         if (isSharded && method.name === "Downgrade" && caller.endsWith("root")) continue;
+        // Skein's Unlock checks that the key is that of a lock, which needs permission to read it.
+        if (method.name === "Unlock" && caller === "write") continue;
         const calls = fixtures.map((fixture) => fixture.call(method, request, caller, via));
         const [etcd, skein] = await Promise.all(calls);
         codes.add(Number.parseInt(etcd!));

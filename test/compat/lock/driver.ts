@@ -27,6 +27,7 @@ export type Step =
   | { readonly do: "grant"; readonly lease: bigint }
   | { readonly do: "revoke"; readonly lease: bigint }
   | { readonly do: "put"; readonly key: string; readonly to: string }
+  | { readonly do: "delete"; readonly key: string }
   | { readonly do: "compact" };
 
 interface Key {
@@ -134,6 +135,8 @@ export class LockDriver {
         return this.#call(`${LEASE}/LeaseRevoke`, [1, step.lease]);
       case "put":
         return this.#call(`${KV}/Put`, [1, step.key], [2, step.to]);
+      case "delete":
+        return this.#call(`${KV}/DeleteRange`, [1, step.key]);
       case "compact":
         return this.#call(`${KV}/Compact`, [1, this.#revision]);
     }
@@ -187,7 +190,7 @@ export class LockDriver {
         if (waiting.isGivenUp && this.#isThere(waiting)) return false;
         if (waiting.call.isOver) {
           this.#waiting.delete(id);
-          settled.push(`${id}: ${await this.#end(waiting.call)}`);
+          settled.push(`${id}: ${await this.#answerOf(waiting)}`);
           // The call may have changed keys since the last look.
           isNew = false;
         } else if (!this.#mustWait(waiting)) return false;
@@ -196,6 +199,14 @@ export class LockDriver {
     };
     await until(isStill, POLLING);
     return settled.sort();
+  }
+
+  /** etcd tells a candidate whose key is gone that it leads. Skein must refuse it instead. */
+  async #answerOf(waiting: Waiting): Promise<string> {
+    const { call, created } = waiting;
+    const hasWon = call.path.startsWith(ELECTION) && call.messages.length > 0;
+    const hasLostKey = created !== null && !this.#isThere(waiting);
+    return this.#isEtcd && hasWon && hasLostKey ? "code 2 election: not leader" : this.#end(call);
   }
 
   #giveUp(waiting: Waiting | undefined): void {

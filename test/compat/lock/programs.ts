@@ -10,6 +10,8 @@ const lock = (name: string, lease: bigint): Step => ({ do: "lock", name, lease }
 const cancel = (name: string, lease: bigint): Step => ({ do: "cancel", name, lease });
 const unlock = (key: string): Step => ({ do: "unlock", key });
 const put = (key: string, to = "free"): Step => ({ do: "put", key, to });
+/** For a key without a lease, which etcd would also unlock, and Skein would not. */
+const remove = (key: string): Step => ({ do: "delete", key });
 const campaign = (name: string, lease: bigint, to: string): Step => ({
   do: "campaign",
   name,
@@ -61,8 +63,8 @@ function waiting(): Step[] {
     unlock("l/2"),
     unlock("l/5"),
     ...[grant(3n), put("m/0"), lock("m", 1n), lock("m", 3n), unlock("m/3"), revoke(1n)],
-    unlock("m/0"),
-    ...[put("n/2"), lock("n", 2n), lock("n/x", 4n), lock("n", 5n), unlock("n/2"), unlock("n/x/4")],
+    remove("m/0"),
+    ...[put("n/2"), lock("n", 2n), lock("n/x", 4n), lock("n", 5n), remove("n/2"), unlock("n/x/4")],
     ...[2n, 3n, 4n, 5n].map(revoke),
   ];
 }
@@ -96,7 +98,7 @@ function election(): Step[] {
     leader("e"),
     put("e/free"),
     put("e/free", "and again"),
-    unlock("e/free"),
+    remove("e/free"),
     campaign("e", 1n, "last"),
     unlock("absent/2"),
     ...[1n, 3n].map(revoke),
@@ -109,7 +111,7 @@ function largeValues(): Step[] {
   const sizes = [1000, 66_000, 140_000, 1_400_000, 10];
   return [
     ...[grant(1n), grant(2n), observe("v"), put("v/0", value("a", 1_400_000)), leader("v")],
-    ...[observe("v0"), unlock("v/0"), campaign("v", 1n, value("b", 1_400_000))],
+    ...[observe("v0"), remove("v/0"), campaign("v", 1n, value("b", 1_400_000))],
     ...sizes.map((bytes) => proclaim("v", 1n, value("c", bytes))),
     ...[campaign("v", 2n, value("d", 200_000)), leader("v"), resign("v", 1n), leader("v")],
     ...[revoke(1n), revoke(2n)],

@@ -16,7 +16,7 @@ const LOCAL: ReadonlySet<Call> = new Set([
 ]);
 
 /**
- * Puts an Unlock of the same key before a Lock or Campaign. If the key existed already, a member of
+ * Puts a deletion of the same key before a Lock or Campaign. If the key existed already, a member of
  * a larger cluster would put it again (docs/concepts/leases.md#locks-and-elections), and the
  * revisions would differ from then on.
  */
@@ -26,7 +26,7 @@ function claimed(step: Step): readonly Step[] {
   if (call !== "Lock" && call !== "Campaign") return [step];
   if (!(name instanceof Uint8Array) || typeof lease !== "bigint") return [step];
   const key = Buffer.concat([name, Buffer.from(`/${lease.toString(16)}`)]);
-  return [{ call: "Unlock", fields: { key } }, step];
+  return [{ call: "DeleteRange", fields: { key } }, step];
 }
 
 /**

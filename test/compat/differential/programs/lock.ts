@@ -1,5 +1,5 @@
 import type { Fields } from "../schema.ts";
-import type { Call } from "../steps.ts";
+import type { Call, Step } from "../steps.ts";
 import { LOCKS, type Values } from "./values.ts";
 
 /** Makes random fields for a call about locks or elections. */
@@ -20,4 +20,23 @@ export function makeLockFields(values: Values, call: Call): Fields {
       return call === "Resign" ? { leader } : { leader, value: values.value() };
     }
   }
+}
+
+/**
+ * Keeps a step clear of two intended differences. Skein does not release or proclaim a key that a
+ * put has taken from its lease, so such a key is deleted first. Its Unlock reads the key for that,
+ * which a write-only user may not, so root calls it.
+ */
+export function withinLockRules(step: Step): readonly Step[] {
+  const { call, fields } = step;
+  if (call !== "Unlock" && call !== "Resign" && call !== "Proclaim") return [step];
+  const named = ((fields["leader"] as Fields | undefined) ?? fields)["key"];
+  const { key, lease } = LOCKS.find((lock) => lock.key === named)!;
+  const hasItsLease = { result: 0n, target: 4n, key, lease };
+  const cleanup: Step = {
+    call: "Txn",
+    fields: { compare: [hasItsLease], failure: [{ delete: { key } }] },
+  };
+  const { caller: _, ...asRoot } = step;
+  return [cleanup, call === "Unlock" ? asRoot : step];
 }

@@ -3,6 +3,7 @@ import { spread } from "../members/spread.ts";
 import type { Call, Damage, Step } from "../steps.ts";
 import { withAuth } from "./auth.ts";
 import { ACTIVATE, alarmFields, DEACTIVATE, Makers } from "./calls.ts";
+import { withinLockRules } from "./lock.ts";
 import { ALARMING, drawCall, drawWeights } from "./mix.ts";
 import { Values } from "./values.ts";
 import { makeLargeRevision, makeWatchStep } from "./watch.ts";
@@ -97,7 +98,7 @@ function generateProgram(
   }
   program.push(...clearing.map(({ step }) => step));
   const all = values.chance(AUTH_CHANCE) ? withAuth(program, values) : program;
-  return values.chance(GATEWAY_CHANCE) ? withGateway(all, values) : all;
+  return (values.chance(GATEWAY_CHANCE) ? withGateway(all, values) : all).flatMap(withinLockRules);
 }
 
 /** Sends half of the steps as JSON. RangeStream has no route, and Watch calls stay on gRPC. */
