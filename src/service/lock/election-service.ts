@@ -12,12 +12,13 @@ import { type WireError, WIRE_ERRORS } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
 import type { Waiters, WaitersOptions } from "./waiters.ts";
 import { LOCK_ERRORS, withoutCode } from "./errors.ts";
-import { prefixOf, readBelow } from "./key-names.ts";
+import type { Origin } from "./in-process-client.ts";
+import { leaseInName, prefixOf, readBelow } from "./key-names.ts";
 import { LeaderResponses, type LeaderResponsesOptions } from "./leader-responses.ts";
 import type { OldestKey } from "./lock-store.ts";
 import type { OldestKeyQuery, WaitQueue } from "./wait-queue.ts";
 import { Observer, type ObserverContext } from "./observer.ts";
-import { deleteTxn, type OwnedKey, putTxn } from "./transactions.ts";
+import { type OwnedKey, proclaimTxn } from "./transactions.ts";
 
 /** Memory of a caller of Observe or Leader, besides the name. */
 const OBSERVER_BYTES = 1024;
@@ -69,15 +70,23 @@ export class ElectionService {
   proclaim(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { leader, value } = decodeProclaimRequest(bytes, start, end);
     const own = copyOf(value);
-    this.#change(callId, leader, {
-      txn: (owned, lease) => putTxn(owned, own, lease),
-      isLeaderOnly: true,
-    });
+    const failed = (error: WireError): void => this.#fail(callId, withoutCode(error));
+    const done = (succeeded: boolean): void => {
+      if (succeeded) this.#reply(callId, this.#begin());
+      else this.#fail(callId, LOCK_ERRORS.notLeader);
+    };
+    this.#withLease(callId, leader, (origin, owned, lease) =>
+      this.#options.client.txn(origin, proclaimTxn(owned, own, lease), done, failed),
+    );
   }
 
   resign(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { leader } = decodeResignRequest(bytes, start, end);
-    this.#change(callId, leader, { txn: (owned) => deleteTxn(owned), isLeaderOnly: false });
+    const failed = (error: WireError): void => this.#fail(callId, withoutCode(error));
+    const done = (): void => this.#reply(callId, this.#begin());
+    this.#withLease(callId, leader, (origin, owned) =>
+      this.#options.client.release(origin, owned, done, failed),
+    );
   }
 
   leader(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
@@ -151,33 +160,21 @@ export class ElectionService {
     }
   }
 
-  #change(
+  /** Passes the key and the lease of a request's `leader` to `change`, or fails the call. */
+  #withLease(
     callId: CallId,
     leader: LeaderKey | undefined,
-    change: {
-      readonly txn: (owned: OwnedKey, lease: bigint) => Uint8Array;
-      /** If true, the call fails unless the key has the create revision given in the request. */
-      readonly isLeaderOnly: boolean;
-    },
+    change: (origin: Origin, owned: OwnedKey, lease: bigint) => void,
   ): void {
-    if (leader === undefined) {
-      this.#fail(callId, LOCK_ERRORS.leaderMissing);
-      return;
-    }
+    if (leader === undefined) return this.#fail(callId, LOCK_ERRORS.leaderMissing);
     const { client, sink } = this.#options;
-    const caller = sink.caller(callId);
+    const origin = { caller: sink.caller(callId), callId };
     const owned = { key: copyOf(leader.key), createRevision: leader.rev };
+    // If the request omits the lease, etcd moves the key to a new one that nobody renews. A second
+    // leader then follows after a minute.
+    const known = leader.lease || (leaseInName(owned.key) ?? 0n);
     const failed = (error: WireError): void => this.#fail(callId, withoutCode(error));
-    const done = (succeeded: boolean): void => {
-      if (!succeeded && change.isLeaderOnly) this.#fail(callId, LOCK_ERRORS.notLeader);
-      else this.#reply(callId, this.#begin());
-    };
-    client.session(
-      { caller, callId },
-      leader.lease,
-      (lease) => client.txn({ caller, callId }, change.txn(owned, lease), done, failed),
-      failed,
-    );
+    client.session(origin, known, (lease) => change(origin, owned, lease), failed);
   }
 
   /** Returns false, and ends the Leader call, if the caller may not read the election's keys. */

@@ -13,6 +13,11 @@ export const LOCK_ERRORS = {
   observeEnded: unknown("election: observe closed early"),
   leaderMissing: unknown('"leader" field must be provided'),
   sessionExpired: unknown("mutex: session is expired"),
+  /** etcd deletes such a key. */
+  ordinaryKey: unknown(
+    "skein: this key belongs to no lock or election, whose keys are named NAME/LEASE and have " +
+      "that lease. Pass the key that Lock or Campaign returned, or delete this one as any other",
+  ),
   /** A limit of ours: etcd has none. */
   tooMany: {
     code: Code.resourceExhausted,

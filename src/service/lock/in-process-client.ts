@@ -1,13 +1,13 @@
 import {
   decodeLeaseGrantResponse,
   decodeTxnResponse,
-  encodeDeleteRangeRequestToBytes,
-  createDeleteRangeRequest,
   encodeLeaseGrantRequestToBytes,
 } from "../../proto/gen/etcdserverpb.ts";
 import type { WireError } from "../../rpc/errors.ts";
 import type { InProcessCall, InProcessFrontEnd } from "../../rpc/in-process.ts";
 import type { Caller, CallId } from "../../rpc/rpc.ts";
+import { LOCK_ERRORS } from "./errors.ts";
+import { type ReleasedKey, releaseTxn } from "./transactions.ts";
 
 /** The TTL of the lease that etcd grants when a caller names none. */
 const LEASE_TTL_S = 60;
@@ -19,7 +19,7 @@ export type TxnDone = (succeeded: boolean, revision: number) => void;
  * The caller and the client's call on whose behalf an in-process call is made. The clean-up after a
  * cancelled call has no `callId`.
  */
-interface Origin {
+export interface Origin {
   readonly caller: Caller;
   readonly callId?: CallId;
 }
@@ -58,18 +58,24 @@ export class InProcessClient {
     this.#frontEnd.call("etcdserverpb.KV/Txn", caller, request, result);
   }
 
-  delete(
+  /** Unlock and Resign. A key that is gone counts as released, and an ordinary key is refused. */
+  release(
     { caller, callId: parentId }: Origin,
-    key: Uint8Array,
+    released: ReleasedKey,
     done: () => void,
     failed: (error: WireError) => void,
   ): void {
-    const request = encodeDeleteRangeRequestToBytes({ ...createDeleteRangeRequest(), key });
-    this.#frontEnd.call("etcdserverpb.KV/DeleteRange", caller, request, {
-      parentId,
-      answered: done,
-      refused: failed,
-    });
+    const { createRevision } = released;
+    const answered: InProcessCall["answered"] = (bytes, start, end) => {
+      const response = decodeTxnResponse(bytes, start, end).responses[0]?.response;
+      const kept = response?.case === "responseRange" ? response.value.kvs[0] : undefined;
+      if (kept === undefined) return done();
+      // The key that the caller had is gone, and this is a later one of the same name.
+      if (createRevision !== null && kept.createRevision !== createRevision) return done();
+      failed(LOCK_ERRORS.ordinaryKey);
+    };
+    const call = { parentId, answered, refused: failed };
+    this.#frontEnd.call("etcdserverpb.KV/Txn", caller, releaseTxn(released), call);
   }
 
   /** Passes `lease` to `done`. If `lease` is 0, grants a new lease first. */

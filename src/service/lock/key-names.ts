@@ -1,3 +1,4 @@
+import { byteText } from "../../base/text.ts";
 import type { KeyRange } from "../../state/mvcc/types.ts";
 import { newSpan } from "../../base/span.ts";
 import type { AuthorizedRequest } from "../../state/kv/authorizer.ts";
@@ -5,6 +6,9 @@ import type { AuthorizedRequest } from "../../state/kv/authorizer.ts";
 const SLASH = 0x2f;
 /** The byte after `/`, used as the range end of a prefix. */
 const AFTER_SLASH = 0x30;
+const LEASE_SUFFIX = /\/(-?)([1-9a-f][0-9a-f]*)$/u;
+/** A slash, a sign and 16 digits. */
+const LEASE_SUFFIX_BYTES_MAX = 18;
 
 /** The prefix of all keys of the lock or election `name`: `NAME/`. */
 export function prefixOf(name: Uint8Array): Uint8Array {
@@ -33,6 +37,15 @@ export function keyOf(prefix: Uint8Array, lease: bigint): Uint8Array {
   key.set(prefix);
   for (let i = 0; i < id.length; i += 1) key[prefix.length + i] = id.charCodeAt(i);
   return key;
+}
+
+/** The inverse of `keyOf`: the lease that a key is named after, or null for any other name. */
+export function leaseInName(key: Uint8Array): bigint | null {
+  const match = LEASE_SUFFIX.exec(byteText(key.subarray(-LEASE_SUFFIX_BYTES_MAX)));
+  if (match === null) return null;
+  const magnitude = BigInt(`0x${match[2]}`);
+  const lease = match[1] === "-" ? -magnitude : magnitude;
+  return lease === BigInt.asIntN(64, lease) ? lease : null;
 }
 
 /** The read that a caller must be allowed before the service looks at those keys for it. */

@@ -28,7 +28,7 @@ export class LockService {
     this.#options.waiters.start(callId, { kind: "lock", ...request, value: NO_VALUE });
   }
 
-  /** Deletes the key, whoever put it. */
+  /** Deletes the key of a lock, whoever put it. */
   unlock(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     const { key } = decodeUnlockRequest(bytes, start, end);
     const { client, header, store, sink } = this.#options;
@@ -42,6 +42,7 @@ export class LockService {
       const { code, message } = withoutCode(error);
       sink.finish(callId, code, message);
     };
-    client.delete({ caller: sink.caller(callId), callId }, key, done, failed);
+    const origin = { caller: sink.caller(callId), callId };
+    client.release(origin, { key, createRevision: null }, done, failed);
   }
 }

@@ -10,10 +10,15 @@ import {
   type RequestOp,
   sizeTxnRequest,
 } from "../../proto/gen/etcdserverpb.ts";
+import { leaseInName } from "./key-names.ts";
 
 /** Compare.CompareTarget. */
 const TARGET_CREATE = 1;
 const TARGET_MOD = 2;
+const TARGET_LEASE = 4;
+/** Compare.CompareResult. */
+const RESULT_EQUAL = 0;
+const RESULT_NOT_EQUAL = 3;
 /** RangeRequest.SortOrder and SortTarget. */
 const SORT_ASCEND = 1;
 const SORT_BY_CREATE = 2;
@@ -61,9 +66,43 @@ export function deleteUntouchedTxn(
   return encodeTxnRequestToBytes({ compare, success: [deleteOp(key)], failure: [] });
 }
 
-/** Deletes a key if its create revision is still the same. */
-export function deleteTxn(owned: OwnedKey): Uint8Array {
-  return guarded(owned, deleteOp(owned.key));
+/** The key that Unlock or Resign names. Only Resign knows its create revision. */
+export interface ReleasedKey {
+  readonly key: Uint8Array;
+  readonly createRevision: number | null;
+}
+
+/** Deletes the key if it is that of a lock or a candidate, and reads it otherwise. */
+export function releaseTxn(released: ReleasedKey): Uint8Array {
+  const { key } = released;
+  const failure = [rangeOp({ ...createRangeRequest(), key, keysOnly: true })];
+  return encodeTxnRequestToBytes({
+    compare: isWaiterKey(released),
+    success: [deleteOp(key)],
+    failure,
+  });
+}
+
+/** Changes a candidate's value. As in etcd, a create revision of 0 makes a new key. */
+export function proclaimTxn(owned: OwnedKey, value: Uint8Array, lease: bigint): Uint8Array {
+  const compare = owned.createRevision === 0 ? [compareOf(owned)] : isWaiterKey(owned);
+  const success = [putOp({ key: owned.key, value, lease })];
+  return encodeTxnRequestToBytes({ compare, success, failure: [] });
+}
+
+/** Conditions that keep a caller's mistake from deleting or overwriting an ordinary key. */
+function isWaiterKey({ key, createRevision }: ReleasedKey): Compare[] {
+  const lease = leaseInName(key);
+  // No key has a negative create revision.
+  if (lease === null) return [compareOf({ key, createRevision: -1 })];
+  if (createRevision === null) return [compareLease(key, RESULT_EQUAL, lease)];
+  // A resumed election may have moved the key to another lease.
+  return [compareOf({ key, createRevision }), compareLease(key, RESULT_NOT_EQUAL, 0n)];
+}
+
+function compareLease(key: Uint8Array, result: number, lease: bigint): Compare {
+  const targetUnion = { case: "lease", value: lease } as const;
+  return { ...createCompare(), result, target: TARGET_LEASE, key, targetUnion };
 }
 
 /**

@@ -352,27 +352,23 @@ export class Waiters {
     waiter.state = "waiting";
     waiter.from = waiter.key!.createRevision;
     if (!this.#options.queues.enter(waiter.prefix, waiter)) return;
-    if (waiter.kind === "campaign") return this.#succeed(waiter);
-    // The previous holder may have written and left since the put. Clients read at the revision of
-    // the answer, and use it as a fencing token.
     const done = (found: FoundKey | null, revision: number): void => {
-      if (found?.createRevision === waiter.from) waiter.revision = revision;
+      // A queue without older keys proves nothing if the waiter's own key is gone too.
+      if (found?.createRevision !== waiter.from) return this.#startConfirm(waiter);
+      // The previous holder may have written and left since the put, and clients read at the
+      // revision of the answer.
+      if (waiter.kind === "lock") waiter.revision = revision;
       this.#succeed(waiter);
     };
     this.#options.lockStore.find(waiter.key!.key, done, (error) => this.#fail(waiter, error));
   }
 
   #first(waiter: Waiter, behindRevision: number): void {
-    const { keys, consensus, lockStore } = this.#options;
+    const { keys } = this.#options;
     keys.sawFree(waiter.key!, behindRevision);
     const startConfirm = (): void => this.#startConfirm(waiter);
     // Another call with this lease may just have been cancelled, which deletes the key.
-    if (!keys.keep(waiter.key!, startConfirm)) return;
-    // etcd does not check that a new leader's key still exists. With several members we do: a call
-    // with the same lease, cancelled on another member, may have deleted the key.
-    if (waiter.kind === "campaign" && lockStore.isLocal && consensus.isAlone())
-      this.#succeed(waiter);
-    else startConfirm();
+    if (keys.keep(waiter.key!, startConfirm)) startConfirm();
   }
 
   #startConfirm(waiter: Waiter): void {
@@ -399,7 +395,7 @@ export class Waiters {
 
   /**
    * Checks that the key still exists. A client or a lease expiry may have deleted it during the
-   * wait.
+   * wait. etcd omits this check for a candidate, and then has two leaders.
    */
   #confirm(waiter: Waiter, found: FoundKey | null, revision: number): void {
     const { keys } = this.#options;

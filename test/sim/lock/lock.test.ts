@@ -9,6 +9,7 @@ import {
   encodeLeaderRequestToBytes,
 } from "../../../src/proto/gen/v3electionpb.ts";
 import { encodeUnlockRequestToBytes } from "../../../src/proto/gen/v3lockpb.ts";
+import { errorOf } from "../federation/calls.ts";
 import type { Outcome } from "../sim-member.ts";
 import { type Attempt, keyOf, leaderKeyOf, LockWorld, valueOf } from "./world.ts";
 
@@ -94,6 +95,55 @@ test("an election: leaders come one after the other, and observers see each", ()
   assert.ok(!world.proclaim(leader, "too late").ok);
   world.clock.runFor(100);
   assert.deepEqual(seen, ["by 1", "again", "by 2"]);
+});
+
+test("a candidate whose lease ends while it waits is not told that it leads", () => {
+  const world = worldWith(3);
+  const [first, second, third] = [1n, 2n, 3n].map((lease) => world.campaign("e", lease, "v"));
+  const leader = leaderKeyOf(world.settle(first!));
+  world.clock.runFor(100);
+  world.revoke(2n);
+  assert.ok(world.resign(leader).ok);
+  assert.equal(leaderKeyOf(world.settle(third!)).lease, 3n);
+  assert.throws(() => leaderKeyOf(world.settle(second!)), /election: not leader/);
+});
+
+test("Unlock, Resign and Proclaim leave an ordinary key alone", () => {
+  const world = worldWith(2);
+  const ordinary = [
+    ["config", 0n],
+    ["users/1", 0n],
+    ["services/web", 1n],
+    ["ids/ffffffffffffffff", 1n],
+  ] as const;
+  for (const [key, lease] of ordinary) {
+    assert.ok(world.put(key, lease).ok);
+    const rev = world.member.replica.store.currentRevision;
+    const leader = { name: utf8("e"), key: utf8(key), rev, lease: 2n };
+    assert.match(errorOf(world.unlock(key)), /belongs to no lock/);
+    assert.match(errorOf(world.resign(leader)), /belongs to no lock/);
+    assert.match(errorOf(world.proclaim(leader, "v")), /not leader/);
+    assert.equal(world.member.replica.store.currentRevision, rev, key);
+  }
+  assert.ok(world.put("workers/2", 1n).ok);
+  assert.match(errorOf(world.unlock("workers/2")), /belongs to no lock/);
+  assert.ok(world.unlock("absent").ok);
+  assert.ok(world.unlock("absent/1").ok);
+});
+
+test("a leader that proclaims without naming its lease keeps that lease", () => {
+  const world = worldWith(1);
+  const leader = leaderKeyOf(world.settle(world.campaign("e", 1n, "v")));
+  assert.ok(world.proclaim({ ...leader, lease: 0n }, "again").ok);
+  assert.equal(world.keys().get("e/1"), 1n);
+});
+
+test("a leader that has moved its key to another lease can resign", () => {
+  const world = worldWith(2);
+  const leader = leaderKeyOf(world.settle(world.campaign("e", 1n, "v")));
+  assert.ok(world.proclaim({ ...leader, lease: 2n }, "resumed").ok);
+  assert.ok(world.resign(leader).ok);
+  assert.equal(world.keys().size, 0);
 });
 
 test("who cannot say a new value, as there is no lease, resigns: the key goes", () => {
