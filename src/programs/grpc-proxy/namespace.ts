@@ -1,6 +1,8 @@
 import { EtcdError } from "../../client/errors.ts";
 import { KeySpace } from "../../client/key-space.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
+import * as election from "../../proto/gen/v3electionpb.ts";
+import * as lock from "../../proto/gen/v3lockpb.ts";
 import { Cursor, ProtoError, readLength, readTag, skipField } from "../../proto/wire.ts";
 import { unreadableRequest, WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { PARTS_PER_STEP } from "../../rpc/field-limit.ts";
@@ -40,8 +42,9 @@ function hasTooManyParts(txn: Uint8Array): boolean {
 }
 
 /**
- * `--namespace`: adds a prefix to the keys of encoded requests, and strips it from responses. As in
- * etcd, it applies to KV, Watch and Lease, and not to Lock, Election and Auth.
+ * `--namespace`: adds a prefix to the keys of encoded requests, and strips it from responses. It
+ * does not apply to Auth. etcd's proxy also leaves out Lock and Election, whose callers then get a
+ * lock that a client-side mutex holds.
  */
 export class Namespace {
   readonly #keys: KeySpace;
@@ -85,9 +88,40 @@ export class Namespace {
         const value = keys.select(request.value);
         return pb.encodeWatchRequestToBytes({ requestUnion: { ...request, value } });
       }
+      case "v3lockpb.Lock/Lock":
+        return lock.encodeLockRequestToBytes(this.#named(lock.decodeLockRequest(bytes, 0, end)));
+      case "v3lockpb.Lock/Unlock":
+        return lock.encodeUnlockRequestToBytes(keys.one(lock.decodeUnlockRequest(bytes, 0, end)));
+      case "v3electionpb.Election/Campaign": {
+        const request = election.decodeCampaignRequest(bytes, 0, end);
+        return election.encodeCampaignRequestToBytes(this.#named(request));
+      }
+      case "v3electionpb.Election/Leader":
+      case "v3electionpb.Election/Observe": {
+        const request = election.decodeLeaderRequest(bytes, 0, end);
+        return election.encodeLeaderRequestToBytes(this.#named(request));
+      }
+      case "v3electionpb.Election/Proclaim": {
+        const request = election.decodeProclaimRequest(bytes, 0, end);
+        return election.encodeProclaimRequestToBytes(this.#withLeader(request));
+      }
+      case "v3electionpb.Election/Resign": {
+        const request = election.decodeResignRequest(bytes, 0, end);
+        return election.encodeResignRequestToBytes(this.#withLeader(request));
+      }
       default:
         return bytes;
     }
+  }
+
+  /** Prefixes the name of a lock or an election. Unlike a key, it may be empty. */
+  #named<T extends { readonly name: Uint8Array }>(request: T): T {
+    return { ...request, name: this.#keys.below(request.name).prefix };
+  }
+
+  #withLeader<T extends election.ResignRequest>(request: T): T {
+    const { leader } = request;
+    return { ...request, leader: leader && this.#named(this.#keys.one(leader)) };
   }
 
   /** The response for the client. */
@@ -132,6 +166,24 @@ export class Namespace {
         const response = pb.decodeLeaseTimeToLiveResponse(bytes, 0, end);
         response.keys = [...keys.within(response.keys)];
         return pb.encodeLeaseTimeToLiveResponseToBytes(response);
+      }
+      case "v3lockpb.Lock/Lock": {
+        const response = lock.decodeLockResponse(bytes, 0, end);
+        keys.stripOne(response);
+        return lock.encodeLockResponseToBytes(response);
+      }
+      case "v3electionpb.Election/Campaign": {
+        const response = election.decodeCampaignResponse(bytes, 0, end);
+        const { leader } = response;
+        keys.stripOne(leader);
+        if (leader !== undefined) leader.name = leader.name.subarray(keys.prefix.length);
+        return election.encodeCampaignResponseToBytes(response);
+      }
+      case "v3electionpb.Election/Leader":
+      case "v3electionpb.Election/Observe": {
+        const response = election.decodeLeaderResponse(bytes, 0, end);
+        keys.stripOne(response.kv);
+        return election.encodeLeaderResponseToBytes(response);
       }
       default:
         return bytes;

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { compare, ops } from "../../../src/client/index.ts";
+import { compare, Mutex, ops } from "../../../src/client/index.ts";
 import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { skeinProgram, startServer } from "../../compat/ctl/servers.ts";
+import { Wire } from "../../compat/differential/wire.ts";
 import { until } from "../../until.ts";
+import { must } from "../abuse/fixture.ts";
 import { spawnServer, withTempDir } from "../program.ts";
 import { freePort, freePorts } from "../server-process.ts";
 import { clientOf, proxied, proxyMetric, RawWatch, watchersAt } from "./rig.ts";
@@ -130,6 +132,32 @@ test("a namespace applies to requests and responses, and proxies list each other
   assert.equal((await via.kv.rangeStream("x").next()).value!.kvs[0]!.keyText(), "x");
   const batch = await via.watch("x", { startRevision: revision }).next();
   assert.equal(batch.value!.events[0]!.kv.keyText(), "x");
+
+  await t.test("locks and elections share their keys with a client-side mutex", async (sub) => {
+    const wire = await Wire.connect(proxy.endpoint);
+    sub.after(() => wire.close());
+    const call = (name: string, request: object) => must(wire, "", name, request);
+    const keyOf = (name: string): string => `${name}/${id.toString(16)}`;
+    const lease = String(id);
+
+    const { key } = await call("Lock", { name: btoa("l"), lease });
+    assert.equal(key, btoa(keyOf("l")));
+    assert.equal(await new Mutex(via, "l").tryLock(), null);
+    await call("Unlock", { key });
+    assert.equal(await direct.kv.exists(`ns/${keyOf("l")}`), false);
+
+    const name = btoa("e");
+    const { leader } = await call("Campaign", { name, lease, value: btoa("one") });
+    assert.partialDeepStrictEqual(leader, { name, key: btoa(keyOf("e")) });
+    await call("Proclaim", { leader, value: btoa("two") });
+    assert.equal(await direct.kv.getText(`ns/${keyOf("e")}`), "two");
+    for (const method of ["Leader", "Observe"]) {
+      const { kv } = await call(method, { name });
+      assert.partialDeepStrictEqual(kv, { key: btoa(keyOf("e")), value: btoa("two") });
+    }
+    await call("Resign", { leader });
+    assert.equal(await direct.kv.exists(`ns/${keyOf("e")}`), false);
+  });
 
   const own = [`--endpoints=${server.endpoint}`, "--advertise-client-url=b:2"];
   const other = await startProxy("grpc-proxy", [...flags, ...own]);
