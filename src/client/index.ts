@@ -60,7 +60,13 @@ export type { KeyValueJson } from "./key-value.ts";
 export type { Kv, PrefixOptions, RangeChunk, TxnBuilder } from "./kv.ts";
 export type { KeyScan, ScanOptions } from "./recipes/scan.ts";
 export type { KeptLease } from "./lease/kept-lease.ts";
-export type { Lease, LeaseListResult, LeaseResult, TimeToLiveResult } from "./lease/lease.ts";
+export type {
+  GraceOptions,
+  Lease,
+  LeaseListResult,
+  LeaseResult,
+  TimeToLiveResult,
+} from "./lease/lease.ts";
 export type { Maintenance } from "./admin/maintenance.ts";
 export type {
   DeleteDenial,

@@ -178,7 +178,12 @@ test("lock: one holds it, the next one waits, nothing is left behind", async (t)
   first.interrupt();
   assert.equal(await first.ended, 0);
   await second.hasRun(1);
-  assert.match(second.programs[0]!, /^work ETCD_LOCK_KEY=m\/[0-9a-f]+ ETCD_LOCK_REV=[0-9]+$/);
+  const variables = /^work ETCD_LOCK_KEY=(\S+) ETCD_LOCK_REV=\d+ ETCD_LOCK_CREATE_REV=(\d+)$/;
+  const [, key, token] = variables.exec(second.programs[0]!)!;
+  const held = (await client.kv.get(key!))!;
+  assert.equal(held.createRevision, Number(token), "the token fences after a wait");
+  // The default of 10 s, five until SIGKILL, and one to spare.
+  assert.equal((await client.lease.timeToLive(held.lease)).grantedTtl, 16);
   // The program receives the interruption, too, but goes on working.
   second.interrupt();
   assert.equal((await client.kv.getAll("m/")).length, 1);

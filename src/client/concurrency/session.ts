@@ -1,6 +1,6 @@
 import { EtcdError, GrpcCode, ignoreLeaseNotFound, NotOwnerError } from "../errors.ts";
 import type { KeptLease } from "../lease/kept-lease.ts";
-import { Lease } from "../lease/lease.ts";
+import { type GraceOptions, Lease } from "../lease/lease.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import type { LeaseRef } from "../types.ts";
@@ -28,7 +28,7 @@ export interface TtlOptions {
 }
 
 /** How to open a session. */
-export interface SessionOptions extends CallOptions {
+export interface SessionOptions extends CallOptions, GraceOptions {
   /**
    * Seconds after which others get this session's locks when the process has died; 60 when absent.
    */
@@ -67,14 +67,14 @@ export class Session implements AsyncDisposable {
 
   /** Grants a new lease, or resumes `options.lease`. Rejects with EtcdError. */
   static async open(client: ClientView, options: SessionOptions = {}): Promise<Session> {
-    const call = limitOptionsOf(options, { ttl: "other", lease: "other" });
-    const { ttl = TTL_S, lease } = options;
-    if (lease !== undefined && options.ttl !== undefined) {
+    const call = limitOptionsOf(options, { ttl: "other", grace: "other", lease: "other" });
+    const { ttl = TTL_S, grace = 0, lease } = options;
+    if (lease !== undefined && (options.ttl !== undefined || grace !== 0)) {
       throw new RangeError("a resumed lease keeps its ttl; set either a lease or a ttl, not both");
     }
     const kept =
       lease === undefined
-        ? await client.lease.keep(ttl, call)
+        ? await client.lease.keep(ttl, { ...call, grace })
         : await client.lease.resume(lease, call);
     return new Session(client, kept);
   }

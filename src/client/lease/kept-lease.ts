@@ -29,6 +29,8 @@ export interface Granted {
   readonly id: bigint;
   readonly ttl: number;
   readonly grantedMs: number;
+  /** The seconds that the server's TTL has beyond `ttl`. */
+  readonly grace: number;
 }
 
 /** When the first renewal of a lease is due, in monotonic ms. */
@@ -39,8 +41,9 @@ export function renewalDueMs({ grantedMs, ttl }: Granted): number {
 /** A lease that is kept alive in the background; `Lease.keep` makes one. */
 export class KeptLease implements AsyncDisposable {
   readonly id: bigint;
-  /** The granted TTL, in seconds. */
+  /** The granted TTL in seconds, without the grace period. */
   readonly ttl: number;
+  readonly #grace: number;
   readonly #lease: LeaseRevoker;
   readonly #keepAlives: KeepAlives;
   readonly #platform: ClientPlatform;
@@ -48,8 +51,8 @@ export class KeptLease implements AsyncDisposable {
   readonly #released = new AbortController();
   readonly #listeners: ((reason: EtcdError) => void)[] = [];
   /**
-   * The lease cannot expire before this time: the TTL from when the last successful renewal was
-   * sent.
+   * The lease counts as lost at this time: the TTL from when the last successful renewal was sent.
+   * It cannot expire until the grace period after that has passed.
    */
   #safeUntilMs: number;
   #timer: TimerHandle = 0;
@@ -66,6 +69,7 @@ export class KeptLease implements AsyncDisposable {
   ) {
     this.id = granted.id;
     this.ttl = granted.ttl;
+    this.#grace = granted.grace;
     this.#lease = lease;
     this.#keepAlives = keepAlives;
     this.#platform = platform;
@@ -144,13 +148,14 @@ export class KeptLease implements AsyncDisposable {
       // A member that is only slow still renews the lease, perhaps before the next attempt does.
       const late = {
         waitMs: leftMs - timeoutMs,
-        onAnswer: (ttl: number) => this.#extend(sentMs, ttl),
+        onAnswer: (ttl: number) => this.#extend(sentMs, ttl - this.#grace),
       };
       const ttl = await this.#keepAlives.renew(this.id, timeoutMs, late);
       if (ttl <= 0) throw new EtcdError(GrpcCode.notFound, LEASE_NOT_FOUND);
       this.#failures = 0;
-      this.#extend(sentMs, ttl);
-      if (!this.#isOver) this.#schedule(sentMs + (ttl * MS_PER_S) / RENEWALS_PER_TTL);
+      const ownTtl = ttl - this.#grace;
+      this.#extend(sentMs, ownTtl);
+      if (!this.#isOver) this.#schedule(sentMs + (ownTtl * MS_PER_S) / RENEWALS_PER_TTL);
     } catch (error) {
       if (this.#isOver) return;
       // Each change of a user or a role outdates a JWT, so a new one must be used at once.

@@ -3,6 +3,7 @@ import { test } from "node:test";
 import {
   createLeaseGrantResponse,
   createLeaseKeepAliveResponse,
+  decodeLeaseGrantRequest,
   decodeLeaseKeepAliveRequest,
   decodePutRequest,
   encodeAuthenticateResponseToBytes,
@@ -51,6 +52,24 @@ test("a lease that is kept is renewed three times per TTL, until it is released"
   lease.release();
   await cluster.advance(60_000);
   assert.equal(keepAlives(cluster), renewed);
+  client.close();
+});
+
+test("a lease with a grace period is renewed and lost by its own TTL, before it expires", async () => {
+  const { cluster, client } = await rig();
+  cluster.servers[0]!.behaviour = member(() => 6);
+  const keeping = client.lease.keep(2, { grace: 4 });
+  await cluster.run();
+  const lease = await keeping;
+  const { message } = cluster.seen.find(({ path }) => path === `${LEASE}LeaseGrant`)!;
+  assert.equal(decodeLeaseGrantRequest(message, 0, message.length).ttl, 6);
+  assert.equal(lease.ttl, 2);
+  await cluster.advance(10_000);
+  assert.ok(keepAlives(cluster) >= 14, `${keepAlives(cluster)} renewals`);
+  assert.equal(lease.lost, null);
+  cluster.servers[0]!.behaviour = silent;
+  await cluster.advance(2000);
+  assert.match(String(lease.lost), /not renewed in time/);
   client.close();
 });
 

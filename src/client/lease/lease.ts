@@ -23,6 +23,18 @@ import type { CallOptions } from "../transport/channel.ts";
 import { type Method, METHODS, nameOf } from "../transport/method.ts";
 import type { Rpc } from "../transport/rpc.ts";
 
+/** A server's minimum TTL by default. It cannot raise a TTL that a grace period has lengthened. */
+const TTL_MIN_S = 2;
+
+/** Gives work time to stop before another process can take it over. */
+export interface GraceOptions {
+  /**
+   * Seconds that are added to the lease's TTL on the server. A lease that cannot be renewed is then
+   * reported as lost at least this long before it expires. Default: 0.
+   */
+  readonly grace?: number;
+}
+
 /** A lease that was granted or kept alive. */
 export interface LeaseResult {
   readonly header: ResponseHeader;
@@ -172,29 +184,39 @@ export class Lease {
    */
   async keep(
     ttlSeconds: number,
-    options: { readonly id?: Id } & CallOptions = {},
+    options: { readonly id?: Id } & GraceOptions & CallOptions = {},
   ): Promise<KeptLease> {
-    const { id: wantedId, ...callOptions } = options;
+    const { grace = 0, ...grantOptions } = options;
+    const { id: wantedId, ...callOptions } = grantOptions;
+    if (integer(grace, "grace (in seconds)") < 0)
+      throw new RangeError("grace must not be negative");
+    const ownTtl = integer(ttlSeconds, "ttl (in seconds)");
+    const wholeTtl = grace === 0 ? ownTtl : Math.max(ownTtl, TTL_MIN_S) + grace;
     const grant = async (): Promise<Granted> => {
       const grantedMs = this.#platform.monotonicMs();
       const method = wantedId === undefined ? METHODS.sessionGrant : METHODS.leaseGrant;
-      const { id, ttl } = await this.#grant(method, ttlSeconds, options);
-      return { id, ttl, grantedMs };
+      const { id, ttl } = await this.#grant(method, wholeTtl, grantOptions);
+      return { id, ttl: ttl - grace, grantedMs, grace };
     };
     const granted = await grant();
     const keep = (lease: Granted) => new KeptLease(this, this.#keepAlives, this.#platform, lease);
     if (this.#platform.monotonicMs() < renewalDueMs(granted)) return keep(granted);
     // The wait for a slow cluster counts against the TTL, and may have left too little of it.
-    return this.resume(granted.id, callOptions).catch(async (error: unknown) => {
+    return this.#resume(granted.id, grace, callOptions).catch(async (error: unknown) => {
       ignoreLeaseNotFound(error);
       return keep(await grant());
     });
   }
 
   /** Like `keep`, for an existing lease. Rejects with `LeaseNotFound` if it does not exist. */
-  async resume(lease: LeaseRef, options: CallOptions = {}): Promise<KeptLease> {
+  resume(lease: LeaseRef, options: CallOptions = {}): Promise<KeptLease> {
+    return this.#resume(lease, 0, options);
+  }
+
+  async #resume(lease: LeaseRef, grace: number, options: CallOptions): Promise<KeptLease> {
     const grantedMs = this.#platform.monotonicMs();
     const { id, ttl } = await this.keepAliveOnce(lease, options);
-    return new KeptLease(this, this.#keepAlives, this.#platform, { id, ttl, grantedMs });
+    const granted = { id, ttl: ttl - grace, grantedMs, grace };
+    return new KeptLease(this, this.#keepAlives, this.#platform, granted);
   }
 }

@@ -22,7 +22,7 @@ function observe(invocation: Invocation, name: string): Promise<number> {
 }
 
 function campaign(invocation: Invocation, name: string, proposal: string): Promise<number> {
-  return withOwner(invocation, TTL_S, async (session, context) => {
+  return withOwner(invocation, { ttl: TTL_S, grace: 0 }, async (session, context) => {
     const election = new Election(context.client, name);
     const signal = context.interrupted;
     const leadership = await election.campaign(session, rawBytes(proposal), { signal });

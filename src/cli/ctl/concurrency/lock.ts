@@ -1,9 +1,13 @@
 import { Mutex } from "../../../client/index.ts";
+import { PROGRAM_GRACE_MS } from "../../../platform/program-grace.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { fromByteString, toByteString } from "../../../base/text.ts";
 import { saturated } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
 import { printAndHold, warnOfLoss, withOwner } from "./owned.ts";
+
+/** The lease outlasts `--ttl` by the time until SIGKILL, and by a second for that to take effect. */
+const JOB_GRACE_S = PROGRAM_GRACE_MS / 1000 + 1;
 
 const LOST_TEXT =
   "the lock was lost while the program ran, so the program may not have finished. " +
@@ -16,7 +20,9 @@ function runLock(invocation: Invocation): Promise<number> {
     const text = "lock takes a lock name argument and an optional command to execute";
     throw new ToolError(Exit.badArgs, text);
   }
-  return withOwner(invocation, saturated(flags.number("ttl")), async (session, context) => {
+  const ttl = saturated(flags.number("ttl"));
+  const grace = command.length === 0 ? 0 : JOB_GRACE_S;
+  return withOwner(invocation, { ttl, grace }, async (session, context) => {
     const lock = await new Mutex(session, fromByteString(name)).lock({
       signal: context.interrupted,
     });
@@ -24,7 +30,9 @@ function runLock(invocation: Invocation): Promise<number> {
     if (command.length === 0) return printAndHold(lock, context, "session expired");
     const env = {
       ETCD_LOCK_KEY: toByteString(lock.key),
+      // As in etcdctl, this is a revision to read at. After a wait it is not that of the key.
       ETCD_LOCK_REV: String(lock.header.revision),
+      ETCD_LOCK_CREATE_REV: String(lock.revision),
     };
     lock.signal.throwIfAborted();
     // Ctrl-C interrupts the program, too; the lock is held until the program has ended.

@@ -43,17 +43,17 @@ export function withContext(
 }
 
 /**
- * Like `withContext`, with a session of `ttl` seconds. Closing the session afterwards releases its
+ * Like `withContext`, with a session. Closing the session afterwards releases its
  * locks and leaderships.
  */
 export function withOwner(
   invocation: Invocation,
-  ttl: number,
+  { ttl, grace }: { readonly ttl: number; readonly grace: number },
   work: (session: Session, context: Context) => Promise<void>,
 ): Promise<number> {
   return withContext(invocation, async (context, timeoutMs) => {
     invocation.io.protectRenewals?.();
-    const session = await Session.open(context.client, { ttl, signal: context.interrupted });
+    const session = await Session.open(context.client, { ttl, grace, signal: context.interrupted });
     // A cluster that recovers gives a lost lease its full TTL again, which would block others.
     const close = (): Promise<void> =>
       session.lost === null ? session.close({ timeoutMs }) : closeOwnSession(session);

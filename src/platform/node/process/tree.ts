@@ -4,9 +4,8 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { monotonicMs } from "../../../base/node/real-time.ts";
+import { PROGRAM_GRACE_MS } from "../../program-grace.ts";
 
-/** The time between SIGTERM and SIGKILL, as in `consul lock`. */
-const GRACE_MS = 5000;
 const POLL_MS = 100;
 
 /** A file of a process; empty if the process has ended, or belongs to another user. */
@@ -63,7 +62,7 @@ function send(pid: number, signal: NodeJS.Signals | 0): boolean {
  */
 export async function endProcessTree(root: number, variables: readonly string[]): Promise<void> {
   const find = (known: number[]): number[] => (hasOwnProc() ? findTree(known, variables) : known);
-  const killAtMs = monotonicMs() + GRACE_MS;
+  const killAtMs = monotonicMs() + PROGRAM_GRACE_MS;
   let pids = find([root]).filter((pid) => send(pid, "SIGTERM"));
   while (pids.length > 0) {
     await sleep(POLL_MS);
