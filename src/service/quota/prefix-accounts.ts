@@ -82,7 +82,12 @@ export class PrefixAccounts {
     return this.#isComplete;
   }
 
-  /** The sum of all accounts. */
+  /** False while the accounts lack older changes, or still have some that were compacted. */
+  get isCurrent(): boolean {
+    return this.#recent === null && this.#countedCompaction === this.#store.finishedCompactRevision;
+  }
+
+  /** The bytes of all stored changes, also of those that no account is charged for. */
   get totalBytes(): number {
     return this.#tables.totalBytes;
   }
@@ -129,7 +134,8 @@ function* countUpTo(store: KvStore, revision: number): Sliced<Tables> {
   const endRun = (): void => {
     if (run.bytes > 0) tables.add(run.prefix, run.bytes, run.sinceRevision);
   };
-  yield* store.visitKeySizes(revision, ({ key, changes, tombstones, bytes, sinceRevision }) => {
+  yield* store.visitKeySizes(revision, (size) => {
+    const { key, changes, tombstones, bytes, sinceRevision } = size;
     const bytesOfTombstone = tombstoneBytes(key.end - key.start) + CHANGE_OVERHEAD_BYTES;
     tables.tombstoneBytes += tombstones * bytesOfTombstone;
     const prefix = prefixes.read(key);
@@ -137,7 +143,11 @@ function* countUpTo(store: KvStore, revision: number): Sliced<Tables> {
       endRun();
       run = { prefix, bytes: 0, sinceRevision };
     }
-    run.bytes += bytes + changes * CHANGE_OVERHEAD_BYTES;
+    // A compaction keeps the deletions at its own revision, for watchers. Their prefix is not
+    // charged, because it may be unable to write, and so to cause another compaction.
+    const keptBytes = size.beginsWithTombstone ? bytesOfTombstone : 0;
+    tables.totalBytes += keptBytes;
+    run.bytes += bytes + changes * CHANGE_OVERHEAD_BYTES - keptBytes;
     run.sinceRevision = Math.min(run.sinceRevision, sinceRevision);
   });
   endRun();

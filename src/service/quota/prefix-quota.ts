@@ -150,10 +150,8 @@ export class PrefixQuota {
   /** False if a write must wait before it is proposed or refused. */
   #isDue({ account, exceeded, needsGrace }: Demand): boolean {
     if (account === null) return true;
-    if (exceeded !== null || needsGrace) {
-      if (!this.accounts.isComplete) return false;
-      if (exceeded !== null) return true;
-    }
+    if (exceeded !== null) return this.accounts.isCurrent;
+    if (needsGrace && !this.accounts.isComplete) return false;
     if ((this.#lanes.get(account.name)?.inFlight ?? 0) === 0) return true;
     return this.#hasRoomInFlight(account);
   }

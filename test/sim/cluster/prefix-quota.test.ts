@@ -62,9 +62,14 @@ function storedBytes(machine: Machine): Map<string, number> {
   const sums = new Map<string, number>();
   const changes = replicaOf(machine).store.newChangeCursor();
   const key = newSpan();
+  const seen = new Set<string>();
   for (changes.seek(0, 0); changes.next();) {
     readKeyOf(changes.value, key);
-    const prefix = prefixOf(byteText(copyOfSpan(key)));
+    const name = byteText(copyOfSpan(key));
+    // No prefix is charged for a deletion whose put was compacted.
+    if (changes.isTombstone && !seen.has(name)) continue;
+    seen.add(name);
+    const prefix = prefixOf(name);
     const bytes = changes.value.end - changes.value.start + CHANGE_OVERHEAD_BYTES;
     sums.set(prefix, (sums.get(prefix) ?? 0) + bytes);
   }
@@ -260,6 +265,18 @@ test("the deletion of a flood of small values raises no alarm, also after a rest
   assert.equal(!refusal.ok && refusal.code, Code.resourceExhausted);
   assert.ok(world.call(machine, ...compaction(replicaOf(machine).store.currentRevision)).ok);
   assert.ok(world.call(machine, ...put(keyOf(0), 200)).ok);
+});
+
+test("an emptied prefix can write after a compaction at the revision of its deletion", () => {
+  const world = newWorld(9, 1);
+  const [machine] = world.machines as [Machine];
+  // The tombstones of such keys, which this compaction keeps, are as large as their puts.
+  const keyOf = (at: number): string => `/jobs/${String(at).padStart(8000, "0")}`;
+  flood(world, 50, (at) => put(keyOf(at), 0));
+  assert.ok(world.call(machine, ...deletion("/jobs/")).ok);
+  assert.ok(world.call(machine, ...compaction(replicaOf(machine).store.currentRevision)).ok);
+  for (let at = 0; at < 50; at++) assert.ok(world.call(machine, ...put(keyOf(at), 2000)).ok);
+  flood(world, 50, (at) => put(keyOf(at), 2000));
 });
 
 test("a flood of scattered keys stops as one prefix does, also after a restart", () => {

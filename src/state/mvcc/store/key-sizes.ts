@@ -15,6 +15,8 @@ export interface KeySize {
   changes: number;
   /** How many of them are deletions. */
   tombstones: number;
+  /** True if the oldest change of the key is among them, and is a deletion. */
+  beginsWithTombstone: boolean;
   /** The sum of their encoded KeyValues. */
   bytes: number;
   /** The revision at which the key was created, or at which it was deleted if it is gone. */
@@ -32,7 +34,14 @@ export function* visitKeySizes(
   visit: (size: KeySize) => void,
 ): Sliced<void> {
   const { tree, records } = index;
-  const size: KeySize = { key: newSpan(), changes: 0, tombstones: 0, bytes: 0, sinceRevision: 0 };
+  const size: KeySize = {
+    key: newSpan(),
+    changes: 0,
+    tombstones: 0,
+    beginsWithTombstone: false,
+    bytes: 0,
+    sinceRevision: 0,
+  };
   const place: TreePlace = { leaf: 0, at: 0 };
   // The next step begins at this key, of which the changes up to `unvisited` are left.
   let next = newSpan();
@@ -62,15 +71,18 @@ function addUp(index: KeyIndex, record: number, revision: number, out: KeySize):
   let lastRevision = records.mod(record);
   out.changes = lastRevision <= revision ? 1 : 0;
   out.tombstones = index.isLive(record) ? 0 : out.changes;
+  out.beginsWithTombstone = out.tombstones > 0;
   out.bytes = out.changes * records.size(record);
   const place: ChangePlace = { block: 0, at: 0 };
   if (!history.findAt(records.older(record), revision, place)) return 0;
   do {
     const main = history.main(place.block, place.at);
+    out.beginsWithTombstone = false;
     if (out.changes >= STEP_CHANGES && main < lastRevision) return main;
     lastRevision = main;
     out.changes += 1;
-    if (isTombstone(history.flags(place.block, place.at))) out.tombstones += 1;
+    out.beginsWithTombstone = isTombstone(history.flags(place.block, place.at));
+    if (out.beginsWithTombstone) out.tombstones += 1;
     out.bytes += history.size(place.block, place.at);
   } while (history.stepOlder(place));
   return 0;
