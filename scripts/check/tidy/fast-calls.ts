@@ -17,7 +17,7 @@ const SAFE_PREFIXES: readonly string[] = [
   "src/offline/recover/",
   // These check the length first.
   "src/base/byte-writer.ts",
-  "src/state/kv/range/state-table.ts",
+  "src/state/kv/range/value-order.ts",
   // These pass only views, and arrays that a system call has used. Neither is on V8's heap.
   "src/offline/source/unpack.ts",
   "src/storage/bolt/checksums/value-checksum.ts",

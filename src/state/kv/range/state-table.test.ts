@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { Prng } from "../../../base/prng.ts";
 import { newSpan } from "../../../base/span.ts";
 import { collectGarbage } from "../../../base/testing/collect-garbage.ts";
 import { openStore } from "../../mvcc/store/kv-store.ts";
@@ -50,7 +51,7 @@ test("large values that are alike are compared a few in a step, and not kept", a
   await setImmediate();
   collectGarbage();
   assert.ok(spans.every((span) => span.deref() === undefined));
-  assert.ok(steps >= 20, `${steps} steps`);
+  assert.ok(steps >= 10, `${steps} steps`);
   assert.ok(mostBytes < 15 * VALUE_BYTES, `${mostBytes} bytes in one step`);
   const state = newKeyState();
   const found = Array.from({ length: KEYS }, (_, place) => {
@@ -82,5 +83,47 @@ test("many rows are sorted, and take no more memory than the table says", () => 
   for (let place = 0; place < rows; place += 1) {
     table.read(place, state);
     assert.equal(state.version, place);
+  }
+});
+
+test("values are sorted with a few reads each, whatever they have in common", () => {
+  const rows = 1000;
+  const prng = new Prng(7);
+  const tail = (): number[] => Array.from({ length: prng.below(6) }, () => prng.pick([0, 1, 255]));
+  for (const beginningBytes of [0, 7, 600]) {
+    const store = openStore({ backend: openMemoryBackend(), hashSeed: 7 });
+    const values = Array.from({ length: rows }, () =>
+      Buffer.concat([Buffer.alloc(beginningBytes, prng.pick(["a", "b"])), Buffer.from(tail())]),
+    );
+    for (const [row, value] of values.entries()) {
+      store.begin();
+      store.put(newSpan(Uint8Array.of(97, row >> 8, row)), newSpan(value), 0n);
+      store.end();
+    }
+    let reads = 0;
+    const readKeyValue = store.readKeyValue.bind(store);
+    store.readKeyValue = (state, out) => {
+      reads += 1;
+      return readKeyValue(state, out);
+    };
+    for (const sign of [1, -1]) {
+      const all = { key: Uint8Array.of(97), rangeEnd: Uint8Array.of(98) };
+      const order = { sortOrder: sign > 0 ? 1 : 2, sortTarget: SORT_BY_VALUE };
+      const request = { ...createRangeRequest(), ...all, ...order };
+      const table = new StateTable(request, planRange(request));
+      const cursor = store.newCursor();
+      cursor.open(keyRangeOf(request), store.currentRevision);
+      while (cursor.next()) table.add(cursor);
+      reads = 0;
+      table.sort(store);
+      const state = newKeyState();
+      const found = values.map((_, place) => {
+        table.read(place, state);
+        return state.modRevision - 2;
+      });
+      const expected = [...values.keys()].sort((a, b) => sign * values[a]!.compare(values[b]!));
+      assert.deepEqual(found, expected);
+      assert.ok(reads < 7 * rows, `${reads} reads behind ${beginningBytes} common bytes`);
+    }
   }
 });

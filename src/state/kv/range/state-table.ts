@@ -1,5 +1,5 @@
 import type { Sliced } from "../../../base/sliced.ts";
-import { type ByteSpan, compareSpans, newSpan, SMALL_ARRAY_BYTES } from "../../../base/span.ts";
+import { type ByteSpan, newSpan } from "../../../base/span.ts";
 import type { KvStore } from "../../mvcc/store/store.ts";
 import { type KeyState, newKeyState } from "../../mvcc/types.ts";
 import { type RangePlan, SortOrder, SortTarget } from "./range-plan.ts";
@@ -7,19 +7,18 @@ import type { RangeRequest } from "../../../proto/gen/etcdserverpb.ts";
 import { STEP_KEYS } from "../steps.ts";
 import { valueOf } from "./key-value.ts";
 import { SlicedSort } from "./sliced-sort.ts";
+import { ValueOrder } from "./value-order.ts";
 
 /** Rows are stored in pages, because a doubling array could use twice `memoryBytes`. */
 const PAGE_SHIFT = 8;
 const PAGE_ROWS = 1 << PAGE_SHIFT;
 const COLUMNS = 5;
-/** Bytes of a row, including what sorting needs: two indexes and the beginning of its value. */
+/** Bytes of a row, including what sorting needs: two indexes and a code of its value. */
 const ROW_BYTES = COLUMNS * 8 + 4 + 4 + 8;
 /** Numeric comparisons between two checks of the step's budget. */
 const MOVES_PER_CHECK = 8;
 /** Reading this many bytes of values takes as long as one comparison of numbers. */
 const BYTES_PER_MOVE = 1024;
-/** How many bytes of a value fit exactly into a number. */
-const PREFIX_BYTES = 6;
 /** A table takes at least this many new rows between two sorts, because each sort allocates. */
 const BATCH_ROWS_MIN = 32;
 
@@ -48,12 +47,9 @@ export class StateTable {
   #isPruned = false;
   #order: Uint32Array | null = null;
   #sort: SlicedSort | null = null;
-  /** Cached value prefixes while sorting by value; -1 means not read yet. */
-  #prefixes: Float64Array | null = null;
   /** Bytes of values read since they were last counted. */
   #comparedBytes = 0;
-  readonly #a = newKeyState();
-  readonly #b = newKeyState();
+  readonly #state = newKeyState();
 
   constructor(request: RangeRequest, plan: RangePlan) {
     this.#request = request;
@@ -100,8 +96,8 @@ export class StateTable {
     for (let row = 0; row < isKept.length; row += 1) {
       if (row % STEP_KEYS === STEP_KEYS - 1) yield;
       if (isKept[row] === 0) continue;
-      this.#fill(row, this.#a);
-      this.add(this.#a);
+      this.#fill(row, this.#state);
+      this.add(this.#state);
     }
   }
 
@@ -129,7 +125,7 @@ export class StateTable {
   stepSort(store: KvStore, movesMax: number): boolean {
     this.#sort ??= this.#newSort(store);
     // One comparison of values may read some megabytes.
-    const moves = this.#prefixes === null ? MOVES_PER_CHECK : 1;
+    const moves = this.comparesValues ? 1 : MOVES_PER_CHECK;
     for (let left = movesMax; !this.#sort.step(moves);) {
       left -= moves + this.#comparedBytes / BYTES_PER_MOVE;
       this.#comparedBytes = 0;
@@ -137,7 +133,6 @@ export class StateTable {
     }
     this.#order = this.#sort.order;
     this.#sort = null;
-    this.#prefixes = null;
     return true;
   }
 
@@ -148,12 +143,8 @@ export class StateTable {
     // Entries come in key order, each key once.
     if (sortTarget === SortTarget.key) return new SlicedSort(count, (x, y) => sign * (x - y));
     if (sortTarget === SortTarget.value) {
-      const prefixes = new Float64Array(count).fill(-1);
-      this.#prefixes = prefixes;
-      return new SlicedSort(count, (x, y) => {
-        const difference = this.#prefix(store, x) - this.#prefix(store, y);
-        return sign * (difference === 0 ? this.#compareValues(store, x, y) : difference);
-      });
+      const order = new ValueOrder(count, sign < 0, (row) => this.#readValue(store, row));
+      return new SlicedSort(count, (x, y) => order.compare(x, y));
     }
     const column = { 1: 3, 2: 2, 3: 0 }[sortTarget as 1 | 2 | 3];
     const pages = this.#pages;
@@ -161,20 +152,13 @@ export class StateTable {
     return new SlicedSort(count, (x, y) => sign * (cell(x) - cell(y)));
   }
 
-  /** The first bytes of a row's value, as a number with the same order. */
-  #prefix(store: KvStore, row: number): number {
-    const prefixes = this.#prefixes!;
-    const known = prefixes[row]!;
-    if (known >= 0) return known;
-    this.#fill(row, this.#a);
-    const { bytes, start, end } = readValue(store, this.#a);
-    this.#comparedBytes += end - start;
-    let prefix = 0;
-    for (let i = 0; i < PREFIX_BYTES; i += 1) {
-      prefix = prefix * 256 + (start + i < end ? bytes[start + i]! : 0);
-    }
-    prefixes[row] = prefix;
-    return prefix;
+  /** A table keeps no value between its steps, because it is charged only for its rows. */
+  #readValue(store: KvStore, row: number): ByteSpan {
+    this.#fill(row, this.#state);
+    const stored = newSpan();
+    store.readKeyValue(this.#state, stored);
+    this.#comparedBytes += stored.end - stored.start;
+    return valueOf(stored);
   }
 
   /** Fills `out` with entry `place` of the reply. */
@@ -202,31 +186,9 @@ export class StateTable {
     if (request.maxCreateRevision !== 0 && createRevision > request.maxCreateRevision) return false;
     return request.minCreateRevision === 0 || createRevision >= request.minCreateRevision;
   }
-
-  #compareValues(store: KvStore, x: number, y: number): number {
-    this.#fill(x, this.#a);
-    this.#fill(y, this.#b);
-    const a = readValue(store, this.#a);
-    const b = readValue(store, this.#b);
-    this.#comparedBytes += a.end - a.start + b.end - b.start;
-    // An array on V8's heap must not reach the native comparison
-    // (docs/design/process.md#garbage-collection).
-    if (Math.min(a.bytes.length, b.bytes.length) <= SMALL_ARRAY_BYTES) return compareSpans(a, b);
-    return compare.call(a.bytes, b.bytes, b.start, b.end, a.start, a.end);
-  }
-}
-
-/** A table keeps no value between its steps, because it is charged only for its rows. */
-function readValue(store: KvStore, state: KeyState): ByteSpan {
-  const stored = newSpan();
-  store.readKeyValue(state, stored);
-  return valueOf(stored);
 }
 
 /** Where a row begins in its page. */
 function placeOf(row: number): number {
   return (row & (PAGE_ROWS - 1)) * COLUMNS;
 }
-
-/** Native comparison, faster than `compareSpans` for long values. It accepts any Uint8Array. */
-const { compare } = Buffer.prototype;
