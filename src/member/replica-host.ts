@@ -13,6 +13,7 @@ import { PeerRoutes } from "../edge/peer/peer-routes.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
 import { POLL_MS, pollUntil } from "../platform/sched/retry.ts";
 import type { MemberConfig } from "../replica/config.ts";
+import { hasEncryptionKey } from "../storage/encryption/key-setting.ts";
 import { authDisabledError } from "../replica/start-error.ts";
 import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
 import { registerMemberMetrics } from "../replica/metrics/member-metrics.ts";
@@ -334,6 +335,7 @@ export class ReplicaHost {
       refusalOf: (message) =>
         refusalOfOutsider(membership, message) ??
         (this.#isPeerPortSealed() && !passesSeal(membership, message) ? SEALED : null),
+      isEncrypted: hasEncryptionKey(this.#config!),
       isSealed: () => this.#isPeerPortSealed(),
       verifySnapshot: (snapshot, done) => replica.verifySnapshot(snapshot, done),
       onSnapshot: (snapshot) => replica.installSnapshot(snapshot),

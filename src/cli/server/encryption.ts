@@ -5,6 +5,7 @@ import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { StartError } from "../../replica/start-error.ts";
 import { checkMember, EncryptionError } from "../../storage/encryption/directory.ts";
+import { hasEncryptionKey } from "../../storage/encryption/key-setting.ts";
 import type { Encryption } from "./encryption-keys.ts";
 
 /**
@@ -27,10 +28,4 @@ export async function openEncryption(
     if (hasEncryptionKey(config) || !(error instanceof DiskError)) throw error;
   }
   return null;
-}
-
-/** True if the member's files are to be encrypted. */
-/** True if the flags name a key, so that the member encrypts its files. */
-export function hasEncryptionKey({ encryptionKey }: MemberConfig): boolean {
-  return encryptionKey.file !== "" || encryptionKey.command !== "";
 }

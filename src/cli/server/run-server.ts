@@ -32,7 +32,8 @@ import { adviseIoThreads } from "./thread-advice.ts";
 import { ownVersion } from "./versions.ts";
 import { startFields } from "./start-line.ts";
 import { isStartedByHand } from "./started-by-hand.ts";
-import { hasEncryptionKey, openEncryption } from "./encryption.ts";
+import { hasEncryptionKey } from "../../storage/encryption/key-setting.ts";
+import { openEncryption } from "./encryption.ts";
 import { helpLine, isReadByPerson } from "../common/terminal-errors.ts";
 import { redactUrls } from "../../base/secrets.ts";
 

@@ -82,6 +82,8 @@ export const LAYOUT_FIELD = "x-skein-shards";
 export const LAYOUT_REFUSAL = "etcd cannot join a sharded cluster";
 /** In the response to `/members`, while `Membership.allowsOneLearner` holds. */
 export const ONE_LEARNER_FIELD = "x-skein-one-learner";
+/** In the response to `/members`, if the answering member encrypts its files. */
+export const ENCRYPTED_FIELD = "x-skein-encrypted";
 
 /** Why a peer that sent these header fields is refused while `features` are enabled, or null. */
 export function capabilityRefusal(

@@ -21,6 +21,7 @@ import type { PeerConnection } from "../../consensus/transport/snapshot-receiver
 import type { Versions } from "../http/health-source.ts";
 import {
   capabilityRefusal,
+  ENCRYPTED_FIELD,
   LAYOUT_FIELD,
   LAYOUT_REFUSAL,
   ONE_LEARNER_FIELD,
@@ -48,6 +49,8 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly keepsEtcdOut: () => boolean;
   /** See `sealed-port.ts`. */
   readonly isSealed: () => boolean;
+  /** True if this member encrypts its files. */
+  readonly isEncrypted: boolean;
   readonly versions: () => Versions;
   /** Null if self-repair is off. */
   readonly repairHelper: RepairHelper | null;
@@ -120,11 +123,12 @@ export class PeerRoutes {
     const { membership } = this.#options;
     const body = `[${membership.list().map(encodeMember).join(",")}]\n`;
     const { layout } = membership.rules;
+    const fields: HeadField[] = this.#options.isEncrypted ? [[ENCRYPTED_FIELD, "true"]] : [];
     if (layout === "") {
-      const fields: HeadField[] = membership.allowsOneLearner ? [[ONE_LEARNER_FIELD, "true"]] : [];
+      if (membership.allowsOneLearner) fields.push([ONE_LEARNER_FIELD, "true"]);
       this.#answerGet(exchange, "application/json", body, fields);
     } else if (exchange.request.headers.has("x-skein-capabilities")) {
-      this.#answerGet(exchange, "application/json", body, [[LAYOUT_FIELD, layout]]);
+      this.#answerGet(exchange, "application/json", body, [...fields, [LAYOUT_FIELD, layout]]);
     } else exchange.reply(errorReply(412, LAYOUT_REFUSAL));
   }
 

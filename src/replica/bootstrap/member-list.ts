@@ -1,5 +1,5 @@
 import type { PeerResponse } from "../../consensus/transport/http-client.ts";
-import { LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
+import { ENCRYPTED_FIELD, LAYOUT_FIELD } from "../../consensus/transport/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 
 /** An unvalidated element of `/members`, with its id converted to a string. */
@@ -18,6 +18,8 @@ export interface ReportedCluster {
   readonly members: readonly ClusterMember[];
   /** See `MembershipRules.layout`; empty without shards. */
   readonly layout: string;
+  /** True if the answering member encrypts its files. */
+  readonly isEncrypted: boolean;
 }
 
 /** Parses the answer to `/members`; null if it is malformed. */
@@ -25,7 +27,13 @@ export function readCluster({ fields, body }: PeerResponse): ReportedCluster | n
   const id = fields.get("x-etcd-cluster-id") ?? "";
   const members = readMemberList(new TextDecoder().decode(body));
   if (members === null || !/^[0-9a-f]{1,16}$/u.test(id)) return null;
-  return { clusterId: BigInt(`0x${id}`), members, layout: fields.get(LAYOUT_FIELD) ?? "" };
+  const layout = fields.get(LAYOUT_FIELD) ?? "";
+  return {
+    clusterId: BigInt(`0x${id}`),
+    members,
+    layout,
+    isEncrypted: fields.has(ENCRYPTED_FIELD),
+  };
 }
 
 /** Parses the JSON response of `/members`; null if it is malformed. */
