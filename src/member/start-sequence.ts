@@ -5,16 +5,15 @@ import { assert } from "../base/assert.ts";
 import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
-import type { Joining } from "../replica/bootstrap/joining.ts";
 import { PendingForceError } from "../replica/bootstrap/forced-cluster.ts";
-import { refuseFinalStop } from "../replica/peers/final-stop.ts";
 import { noteFormerMembers } from "../replica/peers/split-brain-detector.ts";
 import { hasMoreRevisionsThanEntries } from "../storage/salvage/log-point.ts";
-import { forgetNewCluster, noteNewCluster, readFormerTerm } from "../replica/peers/lone-member.ts";
+import { noteNewCluster, readFormerTerm } from "../replica/peers/lone-member.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "./bootstrap/callers.ts";
 import { fetchCluster, needsLookup } from "./bootstrap/first-cluster.ts";
-import { findOldCluster } from "./bootstrap/restored-start.ts";
-import { checkForce } from "./bootstrap/force-check.ts";
+import { restoredHearing } from "./bootstrap/restored-start.ts";
+import { hearFormerMembers } from "./bootstrap/force-check.ts";
+import { guardStart } from "./bootstrap/start-guard.ts";
 import { joinCluster, UnreachedError } from "./bootstrap/join.ts";
 import { checkPeerReleases, peersToCheck } from "./bootstrap/old-peers.ts";
 import { publish } from "./bootstrap/publish.ts";
@@ -143,26 +142,17 @@ export class StartSequence {
     this.#routine.throwIfStopped();
     prepareDirectories(platform.disk, config);
     refuseSecondLog(platform.disk, config);
-    refuseFinalStop(platform.disk, config, ["removed", "rival"]);
+    yield* guardStart(this.#context(config), { files: "unread" });
     if (config.forceNewCluster) yield* this.#checkForce();
-    else refuseFinalStop(platform.disk, config, ["other-history"]);
     const isPostponed = yield* this.#repairPending();
     // A new WAL begins with the member id and the cluster id, so these must be known before it.
     yield* this.#openReplica(yield* this.#findCluster());
     const marks = new Marks(platform.disk, config.dataDir);
     if (isPostponed) marks.clear("needs-repair");
-    marks.clear("force-refused");
-    // After a restart within the process, the flag may still be on its command line.
-    if (!config.forceNewCluster && config.isRestart !== true) marks.clear("forced");
     noteWalPlace(platform.disk, config, host.replica.start.memberId);
+    yield* this.#guardOpenFiles();
     // A member with bad data must not vote. A forced start has no peers to compare with.
-    // The flag forces nothing on an empty directory, which may be a volume that is not mounted.
-    const { start, group } = host.replica;
-    if (start.isNew && start.joining === null) forgetNewCluster(platform.disk, config);
     if (!config.forceNewCluster) yield* this.#checkReplica();
-    else if (!start.isNew) noteNewCluster(platform.disk, config, group.term);
-    // A new member has nothing to force yet, but the flag must not act at its next start either.
-    else marks.set("forced");
     if (!config.forceNewCluster) yield* this.#checkPeers();
     host.run();
     // Calls wait until the member has applied an entry of its own, and so has caught up.
@@ -171,17 +161,52 @@ export class StartSequence {
     if (config.forceNewCluster) marks.set("forced");
   }
 
+  #context(config: MemberConfig) {
+    const { platform, peerPort } = this.#options;
+    return { platform, config, routine: this.#routine, peerPort };
+  }
+
   /** Reads the member's files without changing them, and asks the members that they name. */
   *#checkForce(): Steps<void> {
-    const { platform, config, host, peerPort } = this.#options;
+    const { platform, config, host } = this.#options;
     if (!walExists({ disk: platform.disk, dir: config.walDir })) return;
     const reading = { ...config, stopsBeforeForce: true };
     const stop = yield* this.#routine.wait<Error | null>((done) => host.open(reading, done));
     assert(stop !== null, "member: a forced start was not checked");
     this.#routine.throwIfStopped();
     if (!(stop instanceof PendingForceError)) throw unlessMisplaced(platform.disk, config, stop);
-    yield* checkForce({ platform, config, routine: this.#routine, peerPort }, stop.former);
-    noteFormerMembers(platform.disk, config.dataDir, stop.former);
+    const { former } = stop;
+    const context = this.#context(config);
+    const isAlone = former.members.every(
+      ({ id, isLearner }) => id === former.memberId || isLearner,
+    );
+    yield* guardStart(context, {
+      files: isAlone ? "sole-voter" : "one-of-several",
+      hear: () => hearFormerMembers(context, former),
+    });
+    noteFormerMembers(platform.disk, config.dataDir, former);
+  }
+
+  *#guardOpenFiles(): Steps<void> {
+    const { platform, config, host } = this.#options;
+    const { start, group, membership } = host.replica;
+    const context = this.#context(config);
+    const { term } = group;
+    if (start.isNew) {
+      return yield* guardStart(context, { files: start.joining === null ? "founded" : "joined" });
+    }
+    // A restore ends the log with a snapshot. The first leader raises the term.
+    if (start.snapshotTerm !== BOOTSTRAP_TERM || start.hardState.term !== BOOTSTRAP_TERM) {
+      return yield* guardStart(context, { files: "used", term });
+    }
+    const { memberId, clusterId } = start;
+    const restored = { memberId, clusterId, members: membership.list() };
+    yield* guardStart(context, {
+      files: "restored",
+      term,
+      hear: restoredHearing(context, restored),
+    });
+    if (restored.members.length > 1) noteFormerMembers(platform.disk, config.dataDir, restored);
   }
 
   /**
@@ -215,14 +240,10 @@ export class StartSequence {
       return given;
     }
     const config = needsLookup(given) ? yield* this.#lookUp(given) : given;
-    const refusal = yield* this.#join(config);
+    const refusal = yield* joinCluster(this.#context(config));
     if (config.rejoin && refusal instanceof UnreachedError) yield* this.#rejoinCallers(config);
     else yield* this.#repairs.cure(config, refusal);
     return config;
-  }
-
-  *#join(config: MemberConfig): Steps<StartError | null> {
-    return yield* this.#routine.request((scoped, done) => joinCluster(scoped, config, done));
   }
 
   /** For `--rejoin` with flags that name no running member: adds those that dial this member. */
@@ -235,7 +256,7 @@ export class StartSequence {
     const heard = callers.map(({ id, peerUrls }) => ({ name: id.toString(16), peerUrls }));
     const initialCluster = [...given.initialCluster, ...(isOneCluster ? heard : [])];
     const config = { ...given, initialCluster };
-    yield* this.#repairs.cure(config, yield* this.#join(config));
+    yield* this.#repairs.cure(config, yield* joinCluster(this.#context(config)));
   }
 
   /** Asks DNS or the discovery service. This is the only step that waits for a promise. */
@@ -296,19 +317,15 @@ export class StartSequence {
   }
 
   /**
-   * Checks the number of learners, and that a restored member does not meet its old cluster. With
-   * etcd's gate InitialCorruptCheck, it compares this member's keys with the others'.
+   * Checks the number of learners. With etcd's gate InitialCorruptCheck, it compares this member's
+   * keys with the others'.
    */
   *#checkReplica(): Steps<void> {
     const { config, host } = this.#options;
-    const { start, membership } = host.replica;
-    const members = membership.list();
+    const members = host.replica.membership.list();
     const refusal = learnersError(members, config.maxLearners);
     if (refusal !== null) throw refusal;
-    // A restore ends the log with a snapshot. The first leader raises the term.
-    if (start.snapshotTerm === BOOTSTRAP_TERM && start.hardState.term === BOOTSTRAP_TERM) {
-      yield* this.#checkRestored({ memberId: start.memberId, clusterId: start.clusterId, members });
-    } else if (members.length === 1) this.#noteEarlierRestore();
+    if (members.length === 1) this.#noteEarlierRestore();
     if (!config.featureGates.InitialCorruptCheck) return;
     const error = yield* this.#routine.request<StartError | null>((scoped, done) => {
       checkBeforeServing(scoped, config, host.replica, done);
@@ -329,14 +346,5 @@ export class StartSequence {
     if (start.snapshotTerm !== BOOTSTRAP_TERM && !hasRestoredRevisions) return;
     if (readFormerTerm(platform.disk, config) === null)
       noteNewCluster(platform.disk, config, BOOTSTRAP_TERM);
-  }
-
-  *#checkRestored(restored: Joining): Steps<void> {
-    const { platform, config, peerPort } = this.#options;
-    const isAlone = restored.members.length === 1;
-    const refusal = yield* findOldCluster({ config, routine: this.#routine, peerPort }, restored);
-    if (refusal !== null) throw refusal;
-    if (!isAlone) noteFormerMembers(platform.disk, config.dataDir, restored);
-    noteNewCluster(platform.disk, config, BOOTSTRAP_TERM);
   }
 }

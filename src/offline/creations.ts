@@ -5,6 +5,7 @@ import { parentOf } from "../base/parent-of.ts";
 import { Exit, ToolError } from "../base/terminal/exit.ts";
 import { DiskError } from "../platform/disk.ts";
 import { isInside } from "../platform/node/system.ts";
+import { refusedFolderOf } from "../replica/repair/refused-directory.ts";
 import { type MemberDirs, shardsDirOf } from "../storage/member-dirs.ts";
 import type { World } from "./world.ts";
 
@@ -26,6 +27,8 @@ export function resolved(world: Pick<World, "resolvePath">, path: string): strin
 export class Creations implements Disposable {
   readonly #world: World;
   #removals: (() => void)[] = [];
+  /** What this run has moved out of its way, and deletes if it succeeds. */
+  #replaced: string | null = null;
 
   constructor(world: World) {
     this.#world = world;
@@ -57,6 +60,8 @@ export class Creations implements Disposable {
   /** Creates the folders that a restore fills. The data directory itself may exist. */
   member({ dataDir, walDir }: MemberDirs, isSharded: boolean): void {
     const { disk } = this.#world;
+    const refused = refusedFolderOf(disk, dataDir);
+    if (refused !== null) this.#replace(refused);
     // Both kinds of restore take this name first. A sharded member has a file there.
     const member = `${dataDir}/member`;
     if (isSharded) {
@@ -75,10 +80,20 @@ export class Creations implements Disposable {
   /** Leaves everything in place. Use another list for `scratch`. */
   keep(): void {
     this.#removals = [];
+    if (this.#replaced !== null) this.#world.disk.removeTreeSync(this.#replaced);
   }
 
   [Symbol.dispose](): void {
     for (const remove of this.#removals.splice(0).toReversed()) remove();
+  }
+
+  /** A failed restore puts the folder back, or the member could start empty. */
+  #replace(folder: string): void {
+    const { disk } = this.#world;
+    const aside = `${folder}.refused`;
+    disk.renameSync(folder, aside);
+    this.#replaced = aside;
+    this.#removals.push(() => failureOf(() => disk.renameSync(aside, folder)));
   }
 
   #own(path: string): void {

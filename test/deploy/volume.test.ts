@@ -10,6 +10,8 @@ const KNOWN = [
   "lost+found/#12",
   "skein/member/snap/",
   "skein/member/wal.tmp/0.wal",
+  "skein/member/data-missing",
+  "skein/shards/control/member/data-missing",
   "skein-unpromoted",
   "skein-partial-a1B2c3/member/snap/db",
   "skein-aside-20260102T150405000Z/skein/member/snap/db",

@@ -189,6 +189,30 @@ test("restore makes a directory, then refused; a failed one leaves nothing", POS
   assert.equal((await machine.run("check", "/data/member/snap/db")).code, 0);
 });
 
+for (const folder of ["member", "shards/control/member"]) {
+  test(`a directory with only ${folder}/data-missing is empty, but keeps it if a restore fails`, async () => {
+    const machine = new Machine();
+    const { disk } = machine;
+    const mark = `/data/${folder}/data-missing`;
+    disk.mkdirSync(`/data/${folder}/snap`);
+    writeFile(disk, mark, Buffer.from("http://b:2380\n"));
+    const restore = (source: string) =>
+      machine.run("snapshot", "restore", source, "--data-dir=/data");
+    const corrupt = Buffer.from(bytesOf(disk, "/snap"));
+    corrupt[corrupt.length - 1]! ^= 1;
+    writeFile(disk, "/corrupt", corrupt);
+    assert.match((await restore("/corrupt")).err, /sha256/u);
+    assert.ok(disk.existsSync(mark));
+
+    writeFile(disk, `/data/${folder}/rival`, Buffer.from("2"));
+    assert.match((await restore("/snap")).err, /not empty/u);
+    disk.unlinkSync(`/data/${folder}/rival`);
+    assert.equal((await restore("/snap")).code, 0);
+    assert.deepEqual(disk.listSync("/data"), ["member"]);
+    assert.equal(disk.existsSync(mark), false);
+  });
+}
+
 test("the ids are etcd's: SHA-1 of URLs and token", async () => {
   const machine = new Machine();
   const { err } = await machine.run("snapshot", "restore", "/snap");

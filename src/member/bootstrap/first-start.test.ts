@@ -3,13 +3,13 @@ import { test } from "node:test";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { replacementId } from "../../replica/repair/replacement-id.ts";
 import { member, type PeerState, RepairRig } from "../../replica/repair/testing/rig.ts";
-import type { StartError } from "../../replica/start-error.ts";
 import { SeededRandom } from "../../sim/world/random.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import { wholeBody } from "../../wire/http1/whole-body.ts";
 import type { CallingMember } from "./callers.ts";
-import { checkFirstJoin, checkFirstStart } from "./first-start.ts";
-import { checkRestoredAlone, checkRestoredStart } from "./restored-start.ts";
+import { firstJoinHearing, firstStartHearing } from "./first-start.ts";
+import { findCallingQuorum, restoredHearing } from "./restored-start.ts";
+import { guardStart } from "./start-guard.ts";
 
 const idOf = (n: number): bigint => memberId(nodeCrypto, member(n).peerUrls, "etcd-cluster");
 const ran = (n: number, id = idOf(n)) => member(n, { id });
@@ -23,20 +23,18 @@ const JOINING = {
 /** The kinds of first start that are refused if one peer remembers nothing, and one is `peer`. */
 function refused(peer: PeerState, joining = JOINING): string {
   const rig = new RepairRig();
-  const { platform, config } = rig;
   rig.peers = { 2: JOINING, 3: { clusterId: JOINING.clusterId, ...peer } };
-  const outcomes: (StartError | null)[] = [];
-  checkFirstStart(platform, config, (error) => outcomes.push(error));
-  rig.clock.runFor(60_000);
-  const errors = [
-    outcomes[0] ?? null,
-    rig.wait<StartError | null>((done) => checkFirstJoin(platform, joining, done)),
-    rig.wait<StartError | null>((done) => checkRestoredStart(platform, joining, done)),
-  ];
-  for (const error of errors)
-    if (error !== null) assert.match(error.message, /bootstrapped|restored.*still run/u);
-  const kinds = ["new", "join", "restore"].filter((_, at) => errors[at] !== null);
-  return (outcomes.length === 0 ? ["new waits", ...kinds] : kinds).join(" ");
+  const hearings = {
+    new: firstStartHearing(rig, rig.config.initialCluster[0]!),
+    join: firstJoinHearing(rig, joining),
+    restore: restoredHearing(rig, JOINING),
+  };
+  const refusals = Object.entries(hearings).flatMap(([name, hear]) => {
+    const { kind } = rig.run(hear([]));
+    if (kind === "other-cluster") return [`${name} waits`];
+    return kind === "objection" ? [name] : [];
+  });
+  return refusals.join(" ");
 }
 
 test("a first start is refused if any peer remembers that the member has run", () => {
@@ -76,10 +74,7 @@ test("a restored cluster of one is refused only while a majority of its old clus
 });
 
 function isRefusedAlone(rig: RepairRig, callers: readonly CallingMember[]): boolean {
-  const restored = { memberId: 1n, clusterId: 0xc1n };
-  const check = (done: (error: StartError | null) => void): void =>
-    checkRestoredAlone(rig.platform, restored, callers, done);
-  return rig.wait(check) !== null;
+  return rig.run(findCallingQuorum(rig, callers)).length > 0;
 }
 
 test("a caller that runs etcd refuses a restored cluster of one if it has a quorum", () => {
@@ -97,24 +92,56 @@ test("a caller that runs etcd refuses a restored cluster of one if it has a quor
 const RESTORED = { members: [ran(1, 7n), ran(2, 8n), ran(3, 9n)], clusterId: 5n };
 const DOWN = { isDown: true };
 
-for (const [until, peers, withinMs] of [
-  ["that peer is gone", { 2: DOWN, 3: DOWN }, 20_000],
-  ["that peer is a new member too", { 2: DOWN, 3: JOINING }, 2000],
-  ["its own cluster runs", { 2: { ...JOINING, members: [fresh(1), ran(2)] }, 3: RESTORED }, 2000],
+/** Starts member 1 without data. The result gets null once it may bootstrap, or its refusal. */
+function startBlank(rig: RepairRig): (Error | null)[] {
+  const outcomes: (Error | null)[] = [];
+  const hear = firstStartHearing(rig, rig.config.initialCluster[0]!);
+  rig.routine.run(guardStart(rig, { files: "blank", hear }), (error) => outcomes.push(error));
+  return outcomes;
+}
+
+for (const [until, peers, withinMs, outcome] of [
+  ["that peer is gone, and then refuses", { 2: DOWN, 3: DOWN }, 20_000, /m3:2380.*do not answer/u],
+  ["that peer is a new member too", { 2: DOWN, 3: JOINING }, 2000, /^null$/u],
+  [
+    "its own cluster runs",
+    { 2: { ...JOINING, members: [fresh(1), ran(2)] }, 3: RESTORED },
+    2000,
+    /^null$/u,
+  ],
 ] as const) {
-  test(`a blank member waits beside a peer of another cluster, until ${until}`, () => {
+  test(`a blank member waits for a peer of another cluster, until ${until}`, () => {
     const rig = new RepairRig();
-    const outcomes: (StartError | null)[] = [];
-    checkFirstStart(rig.platform, rig.config, (error) => outcomes.push(error));
+    const outcomes = startBlank(rig);
     for (const third of [RESTORED, RESTORED, DOWN, RESTORED]) {
       rig.peers = { 2: DOWN, 3: third };
       rig.clock.runFor(10_000);
       assert.equal(outcomes.length, 0, "it also waits through a restart of that peer");
     }
-    assert.equal(rig.logged.length, 1);
-    assert.match(rig.logged[0]!, /another cluster.*"m3".*--force-new-cluster.*stop that peer/u);
+    const [warning, ...repeated] = rig.logged.filter((line) => line.includes("another cluster"));
+    assert.match(warning!, /"m3".*--force-new-cluster.*stop it for good/u);
+    assert.deepEqual(repeated, []);
     rig.peers = peers;
     rig.clock.runFor(withinMs);
-    assert.deepEqual(outcomes, [null]);
+    assert.equal(outcomes.length, 1);
+    assert.match(String(outcomes[0]), outcome);
   });
 }
+
+test("a peer of another cluster that the flags no longer name stops counting", () => {
+  const rig = new RepairRig({}, [member(1), member(2)]);
+  rig.marks.set("data-missing", `${member(3).peerUrls.join()}\n`);
+  rig.peers = { 2: DOWN, 3: RESTORED };
+  const outcomes = startBlank(rig);
+  rig.clock.runFor(2000);
+  assert.deepEqual(outcomes, [null]);
+});
+
+test("a lagging peer without a quorum does not overrule a silent witness", () => {
+  const rig = new RepairRig();
+  rig.marks.set("data-missing", `${member(3).peerUrls.join()}\n`);
+  rig.peers = { 2: { ...JOINING, members: [fresh(1), ran(2), ran(3)] }, 3: DOWN };
+  const outcomes = startBlank(rig);
+  rig.clock.runFor(30_000);
+  assert.match(String(outcomes[0]), /do not answer/u);
+});

@@ -1,7 +1,6 @@
 // A forced member stops the members that it leaves behind. So the flag is refused while they have a
 // quorum, as when it was forgotten in a manifest, or is given on the wrong machine
 // (docs/design/split-brain.md).
-// It also acts only once: a start with the flag leaves the mark `forced` until a start without it.
 
 import { addressOf, isHostName, isLoopback, isUnspecified } from "../../base/address.ts";
 import type { MemberUrl } from "../../base/address.ts";
@@ -12,18 +11,14 @@ import type { Platform } from "../../platform/platform.ts";
 import type { FormerCluster } from "../../replica/bootstrap/forced-cluster.ts";
 import { RequestScope } from "../../replica/bootstrap/request-scope.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.ts";
-import { Marks } from "../../replica/repair/marks.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
-import { StartError } from "../../replica/start-error.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import { movedUrls } from "../moved-urls.ts";
 import { type CallingMember, listenForMembers } from "./callers.ts";
+import { findQuorum, type Testimony } from "./witnesses.ts";
 
 /** How long this process waits for its own request, which may need DNS and a TLS handshake. */
 const OWN_REQUEST_MS = 1000;
-/** The text of the mark `force-refused` from the second refusal on. */
-const REPEATED = "repeated";
 
 interface ForceCheckContext {
   readonly platform: Platform;
@@ -33,73 +28,23 @@ interface ForceCheckContext {
 }
 
 /**
- * Checks whether the member may be forced out of `former`. It takes five seconds at most,
- * with the default election timeout.
- * @throws StartError if the flag has acted before, or if the other members have a quorum and would
- * reach this process; DiskError.
+ * The other members of `former` object to a force if they have a quorum, and would reach this
+ * process. It takes five seconds at most, with the default election timeout.
  */
-export function* checkForce(context: ForceCheckContext, former: FormerCluster): Steps<void> {
-  const marks = new Marks(context.platform.disk, context.config.dataDir);
-  // A supervisor repeats a refused start until the others lack a quorum for a moment. The force
-  // would then drop all that they have written since the first refusal.
-  if (marks.has("force-refused") && marks.read("force-refused") === REPEATED) {
-    throw refusal("the other members had a quorum at earlier starts", marks);
-  }
-  // Even a single other voter may have been forced since, and have writes that this member lacks.
-  const hasOtherVoters = former.members.some(
-    ({ id, isLearner }) => id !== former.memberId && !isLearner,
-  );
-  if (marks.has("forced") && hasOtherVoters) {
-    throw new StartError(
-      "--force-new-cluster is refused, because this member has already started with it, and its " +
-        "cluster now has other voters",
-      "The member's data is as it was. Remove the flag, and start it again. To force a new " +
-        "cluster once more, and give up the writes that this member lacks, stop the other " +
-        `members and delete the file ${marks.pathOf("forced")}`,
-    );
-  }
+export function* hearFormerMembers(
+  context: ForceCheckContext,
+  former: FormerCluster,
+): Steps<Testimony> {
+  const { memberId } = former;
   const callers = yield* callersUnlessCopy(context, former);
   // Nobody reaches a copy that runs elsewhere, so it stops nobody.
-  if (callers === null) return;
+  if (callers === null) return { kind: "silence", memberId, witnesses: [] };
   // The callers may have joined after this member's log ends.
-  const peers = [...former.members, ...callers].filter(({ id }) => id !== former.memberId);
+  const others = [...former.members, ...callers].filter(({ id }) => id !== memberId);
+  const peers = others.map(({ peerUrls }) => peerUrls);
   const live = yield* findQuorum(context, peers, former.clusterId);
-  if (live === null) return;
-  const isRepeated = marks.has("force-refused");
-  marks.set("force-refused", isRepeated ? REPEATED : "");
-  throw refusal(`the member at ${live.join()} has a quorum`, isRepeated ? marks : null);
-}
-
-function refusal(reason: string, marks: Marks | null): StartError {
-  const lifting = marks === null ? "" : `, and delete the file ${marks.pathOf("force-refused")}`;
-  return new StartError(
-    `--force-new-cluster is refused, because ${reason}`,
-    "The member's data is as it was. To let it take part in that cluster, start it without the " +
-      `flag. If this is a copy, give it an --initial-advertise-peer-urls of its own${lifting}. ` +
-      "To give up that cluster and the writes that this member lacks, stop the other members " +
-      `first${lifting}`,
-  );
-}
-
-/** The peer URLs of one of `peers` that confirms a quorum in time, or null. */
-function* findQuorum(
-  { routine, config }: ForceCheckContext,
-  peers: readonly { readonly peerUrls: readonly string[] }[],
-  clusterId: bigint,
-): Steps<readonly string[] | null> {
-  if (peers.length === 0) return null;
-  const timeoutMs = quorumAnswerMs(config.electionTimeoutMs);
-  return yield* routine.request<readonly string[] | null>((scoped, done) => {
-    let pending = peers.length;
-    scoped.clock.startTimer(timeoutMs, () => done(null));
-    for (const { peerUrls } of peers) {
-      confirmQuorum(scoped, peerUrls, { clusterId, timeoutMs }, (isConfirmed) => {
-        pending -= 1;
-        if (isConfirmed) done(peerUrls);
-        else if (pending === 0) done(null);
-      });
-    }
-  });
+  if (live === null) return { kind: "silence", memberId, witnesses: [] };
+  return { kind: "objection", memberId, witnesses: [live] };
 }
 
 /**

@@ -10,7 +10,9 @@ import {
 } from "../../replica/start-error.ts";
 import { tryUrls } from "../../replica/bootstrap/try-urls.ts";
 import { readCluster, type ReportedCluster } from "../../replica/bootstrap/member-list.ts";
-import { checkFirstJoin, checkFirstStart } from "./first-start.ts";
+import type { Steps } from "../../replica/repair/routine.ts";
+import { firstJoinHearing, firstStartHearing } from "./first-start.ts";
+import { type GuardContext, guardStart } from "./start-guard.ts";
 import { checkVersions } from "./cluster-version.ts";
 import { type Joining, saveJoining } from "../../replica/bootstrap/joining.ts";
 import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
@@ -20,52 +22,60 @@ const MEMBERS_MS = 10_000;
 /** A longer wait for the member list is logged. */
 const QUIET_MS = 3000;
 
-type JoinPlatform = DnsPlatform & Pick<Platform, "network" | "disk" | "crypto">;
+interface JoinContext extends GuardContext {
+  readonly platform: Platform;
+}
 
 /**
  * Prepares a start without a WAL, and checks that the member has not run before. With
  * `--initial-cluster-state existing` it fetches and saves the member's id. With `--rejoin` it
- * always reports an error, for the repair. `done` gets null or the error, and may be called
- * synchronously.
+ * always returns an error, for the repair. @throws StartError, DiskError.
  */
-export function joinCluster(
-  platform: JoinPlatform,
-  config: MemberConfig,
-  done: (error: StartError | null) => void,
-): void {
-  const { disk } = platform;
-  if (config.initialClusterState !== "existing" && !config.rejoin) {
-    checkFirstStart(platform, config, done);
-    return;
+export function* joinCluster(context: JoinContext): Steps<StartError | null> {
+  const { platform, config, routine } = context;
+  if (config.rejoin) yield* guardStart(context, { files: "blank" });
+  else if (config.initialClusterState !== "existing") {
+    const own = config.initialCluster.find(({ name }) => name === config.name);
+    // Without its own name in the list, the member is refused when it creates its log.
+    if (own !== undefined) {
+      yield* guardStart(context, { files: "blank", hear: firstStartHearing(context, own) });
+    }
+    return null;
   }
+  const reported = yield* fetchMembers(context);
+  if (reported instanceof UnreachedError) return reported;
+  const { layout } = reported;
+  const otherLayout = layout === config.clusterLayout ? null : new OtherLayoutError(layout);
+  if (config.rejoin) return otherLayout ?? new MissingDataError(`${config.walDir} has no log`);
+  const joining = yield* routine.request<Joining | StartError>((scoped, done) => {
+    identify(scoped, { config, reported }, done);
+  });
+  if (joining instanceof StartError) throw joining;
+  yield* guardStart(context, { files: "blank", hear: firstJoinHearing(context, joining) });
+  if (otherLayout !== null) throw otherLayout;
+  const refusal = yield* routine.request<StartError | null>((scoped, done) => {
+    checkVersions(scoped, joining, done);
+  });
+  if (refusal !== null) throw refusal;
+  saveJoining(platform.disk, config.dataDir, joining);
+  return null;
+}
+
+/** The cluster of the first member of `--initial-cluster` that answers. */
+function* fetchMembers({ config, routine }: JoinContext): Steps<ReportedCluster | UnreachedError> {
   const others = config.initialCluster.filter(({ name }) => name !== config.name);
   const urls = others.flatMap(({ peerUrls }) => peerUrls).sort();
   const request = { urls, method: "GET", path: "/members", timeoutMs: MEMBERS_MS } as const;
-  const { clock, logger } = platform;
-  const timer = clock.startTimer(QUIET_MS, () => {
-    logger.log("warn", "waiting for a member of the existing cluster to answer", { urls });
-  });
-  const onFailure = (error: string, address: string): void =>
-    logger.log("warn", "failed to get cluster response", { address, error });
-  tryUrls(platform, { ...request, onFailure }, readCluster, (reported) => {
-    clock.cancelTimer(timer);
-    if (reported === null) return done(new UnreachedError(urls));
-    const { layout } = reported;
-    const otherLayout = layout === config.clusterLayout ? null : new OtherLayoutError(layout);
-    if (config.rejoin) {
-      return done(otherLayout ?? new MissingDataError(`${config.walDir} has no log`));
-    }
-    identify(platform, { config, reported }, (joining) => {
-      if (joining instanceof StartError) return done(joining);
-      checkFirstJoin(platform, joining, (refusal) => {
-        if (refusal !== null || otherLayout !== null) return done(refusal ?? otherLayout);
-        checkVersions(platform, joining, (error) => {
-          if (error === null) saveJoining(disk, config.dataDir, joining);
-          done(error);
-        });
-      });
+  const reported = yield* routine.request<ReportedCluster | null>((scoped, done) => {
+    const { clock, logger } = scoped;
+    clock.startTimer(QUIET_MS, () => {
+      logger.log("warn", "waiting for a member of the existing cluster to answer", { urls });
     });
+    const onFailure = (error: string, address: string): void =>
+      logger.log("warn", "failed to get cluster response", { address, error });
+    tryUrls(scoped, { ...request, onFailure }, readCluster, done);
   });
+  return reported ?? new UnreachedError(urls);
 }
 
 /** No member that `--initial-cluster` names has answered. */

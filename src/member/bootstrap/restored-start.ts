@@ -5,9 +5,8 @@ import type { Platform } from "../../platform/platform.ts";
 import type { Joining } from "../../replica/bootstrap/joining.ts";
 import type { ReportedCluster } from "../../replica/bootstrap/member-list.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { confirmQuorum, quorumAnswerMs } from "../../replica/peers/live-quorum.ts";
-import type { Routine, Steps } from "../../replica/repair/routine.ts";
-import { OLDER_DATA_REMEDY, StartError } from "../../replica/start-error.ts";
+import type { Steps } from "../../replica/repair/routine.ts";
+import { StartError } from "../../replica/start-error.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import {
   isDialOfSource,
@@ -19,58 +18,43 @@ import {
 } from "../../storage/restore/restore-source.ts";
 import { DEFAULT_URL } from "../moved-urls.ts";
 import { type CallingMember, listenForMembers } from "./callers.ts";
-import { askAll, remembersFirstMember } from "./first-start.ts";
+import { remembersFirstMember } from "./first-start.ts";
+import type { Hearing } from "./start-guard.ts";
+import { findQuorum, hearPeers, type InquiryContext, type PeerUrls } from "./witnesses.ts";
 
-type PeerPlatform = Pick<Platform, "clock" | "network">;
-type Done = (error: StartError | null) => void;
-
-interface RestoredContext {
+interface RestoredContext extends InquiryContext {
+  readonly platform: Pick<Platform, "disk">;
   readonly config: MemberConfig;
-  readonly routine: Routine;
   readonly peerPort: Pick<PeerPort, "attach" | "detach">;
 }
 
-/** The refusal if the old cluster still runs, or null. @throws StartError for wrong flags. */
-export function* findOldCluster(
-  { config, routine, peerPort }: RestoredContext,
-  restored: Joining,
-): Steps<StartError | null> {
-  const isAlone = restored.members.length === 1;
-  if (isAlone) refuseLoneRestore(restored.members[0]!, config);
-  const source = yield* routine.request<RestoreSource | null>(({ disk }, done) => {
-    done(readRestoreSource(disk, config.dataDir));
-  });
-  if (!isAlone) {
-    return yield* routine.request((scoped, done) =>
-      checkRestoredStart(scoped, restored, done, source),
-    );
-  }
+/** The peers object if the old cluster still runs. The hearing throws StartError for wrong flags. */
+export function restoredHearing(context: RestoredContext, restored: Joining): Hearing {
+  const { platform, config, routine, peerPort } = context;
+  const { memberId, clusterId, members } = restored;
+  const source = readRestoreSource(platform.disk, config.dataDir);
+  const isAlone = members.length === 1;
+  const stored = members.find(({ id }) => id === memberId)?.peerUrls ?? [];
   // A restore without the member's flags stores the default URL, so the flags count too.
-  const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
-  const ownUrls = [...restored.members[0]!.peerUrls, ...advertised];
-  const callers = yield* listenForMembers(routine, peerPort, 0, {
-    memberId: restored.memberId,
-    clusterId: restored.clusterId,
-    isSource: (dial) => isDialOfSource(source, ownUrls, dial),
-  });
-  return yield* routine.request((scoped, done) =>
-    checkRestoredAlone(scoped, restored, callers, done),
-  );
-}
-
-/** For the first start after a restore. `done` gets null unless the old cluster still runs. */
-export function checkRestoredStart(
-  platform: PeerPlatform,
-  restored: Joining,
-  done: Done,
-  source: RestoreSource | null = null,
-): void {
-  const others = restored.members.filter(({ id }) => id !== restored.memberId);
-  const ownUrls = restored.members.find(({ id }) => id === restored.memberId)?.peerUrls ?? [];
-  const remembers = (cluster: ReportedCluster): boolean =>
+  const advertised = isAlone ? config.initialAdvertisePeerUrls.map(({ text }) => text) : [];
+  const ownUrls = [...stored, ...advertised];
+  const objects = (cluster: ReportedCluster): boolean =>
     remembersFirstMember(cluster, restored) ||
     (source !== null && remembersPredecessor(cluster, source, ownUrls));
-  askAll(platform, others, remembers, (isKnown) => done(isKnown ? oldClusterRuns(restored) : null));
+  const peers = members.filter(({ id }) => id !== memberId).map(({ peerUrls }) => peerUrls);
+  return function* (earlier) {
+    if (isAlone) {
+      refuseLoneRestore(members[0]!, config);
+      const callers = yield* listenForMembers(routine, peerPort, 0, {
+        memberId,
+        clusterId,
+        isSource: (dial) => isDialOfSource(source, ownUrls, dial),
+      });
+      const witnesses = yield* findCallingQuorum(context, callers);
+      if (witnesses.length > 0) return { kind: "objection", memberId, witnesses };
+    }
+    return yield* hearPeers(context, { memberId, clusterId, peers, objects }, earlier);
+  };
 }
 
 /** Like `remembersFirstMember`, for the member of `source` that had the address `ownUrls`. */
@@ -87,28 +71,25 @@ function remembersPredecessor(
 }
 
 /**
- * The same for a member that was restored as a cluster of one, and so has nobody to ask. The old
- * cluster still runs if `callers`, which dial this member, are a majority of it. Fewer are
- * what a disaster has left. etcd does not name its voters, so one such caller is asked whether it
- * has a quorum.
+ * A member that was restored as a cluster of one has nobody to ask. The old cluster still runs if
+ * `callers`, which dial this member, are a majority of it. Fewer are what a disaster has left. etcd
+ * does not name its voters, so one such caller is asked whether it has a quorum. Returns the
+ * callers if the old cluster runs, and otherwise none.
  */
-export function checkRestoredAlone(
-  platform: PeerPlatform,
-  restored: Omit<Joining, "members">,
+export function* findCallingQuorum(
+  context: InquiryContext,
   callers: readonly CallingMember[],
-  done: Done,
-): void {
+): Steps<readonly PeerUrls[]> {
   // A cluster id depends on all first members, so the old cluster may have another one.
   const former = callers.filter(({ clusterId: id }) => /^[0-9a-f]{1,16}$/u.test(id));
+  const witnesses = former.map(({ peerUrls }) => peerUrls);
   const hasMajority = ({ voters }: CallingMember): boolean =>
     voters !== null && former.filter(({ id }) => voters.includes(id)).length > voters.length / 2;
-  if (former.some(hasMajority)) return done(oldClusterRuns(restored));
+  if (former.some(hasMajority)) return witnesses;
   const etcd = former.find(({ voters }) => voters === null);
-  if (etcd === undefined) return done(null);
-  const query = { clusterId: BigInt(`0x${etcd.clusterId}`), timeoutMs: quorumAnswerMs(0) };
-  confirmQuorum(platform, etcd.peerUrls, query, (isConfirmed) =>
-    done(isConfirmed ? oldClusterRuns(restored) : null),
-  );
+  if (etcd === undefined) return [];
+  const live = yield* findQuorum(context, [etcd.peerUrls], BigInt(`0x${etcd.clusterId}`));
+  return live === null ? [] : witnesses;
 }
 
 /**
@@ -116,7 +97,7 @@ export function checkRestoredAlone(
  * each would serve alone. With its own URL, the member may be the first of a cluster that regrows.
  * @throws StartError.
  */
-export function refuseLoneRestore(member: ClusterMember, config: MemberConfig): void {
+function refuseLoneRestore(member: ClusterMember, config: MemberConfig): void {
   if (config.initialCluster.length < 2) return;
   const advertised = config.initialAdvertisePeerUrls.map(({ text }) => text);
   const listed = config.initialCluster.find(({ name }) => name === config.name)?.peerUrls ?? [];
@@ -128,11 +109,4 @@ export function refuseLoneRestore(member: ClusterMember, config: MemberConfig): 
     "Restore each member again, with its --name, --initial-advertise-peer-urls and " +
       "--initial-cluster. To run this member alone, name only it in --initial-cluster.",
   );
-}
-
-function oldClusterRuns(restored: Pick<Joining, "memberId">): StartError {
-  const message =
-    `member ${restored.memberId.toString(16)} was restored from a snapshot, ` +
-    "but other members still run the cluster that it belonged to";
-  return new StartError(message, OLDER_DATA_REMEDY);
 }

@@ -1,26 +1,23 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RepairRig } from "../repair/testing/rig.ts";
-import { noteFinalStop, refuseFinalStop } from "./final-stop.ts";
-import { noteNewCluster } from "./lone-member.ts";
+import { noteFinalStop } from "./final-stop.ts";
 
-test("a member that has met another history starts again only by the operator's choice", () => {
-  const { disk, config } = new RepairRig();
-  const file = "data/member/other-history";
-  for (const choose of [() => noteNewCluster(disk, config, 1), () => disk.unlinkSync(file)]) {
+test("a stop records its peer, and whether --force-new-cluster was already set", () => {
+  for (const forceNewCluster of [false, true]) {
+    const { disk, config, marks } = new RepairRig({ forceNewCluster });
     const { message, remedy } = noteFinalStop(disk, config, "other-history", 0xabn);
     assert.match(
       `${message} ${remedy}`,
-      new RegExp(`member ab .*--data-dir.*aside.*--rejoin.*${file}$`, "u"),
+      /member ab .*--data-dir.*aside.*--rejoin.*data\/member\/other-history$/u,
     );
-    assert.throws(() => refuseFinalStop(disk, config, ["other-history"]), { message, remedy });
-    choose();
-    refuseFinalStop(disk, config, ["other-history"]);
+    assert.equal(marks.read("other-history"), "ab");
+    assert.equal(marks.has("forced"), forceNewCluster);
   }
 });
 
 test("the member stops even if it cannot record why", () => {
-  const { disk } = new RepairRig();
-  const { message } = noteFinalStop(disk, { dataDir: "missing" }, "other-history", 2n);
+  const { disk, config } = new RepairRig({ dataDir: "missing" });
+  const { message } = noteFinalStop(disk, config, "other-history", 2n);
   assert.match(message, /another history/u);
 });

@@ -2,7 +2,6 @@
 // begin a new cluster on its directory must outlast its process.
 
 import type { Disk } from "../../platform/disk.ts";
-import { forgetRestoreSource } from "../../storage/restore/restore-source.ts";
 import type { MemberConfig } from "../config.ts";
 import { Marks } from "../repair/marks.ts";
 
@@ -14,20 +13,7 @@ type Place = Pick<MemberConfig, "dataDir">;
  * term that the directory has from the former cluster. @throws DiskError.
  */
 export function noteNewCluster(disk: Disk, { dataDir }: Place, term: number): void {
-  const marks = new Marks(disk, dataDir);
-  marks.set("new-cluster", String(term));
-  marks.clear("other-history");
-}
-
-/**
- * Call when a member has begun an empty cluster. The operator's decision was about
- * files that are gone, and must not spare what takes their place. @throws DiskError.
- */
-export function forgetNewCluster(disk: Disk, { dataDir }: Place): void {
-  const marks = new Marks(disk, dataDir);
-  forgetRestoreSource(disk, dataDir);
-  marks.clear("new-cluster");
-  marks.clear("former-members");
+  new Marks(disk, dataDir).set("new-cluster", String(term));
 }
 
 /** The `term` of `noteNewCluster`; null if it was never called. @throws DiskError. */

@@ -24,7 +24,7 @@ import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
 import { CorruptionMonitor, raiseCorrupt } from "../corruption/monitor.ts";
 import { Marks } from "../repair/marks.ts";
-import { DamageError, OLDER_DATA_REMEDY, RemovedError, StartError } from "../start-error.ts";
+import { DamageError, OLDER_DATA_REMEDY, RemovedError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";
 import { noteFinalStop } from "./final-stop.ts";
@@ -308,9 +308,9 @@ export class Peers {
       const text = `this member has acknowledged entry ${commit}, and its log ends before`;
       // If the start has cut off a torn tail, that was damage. An intact log was put here by
       // someone.
-      const { start, onFatal } = this.#options;
+      const { platform, config, start, onFatal } = this.#options;
       if (start.repaired) onFatal(new DamageError("log", text, OLDER_DATA_REMEDY));
-      else onFatal(new StartError(text, OLDER_DATA_REMEDY));
+      else onFatal(noteFinalStop(platform.disk, config, "outdated", message.from));
     } else group.receive(message, supportsFailover);
   }
 

@@ -96,7 +96,9 @@ export function mayPostponeRepair(disk: Disk, dataDir: string): boolean {
  */
 export function pendingDamage(disk: Disk, config: MemberConfig): DamageError | null {
   const marks = new Marks(disk, config.dataDir);
-  if (config.selfRepair === "off" || config.forceNewCluster) {
+  // A flag that was already set at the last start is no decision about this damage.
+  const isNewForce = config.forceNewCluster && !marks.has("forced");
+  if (config.selfRepair === "off" || isNewForce) {
     marks.clear("needs-repair");
     marks.clear("rejoining");
     return null;

@@ -11,9 +11,11 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `disputed`: a repair has met a majority with this other history.
  * - `separate-wal`: this data directory has been used with a `--wal-dir` of its own.
  * - `new-cluster`: see `lone-member.ts`.
- * - `removed`, `rival`, `other-history`: see `final-stop.ts`.
- * - `forced`, `force-refused`: see `force-check.ts`.
+ * - `removed`, `rival`, `other-history`, `outdated`: see `final-stop.ts`.
+ * - `forced`: the last start had `--force-new-cluster`.
+ * - `force-refused`, `data-missing`, `restore-refused`: see `start-verdict.ts`.
  * - `former-members`: see `split-brain-detector.ts`.
+ * - `restored-from`: see `restore-source.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
  * - `history`: see `history-file.ts`.
  * - `fenced`: see `federation/start.ts`.
@@ -31,7 +33,11 @@ export const MARKS = [
   "rival",
   "forced",
   "force-refused",
+  "outdated",
+  "data-missing",
+  "restore-refused",
   "former-members",
+  "restored-from",
   "joined",
   "history",
   "fenced",
@@ -40,21 +46,26 @@ export const MARKS = [
 /** The name of one of the MARKS. */
 export type Mark = (typeof MARKS)[number];
 
+/** The file of a mark. */
+export function markPath(dataDir: string, mark: Mark): string {
+  return `${dataDir}/member/${mark}`;
+}
+
 /**
  * Stores each mark as a small file in `member/`, which etcd ignores. Changes are atomic and
  * durable, and they block the event loop.
  */
 export class Marks {
   readonly #disk: Disk;
-  readonly #dir: string;
+  readonly #dataDir: string;
 
   constructor(disk: Disk, dataDir: string) {
     this.#disk = disk;
-    this.#dir = `${dataDir}/member`;
+    this.#dataDir = dataDir;
   }
 
   pathOf(mark: Mark): string {
-    return `${this.#dir}/${mark}`;
+    return markPath(this.#dataDir, mark);
   }
 
   has(mark: Mark): boolean {
@@ -75,6 +86,6 @@ export class Marks {
   clear(mark: Mark): void {
     if (!this.has(mark)) return;
     this.#disk.unlinkSync(this.pathOf(mark));
-    this.#disk.syncDirSync(this.#dir);
+    this.#disk.syncDirSync(`${this.#dataDir}/member`);
   }
 }

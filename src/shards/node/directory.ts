@@ -13,6 +13,7 @@ import type { Disk } from "../../platform/disk.ts";
 import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { Marks } from "../../replica/repair/marks.ts";
+import { refusedFolderOf } from "../../replica/repair/refused-directory.ts";
 import { type OtherLayoutError, StartError } from "../../replica/start-error.ts";
 import { makeDurableDirectory } from "../../replica/storage/directories.ts";
 import { refuseHalfRestored } from "../../replica/storage/open-storage.ts";
@@ -113,8 +114,10 @@ export function adoptLayout(disk: Disk, config: MemberConfig, cause: OtherLayout
   const layout = parseLayout(`${cause.layout.replaceAll(", ", "\n")}\n`);
   if (layout === null) throw cause;
   if (!disk.existsSync(dir)) {
-    // The attempt to join without shards has left only the empty folder `member/snap`.
-    if (disk.listSync(marker).length + disk.listSync(`${marker}/snap`).length > 1) throw cause;
+    // The attempt to join without shards has left the empty folder `member/snap`, and at most the
+    // mark of an earlier refusal.
+    const isEmpty = disk.listSync(marker).length + disk.listSync(`${marker}/snap`).length <= 1;
+    if (!isEmpty && refusedFolderOf(disk, config.dataDir) === null) throw cause;
     disk.removeTreeSync(marker);
   }
   writeLayout(disk, dir, layout);

@@ -75,11 +75,6 @@ export function readRestoreSource(disk: Disk, dataDir: string): RestoreSource | 
   }
 }
 
-/** Removes the record, if there is one. @throws DiskError. */
-export function forgetRestoreSource(disk: Disk, dataDir: string): void {
-  if (disk.existsSync(pathIn(dataDir))) disk.unlinkSync(pathIn(dataDir));
-}
-
 /** True if the two lists have a URL in common, however they spell it. */
 export function sharesUrl(urls: readonly string[], others: readonly string[]): boolean {
   return urls.some((url) => others.map(comparableUrl).includes(comparableUrl(url)));

@@ -20,6 +20,7 @@ import { CANARY, readableFiles } from "./damage.ts";
 import { witnessSimulation } from "./damaged-witness.ts";
 import { DamageFaults } from "./faults.ts";
 import { OperatorSimulation } from "./operator-run.ts";
+import { supervisorSimulation } from "./supervisor.ts";
 
 /** How long faults happen, in virtual ms. */
 export const TROUBLE_MS = 10_000;
@@ -240,6 +241,7 @@ const SCRIPTED: Readonly<Partial<Record<number, typeof accidentSimulation>>> = {
   0: accidentSimulation,
   6: accidentSimulation,
   8: witnessSimulation,
+  10: supervisorSimulation,
 };
 
 /**

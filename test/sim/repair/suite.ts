@@ -27,6 +27,7 @@ export function run(options: LongOptions): Promise<LongResult> {
       "wiped in turn",
       "damaged witness kept",
       "force refused",
+      "refusal outlasted silence",
       "one side of a force serves",
     ],
   };

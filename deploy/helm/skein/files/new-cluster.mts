@@ -82,6 +82,8 @@ export async function bootstrap(serverFlags: readonly string[]): Promise<string[
     );
   }
   log("all volumes are empty: creating a new cluster");
+  // The server may have noted peers that remembered it. They are empty now, and wait for this pod.
+  if (existsSync(DATA_DIR)) moveAside([basename(DATA_DIR)]);
   if (USERS !== null) {
     await makeDataDir(DATA_DIR, (flags) => prepareLogins([...flags, ...serverFlags]));
   }

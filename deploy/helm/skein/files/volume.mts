@@ -47,9 +47,12 @@ export function hasRestored(volume = VOLUME): boolean {
   return existsSync(`${volume}/${RESTORED}`);
 }
 
-/** False for the directories, empty files and temporary files of a start that was interrupted. */
+/**
+ * False for the directories, empty files and temporary files of a start that was interrupted, and
+ * for the file in which a member without data notes that its peers have refused it.
+ */
 function hasContent(file: string): boolean {
-  if (file.endsWith(".tmp")) return false;
+  if (file.endsWith(".tmp") || file.endsWith("/member/data-missing")) return false;
   const stats = lstatSync(file);
   if (!stats.isDirectory()) return stats.size > 0;
   return readdirSync(file).some((name) => hasContent(`${file}/${name}`));

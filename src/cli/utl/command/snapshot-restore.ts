@@ -14,6 +14,7 @@ import { shardFlagsProblem } from "../../common/shard-flags.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { warnOfLoss } from "../../../offline/check.ts";
+import { refusedFolderOf } from "../../../replica/repair/refused-directory.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";
@@ -291,7 +292,10 @@ function unusedDirs(world: World, given: MemberDirs): MemberDirs {
 /** Null if `dir` cannot be read. A mount point or a home directory is never quite empty. */
 function contentOf(disk: World["disk"], dir: string): string[] | null {
   try {
-    return disk.listSync(dir).filter((name) => name !== "lost+found" && name !== ".cache");
+    const refused = refusedFolderOf(disk, dir);
+    const isContent = (name: string): boolean =>
+      name !== "lost+found" && name !== ".cache" && `${dir}/${name}` !== refused;
+    return disk.listSync(dir).filter(isContent);
   } catch (error) {
     if (error instanceof DiskError) return null;
     throw error;
