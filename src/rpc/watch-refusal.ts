@@ -27,22 +27,20 @@ export function statusForRefusal(
 }
 
 /**
- * Returns the status that must end a Watch call whose watchers have all lost their permission.
- * `cancelAll` sends their cancellations first. They are not enough: Python's client ignores them.
+ * How to end a Watch call whose watchers have all lost their permission: with their cancellations,
+ * and then with a status, because Python's client ignores cancellations.
  *
  * etcd's Go client would close the channels without an error, so it gets no cancellations. After
  * Unavailable it logs in if it can, watches again, and reports a refusal as an error.
  */
-export function revokeWatchCall(
+export function revocationOf(
   sink: Pick<ReplySink, "metadata">,
   callId: CallId,
   denial: WireError,
-  cancelAll: () => void,
-): WireError {
+): { readonly status: WireError; readonly sendsCancellations: boolean } {
   const client = repeatingClientOf(sink, callId);
-  if (client === "go" || client === "old-go") return NO_LONGER_PERMITTED;
-  cancelAll();
-  return denial;
+  const isGo = client === "go" || client === "old-go";
+  return { status: isGo ? NO_LONGER_PERMITTED : denial, sendsCancellations: !isGo };
 }
 
 /** The `cancel_reason` for an error, in etcd's form. Clients parse this text. */

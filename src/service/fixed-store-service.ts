@@ -34,6 +34,7 @@ const ALL_KEYS: ReadAccess = {
   waive: () => {},
   verdict: () => null,
   loginOf: () => null,
+  hasUser: () => false,
   mayWatchAgain: () => true,
   recheck: () => null,
 };

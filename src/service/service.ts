@@ -4,7 +4,7 @@ import { pollPeers } from "./cluster/peer-poll.ts";
 import type { SomeHandlers } from "./key-space.ts";
 import type { ResponseHeader } from "../proto/gen/etcdserverpb.ts";
 import type { Call, Handler, RpcService, Wait } from "../rpc/call.ts";
-import { REVOKING_ENTRIES } from "./auth/access-control.ts";
+import { GRANTING_ENTRIES, REVOKING_ENTRIES } from "./auth/access-control.ts";
 import { AuthService } from "./auth/auth-service.ts";
 import { ChangeStreams } from "./changes/change-streams.ts";
 import { ClusterCalls } from "./cluster/cluster-calls.ts";
@@ -143,10 +143,11 @@ export class Service implements RpcService {
   authApplied(requestId: number, request: AuthRequest, index: number): void {
     if (request.case === "authDisable") this.shared.access.waiveAll();
     // This runs before the next entry is applied, so a revoked reader gets no later event.
-    if (REVOKING_ENTRIES.has(request.case)) {
-      this.watch.cancelDenied();
-      this.locks.elections.endDeniedObservers();
+    const mayRevoke = REVOKING_ENTRIES.has(request.case);
+    if (mayRevoke || GRANTING_ENTRIES.has(request.case)) {
+      this.watch.permissionsChanged(request.case === "authUserDelete" ? request.value.name : null);
     }
+    if (mayRevoke) this.locks.elections.endDeniedObservers();
     this.#parts.auth.applied(requestId, request, index);
   }
 

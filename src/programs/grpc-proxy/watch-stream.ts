@@ -9,7 +9,12 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import * as pb from "../../proto/gen/etcdserverpb.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code } from "../../rpc/rpc.ts";
-import { cancelReasonOf, revokeWatchCall, statusForRefusal } from "../../rpc/watch-refusal.ts";
+import {
+  GRPC_JS_EVENT_BYTES_MAX,
+  resumesAfterHeader,
+  revisionBeforeReplay,
+} from "../../rpc/watch-headers.ts";
+import { cancelReasonOf, revocationOf, statusForRefusal } from "../../rpc/watch-refusal.ts";
 import { type Stream, TOO_MANY_REQUESTS } from "./handlers.ts";
 import { ResponseQueue, type ResponseQueues } from "./response-queue.ts";
 import { headerOf } from "./range-cache.ts";
@@ -66,6 +71,8 @@ export class ProxyWatchStream implements Stream {
   readonly context: WatchContext;
   readonly metadata: Metadata;
   readonly responses: ResponseQueue;
+  /** If true, responses are small, and their header names their last event. */
+  readonly isForGrpcJs: boolean;
   /** Watchers that wait for the client to catch up. */
   readonly held = new Set<Watcher>();
   /** The connections that were ready when a member first accepted the call's token; else null. */
@@ -87,6 +94,7 @@ export class ProxyWatchStream implements Stream {
     this.context = context;
     this.#callId = callId;
     this.metadata = metadataOf(context.responseQueues.calls, callId);
+    this.isForGrpcJs = resumesAfterHeader(context.responseQueues.calls, callId);
     this.responses = new ResponseQueue(context.responseQueues, callId);
   }
 
@@ -162,7 +170,9 @@ export class ProxyWatchStream implements Stream {
     const cancel = (): void => this.#cancel(id, cancelReasonOf(denial));
     if (this.#watchers.size > 1 || this.#creating !== null) return cancel();
     const { calls } = this.context.responseQueues;
-    this.responses.finish(revokeWatchCall(calls, this.#callId, denial, cancel));
+    const { status, sendsCancellations } = revocationOf(calls, this.#callId, denial);
+    if (sendsCancellations) cancel();
+    this.responses.finish(status);
   }
 
   /** Answers the client's progress request, once the feeds of all watchers have answered. */
@@ -383,21 +393,24 @@ class Watcher implements Subscriber, LimitedWatcher {
     this.#isEstablished = true;
     if (this.#state !== "creating") return;
     this.#state = "running";
-    this.#stream.answered(header, null);
+    const revision = revisionBeforeReplay(this.#request.startRevision, header.revision);
+    this.#stream.answered(this.#stream.isForGrpcJs ? { ...header, revision } : header, null);
   }
 
-  onEvents({ header, body, index }: Events, first: number): void {
+  onEvents(events: Events, first: number): void {
     const stream = this.#stream;
+    const { header, index } = events;
     this.header = header;
     this.reportedRevision = index.at(-1)!.revision;
-    let start = index[first - 1]?.end ?? 0;
-    for (let at = first; this.#request.fragment && at + 1 < index.length; at++) {
-      if (index[at + 1]!.end - start <= stream.context.fragmentBytes) continue;
-      const { end } = index[at]!;
-      stream.send({ header, watchId: this.id, fragment: true }, body.subarray(start, end));
-      start = end;
+    if (!stream.isForGrpcJs) this.#sendEvents(events, first, index.length);
+    else {
+      for (let at = first; at < index.length;) {
+        const end = endOfSmallResponse(index, at);
+        const { revision } = index[end - 1]!;
+        this.#sendEvents({ ...events, header: { ...header, revision } }, at, end);
+        at = end;
+      }
     }
-    stream.send({ header, watchId: this.id }, body.subarray(start));
     if (this.#state !== "running" || stream.responses.queuedBytes <= PARK_BYTES) return;
     this.#subscription.cancel();
     this.#state = "parked";
@@ -447,6 +460,19 @@ class Watcher implements Subscriber, LimitedWatcher {
     const resume = (): void => this.#subscribeAgain({ continuesStream: !hasNoLeader });
     const guarded = context.hub.upstream.guarded(resume, (fault) => this.onLost(fault));
     this.#timer = context.hub.clock.startTimer(RESUME_DELAY_MS, guarded);
+  }
+
+  /** Sends the events at the positions [from, to) as one response, or as its fragments. */
+  #sendEvents({ header, body, index }: Events, from: number, to: number): void {
+    const stream = this.#stream;
+    let start = index[from - 1]?.end ?? 0;
+    for (let at = from; this.#request.fragment && at + 1 < to; at++) {
+      if (index[at + 1]!.end - start <= stream.context.fragmentBytes) continue;
+      const { end } = index[at]!;
+      stream.send({ header, watchId: this.id, fragment: true }, body.subarray(start, end));
+      start = end;
+    }
+    stream.send({ header, watchId: this.id }, body.subarray(start, index[to - 1]!.end));
   }
 
   /**
@@ -535,4 +561,15 @@ class Watcher implements Subscriber, LimitedWatcher {
     this.#subscription = context.hub.subscribe(this.#request, { revision, overlaps }, caller, this);
     this.#awaitCreation();
   }
+}
+
+/** The position after as many whole revisions from `first` on as grpc-js accepts, or after one. */
+function endOfSmallResponse(index: Events["index"], first: number): number {
+  const start = index[first - 1]?.end ?? 0;
+  let end = first;
+  for (let at = first; at < index.length; at++) {
+    if (end > first && index[at]!.end - start > GRPC_JS_EVENT_BYTES_MAX) break;
+    if (index[at + 1]?.revision !== index[at]!.revision) end = at + 1;
+  }
+  return end;
 }

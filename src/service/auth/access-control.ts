@@ -54,6 +54,13 @@ export const REVOKING_ENTRIES: ReadonlySet<AuthorizedRequest["case"]> = new Set(
   "authRoleRevokePermission",
 ]);
 
+/** The entries that can give a read permission back. */
+export const GRANTING_ENTRIES: ReadonlySet<AuthorizedRequest["case"]> = new Set([
+  "authDisable",
+  "authUserGrantRole",
+  "authRoleGrantPermission",
+]);
+
 /** True if repeating the call with the same credential cannot help. */
 export function isRefusal({ message }: WireError): boolean {
   return isAuthRefusal(message);
@@ -67,7 +74,15 @@ export interface AccessControlOptions extends AuthenticatorOptions {
 /** What handlers that read keys need. */
 export type ReadAccess = Pick<
   AccessControl,
-  "isEnabled" | "check" | "checkGet" | "waive" | "verdict" | "loginOf" | "mayWatchAgain" | "recheck"
+  | "isEnabled"
+  | "check"
+  | "checkGet"
+  | "waive"
+  | "verdict"
+  | "loginOf"
+  | "hasUser"
+  | "mayWatchAgain"
+  | "recheck"
 >;
 
 /** A user, with the password that it had at some time. */
@@ -204,6 +219,10 @@ export class AccessControl {
     const account =
       typeof info === "string" ? null : this.#options.authStore.account(info.username);
     return account && { name: account.name, passwordHash: account.passwordHash };
+  }
+
+  hasUser(name: string): boolean {
+    return this.#options.authStore.account(name) !== null;
   }
 
   /** True if the client of an earlier `login` could log in now, and create a watcher of `range`. */

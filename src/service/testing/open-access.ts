@@ -10,6 +10,7 @@ export const OPEN_ACCESS = {
   waive: () => {},
   verdict: () => null,
   loginOf: () => null,
+  hasUser: () => false,
   mayWatchAgain: () => true,
   recheck: () => null,
   proposerOf: () => ANONYMOUS,

@@ -6,6 +6,7 @@ import { joinBytes } from "../../base/span.ts";
 import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import { PartsSource, SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { CallId, ReplySink } from "../../rpc/rpc.ts";
+import { GRPC_JS_EVENT_BYTES_MAX, resumesAfterHeader } from "../../rpc/watch-headers.ts";
 import type { KvStore } from "../../state/mvcc/store/store.ts";
 import type { HeldEvents } from "../../state/mvcc/watch/watcher.ts";
 import type { WatchResponses } from "./responses.ts";
@@ -44,6 +45,8 @@ interface Batch {
 
 /** Invariant: all its bytes are charged to the call, until the front end has taken them. */
 export class WatchBacklog {
+  /** If true, batches are small, and their header names their last event. */
+  readonly isForGrpcJs: boolean;
   readonly #context: BacklogContext;
   readonly #callId: CallId;
   readonly #onQueued: (watcher: StreamWatcher, lastRevision: number) => void;
@@ -60,6 +63,7 @@ export class WatchBacklog {
     callId: CallId,
     onQueued: (watcher: StreamWatcher, lastRevision: number) => void,
   ) {
+    this.isForGrpcJs = resumesAfterHeader(context.sink, callId);
     this.#context = context;
     this.#callId = callId;
     this.#onQueued = onQueued;
@@ -119,15 +123,24 @@ export class WatchBacklog {
     if (!this.#hasRoom(bytes.length, isAwaited ? AWAITED_FRACTION : UNREAD_FRACTION)) return false;
     const batchBytes = (this.#batches.get(watcher)?.bytes ?? 0) + bytes.length;
     if (batchBytes > memory.capBytes * BATCH_FRACTION) this.endBatch(watcher);
+    const bytesMax = this.isForGrpcJs ? GRPC_JS_EVENT_BYTES_MAX : Infinity;
     for (let at = 0; at < revisions.length;) {
-      if (this.#batches.get(watcher)?.revisions === BATCH_REVISIONS_MAX) {
-        this.endBatch(watcher, store.currentRevision);
-      }
+      const start = revisions[at - 1]?.end ?? 0;
       const batch = this.#batches.get(watcher) ?? newBatch();
+      // An empty batch takes one revision of any size, because revisions are never split.
+      const fits = (count: number): boolean =>
+        batch.revisions + count === 1 ||
+        (batch.revisions + count <= BATCH_REVISIONS_MAX &&
+          batch.bytes + revisions[at + count - 1]!.end - start <= bytesMax);
+      let count = 0;
+      while (at + count < revisions.length && fits(count + 1)) count += 1;
+      if (count === 0) {
+        this.endBatch(watcher, store.currentRevision);
+        continue;
+      }
       this.#batches.set(watcher, batch);
-      const count = Math.min(revisions.length - at, BATCH_REVISIONS_MAX - batch.revisions);
       const last = revisions[at + count - 1]!;
-      const part = bytes.slice(revisions[at - 1]?.end ?? 0, last.end);
+      const part = bytes.slice(start, last.end);
       memory.takeFor(this.#callId, costOf([part]));
       batch.parts.push(part);
       batch.bytes += part.length;
@@ -145,7 +158,8 @@ export class WatchBacklog {
   endBatch(watcher: StreamWatcher, headerRevision?: number): void {
     const batch = this.dropBatch(watcher);
     if (batch === undefined) return;
-    this.#pushEvents(watcher, headerRevision ?? batch.lastRevision, batch.parts);
+    const revision = this.isForGrpcJs ? batch.lastRevision : (headerRevision ?? batch.lastRevision);
+    this.#pushEvents(watcher, revision, batch.parts);
     this.#onQueued(watcher, batch.lastRevision);
   }
 

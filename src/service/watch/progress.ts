@@ -36,7 +36,9 @@ export class WatchProgress {
     if (!stream.hasCapacity) return postpone();
     this.#options.hub.whenDelivered(stream, (revision) => {
       if (revision === null || stream.isClosed) return;
+      const { permissions } = stream;
       if (!stream.hasCapacity) postpone();
+      else if (permissions.awaitsRecheck) permissions.onRechecked = () => this.requested(stream);
       else if (stream.isCaughtUp(revision)) stream.sendProgress(revision, null);
     });
   }
@@ -108,7 +110,7 @@ export class ProgressTimer implements Task {
       if (!watcher.progressNotify) continue;
       const isDue = watcher.isQuiet && watcher.state === "live" && stream.hasCapacity;
       watcher.isQuiet = true;
-      if (!isDue) continue;
+      if (!isDue || !stream.permissions.confirm(watcher)) continue;
       const position = hub.positionOf(watcher);
       if (watcher.startRevision <= position) stream.sendProgress(position, watcher);
     }

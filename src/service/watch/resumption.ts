@@ -89,7 +89,7 @@ export class Resumption {
   #isPermitted(stream: WatchStream, { spec }: StreamWatcher, client: RepeatingClient): boolean {
     const { access } = this.#options;
     const value = rangeOf(spec);
-    if (!access.mayWatchAgain(stream.login, value)) return false;
+    if (!access.mayWatchAgain(stream.permissions.login, value)) return false;
     // A Go client may have been given a token and no password, so that token must still be valid.
     return client === "skein" || access.verdict(stream.callId, { case: "read", value }) === null;
   }

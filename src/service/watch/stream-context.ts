@@ -11,6 +11,7 @@ import type { Login, ReadAccess } from "../auth/access-control.ts";
 import type { ReplyBuffers } from "../reply-buffers.ts";
 import type { BacklogContext } from "./backlog.ts";
 import type { CompactionNotices } from "./compaction-notices.ts";
+import type { PermissionSweep } from "./permissions.ts";
 import type { ResponseBatch } from "./response-batch.ts";
 import type { LastResponse, WatcherOptions } from "./stream-watcher.ts";
 
@@ -41,6 +42,7 @@ export interface WatchStreamContext extends BacklogContext {
   readonly buffers: ReplyBuffers;
   readonly hub: WatcherHub;
   readonly access: ReadAccess;
+  readonly sweep: PermissionSweep;
   readonly calls: Pick<CallTable, "admitWatch" | "watchAnswered">;
   readonly batch: ResponseBatch;
   readonly notices: CompactionNotices;

@@ -1,6 +1,9 @@
 import { Watcher, type WatchOwner, type WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import { type WatchId, watchIdOf } from "./responses.ts";
 
+/** Memory of a watcher without its keys, measured. */
+const WATCHER_BYTES = 700;
+
 /** The fields of a create request other than its range and filters. */
 export interface WatcherOptions {
   readonly id: bigint;
@@ -41,6 +44,8 @@ export class StreamWatcher extends Watcher implements WatchId {
   earlierReports = 0;
   /** True once the compaction error was sent. The id stays in use until the client cancels it. */
   isCompacted = false;
+  /** The `PermissionSweep.version` at its last permission check. */
+  checkedVersion = 0;
 
   constructor(owner: WatchOwner, spec: WatchSpec, options: WatcherOptions) {
     super(owner, spec);
@@ -52,4 +57,9 @@ export class StreamWatcher extends Watcher implements WatchId {
     this.fragment = options.fragment;
     this.progressNotify = options.progressNotify;
   }
+}
+
+/** The memory that a watcher of this range is charged. */
+export function watcherBytes({ key, end }: WatchSpec): number {
+  return WATCHER_BYTES + key.length + (end?.length ?? 0);
 }

@@ -11,6 +11,7 @@ import type { HeaderWriter } from "../header.ts";
 import { type CallId, Code, type ReplySink } from "../../rpc/rpc.ts";
 import { CompactionNotices } from "./compaction-notices.ts";
 import { ResponseBatch } from "./response-batch.ts";
+import { PermissionSweep } from "./permissions.ts";
 import { type ProgressTimer, WatchProgress } from "./progress.ts";
 import { rangeOf } from "./range.ts";
 import { Resumption } from "./resumption.ts";
@@ -91,6 +92,12 @@ export class WatchService implements Handler {
       batch,
       notices: new CompactionNotices(clock, scheduler),
       access: options.access,
+      sweep: new PermissionSweep({
+        clock,
+        scheduler,
+        access: options.access,
+        streams: () => this.#streams.values().map(({ permissions }) => permissions),
+      }),
       buffers: options.buffers,
       fragmentBytes: maxRequestBytes + FRAGMENT_EXTRA_BYTES,
       memory,
@@ -147,12 +154,12 @@ export class WatchService implements Handler {
     stream.resume(state);
     if (stream.wantsProgress) this.#timers.get(callId)?.start();
     // The new database may have other permissions.
-    stream.cancelDenied();
+    this.permissionsChanged();
   }
 
-  /** Cancels the watchers that are no longer permitted. Call it before a later revision exists. */
-  cancelDenied(): void {
-    for (const stream of this.#streams.values()) stream.cancelDenied();
+  /** Has all watchers checked again. Call it before a later revision exists. */
+  permissionsChanged(deletedUser: string | null = null): void {
+    this.#context.sweep.changed(deletedUser);
   }
 
   /**
@@ -185,6 +192,7 @@ export class WatchService implements Handler {
   stop(): void {
     for (const timer of this.#timers.values()) timer.stop();
     this.#context.notices.stop();
+    this.#context.sweep.stop();
   }
 
   /**

@@ -1,6 +1,7 @@
 import { AssertionError } from "../../base/assert.ts";
 import { copyOf } from "../../base/span.ts";
 import { IdMap } from "../../base/id-map.ts";
+import type { Sliced } from "../../base/sliced.ts";
 import type { Delivery, Watcher, WatchOwner, WatchSpec } from "../../state/mvcc/watch/watcher.ts";
 import type { StepOutcome, Task } from "../../platform/sched/scheduler.ts";
 import {
@@ -11,17 +12,23 @@ import {
 import type { WireError } from "../../rpc/errors.ts";
 import { sendError } from "../../rpc/parts.ts";
 import { Code, type CallId, ownerOf } from "../../rpc/rpc.ts";
-import { cancelReasonOf, revokeWatchCall, statusForRefusal } from "../../rpc/watch-refusal.ts";
+import { revisionBeforeReplay } from "../../rpc/watch-headers.ts";
+import { cancelReasonOf, revocationOf, statusForRefusal } from "../../rpc/watch-refusal.ts";
 import { ALWAYS_COPIED_BYTES, WatchBacklog } from "./backlog.ts";
 import { DelayedRequests } from "./delayed-requests.ts";
 import { LargeDelivery } from "./large-delivery.ts";
 import type { BatchOwner } from "./response-batch.ts";
 import { type MissedEvents, missedEvents, readMissed } from "./missed-events.ts";
-import { rangeOf, readSpec, watchedKey } from "./range.ts";
+import { type CheckedStream, StreamPermissions } from "./permissions.ts";
+import { readSpec } from "./range.ts";
 import { type ControlAnswer, NO_WATCH_ID, type WatchId } from "./responses.ts";
 import type { SuspendedStream, WatchStreamContext } from "./stream-context.ts";
-import { type LastResponse, StreamWatcher, type WatcherOptions } from "./stream-watcher.ts";
-import type { Login } from "../auth/access-control.ts";
+import {
+  type LastResponse,
+  StreamWatcher,
+  watcherBytes,
+  type WatcherOptions,
+} from "./stream-watcher.ts";
 
 /** etcd's reason when the history that a watcher needs was compacted. */
 const REASON_COMPACTED = "etcdserver: mvcc: required revision has been compacted";
@@ -31,8 +38,6 @@ const REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStrea
 const REASON_TOO_MANY = "skein: too many watchers";
 const TOO_MANY_ANSWERS = "skein: too many answers about watchers wait to be read";
 
-/** Memory of a watcher without its keys, measured. */
-const WATCHER_BYTES = 700;
 /**
  * Live watchers are parked when so many responses wait, plus one for each watcher. etcd keeps 128
  * and one for each watcher, and its gRPC library holds a few more.
@@ -40,13 +45,12 @@ const WATCHER_BYTES = 700;
 const BACKLOG_RESPONSES_MAX = 256;
 
 /** One Watch call: its watchers and its unsent responses. */
-export class WatchStream implements WatchOwner, BatchOwner {
+export class WatchStream implements WatchOwner, BatchOwner, CheckedStream {
   liveWatchers = 0;
-  /** The user at the first creation of a watcher while authentication was enabled, or null. */
-  login: Login | null = null;
   /** Called once, when the reader has caught up. */
   onCapacity: (() => void) | null = null;
   readonly callId: CallId;
+  readonly permissions: StreamPermissions;
   readonly #context: WatchStreamContext;
   readonly #watchers = new IdMap<StreamWatcher>();
   /** Watchers whose events were refused because the stream was full, oldest first. */
@@ -75,6 +79,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   constructor(context: WatchStreamContext, callId: CallId) {
     this.#context = context;
     this.callId = callId;
+    this.permissions = new StreamPermissions(context.sweep, this);
     this.backlog = new WatchBacklog(context, callId, (watcher, revision) =>
       this.setLastResponse(watcher, "event", revision),
     );
@@ -110,6 +115,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
   isCaughtUp(revision: number): boolean {
     const { size } = this.#watchers;
     if (size === 0 || this.liveWatchers !== size || this.#delayed?.isEmpty === false) return false;
+    if (this.permissions.hasSuspended) return false;
     for (const watcher of this.#future) {
       if (watcher.startRevision > revision) return false;
       this.#future.delete(watcher);
@@ -138,7 +144,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (request?.case === "cancelRequest") this.#cancel(request.value.watchId);
     if (request?.case !== "createRequest" || this.#refusal !== null) return true;
     const excess = this.#context.calls.admitWatch(this.callId);
-    const denial = this.#authorize(request.value);
+    const denial = this.permissions.checkCreation(request.value);
     if (excess !== null && denial === null) return false;
     this.#create(request.value, denial);
     // A caller without the permission may neither hold memory by waiting nor exceed the limit.
@@ -186,6 +192,8 @@ export class WatchStream implements WatchOwner, BatchOwner {
   deliver(watcher: Watcher, delivery: Delivery): boolean {
     if (this.#isClosed) return true;
     const own = watcher as StreamWatcher;
+    // The hub parks it, so it later catches up from history.
+    if (!this.permissions.confirm(own)) return false;
     const isDirect = own.state === "live" && this.#hasCapacity && !this.#isTooLargeToCopy(delivery);
     if (!isDirect && this.#tryKeep(own, delivery)) return true;
     if (!isDirect && this.#hasCapacity) this.#endBatch(own);
@@ -223,28 +231,24 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (!this.#isClosed) this.#cancel((watcher as StreamWatcher).id, reason);
   }
 
-  /** Cancels the watchers whose ranges the stream's user may no longer read. */
-  cancelDenied(): void {
-    const { access, sink } = this.#context;
-    const user = this.login?.name ?? null;
-    const denied: StreamWatcher[] = [];
-    let denial: WireError | null = null;
-    for (const watcher of this.#watchers.values()) {
-      const error = access.recheck(this.callId, user, {
-        case: "read",
-        value: rangeOf(watcher.spec),
-      });
-      if (error !== null) denied.push(watcher);
-      denial ??= error;
+  restore(watcher: StreamWatcher): void {
+    if (watcher.state !== "parked") return;
+    this.#parked.set(watcher, null);
+    this.#resumeParked();
+  }
+
+  *revoke(watchers: readonly StreamWatcher[], denial: WireError): Sliced<void> {
+    const { status, sendsCancellations } = revocationOf(this.#context.sink, this.callId, denial);
+    if (sendsCancellations || watchers.length < this.#watchers.size) {
+      for (const watcher of watchers) {
+        if (this.#isClosed) return;
+        if (this.#watchers.get(watcher.id) !== watcher) continue;
+        this.#cancel(watcher.id, cancelReasonOf(denial));
+        if (this.#watchers.size > 0) yield;
+      }
+      if (this.#watchers.size > 0) return;
     }
-    // A stream from before authentication was enabled has a user once its credential has passed.
-    if (denied.length < this.#watchers.size) this.login ??= access.loginOf(this.callId);
-    if (denial === null) return;
-    const reason = cancelReasonOf(denial);
-    const cancelAll = (): void => denied.forEach(({ id }) => this.#cancel(id, reason));
-    if (denied.length < this.#watchers.size) return cancelAll();
-    const { code, message } = revokeWatchCall(sink, this.callId, denial, cancelAll);
-    this.fail(code, message);
+    this.fail(status.code, status.message);
   }
 
   /** The client has caught up, so sending can continue. */
@@ -275,14 +279,14 @@ export class WatchStream implements WatchOwner, BatchOwner {
       const last = this.lastResponseOf(watcher);
       return { id, spec, startRevision, fragment, progressNotify, isCompacted, from, last };
     });
-    return { watchers, nextId: this.#nextId, login: this.login, unsent, isBlocked };
+    return { watchers, nextId: this.#nextId, login: this.permissions.login, unsent, isBlocked };
   }
 
   /** Continues a suspended stream. Its watchers catch up from history, or learn of a compaction. */
   resume({ watchers, nextId, login, unsent, isBlocked }: SuspendedStream): void {
     const { hub, memory } = this.#context;
     this.#nextId = nextId;
-    this.login = login;
+    this.permissions.login = login;
     for (const suspended of watchers) {
       memory.takeFor(this.callId, watcherBytes(suspended.spec));
       const watcher = this.#addWatcher(suspended.spec, suspended);
@@ -351,18 +355,14 @@ export class WatchStream implements WatchOwner, BatchOwner {
     const id = request.watchId === 0n ? this.#autoId() : request.watchId;
     const options = { id, startRevision, fragment, progressNotify };
     const watcher = this.#addWatcher(spec, options);
-    this.login ??= this.#context.access.loginOf(this.callId);
+    this.permissions.created(watcher);
     if (startRevision === 0) this.setLastResponse(watcher, "created", revision);
     else this.setLastResponse(watcher, "event", startRevision - 1);
-    this.#control(revision, watcher, { created: true });
+    const shown = this.backlog.isForGrpcJs
+      ? revisionBeforeReplay(startRevision, revision)
+      : revision;
+    this.#control(shown, watcher, { created: true });
     hub.add(watcher, startRevision === 0 ? revision + 1 : startRevision);
-  }
-
-  /** Returns the cancel reason if the caller may not read the range. */
-  #authorize(request: WatchCreateRequest): string | null {
-    const value = { key: watchedKey(request), rangeEnd: request.rangeEnd };
-    const error = this.#context.access.check(this.callId, { case: "read", value });
-    return error && cancelReasonOf(error);
   }
 
   #addWatcher(spec: WatchSpec, options: WatcherOptions): StreamWatcher {
@@ -426,6 +426,7 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.backlog.dropBatch(watcher);
     this.#parked.delete(watcher);
     this.#future.delete(watcher);
+    this.permissions.forget(watcher);
     memory.releaseFor(this.callId, watcherBytes(watcher.spec));
     this.#context.notices.forget(watcher);
     hub.remove(watcher);
@@ -447,7 +448,8 @@ export class WatchStream implements WatchOwner, BatchOwner {
     if (body === null || (view !== null && this.#isTooLargeToCopy(delivery))) {
       return this.#deliverLarge(watcher, delivery, lastEventMain);
     }
-    if (held === null || held.revisions.length === 1 || watcher.state !== "live") {
+    const isBatch = watcher.state !== "live" && !this.backlog.isForGrpcJs;
+    if (held === null || held.revisions.length === 1 || isBatch) {
       return this.#sendResponse(watcher, lastEventMain, body);
     }
     let start = 0;
@@ -542,15 +544,18 @@ export class WatchStream implements WatchOwner, BatchOwner {
   #ensureCapacity(): void {
     if (this.#hasCapacity) return;
     this.#hasCapacity = true;
-    const { sink, hub } = this.#context;
     const { onCapacity } = this;
     this.onCapacity = null;
     onCapacity?.();
     if (!this.#hasCapacity) return;
-    sink.holdInput(this.callId, false);
+    this.#context.sink.holdInput(this.callId, false);
+    this.#resumeParked();
+  }
+
+  #resumeParked(): void {
     if (this.#parked.size === 0 || this.#isResuming) return;
     this.#isResuming = true;
-    hub.resumeAll(this.#resuming());
+    this.#context.hub.resumeAll(this.#resuming());
   }
 
   /**
@@ -561,7 +566,12 @@ export class WatchStream implements WatchOwner, BatchOwner {
   *#resuming(): Iterator<Watcher | null> {
     for (const [watcher, missed] of this.#parked) {
       if (!this.#hasCapacity) break;
+      const isPermitted = this.permissions.confirm(watcher);
       this.#parked.delete(watcher);
+      if (!isPermitted) {
+        yield null;
+        continue;
+      }
       if (missed !== null) this.#sendMissed(watcher, missed);
       const isBehind = missed !== null && missed.last < this.#context.store.currentRevision;
       const waits = isBehind && this.#parked.size > 0;
@@ -581,8 +591,4 @@ export class WatchStream implements WatchOwner, BatchOwner {
     this.#sendEvents(watcher, { ...missed, first: missed.eventMain, body, held: null, view });
     view.close();
   }
-}
-
-function watcherBytes({ key, end }: WatchSpec): number {
-  return WATCHER_BYTES + key.length + (end?.length ?? 0);
 }

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import * as election from "../../../src/proto/gen/v3electionpb.ts";
+import { SUSPENSION_MS } from "../../../src/service/watch/permissions.ts";
 import {
   AuthWorld,
   DENIED,
@@ -15,6 +16,10 @@ import {
 
 const DENIED_REASON = `rpc error: code = PermissionDenied desc = ${DENIED}`;
 const REVOKE_ANN = pb.encodeAuthUserRevokeRoleRequestToBytes({ name: "ann", role: "ann" });
+const GRANT_ANN = pb.encodeAuthUserGrantRoleRequestToBytes({ user: "ann", role: "ann" });
+const PROGRESS = pb.encodeWatchRequestToBytes({
+  requestUnion: { case: "progressRequest", value: {} },
+});
 
 /** Each takes the permission to read the keys that begin with "a" from ann. */
 const REVOCATIONS: Record<string, (world: AuthWorld) => void> = {
@@ -30,9 +35,24 @@ const REVOCATIONS: Record<string, (world: AuthWorld) => void> = {
   "a grant that replaces read by write": (world) => world.grant("ann", 1, "a", "b"),
 };
 
-function cancellations({ messages }: Exchange): string[] {
-  return messages
-    .map((bytes) => pb.decodeWatchResponse(bytes, 0, bytes.length))
+function responsesOf({ messages }: Exchange): pb.WatchResponse[] {
+  return messages.map((bytes) => pb.decodeWatchResponse(bytes, 0, bytes.length));
+}
+
+function valuesOf(watch: Exchange): string[] {
+  const events = responsesOf(watch).flatMap((response) => response.events);
+  return events.map(({ kv }) => Buffer.from(kv!.value).toString());
+}
+
+/** The watch ids of the progress notifications. The answer to a request has −1. */
+function progressIds(watch: Exchange): bigint[] {
+  return responsesOf(watch)
+    .filter(({ created, canceled, events }) => !created && !canceled && events.length === 0)
+    .map(({ watchId }) => watchId);
+}
+
+function cancellations(watch: Exchange): string[] {
+  return responsesOf(watch)
     .filter(({ canceled }) => canceled)
     .map(({ watchId, cancelReason }) => `${watchId} ${cancelReason}`);
 }
@@ -48,6 +68,12 @@ function publish(world: AuthWorld, value: string): void {
   world.clock.runFor(1000);
 }
 
+/** When the network heals, the follower applies what it has missed in one go. */
+function cutOffFollower(world: AuthWorld): void {
+  const others = world.machines.filter((each) => each !== world.follower).map(({ name }) => name);
+  world.network.partition([world.follower.name], others);
+}
+
 for (const [name, revoke] of Object.entries(REVOCATIONS)) {
   test(`${name} ends the watch and the Observe call of that user only`, () => {
     const world = new AuthWorld(1, 3);
@@ -59,6 +85,9 @@ for (const [name, revoke] of Object.entries(REVOCATIONS)) {
     publish(world, "before");
     revoke(world);
     publish(world, "secret");
+    world.clock.runFor(SUSPENSION_MS - 3000);
+    assert.equal(watch.status, name === "user delete" ? DENIED : "open");
+    world.clock.runFor(2000);
     for (const call of [watch, observer]) {
       assert.match(received(call), /before/u);
       assert.doesNotMatch(received(call), /secret/u);
@@ -77,7 +106,7 @@ test("on shards, a write that follows a revocation at once reaches no revoked wa
   publish(world, "before");
   world.root.must("UserRevokeRole", REVOKE_ANN);
   for (const key of ["a1", "a2", "a3"]) assert.equal(world.root.put(key, 0n, "secret"), "ok");
-  world.clock.runFor(1000);
+  world.clock.runFor(SUSPENSION_MS + 1000);
   for (const watch of watches) {
     assert.match(received(watch), /before/u);
     assert.doesNotMatch(received(watch), /secret/u);
@@ -85,7 +114,7 @@ test("on shards, a write that follows a revocation at once reaches no revoked wa
   }
 });
 
-test("enabling authentication ends the calls that have no user", () => {
+test("enabling authentication ends the calls that have no user at once", () => {
   const world = new AuthWorld(1, 1);
   world.root.must("AuthDisable");
   const watch = world.nobody.start("Watch", watchBytes("a", "b"));
@@ -111,7 +140,7 @@ test("the permitted watchers of a stream survive the cancellation of another", (
   REVOCATIONS["role revoke-permission"]!(world);
   publish(world, "secret");
   world.root.put("c", 0n, "permitted");
-  world.clock.runFor(100);
+  world.clock.runFor(SUSPENSION_MS);
   assert.deepEqual(cancellations(watch), [`1 ${DENIED_REASON}`]);
   assert.doesNotMatch(received(watch), /secret/u);
   assert.match(received(watch), /permitted/u);
@@ -148,8 +177,7 @@ test("a member that learns of a revocation from a Raft snapshot ends the watch",
   );
   publish(world, "before");
   const { replica } = world.follower.member!;
-  const others = world.machines.filter((each) => each !== world.follower).map(({ name }) => name);
-  world.network.partition([world.follower.name], others);
+  cutOffFollower(world);
   world.root.must("UserRevokeRole", REVOKE_ANN);
   for (let count = 0; count < 250; count += 1) world.root.put("a/1", 0n, "secret");
   world.clock.runFor(10_000);
@@ -159,4 +187,131 @@ test("a member that learns of a revocation from a Raft snapshot ends the watch",
   assert.doesNotMatch(received(revoked!), /secret/u);
   assert.equal(revoked!.status, DENIED);
   assert.match(received(permitted!), /secret/u);
+});
+
+/** Each gives ann the permission back, after `REVOKE_ANN`. */
+const RESTORATIONS: Record<string, (world: AuthWorld) => void> = {
+  "user grant-role": ({ root }) => void root.must("UserGrantRole", GRANT_ANN),
+  "role grant-permission": (world) => world.grant("spare", 0, "a", "b"),
+  "auth disable": ({ root }) => void root.must("AuthDisable"),
+};
+
+for (const shards of [0, 2]) {
+  for (const [name, restore] of Object.entries(RESTORATIONS)) {
+    test(`with ${shards} shards, ${name} lets a suspended watch continue without a gap`, () => {
+      const world = new AuthWorld(1, 3, shards > 0 ? { shards } : {});
+      world.addUser("spare");
+      const ann = world.newUser("ann").at(world.follower);
+      const spare = pb.encodeAuthUserGrantRoleRequestToBytes({ user: "ann", role: "spare" });
+      world.root.must("UserGrantRole", spare);
+      world.clock.runFor(1000);
+      const watch = ann.start("Watch", watchBytes("a", "b"));
+      publish(world, "before");
+      world.root.must("UserRevokeRole", REVOKE_ANN);
+      for (const value of ["1", "2", "3", "4"]) publish(world, value);
+      assert.deepEqual(valuesOf(watch), ["before"]);
+      restore(world);
+      world.clock.runFor(2 * SUSPENSION_MS);
+      assert.deepEqual(valuesOf(watch), ["before", "1", "2", "3", "4"]);
+      assert.equal(watch.status, "open");
+    });
+  }
+
+  test(`with ${shards} shards, a suspended watcher gets no progress, and the others do`, () => {
+    const config = { watchProgressNotifyIntervalMs: 1000, ...(shards > 0 && { shards }) };
+    const world = new AuthWorld(1, 3, config);
+    const ann = world.newUser("ann");
+    world.grant("ann", 0, "c", "d");
+    const [suspended, permitted] = ["a", "c"].map((key) => {
+      const value = { ...pb.createWatchCreateRequest(), ...range(key), progressNotify: true };
+      return pb.encodeWatchRequestToBytes({ requestUnion: { case: "createRequest", value } });
+    });
+    const watch = ann.start("Watch", suspended);
+    const member = world.first.member!;
+    member.send(watch.id, permitted!);
+    world.clock.runFor(500);
+    REVOCATIONS["role revoke-permission"]!(world);
+    watch.messages.length = 0;
+    member.send(watch.id, PROGRESS);
+    world.root.put("c", 0n, "permitted");
+    world.clock.runFor(5000);
+    assert.deepEqual(valuesOf(watch), ["permitted"]);
+    assert.deepEqual(new Set(progressIds(watch)), new Set([1n]));
+    world.grant("ann", 0, "a", "b");
+    member.send(watch.id, PROGRESS);
+    world.clock.runFor(3000);
+    assert.deepEqual(new Set(progressIds(watch)), new Set([1n, -1n, 0n]));
+  });
+}
+
+test("other changes of users and roles do not prolong a suspension", () => {
+  const world = new AuthWorld(1, 1);
+  const watch = world.newUser("ann").start("Watch", watchBytes("a", "b"));
+  world.root.must("UserRevokeRole", REVOKE_ANN);
+  world.clock.runFor(SUSPENSION_MS - 1000);
+  world.newUser("bob");
+  world.clock.runFor(1000);
+  assert.equal(watch.status, DENIED);
+});
+
+test("a suspension that follows another has its own ten seconds", () => {
+  const world = new AuthWorld(1, 1);
+  const watch = world.newUser("ann").start("Watch", watchBytes("a", "b"));
+  for (let round = 0; round < 3; round += 1) {
+    world.root.must("UserRevokeRole", REVOKE_ANN);
+    world.clock.runFor(SUSPENSION_MS - 1000);
+    world.root.must("UserGrantRole", GRANT_ANN);
+    world.clock.runFor(10);
+  }
+  assert.equal(watch.status, "open");
+});
+
+test("a new user with the name of a deleted one does not inherit its watch", () => {
+  const world = new AuthWorld(1, 3);
+  const ann = world.newUser("ann");
+  world.clock.runFor(1000);
+  const watch = ann.at(world.follower).start("Watch", watchBytes("a", "b"));
+  publish(world, "before");
+  cutOffFollower(world);
+  REVOCATIONS["user delete"]!(world);
+  const user = { ...pb.createAuthUserAddRequest(), name: "ann", password: "pw" };
+  world.root.must("UserAdd", pb.encodeAuthUserAddRequestToBytes(user));
+  world.root.must("UserGrantRole", GRANT_ANN);
+  world.root.put("a/1", 0n, "secret");
+  world.network.heal();
+  world.clock.runFor(3000);
+  assert.deepEqual(valuesOf(watch), ["before"]);
+  assert.equal(watch.status, DENIED);
+});
+
+test("apply checks no watcher, and those that the sweep has not reached get no event", (t) => {
+  const world = new AuthWorld(1, 3);
+  const ann = world.newUser("ann").at(world.follower);
+  const bob = world.newUser("bob").at(world.follower);
+  world.clock.runFor(1000);
+  const watch = ann.start("Watch", watchBytes("a", "b"));
+  const other = bob.start("Watch", watchBytes("a", "b"));
+  const member = world.follower.member!;
+  for (let count = 1; count < 500; count += 1) member.send(watch.id, watchBytes("a", "b"));
+  world.clock.runFor(100);
+  const { service } = member.replica;
+  const recheck = t.mock.method(service.shared.access, "recheck");
+  const authApplied = service.authApplied.bind(service);
+  const checksInApply: number[] = [];
+  t.mock.method(service, "authApplied", (...entry: Parameters<typeof authApplied>) => {
+    authApplied(...entry);
+    checksInApply.push(recheck.mock.callCount());
+    member.send(other.id, PROGRESS);
+  });
+  cutOffFollower(world);
+  world.root.must("UserRevokeRole", REVOKE_ANN);
+  world.root.put("a/1", 0n, "secret");
+  world.network.heal();
+  world.clock.runFor(SUSPENSION_MS + 3000);
+  assert.deepEqual(checksInApply, [0]);
+  assert.deepEqual(valuesOf(watch), []);
+  assert.equal(cancellations(watch).length, 500);
+  assert.equal(watch.status, DENIED);
+  assert.deepEqual(valuesOf(other), ["secret"]);
+  assert.deepEqual(progressIds(other), [-1n], "a request during the sweep is answered after it");
 });

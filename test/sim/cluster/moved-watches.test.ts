@@ -41,7 +41,10 @@ class Rig {
       const { header, created, events } = decodeWatchResponse(bytes, 0, bytes.length);
       if (!created && events.length === 0) this.#said.push(`told ${header!.revision}`);
     };
-    const onEnd = (): void => void this.#said.push("moves");
+    const onEnd = (outcome: Outcome): void => {
+      const isRevoked = !outcome.ok && outcome.text.endsWith("no longer permitted");
+      this.#said.push(isRevoked ? "stays until its suspension ends" : "moves");
+    };
     this.#callId = this.follower.member!.open("Watch/Watch", onMessage, onEnd, metadata);
     return this;
   }
@@ -180,7 +183,7 @@ test("a stream moves once its client has cancelled the watcher that held it", ()
 /** What root does after ann has created her watcher, and what her stream then gets. */
 const USER_CASES: readonly (readonly [string, Uint8Array, string])[] = [
   ["UserAdd", message([1, "bob"], [2, "secret"]), "moves"],
-  ["UserRevokeRole", message([1, "ann"], [2, "root"]), "stays"],
+  ["UserRevokeRole", message([1, "ann"], [2, "root"]), "stays until its suspension ends"],
   ["UserChangePassword", message([1, "ann"], [2, "another"]), "stays"],
   ["UserDelete", field(1, "ann"), "stays"],
 ];

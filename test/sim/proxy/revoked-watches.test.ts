@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Code } from "../../../src/rpc/rpc.ts";
+import { SUSPENSION_MS } from "../../../src/service/watch/permissions.ts";
 import { NAMES } from "../client/three-members.ts";
 import { ProxyWorld } from "./world.ts";
 
@@ -25,7 +26,7 @@ for (const order of [
       assert.equal(watchers, 2, "the watches of one user share a watcher");
       await root.auth.userRevokeRole("ann", "root");
       await root.kv.put("k", "secret");
-      await world.sleep(500);
+      await world.sleep(SUSPENSION_MS + 500);
       for (const { name, call } of calls) {
         const isRevoked = name === "ann";
         assert.deepEqual(call.kinds, ["created", "events", isRevoked ? "canceled" : "events"]);
@@ -45,11 +46,31 @@ test("a stream continues with its permitted watcher, and still reports progress"
     await root.auth.userRevokeRole("ann", "root");
     await root.kv.put("k", "secret");
     await root.kv.put("a", "permitted");
-    await world.sleep(500);
+    world.requestProgress(call);
+    await world.sleep(SUSPENSION_MS + 500);
     world.requestProgress(call);
     await world.sleep(500);
-    assert.deepEqual(call.kinds, ["created", "created", "canceled", "events", "progress"]);
+    assert.deepEqual(call.kinds, ["created", "created", "events", "canceled", "progress"]);
     assert.deepEqual(call.revisions, [3]);
+    assert.equal(call.end, null);
+  }));
+
+test("a watch continues without a gap if its permission returns in time", () =>
+  ProxyWorld.run(async (world) => {
+    await world.enableAuth(["root", "ann"]);
+    using root = world.direct("");
+    const call = await world.watch(["k"], await world.logIn("ann"));
+    await root.auth.userRevokeRole("ann", "root");
+    await root.kv.put("k", "1");
+    await root.kv.put("k", "2");
+    world.requestProgress(call);
+    await world.sleep(SUSPENSION_MS - 1000);
+    assert.deepEqual(call.kinds, ["created"]);
+    await root.auth.userGrantRole("ann", "root");
+    await world.sleep(SUSPENSION_MS);
+    await root.kv.put("k", "3");
+    await world.sleep(500);
+    assert.deepEqual(call.revisions, [2, 3, 4]);
     assert.equal(call.end, null);
   }));
 

@@ -5,6 +5,7 @@ import { utf8 } from "../../../src/base/testing/bytes.ts";
 import type { CallId } from "../../../src/rpc/rpc.ts";
 import { WatchChecker, type Watched } from "./checker.ts";
 import { type Change, WatchLedger } from "./ledger.ts";
+import { Reader } from "./reader.ts";
 import { WatchWorld } from "./world.ts";
 
 const SEED = Number(process.env["SEED"] ?? 20_261_218);
@@ -15,19 +16,25 @@ const STEPS = 1500;
 class Client {
   readonly watchChecker: WatchChecker;
   readonly #world: WatchWorld;
+  readonly #reader: Reader | null;
   #callId: CallId = 0;
   #taken = 0;
+  #isConnected = false;
 
-  constructor(world: WatchWorld, watched: Watched, from: number) {
+  constructor(world: WatchWorld, watched: Watched, from: number, reader: Reader | null) {
     this.#world = world;
-    this.watchChecker = new WatchChecker(watched, from, true);
+    this.#reader = reader;
+    this.watchChecker = new WatchChecker(watched, from, reader === null);
     this.connect();
   }
 
+  /** Does nothing while the member would refuse the watcher. */
   connect(): void {
+    this.#isConnected = this.#reader?.isPermitted !== false;
+    if (!this.#isConnected) return;
     const { watchChecker } = this;
     const { key, end, prevKv, without } = watchChecker.watched;
-    this.#callId = this.#world.open();
+    this.#callId = this.#world.open(this.#reader?.fields);
     this.#taken = 0;
     watchChecker.began();
     const filters = without === null ? [] : [without === "put" ? 0 : 1];
@@ -50,10 +57,12 @@ class Client {
 
   /** Reads up to `bytes` and checks the messages that are complete. */
   read(bytes: number): void {
+    if (!this.#isConnected) return this.connect();
     this.#world.sink.take(this.#callId, bytes);
     const responses = this.#world.responses(this.#callId).slice(this.#taken);
     this.#taken += responses.length;
     for (const response of responses) {
+      this.#reader?.assertMayKnow(response);
       if (this.watchChecker.take(response) !== "compacted") continue;
       this.disconnect();
       this.connect();
@@ -92,10 +101,12 @@ function write({ world, ledger, prng, valueBytesMax }: Writing, serial: number):
 
 /**
  * Tests clients that are slow, lose their connection and miss compacted events. `valueBytesMax`:
- * whether events are small enough to be held for slow clients.
+ * whether events are small enough to be held for slow clients. With `revokes`, they also lose their
+ * permission now and then, and get it back.
  */
-function tryAll(valueBytesMax: number): void {
-  const world = new WatchWorld({ seed: SEED, msPerRead: 0.05 });
+function tryAll(valueBytesMax: number, { revokes = false } = {}): void {
+  const world = new WatchWorld({ seed: SEED, msPerRead: 0.05, config: { bcryptCost: 4 } });
+  const readers = revokes ? Reader.enableAuth(world, ["ann", "bob"]) : [];
   const prng = new Prng(SEED);
   const ledger = new WatchLedger();
   const all = { key: "k", end: "l", prevKv: false, without: null } as const;
@@ -107,7 +118,7 @@ function tryAll(valueBytesMax: number): void {
     { ...all, without: "delete" },
   ];
   const clients = forms.flatMap((watched) =>
-    [0, 2].map((from) => new Client(world, watched, from)),
+    [0, 2].map((from, at) => new Client(world, watched, from, readers[at] ?? null)),
   );
   for (const client of clients) client.read(1e9);
   for (let step = 0; step < STEPS; step += 1) {
@@ -120,10 +131,12 @@ function tryAll(valueBytesMax: number): void {
       client.disconnect();
       client.connect();
     }
+    for (const reader of readers) if (prng.chance(0.03)) reader.toggle();
     if (step % 300 !== 299) continue;
     ledger.compacted = ledger.complete - prng.below(100);
     world.compact(ledger.compacted);
   }
+  for (const reader of readers) if (!reader.isPermitted) reader.toggle();
   const last = ledger.complete;
   for (const [at, client] of clients.entries()) {
     for (let tries = 0; client.watchChecker.next <= last && tries < 100; tries += 1) {
@@ -141,8 +154,14 @@ function tryAll(valueBytesMax: number): void {
     clients.reduce((total, { watchChecker }) => total + pick(watchChecker), 0);
   assert.ok(sum((watchChecker) => watchChecker.reports) > 20, "reports of progress");
   assert.ok(sum((watchChecker) => watchChecker.compactions) > 0, "some lost their history");
+  for (const { revocations } of readers) assert.ok(revocations > 5, "revocations");
 }
 
 test("ordered, unique, whole, nothing missing, progress truthful", () => tryAll(2000));
 
 test("the same of events so large that few wait for a reader", () => tryAll(20_000));
+
+for (const valueBytesMax of [2000, 20_000]) {
+  test(`no leak and no gap while permissions change, with ${valueBytesMax} bytes`, () =>
+    tryAll(valueBytesMax, { revokes: true }));
+}

@@ -68,6 +68,43 @@ test("each replay gets batches of 1,000 of its own revisions, with the store's h
   assert.deepEqual(shapesOf(world.responses(rare)), ["2-2104@2105"]);
 });
 
+const GRPC_JS = { "user-agent": "grpc-node-js/1.14.7" };
+
+test("for grpc-js, no header passes the events that were sent", () => {
+  const world = new WatchWorld({ seed: 1 });
+  putMany(world, "k", 1100, 10);
+  putMany(world, "other", 1, 10);
+  const callId = world.open(GRPC_JS);
+  world.watch(callId, "k", { startRevision: 1 });
+  world.drain(callId);
+  assert.deepEqual(shapesOf(world.responses(callId)), ["2-1001@1001", "1002-1101@1101"]);
+  for (const startRevision of [1102, 0, 5000]) world.watch(callId, "none", { startRevision });
+  const other = world.open();
+  world.watch(other, "none", { startRevision: 2 });
+  world.drain(callId, other);
+  const createdAt = (call: number): number[] =>
+    world.responses(call).flatMap(({ created, header }) => (created ? [header!.revision] : []));
+  assert.deepEqual(createdAt(callId), [0, 1101, 1102, 1102]);
+  assert.deepEqual(createdAt(other), [1102]);
+});
+
+test("for grpc-js, only a single revision exceeds 4 MiB", () => {
+  const world = new WatchWorld({ seed: 1 });
+  putMany(world, "k", 900, 5000);
+  for (const at of [1, 2, 3, 4, 5]) putMany(world, `k${at}`, 1, 1_000_000);
+  world.delete("k1", "k6");
+  putMany(world, "k", 1, 10);
+  const callId = world.open(GRPC_JS);
+  world.watch(callId, "k", { rangeEnd: Buffer.from("l"), startRevision: 2, prevKv: true });
+  world.drain(callId);
+  const responses = world.responses(callId);
+  const { messages } = world.reader(callId);
+  assert.deepEqual(shapesOf(responses.filter((_, at) => messages[at]!.length > 4 * MIB)), [
+    "907-907@907",
+  ]);
+  assert.equal(responses.flatMap(({ events }) => events).length, 911);
+});
+
 test("a batch that the memory budget cuts short names its own last revision", () => {
   const memory = new MemoryBudget(Infinity, { watchers: 8 * MIB });
   const world = new WatchWorld({ seed: 1, memory });

@@ -14,12 +14,16 @@ interface Item {
   readonly isFirstPass?: true;
 }
 
+export type Fields = Readonly<Record<string, string>>;
+
 /** The client's side of a call: the queue of messages for it, and those that it has received. */
 export class StreamReader {
   readonly messages: Uint8Array[] = [];
   readonly queue: Item[] = [];
   /** Text of the status; null while the call is open. */
   end: string | null = null;
+  /** The metadata of the call. */
+  fields: Fields = {};
   isInputHeld = false;
   wantsWritable = false;
   /** Largest number of bytes that were queued. Messages read from a source do not count. */
@@ -92,8 +96,8 @@ export class StreamSink implements FrontEnd {
     return this.isMemoryShort;
   }
 
-  metadata(): string | undefined {
-    return undefined;
+  metadata(callId: CallId, key: string): string | undefined {
+    return this.readers.get(callId)?.fields[key];
   }
 
   /** Lets the client read up to `bytesMax` bytes. Returns how many it has read. */

@@ -24,7 +24,7 @@ import { type CallId, anonymousCaller } from "../../../src/rpc/rpc.ts";
 import { VirtualClock } from "../../../src/sim/world/clock.ts";
 import { VirtualDisk } from "../../../src/sim/world/disk.ts";
 import { SimMember } from "../sim-member.ts";
-import { StreamReader, StreamSink } from "./stream-sink.ts";
+import { type Fields, StreamReader, StreamSink } from "./stream-sink.ts";
 
 const LIMIT_MS = 60_000;
 
@@ -42,6 +42,8 @@ export class WatchWorld {
   readonly sink = new StreamSink();
   readonly disk: VirtualDisk;
   readonly member: SimMember;
+  /** The metadata of all calls other than Watch. */
+  fields: Fields = {};
 
   constructor({ seed, msPerRead = 0, config = {}, memory }: WorldOptions) {
     const { clock, sink } = this;
@@ -60,8 +62,8 @@ export class WatchWorld {
   }
 
   /** Opens a Watch call. */
-  open(): CallId {
-    const callId = this.#begin("Watch/Watch");
+  open(fields: Fields = {}): CallId {
+    const callId = this.#begin("Watch/Watch", fields);
     this.member.dispatcher.open(callId);
     return callId;
   }
@@ -92,7 +94,7 @@ export class WatchWorld {
   put(key: string, value: string | Uint8Array): void {
     const bytes = typeof value === "string" ? utf8(value) : value;
     const request = { ...createPutRequest(), key: utf8(key), value: bytes };
-    this.#done("KV/Put", encodePutRequestToBytes(request));
+    this.call("KV/Put", encodePutRequestToBytes(request));
   }
 
   /** Puts several keys in one revision. */
@@ -103,18 +105,18 @@ export class WatchWorld {
         value: { ...createPutRequest(), key: utf8(key), value: utf8(value) },
       },
     }));
-    this.#done("KV/Txn", encodeTxnRequestToBytes({ ...createTxnRequest(), success }));
+    this.call("KV/Txn", encodeTxnRequestToBytes({ ...createTxnRequest(), success }));
   }
 
   delete(key: string, rangeEnd = ""): void {
     const range = { key: utf8(key), rangeEnd: utf8(rangeEnd) };
     const request = { ...createDeleteRangeRequest(), ...range };
-    this.#done("KV/DeleteRange", encodeDeleteRangeRequestToBytes(request));
+    this.call("KV/DeleteRange", encodeDeleteRangeRequestToBytes(request));
   }
 
   compact(revision: number): void {
     const request = { ...createCompactionRequest(), revision };
-    this.#done("KV/Compact", encodeCompactionRequestToBytes(request));
+    this.call("KV/Compact", encodeCompactionRequestToBytes(request));
   }
 
   /** Lets clients read until nothing more comes. */
@@ -127,22 +129,25 @@ export class WatchWorld {
     }
   }
 
-  #begin(method: string): CallId {
+  #begin(method: string, fields: Fields): CallId {
     const callId = this.member.dispatcher.begin(
       this.sink,
       methodIdOf(`etcdserverpb.${method}`),
       anonymousCaller("sim"),
     );
     this.sink.readers.set(callId, new StreamReader());
+    this.reader(callId).fields = fields;
     return callId;
   }
 
-  #done(method: string, request: Uint8Array): void {
-    const callId = this.#begin(method);
+  /** Makes a unary call that has to succeed, and returns its response. */
+  call(method: string, request: Uint8Array): Uint8Array {
+    const callId = this.#begin(method, this.fields);
     this.member.dispatcher.request(callId, request, 0, request.length);
     const reader = this.reader(callId);
     assert.ok(this.clock.runUntil(() => reader.end !== null, LIMIT_MS));
     assert.equal(reader.end, "ok");
     this.sink.readers.delete(callId);
+    return reader.messages[0]!;
   }
 }
