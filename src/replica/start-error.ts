@@ -126,8 +126,9 @@ export function forkRemedy({ clusterLayout }: { readonly clusterLayout: string }
       : "run skeinutl shard export on the directories of that side only, and restore its " +
         "snapshot with skeinutl snapshot restore --shards";
   return (
-    "Some members were wiped, rolled back, restored or started on a wrong --data-dir, and each " +
-    "side may have writes that the other lacks. Keep all data directories, and choose one side. " +
+    "Some members were wiped, rolled back, restored (without the others, or from another " +
+    "snapshot) or started on a wrong --data-dir, and each side may have writes that the other " +
+    "lacks. Keep all data directories, and choose one side. " +
     `If it has no majority, stop all members, ${recovery}. Otherwise move the other side's ` +
     "directories aside, start those members with --rejoin or add them as new ones, and run " +
     "skeinctl alarm disarm if the CORRUPT alarm was raised."
