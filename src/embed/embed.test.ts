@@ -100,7 +100,7 @@ test("invalid options are refused with the option's name", async () => {
     [{ ...memory, flags: { nonsense: 1 } }, /unknown flag nonsense/],
     [{ ...memory, flags: { "data-dir": "x" } }, /with option dataDir/],
     [{ ...memory, flags: { "config-file": "x" } }, /only for the skein program/],
-    [{ ...memory, flags: { "auto-tls": true } }, /auto-TLS needs a dataDir/],
+    [{ ...memory, flags: { "peer-auto-tls": true } }, /auto-TLS needs a dataDir/],
     [{ ...memory, flags: { "election-timeout": 1 } }, /RangeError.*election-timeout/],
     [{ ...memory, name: "a", initialCluster: { a: "http://a:1", b: "http://b:1" } }, /PeerUrls/],
   ];

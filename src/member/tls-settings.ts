@@ -106,29 +106,14 @@ function checkNoSecureUrl(config: MemberConfig, role: TlsRole): void {
   }
 }
 
-/** Warns about settings that etcd accepts although they protect less than they seem to. */
+/** Warns about settings that apply only in part. The parser refuses those that do not apply. */
 export function warnAboutTls(config: MemberConfig, role: TlsRole, logger: Logger): void {
   const { tls, prefix, urls } = sideOf(config, role);
-  const verifies = Boolean(tls.clientCertAuth || tls.trustedCaFile);
-  const restricts = Boolean(
-    tls.crlFile || tls.allowedCommonNames?.length || tls.allowedHostnames?.length,
-  );
   const warn = (message: string, remedy: string): void => logger.log("warn", message, { remedy });
   for (const url of urls.filter((each) => !isSecure(each))) {
-    if (!tls.certFile && !tls.autoTls && !verifies) break;
+    if (!tls.certFile && !tls.autoTls && !tls.clientCertAuth && !tls.trustedCaFile) break;
     warn("TLS settings do not apply to a plaintext URL", `Use https or unixs for ${url.text}.`);
   }
-  if (isSelfSigned(tls)) {
-    if (!verifies && !restricts) return;
-    return warn(
-      `${role} auto TLS turns off all certificate checks; anyone can connect`,
-      `Replace ${prefix}auto-tls with ${prefix}cert-file and ${prefix}key-file.`,
-    );
-  }
-  if (tls.autoTls) warn(`ignoring ${role} auto TLS since certs given`, `Remove ${prefix}auto-tls.`);
-  const setCa = `Set ${prefix}trusted-ca-file.`;
-  if (restricts && !verifies)
-    warn(`${role} certificates are not requested; anyone can connect`, setCa);
-  if (verifies && !tls.trustedCaFile)
-    warn(`every CA of the system is trusted to issue ${role} certificates`, setCa);
+  if (tls.autoTls && !isSelfSigned(tls))
+    warn(`ignoring ${role} auto TLS since certs given`, `Remove ${prefix}auto-tls.`);
 }

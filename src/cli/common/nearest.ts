@@ -25,9 +25,13 @@ function editDistance(a: string, b: string): number {
 }
 
 /** The name that was probably meant by a misspelt one; undefined when none is similar. */
-export function nearest(given: string, names: readonly string[]): string | undefined {
+export function nearest(
+  given: string,
+  names: readonly string[],
+  changesShareMax = CHANGES_SHARE_MAX,
+): string | undefined {
   let best: string | undefined;
-  let fewest = Math.floor(given.length * CHANGES_SHARE_MAX) + 1;
+  let fewest = Math.floor(given.length * changesShareMax) + 1;
   for (const name of names) {
     const changes = editDistance(given, name);
     if (changes >= fewest) continue;

@@ -56,7 +56,12 @@ const LENIENT = [
   /^yaml experimental-enable-v2v3=0$/,
 ];
 /** etcd serves with these settings, and Skein refuses them with a remedy. */
-const REFUSED = /^(flag|variable) experimental-enable-v2v3=0$/;
+const REFUSED = [
+  /^(flag|variable) experimental-enable-v2v3=0$/,
+  // No URL has TLS, so these would protect nothing.
+  /^(flag|variable) (cert-file|trusted-ca-file|client-crl-file|\w+-cert-allowed-\w+)=0$/,
+  /^\w+ (auto-tls|(peer-)?client-cert-auth)=TRUE$/,
+];
 /** The status of a call that was waiting when the start failed. */
 const UNAVAILABLE = "14";
 
@@ -158,7 +163,7 @@ function ofSkein(each: Case, known: Map<string, Promise<Outcome>>): Promise<Outc
 function isAcceptable({ name }: Case, etcd: Outcome, skein: Outcome): boolean {
   if (skein === "crashes" || skein === "hangs") return false;
   if (etcd === "crashes" || etcd === "hangs") return true;
-  if (REFUSED.test(name)) return skein === "exits";
+  if (REFUSED.some((each) => each.test(name))) return skein === "exits";
   return skein === (LENIENT.some((each) => each.test(name)) ? "serves" : etcd);
 }
 

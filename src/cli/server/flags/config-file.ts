@@ -9,7 +9,10 @@ import { parseValue } from "./values.ts";
 
 /** The values in a file by flag, or why the file cannot be used. */
 export type FileResult =
-  | { readonly values: Map<string, Value>; readonly notes: readonly Note[] }
+  | (Pick<YamlFile, "written"> & {
+      readonly values: Map<string, Value>;
+      readonly notes: readonly Note[];
+    })
   /** `plain`: the error is written to standard error without the logger, as etcd does for URLs. */
   | { readonly error: string; readonly plain: boolean };
 
@@ -55,7 +58,7 @@ export function readConfigFile(text: string, name = "the configuration file"): F
     const remedy = 'Write "key: value" lines, indent with spaces, and quote special characters';
     return { error: `${name} is not valid YAML: ${reason}. ${remedy}`, plain: false };
   }
-  const { root, lines } = file;
+  const { root, lines, written } = file;
   const refusal = (path: readonly string[], problem: string, plain = false): FileResult => {
     const keys = path.map((_, depth) =>
       path
@@ -100,7 +103,11 @@ export function readConfigFile(text: string, name = "the configuration file"): F
     return refusal(restriction.split("."), problem);
   }
   const message = "ignored an unrecognized key of the configuration file";
-  return { values, notes: unread.map((key) => ({ level: "warn", message, fields: { key } })) };
+  return {
+    values,
+    written,
+    notes: unread.map((key) => ({ level: "warn", message, fields: { key } })),
+  };
 }
 
 /** The paths, with dots, of the keys below `prefix` that have a value but belong to no setting. */

@@ -28,6 +28,12 @@ export function checkFederation(settings: Settings): string | null {
     const missing = FILES.find((name) => text(name) !== "" && !existsSync(text(name)));
     if (missing !== undefined) return `--${prefix}-${missing}: ${text(missing)} does not exist`;
   }
+  const primary = settings.list("standby-of");
+  const hasTls = ["cert-file", "trusted-ca-file"].some((name) =>
+    settings.text(`federation-${name}`),
+  );
+  if (hasTls && primary.length > 0 && primary.every((url) => url.startsWith("http://")))
+    return "the federation's certificates do not apply to --standby-of; use https, or remove them";
   // Only the federation's password shows that a witness's URL comes from an operator.
   if (settings.text("witness-user") !== "" && settings.text("federation-user") === "") {
     return (

@@ -20,6 +20,8 @@ export interface YamlFile {
   readonly root: YamlValue;
   /** The line of each key, by its path with dots and in lower case. Merged keys have none. */
   readonly lines: ReadonlyMap<string, number>;
+  /** The path and value of each key that is written, even if a repeated key replaces it. */
+  readonly written: readonly (readonly [path: string, value: YamlValue])[];
 }
 
 const TAG_PREFIX = "tag:yaml.org,2002:";
@@ -41,12 +43,15 @@ export function parseGoYaml(text: string): YamlFile {
   );
   const anchors = new Map<string, YamlValue>();
   const lines = new Map<string, number>();
+  const written: [string, YamlValue][] = [];
   const lineOf = (node: Yaml.Node): number => lineCounter.linePos(node.range![0]).line;
   const convertPair = ({ key, value }: Yaml.Pair, prefix: string): [string, YamlValue][] => {
     const name = convert(key, prefix);
     const path = prefix + (typeof name === "string" ? name.toLowerCase() : "");
     if (yaml.isNode(key)) lines.set(path, lineOf(key));
-    return entries(name, convert(value, `${path}.`));
+    const converted = convert(value, `${path}.`);
+    written.push([path, converted]);
+    return entries(name, converted);
   };
   const convert = (node: unknown, prefix: string): YamlValue => {
     if (yaml.isAlias(node)) {
@@ -62,7 +67,7 @@ export function parseGoYaml(text: string): YamlFile {
     if (node.anchor !== undefined) anchors.set(node.anchor, value);
     return value;
   };
-  return { root: convert(document?.contents, ""), lines };
+  return { root: convert(document?.contents, ""), lines, written };
 }
 
 /**

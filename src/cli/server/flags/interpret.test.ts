@@ -272,14 +272,17 @@ test("every TLS key of the configuration file reaches its own role only", () => 
     allowedCommonNames: ["f"],
     allowedHostnames: ["g"],
   };
-  const client = configOf(["--config-file=f"], { file: `client-transport-security: {${keys}}` });
+  const client = configOf(["--config-file=f"], {
+    file: `listen-client-urls: https://localhost:1\nclient-transport-security: {${keys}}`,
+  });
   assert.deepEqual(client.clientTls, expected);
   assert.deepEqual(client.peerTls, {});
   const peer = configOf(["--config-file=f"], { file: `peer-transport-security: {${keys}}` });
   assert.deepEqual(peer.clientTls, {});
   assert.deepEqual(peer.peerTls, expected);
-  const lists = configOf(["--client-crl-file=a", "--peer-crl-file=b"]);
-  assert.deepEqual(lists.clientTls, { crlFile: "a" });
+  const secure = ["--listen-client-urls=https://localhost:1", "--trusted-ca-file=c"];
+  const lists = configOf([...secure, "--client-crl-file=a", "--peer-crl-file=b"]);
+  assert.deepEqual(lists.clientTls, { crlFile: "a", trustedCaFile: "c" });
   assert.deepEqual(lists.peerTls, { crlFile: "b" });
 });
 
@@ -431,8 +434,8 @@ test("a configuration file does not drop an encryption key in silence", () => {
   const file = "name: a";
   const env = { ETCD_ENCRYPTION_KEY_FILE: "key" };
   const onLine = ["--config-file=c", "--encryption-key-file=key"];
-  assert.match(reasonOf(onLine, { file }), /would not be encrypted/);
-  assert.match(reasonOf(["--config-file=c"], { file, env }), /would not be encrypted/);
+  assert.match(reasonOf(onLine, { file }), /protection would be missing/);
+  assert.match(reasonOf(["--config-file=c"], { file, env }), /protection would be missing/);
   assert.match(reasonOf(["--config-file=c"], { file: "encryption-key-file:" }), /empty/);
   assert.equal(
     read(onLine, { file: "encryption-key-file: other\nencryption-key-command:" }).kind,

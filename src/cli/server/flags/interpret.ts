@@ -20,6 +20,7 @@ import { logOutputs } from "./log-outputs.ts";
 import { exposureNotes, ignoredNotes } from "./unsupported.ts";
 import type { Note } from "./note.ts";
 import { obsoleteNote, translateOldFlags } from "./old-flags.ts";
+import { idleProtection, misplacedProtection, protectionOutsideFile } from "./protection.ts";
 import { logRotation } from "./rotation.ts";
 import { Settings } from "./settings.ts";
 import { validate } from "./validate.ts";
@@ -131,15 +132,10 @@ function fromFile(
   const message = `loaded server configuration, ${others} will be ignored if provided`;
   const note: Note = { level: "info", message, fields: { path: file } };
   const settings = new Settings(read.values, file);
-  const isIgnored = (name: string): boolean => onLine.has(name) || !!around.env[envName(name)];
-  const ignoredKey = KEY_SETTINGS.find(isIgnored);
-  if (ignoredKey !== undefined && !KEY_SETTINGS.some((name) => settings.isSet(name))) {
-    const risk = "so the data would not be encrypted";
-    return invalid(
-      `${ignoredKey} is ignored when a configuration file is used, ${risk}. Set it in ${file}`,
-      [],
-    );
-  }
+  const lost =
+    protectionOutsideFile(settings, onLine, around.env) ??
+    misplacedProtection(settings, read.written);
+  if (lost !== null) return invalid(lost, []);
   return refuseEmpty(read.values) ?? fromSettings(settings, [note, ...read.notes], around);
 }
 
@@ -168,7 +164,7 @@ function fromSettings(
   const translated = translateOldFlags(written, early);
   if ("error" in translated) return invalid(translated.error, early);
   const given = translated.value;
-  const wrong = validate(given);
+  const wrong = validate(given) ?? idleProtection(given);
   if (wrong !== null) return invalid(wrong, early);
   const notes = [...early];
   const settings = withDefaultHost(given, () => around.defaultRouteHost?.() ?? null, notes);

@@ -166,7 +166,7 @@ test("a member with a URL for v2 discovery never begins a cluster of its own", a
 });
 
 test("an unknown key gets a warning, and a restriction in Go's terms is refused", () => {
-  const misplaced = readFile("peer-transport-security: {peer-client-cert-auth: true}");
+  const misplaced = readFile("peer-transport-security: {peer-client-cert-auth: false}");
   assert.match(warnings(misplaced), /peer-transport-security\.peer-client-cert-auth/u);
   assert.equal(warnings(readFile("Name: a\nPeerTLSInfo: {CRLFile: f}\nunknown:")), "[]");
   for (const file of [
