@@ -28,8 +28,8 @@ const RANGES = {
 
 /**
  * Encodes one JSON value as a message. Accepts .proto and lowerCamelCase names, integers as numbers
- * or strings, both base64 alphabets, and enums by name or number. Ignores null, unknown fields and
- * unknown enum names.
+ * or strings, both base64 alphabets, and enums by name or number. Ignores null, unknown enum names,
+ * and unknown fields except those of a transaction.
  * @param json A value that `JsonScanner` has accepted, with one character per byte (Latin-1).
  * @throws JsonError for a field or oneof that is set twice, a wrong type, or a number out of range.
  */
@@ -153,6 +153,11 @@ class Converter {
       const { string: name, raw, end } = tokens;
       const field = descriptor.find((each) => each.name === name || each.jsonName === name);
       if (field === undefined) {
+        // With a misspelt "compare", the writes would run unconditionally.
+        if (descriptor === messageDescriptors["etcdserverpb.TxnRequest"]) {
+          const fields = "a transaction has only compare, success and failure";
+          throw tokens.error(`unknown field ${tokens.quoted}; ${fields}`);
+        }
         yield* this.#skipNextValue();
         continue;
       }

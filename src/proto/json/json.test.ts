@@ -129,3 +129,13 @@ test("base64 with line ends and with bits left over, as Go reads it", () => {
   assert.deepEqual(fromBase64("YR=="), utf8("a"));
   assert.deepEqual(fromBase64("YQ=a"), undefined);
 });
+
+test("an unknown field of a transaction is refused, but not one of its operations", () => {
+  const txn = (text: string): object => read("TxnRequest", text);
+  assert.throws(() => txn('{"compares":[],"success":[]}'), /unknown field "compares"/);
+  assert.throws(() => txn('{"success":[{"requestTxn":{"Compare":[]}}]}'), /field "Compare"/);
+  assert.deepEqual(
+    txn('{"compare":[{"x":1}],"success":[{"x":1,"requestPut":{"x":1}}]}'),
+    txn('{"compare":[{}],"success":[{"requestPut":{}}]}'),
+  );
+});
