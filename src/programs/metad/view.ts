@@ -4,7 +4,8 @@ import type { Sliced } from "../../base/sliced.ts";
 import { Access, type Charge, type Rule, storedRules, type Visible } from "./rules.ts";
 import { onSnapshot, parsePath, type Path, type Tree, type Trees } from "./tree.ts";
 
-const SELF = "self";
+/** The first name of the paths that a caller's mapping resolves. */
+export const SELF = "self";
 
 /** A request of the metadata API. */
 export interface Query {

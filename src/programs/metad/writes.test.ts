@@ -23,3 +23,12 @@ test("brackets and commas in strings do not count, and siblings add no depth", (
   assert.equal(dataValues(JSON.stringify({ text }), []).get("text"), text);
   assert.equal(dataValues(JSON.stringify(Array(2000).fill({ a: [1] })), []).size, 2000);
 });
+
+test("a rule that forbids a path below /self is refused, because it would hide nothing", () => {
+  const valuesOf = (path: string, mode: number) =>
+    ruleValues(JSON.stringify({ "10.0.0.1": [{ path, mode }] }));
+  for (const path of ["/self", "/self/token", "//self/"])
+    assert.throws(() => valuesOf(path, 0), /rules do not apply to \/self/, path);
+  assert.equal(valuesOf("/self", 1).size, 1);
+  assert.equal(valuesOf("/nodes/self", 0).size, 1);
+});

@@ -6,6 +6,7 @@ import { type Op, ops, prefixEnd } from "../../client/index.ts";
 import { CONTROL_PREFIX } from "./mirror.ts";
 import { checkRules } from "./rules.ts";
 import { DEPTH_MAX, parsePath, type Path } from "./tree.ts";
+import { SELF } from "./view.ts";
 import { HttpError } from "../../edge/http/exchange.ts";
 
 /** The default `--max-request-bytes` of a cluster. */
@@ -118,6 +119,9 @@ export function ruleValues(body: string): Values {
   for (const [host, given] of Object.entries(json)) {
     const rules = checkRules(given);
     if (rules === null) throw invalid;
+    // Rules apply to the data that a mapping leads to, so this one would hide nothing.
+    if (rules.some(({ path, mode }) => mode === 0 && parsePath(path)[0] === SELF))
+      throw new HttpError(400, "rules do not apply to /self; forbid the path that it maps to");
     values.set(addressOf(host), JSON.stringify(rules));
   }
   return values;
