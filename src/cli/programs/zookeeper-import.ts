@@ -24,6 +24,7 @@ export const IMPORT_COMMAND: ProgramCommand = {
   summary: "Copies the nodes of a stopped ZooKeeper to an empty prefix.",
   flags: [
     flag("log-dir", "string", "", "the dataLogDir of zoo.cfg, if it has one"),
+    flag("zxid", "int64", "0", "the Zxid that srvr showed last; refuses files that end before it"),
     flag("dry-run", "bool", "false", "only read and check the files"),
     PREFIX_FLAG,
     ...CLIENT_FLAGS,
@@ -56,7 +57,15 @@ export async function runImport(
 ): Promise<string> {
   const prefix = prefixOf(flags);
   const isDry = flags.flag("dry-run");
-  const recovered = readDirectories(args[0], flags.text("log-dir") || args[0], warn);
+  const recovered = readDirectories(args[0], flags.text("log-dir") || args[0], (text, doubt) => {
+    if (doubt === undefined || flags.changed("zxid")) return warn(text);
+    const remedy = "If all files are complete, pass the Zxid that srvr showed last as --zxid";
+    throw new ZkImportError(`${text}. ${remedy}`);
+  });
+  if (recovered.zxid < flags.number("zxid")) {
+    const ends = `the files end at zxid ${zxidText(recovered.zxid)}, before --zxid`;
+    throw new ZkImportError(`${ends}. Copy the leader's newest log too`);
+  }
   const tree = convert(recovered, warn);
   if (!isDry) {
     await writeTree(client, prefix, tree, signal).catch((error: Error) => {

@@ -1,4 +1,6 @@
 import assert from "node:assert/strict";
+import { cpSync, mkdtempDisposableSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { ZkWorld } from "../../../test/sim/zookeeper/world.ts";
 import type { Network } from "../../platform/network.ts";
@@ -71,9 +73,9 @@ function commands() {
   const link = new StoreLink(world.admin.namespace("a/"), world.clock);
   const warnings: string[] = [];
   const warn = (text: string): void => void warnings.push(text);
-  const importWith = (line: string) => {
+  const importWith = (line: string, dir = FIXTURES) => {
     const flags = parse(IMPORT_COMMAND, `--prefix=a ${line}`);
-    return runImport({ args: [FIXTURES], flags }, world.admin, () => {}, link.signal);
+    return runImport({ args: [dir], flags }, world.admin, () => {}, link.signal);
   };
   const repairWith = (line: string) => runRepair(parse(REPAIR_COMMAND, line), link, warn);
   return { world, kv: link.store.kv, warnings, importWith, repairWith };
@@ -88,6 +90,19 @@ test("an import writes only an empty prefix, and a dry run writes nothing", () =
     const { count } = await kv.range("tree/", { prefix: true });
     assert.match(report, new RegExp(`^Imported ${count} nodes.*\n.*: \\d+\nLast write: zxid 0x`));
     await assert.rejects(importWith(""), { exitCode: 1, message: /is not empty/ });
+  });
+});
+
+test("an import that may lack the newest log needs the last zxid, and must reach it", () => {
+  const { world, kv, importWith } = commands();
+  return world.run(async () => {
+    using dir = mkdtempDisposableSync(`${tmpdir()}/skein-import-`);
+    cpSync(FIXTURES, dir.path, { recursive: true });
+    rmSync(`${dir.path}/log.c5`);
+    await assert.rejects(importWith("", dir.path), /newest log was copied.*--zxid/);
+    await assert.rejects(importWith("--zxid=0xc5", dir.path), /end at zxid 0xc4, before --zxid/);
+    assert.equal((await kv.range("", { prefix: true })).count, 0);
+    assert.match(await importWith("--zxid=0xc4", dir.path), /^Imported/);
   });
 });
 

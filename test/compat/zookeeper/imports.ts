@@ -84,6 +84,8 @@ export async function compareImport(seed: number, dir: string, endpoint: string)
       dir,
       `--endpoints=${endpoint}`,
       prefix,
+      // A server that is killed may have no write after its snapshot. The nodes are compared below.
+      "--zxid=1",
       ...flags,
     ]);
     assert.equal((await program.exited).code, code, program.stderr);

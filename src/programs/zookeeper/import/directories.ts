@@ -10,7 +10,7 @@ import {
   statSync,
 } from "node:fs";
 import path from "node:path";
-import { ZkImportError } from "./files.ts";
+import { type Warn, ZkImportError } from "./files.ts";
 import { recover, type Recovered } from "./recover.ts";
 
 /** ZooKeeper keeps its files in this folder of each directory. */
@@ -23,11 +23,7 @@ const STOP_FIRST = "Stop ZooKeeper first, or its later writes will be missing";
  * Recovers the state of a stopped server. Each directory may also be its folder `version-2`.
  * @throws ZkImportError, also if a log is open for writing, or a file changes meanwhile.
  */
-export function readDirectories(
-  dataDir: string,
-  logDir: string,
-  warn: (text: string) => void,
-): Recovered {
+export function readDirectories(dataDir: string, logDir: string, warn: Warn): Recovered {
   const before = [dataDir, logDir].map(listing);
   const [snapshots, logs] = before.map((files) => Object.keys(files));
   checkNoWriter(logs);

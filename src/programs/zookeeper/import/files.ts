@@ -46,13 +46,16 @@ export function openSnapshot(name: string, file: Buffer): JuteReader {
   return new JuteReader(bytes.subarray(FILE_HEADER_BYTES));
 }
 
+/** `incomplete` means that the newest writes may be missing; the files alone cannot tell. */
+export type Warn = (text: string, doubt?: "incomplete") => void;
+
 /**
  * The transactions of a log. ZooKeeper extends a log with zeros ahead of its writes. So a server
  * that is killed can leave the start of one record, followed by zeros; no client was told of it.
  * @throws Error at any other damage.
  */
-export function* transactionsOf(file: Buffer, warn: (text: string) => void): Generator<Buffer> {
-  if (file.length === 0) return warn("is empty");
+export function* transactionsOf(file: Buffer, warn: Warn): Generator<Buffer> {
+  if (file.length === 0) return warn("is empty", "incomplete");
   checkMagic(file, LOG_MAGIC);
   const used = lengthWithoutZeros(file);
   for (let at = FILE_HEADER_BYTES; at < used; at = endOf(file, at) + 1) {
@@ -63,7 +66,7 @@ export function* transactionsOf(file: Buffer, warn: (text: string) => void): Gen
   }
   // This is no error, because a follower cuts its own log when its leader tells it to.
   if (file.length - Math.max(used, FILE_HEADER_BYTES) < RECORD_HEADER_BYTES)
-    warn("lacks the usual zeros at its end; check that it was copied completely");
+    warn("lacks the usual zeros at its end; check that it was copied completely", "incomplete");
 }
 
 function checkMagic(bytes: Buffer, magic: string): void {

@@ -2,7 +2,7 @@
 
 import { basename } from "node:path";
 import { JuteReader } from "../protocol/jute.ts";
-import { openSnapshot, transactionsOf, ZkImportError } from "./files.ts";
+import { openSnapshot, transactionsOf, type Warn, ZkImportError } from "./files.ts";
 import { decodeTxnHeader, FuzzyTree, type StoredNode } from "./replay.ts";
 
 /** The upper half of a zxid numbers the leaders. The lower half counts a leader's writes from 1. */
@@ -33,8 +33,6 @@ interface DataFile {
   readonly path: string;
   readonly zxid: number;
 }
-
-type Warn = (text: string) => void;
 
 /** A zxid as ZooKeeper prints it. */
 export function zxidText(zxid: number): string {
@@ -82,8 +80,8 @@ function replay(
     // The next log may be empty, so the log with the snapshot's own zxid is read too.
     if (at + 1 < logs.length && logs[at + 1].zxid <= snapshot.zxid) continue;
     try {
-      for (const txn of transactionsOf(files.read(log.path), (text) =>
-        warn(`${log.path} ${text}`),
+      for (const txn of transactionsOf(files.read(log.path), (text, doubt) =>
+        warn(`${log.path} ${text}`, doubt),
       )) {
         const input = new JuteReader(txn);
         const header = decodeTxnHeader(input);
@@ -109,7 +107,10 @@ function replay(
     throw new ZkImportError(`${ends}, but ${snapshot.path} has ${zxidText(zxid)}. ${LOG_REMEDY}`);
   }
   if (last.zxid <= snapshot.zxid)
-    warn(`no log has a write after ${snapshot.path}; check that the newest log was copied`);
+    warn(
+      `no log has a write after ${snapshot.path}; check that the newest log was copied`,
+      "incomplete",
+    );
   return { nodes: tree.nodes, zxid: Math.max(last.zxid, snapshot.zxid), timeMs: last.timeMs };
 }
 
