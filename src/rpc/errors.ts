@@ -200,6 +200,11 @@ export const WIRE_ERRORS = {
     Code.unknown,
     "auth: authentication failed, password was given for no password user",
   ),
+  userTakesNoPassword: failure(
+    Code.failedPrecondition,
+    "skein: the user was created with --no-password and cannot have one; delete the user, " +
+      "and add it again with a password",
+  ),
   memberNotFound: failure(Code.notFound, "etcdserver: member not found"),
   memberExists: failure(Code.failedPrecondition, "etcdserver: member ID already exist"),
   peerUrlExists: failure(Code.failedPrecondition, "etcdserver: Peer URLs already exists"),

@@ -123,6 +123,7 @@ export class AuthService {
     if (error !== null) return this.#answer(callId, error);
     if (!this.#permits(callId, { case: "authUserAdd", value }, { bytes, start, end })) return;
     if (options?.noPassword === true) propose("");
+    else if (password === "" && value.hashedPassword !== "") propose(value.hashedPassword);
     else this.#hash(callId, password, propose);
   }
 
@@ -139,7 +140,11 @@ export class AuthService {
     if (error !== null) return this.#answer(callId, error);
     const change = { case: "authUserChangePassword", value: given } as const;
     if (!this.#permits(callId, change, { bytes, start, end })) return;
-    if (password === "") propose(given.hashedPassword);
+    // Apply would drop the password without an error, as etcd's does.
+    const isPasswordless = this.#options.authStore.account(name)?.hasPassword === false;
+    if (isPasswordless && (password !== "" || given.hashedPassword !== ""))
+      this.#answer(callId, "userTakesNoPassword");
+    else if (password === "") propose(given.hashedPassword);
     else this.#hash(callId, password, propose);
   }
 
@@ -227,6 +232,8 @@ export class AuthService {
     const account = authStore.account(name);
     if (account === null) return this.#reject(login, "authFailed");
     if (!account.hasPassword) return this.#reject(login, "noPasswordUser");
+    // etcdctl sets an empty password after an empty line. For bcrypt, zero bytes are the same.
+    if (password.replaceAll("\0", "") === "") return this.#reject(login, "authFailed");
     const { passwordHash } = account;
     this.#offload<boolean>(
       login,

@@ -17,5 +17,6 @@ export type AuthError =
   | "permissionNotGranted"
   | "invalidAuthManagement"
   | "noPasswordUser"
+  | "userTakesNoPassword"
   | "rootUserMissing"
   | "rootRoleMissing";

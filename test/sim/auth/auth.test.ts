@@ -131,6 +131,28 @@ test("a token expires when it is unused, and a password change ends it for open 
   assert.equal(ann.put("a"), INVALID);
 });
 
+test("an empty password never logs in, and a password that cannot be stored is refused", () => {
+  const world = new AuthWorld(6, 1);
+  const add = (user: Partial<pb.AuthUserAddRequest>) => {
+    const request = { ...pb.createAuthUserAddRequest(), ...user };
+    world.root.must("UserAdd", pb.encodeAuthUserAddRequestToBytes(request));
+  };
+  add({ name: "empty" });
+  for (const password of ["", "\0"]) {
+    const login = pb.encodeAuthenticateRequestToBytes({ name: "empty", password });
+    assert.match(world.nobody.call("Authenticate", login), /authentication failed/u);
+  }
+  const { authStore } = world.first.member!.replica;
+  add({ name: "ann", hashedPassword: btoa(authStore.account("root")!.passwordHash) });
+  assert.equal(world.nobody.call("Authenticate", LOGIN_ANN), "ok");
+  add({ name: "certificate", options: { noPassword: true } });
+  const { revision } = authStore;
+  const change = { name: "certificate", password: "pw", hashedPassword: "" };
+  const request = pb.encodeAuthUserChangePasswordRequestToBytes(change);
+  assert.match(world.root.call("UserChangePassword", request), /created with --no-password/u);
+  assert.equal(authStore.revision, revision);
+});
+
 test("a login fails if the password changes while it is checked", () => {
   const world = new AuthWorld(6, 1);
   world.addUser("ann");

@@ -75,6 +75,8 @@ class AuthMaker {
   /** Earlier grants, so that revocations and repeated grants often match one. */
   readonly #grants: { readonly name: Uint8Array; readonly range: Fields }[] = [];
   readonly #grantCounts = new Map<string, number>();
+  /** The users that may have been added with `no_password`. */
+  readonly #passwordless = new Set<string>();
 
   constructor(values: Values) {
     this.#values = values;
@@ -118,12 +120,14 @@ class AuthMaker {
     }
     const name = this.#name(call.startsWith("Role") ? ROLES : USERS);
     const mayBeOdd = name !== "root";
-    return {
-      name: text(name),
-      role: text(this.#name(ROLES)),
-      password: mayBeOdd && values.chance(0.25) ? values.pick(ODD_PASSWORDS) : PASSWORD,
-      ...(mayBeOdd && values.chance(0.2) ? { options: values.flag("no_password", 0.5) } : {}),
-    };
+    const role = text(this.#name(ROLES));
+    let password = mayBeOdd && values.chance(0.25) ? values.pick(ODD_PASSWORDS) : PASSWORD;
+    const options = mayBeOdd && values.chance(0.2) ? values.flag("no_password", 0.5) : undefined;
+    if (call === "UserAdd" && options?.["no_password"]) this.#passwordless.add(name);
+    // Unlike etcd, Skein refuses a password for such a user, and a login with an empty one.
+    if (call === "UserChangePassword" && this.#passwordless.has(name)) password = text("");
+    if (call === "Authenticate" && password.length === 0) password = text("wrong");
+    return { name: text(name), role, password, ...(options && { options }) };
   }
 
   #name(usual: readonly string[]): string {
