@@ -13,7 +13,7 @@ import {
   fixedToken,
   PasswordCredentials,
 } from "./transport/credentials.ts";
-import { type Endpoint, parseEndpoint } from "./transport/endpoint.ts";
+import { type Endpoint, parseEndpoint, unusedTlsProblem } from "./transport/endpoint.ts";
 import {
   type ConnectionEvent,
   type ConnectionListener,
@@ -141,7 +141,13 @@ function endpointsByCluster({ endpoints, clusters, tls }: ClientOptions): Endpoi
   );
   if (lists.length === 0 || lists.some((texts) => texts.length === 0))
     throw new RangeError("no endpoints given");
-  return lists.map((texts) => texts.map((text) => parseEndpoint(text, tls !== undefined)));
+  return lists.map((texts) => parseEndpoints(texts, tls));
+}
+
+function parseEndpoints(texts: readonly string[], tls: ClientOptions["tls"]): Endpoint[] {
+  const problem = texts.length === 0 ? null : unusedTlsProblem(texts, tls);
+  if (problem !== null) throw new RangeError(problem);
+  return texts.map((text) => parseEndpoint(text, tls !== undefined));
 }
 
 /** The list may be empty, so that a deployment without replicas can pass an empty setting. */
@@ -149,7 +155,7 @@ function replicaEndpoints({ readReplicas = [], clusters, tls }: ClientOptions): 
   const texts = endpointTexts(readReplicas, "readReplicas");
   if (texts.length > 0 && clusters !== undefined)
     throw new TypeError("readReplicas needs endpoints, and does not work with clusters");
-  return texts.map((text) => parseEndpoint(text, tls !== undefined));
+  return parseEndpoints(texts, tls);
 }
 
 /**

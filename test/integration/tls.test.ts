@@ -43,8 +43,8 @@ async function start(t: TestContext, config: Partial<MemberConfig>): Promise<Mem
 }
 
 /** One attempt on a new connection. */
-async function put(endpoints: readonly string[], tls: TlsOptions): Promise<void> {
-  const client = new Client({ endpoints, tls, retriesMax: 1, timeoutMs: 30_000 });
+async function put(endpoints: readonly string[], tls?: TlsOptions): Promise<void> {
+  const client = new Client({ endpoints, ...(tls && { tls }), retriesMax: 1, timeoutMs: 30_000 });
   await client.kv.put("k", "v").finally(() => client.close());
 }
 
@@ -62,7 +62,8 @@ test("http and https share an address, beside unixs and https metrics", async (t
     listenMetricsUrls: [https(metricsPort)],
   });
   assert.equal(member.clientUrls.length, 3);
-  for (const url of member.clientUrls) await put([url], { ...USER, serverName: "localhost" });
+  for (const url of member.clientUrls)
+    await put([url], url.startsWith("http:") ? undefined : { ...USER, serverName: "localhost" });
   const curl = (...args: string[]) =>
     run("curl", "-sS", "-w%{http_version}", ...ca.clientFlags(user), ...args);
   assert.match(await curl(`http://${HOST}:${port}/version`), /etcdserver.*1\.1$/s);
@@ -115,7 +116,7 @@ test("TLS to a plaintext client or peer port fails, and the member serves on", a
     // curl's code 35 is a failed handshake; a timeout would be 28.
     await assert.rejects(run("curl", "-km10", https(each).text), { code: 35 });
   }
-  await put(member.clientUrls, {});
+  await put(member.clientUrls);
 });
 
 test("bad settings stop the start with a remedy, and leave no files", async (t) => {

@@ -1,5 +1,6 @@
 // The command tree of skeinctl and skeinutl: command lookup, argument checks and help texts.
 // It follows cobra, the library behind etcdctl and etcdutl.
+import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { emptyAllowedIn, emptyText, POSITIONALS } from "./empty-arguments.ts";
 import { flagTable } from "./flag-help.ts";
 import { FlagSet, HelpRequest, UsageError } from "./flags.ts";
@@ -41,6 +42,8 @@ export interface CommandNode<Invocation> {
   readonly required?: readonly string[];
   /** The exact number of arguments; any number when absent. */
   readonly argCount?: number;
+  /** More arguments than this are refused, for a command that would otherwise drop them. */
+  readonly argsMax?: number;
   /** Checks values for which FlagSet has no type. @throws UsageError. */
   checkFlags?(flags: FlagSet): void;
   /** True if etcd's tool lacks the command. It then never takes an abbreviation from one it has. */
@@ -253,9 +256,24 @@ function shortHelp(path: readonly Command[], error: UsageError): string {
   return (args === undefined ? "" : `Usage: ${words} ${args}\n`) + helpLine(words);
 }
 
+/**
+ * etcd's tools drop extra arguments, and so store a part of a value or act on another target.
+ * @throws ToolError if there are more than `max`. It quotes none, since a value may be a secret.
+ */
+export function refuseExtraArguments(args: readonly string[], max: number): void {
+  if (args.length <= max) return;
+  const text =
+    max === 0
+      ? "this command takes no arguments. Name its target with a flag; see --help"
+      : `too many arguments: got ${args.length}, but at most ${max} can be used. ` +
+        "Put quotes around a key or value that contains spaces";
+  throw new ToolError(Exit.badArgs, text);
+}
+
 function checkUsage(command: Command, args: readonly string[], flags: FlagSet): void {
   command.checkFlags?.(flags);
-  const { argCount, required = [] } = command;
+  const { argCount, argsMax = Infinity, required = [] } = command;
+  refuseExtraArguments(args, argsMax);
   if (argCount !== undefined && args.length !== argCount) {
     throw new UsageError(`accepts ${argCount} arg(s), received ${args.length}`);
   }

@@ -1,5 +1,5 @@
 import { loginProblem } from "../../base/secrets.ts";
-import type { Target } from "../platform.ts";
+import type { Target, TlsOptions } from "../platform.ts";
 
 /** A parsed client endpoint. */
 export interface Endpoint {
@@ -43,4 +43,21 @@ export function parseEndpoint(text: string, tlsByDefault: boolean): Endpoint {
     tls: scheme === null ? tlsByDefault : scheme[1] === "https",
     authority: rest,
   };
+}
+
+/** True if all of `endpoints` are `http://` URLs, which no TLS setting applies to. */
+export function areAllPlain(endpoints: readonly string[]): boolean {
+  return endpoints.every((text) => text.startsWith("http://"));
+}
+
+/**
+ * A plain endpoint next to one with TLS is allowed, because a cluster has both while it moves to
+ * TLS. So is a setting that only turns verification off.
+ * @returns the error if `tls` would protect none of `endpoints`, else null.
+ */
+export function unusedTlsProblem(endpoints: readonly string[], tls?: TlsOptions): string | null {
+  if (tls === undefined || !areAllPlain(endpoints)) return null;
+  const { insecureSkipVerify, ...others } = tls;
+  if (insecureSkipVerify && Object.values(others).every((each) => each === undefined)) return null;
+  return `TLS settings do not apply to ${endpoints.join()}. Use https, or remove the TLS settings.`;
 }

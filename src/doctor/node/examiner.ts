@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Metrics } from "../../base/metrics/scrape.ts";
 import { Client, type ClientOptions, EtcdError, GrpcCode } from "../../client/index.ts";
 import type { Member, StatusResult } from "../../client/index.ts";
-import { type Endpoint, parseEndpoint } from "../../client/transport/endpoint.ts";
+import { areAllPlain, type Endpoint, parseEndpoint } from "../../client/transport/endpoint.ts";
 import { sendHttp } from "../../programs/common/http-client.ts";
 import { throwIfBug } from "../bugs.ts";
 import { compareRevisions, NO_REVISIONS, type Revisions } from "../compare/revisions.ts";
@@ -133,7 +133,10 @@ export class Examiner implements Disposable {
   }
 
   #optionsFor(endpoint: string): ClientOptions {
-    const options = { ...this.#options.client, endpoints: [endpoint], shardRouting: false };
+    // `dialable` has decided whether a plain endpoint may be used.
+    const { tls: _tls, ...plain } = this.#options.client;
+    const client = areAllPlain([endpoint]) ? plain : this.#options.client;
+    const options = { ...client, endpoints: [endpoint], shardRouting: false };
     const { auth: _auth, token: _token, ...anonymous } = options;
     return this.#unproven.has(endpoint) ? anonymous : options;
   }

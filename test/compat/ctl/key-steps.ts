@@ -24,7 +24,7 @@ const PUTS: readonly Step[] = [
     "put foo -w nope a",
     "put -- -dash -value",
     "put dash -- -value",
-    "put three a b",
+    "put three a",
   ),
   { args: ["put", "", "x"] },
   { args: ["put", 'spaces and "quotes"', "line\nbreak\t<tab>&\u2028"] },

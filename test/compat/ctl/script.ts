@@ -63,7 +63,7 @@ const CLUSTER: readonly Step[] = [
 
 /** Several scripts run at a time, so each creates its files in a directory of its own. */
 const MAINTENANCE: readonly Step[] = [
-  ...steps("defrag", "defrag extra", "defrag --cluster", "defrag -w json", "defrag --nope"),
+  ...steps("defrag", "defrag --cluster", "defrag -w json", "defrag --nope"),
   step("--endpoints=127.0.0.1:1 --command-timeout=300ms defrag", { ownEndpoints: true }),
   ...steps("snapshot save", "snapshot save a b"),
   step("snapshot nope", { exitOnly: true }),

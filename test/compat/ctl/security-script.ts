@@ -31,7 +31,7 @@ const CHANGES = FORMATS.flatMap((format) =>
 );
 
 /** A leading space makes the key empty. */
-const RANGES = ["k", "a c", "p/ --prefix", "z --from-key", " --prefix", " x", "é --prefix", "c a"];
+const RANGES = ["k", "a c", "p/ --prefix", "z --from-key", " --prefix", "é --prefix", "c a"];
 
 const READS = [
   ...steps("user list -w json", "role list -w fields", "role add rö", "role get rö -w json"),
@@ -56,7 +56,7 @@ const LOGINS = [
     "user grant-role client rö",
     "role grant-permission rö readwrite k",
   ),
-  step("user add root --interactive=false", { stdin: " pw ignored" }),
+  step("user add root --interactive=false", { stdin: "pw" }),
   ...steps(
     "auth enable",
     "auth status -w json",

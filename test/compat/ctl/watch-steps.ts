@@ -18,7 +18,7 @@ export const WATCHES: readonly Step[] = [
     "watch foo -w nope",
     "put watched yes",
     "watch watched x --rev 11 -- false",
-    "watch watched a b --rev 11 -- no-such-program",
+    "watch watched --rev 11 -- no-such-program",
   ),
   {
     args: ["watch", "watched", "--rev=11", "--", "sh", "-c", 'env | grep "^ETCD_W" | sort; exit 3'],

@@ -34,7 +34,7 @@ test("a command that reads a password leaves the next line to its successor", OP
   const output = await bash(`printf 'one\\ntwo\\ntwo\\nrest\\n' | {
     ctl user add a --interactive=false; ctl user add b; cat; ctl user add c --interactive=false
   }`);
-  assert.match(output, /User a created[^]*User b created\nrest\nError: empty password/);
+  assert.match(output, /User a created[^]*User b created\nrest\nError: the password is empty/);
   assert.deepEqual((await member.client.auth.userList()).users, ["a", "b"]);
 });
 
@@ -56,7 +56,9 @@ test("a misspelt command of Skein's own groups fails", OPTIONS, async () => {
 
 test("a certificate can come from a pipe", OPTIONS, async () => {
   writeFileSync(`${dir}/ca.pem`, rootCertificates[0]!);
-  assert.equal(await bash(`ctl --cacert <(cat ca.pem) put k v`), "OK\n");
+  // A CA file needs an endpoint with TLS, although the plain one answers.
+  const script = `ETCDCTL_ENDPOINTS+=,https://127.0.0.1:1; ctl --cacert <(cat ca.pem) put k v`;
+  assert.equal(await bash(script), "OK\n");
 });
 
 test("JSON is the same if it is printed in pieces", OPTIONS, async () => {

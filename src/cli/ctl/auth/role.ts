@@ -1,6 +1,7 @@
 import { byteText, rawBytes, toByteString } from "../../../base/text.ts";
 import { PERMISSION_TYPES, prefixEnd } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { emptyText } from "../../common/empty-arguments.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { nameText } from "../../common/credentials.ts";
 import type { Command, Invocation } from "../io.ts";
@@ -18,7 +19,7 @@ function roleName(invocation: Invocation, command: string): string {
   return invocation.args[0]!;
 }
 
-/** The range of a permission. Like etcdctl, sends an empty key as `\0` and then ignores `end`. */
+/** The range of a permission. Like etcdctl, sends an empty key as `\0`. */
 function rangeOf(
   key: string,
   end: string | undefined,
@@ -26,7 +27,9 @@ function rangeOf(
 ): { key: Uint8Array; rangeEnd: Uint8Array } {
   const [flag, second] = ["prefix", "from-key"].filter((name) => flags.flag(name));
   const start = rawBytes(key === "" ? "\0" : key);
-  if (key !== "" && end !== undefined) {
+  if (end !== undefined) {
+    // etcdctl drops the end, and with --prefix then grants every key.
+    if (key === "") throw new ToolError(Exit.badArgs, emptyText("the first key of the range"));
     if (flag === undefined) return { key: start, rangeEnd: rawBytes(end) };
     throw new ToolError(Exit.badArgs, `unexpected endkey argument with --${flag} flag`);
   }
@@ -151,6 +154,7 @@ export const ROLE: Command = {
       args: "<role> <read|write|readwrite> <key> [range_end]",
       summary: "Gives a role access to a key or range",
       flags: RANGE_FLAGS,
+      argsMax: 4,
       run: runGrant,
     },
     { name: "list", summary: "Shows all roles", run: runList },
@@ -165,6 +169,7 @@ export const ROLE: Command = {
       args: "<role> <key> [range_end]",
       summary: "Removes a role's permission for exactly this key or range",
       flags: RANGE_FLAGS,
+      argsMax: 3,
       run: runRevoke,
     },
   ],

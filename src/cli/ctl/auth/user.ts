@@ -1,5 +1,6 @@
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { nameText, passwordText } from "../../common/credentials.ts";
+import { emptyText } from "../../common/empty-arguments.ts";
 import type { FlagSpec } from "../../common/flags.ts";
 import { toByteString } from "../../../base/text.ts";
 import type { Command, Invocation } from "../io.ts";
@@ -9,8 +10,11 @@ const INTERACTIVE: FlagSpec = {
   name: "interactive",
   type: "bool",
   fallback: "true",
-  usage: "prompt for the password; if false, read one word from standard input",
+  usage: "prompt for the password; if false, read one line from standard input",
 };
+
+/** A UTF-8 byte order mark and a line ending, in a byte string. Neither is part of a password. */
+const LINE_FRAME = /^\xef\xbb\xbf|\r?\n$/gu;
 
 function userName(invocation: Invocation, command: string): string {
   requireArgs(invocation, 1, `user ${command} command requires user name as its argument`);
@@ -22,13 +26,21 @@ function userAndRole(invocation: Invocation, command: string): readonly [string,
   return invocation.args as readonly [string, string];
 }
 
+/** etcdctl sets an empty password, which anybody can guess. @throws ToolError */
+function newPassword(bytes: string): string {
+  if (bytes !== "") return passwordText(bytes);
+  const remedy = "For a user who logs in by certificate, use user add --no-password";
+  throw new ToolError(Exit.badArgs, `${emptyText("the password")}. ${remedy}`);
+}
+
 async function readPassword({ flags, io }: Invocation, name: string): Promise<string> {
   if (!flags.flag("interactive")) {
     const line = (await io.readLine(true)) ?? (await io.readAll());
-    // etcdctl would set an empty password, with which anybody can log in.
-    if (line === "") throw new ToolError(Exit.badArgs, "empty password: the input has ended");
-    // The first word, as Go's Scanf reads it.
-    return /\P{White_Space}+/u.exec(passwordText(line))?.[0] ?? "";
+    const password = newPassword(line.replace(LINE_FRAME, ""));
+    if (!/^\p{White_Space}|\p{White_Space}$/u.test(password)) return password;
+    // etcdctl drops these spaces, so a script may or may not log in with them.
+    const remedy = "Remove it, or type the password at the prompt";
+    throw new ToolError(Exit.badArgs, `the password begins or ends with a space. ${remedy}`);
   }
   const user = nameText(name);
   const password = await io.promptSecret(`Password of ${user}: `);
@@ -41,13 +53,16 @@ async function readPassword({ flags, io }: Invocation, name: string): Promise<st
 /** The name (a byte string) and password for `user add`, in etcdctl's order of precedence. */
 async function newUser(invocation: Invocation): Promise<[name: string, password: string | null]> {
   const given = userName(invocation, "add");
-  if (invocation.flags.flag("no-password")) return [given, null];
   const fromFlag = invocation.flags.text("new-user-password");
+  if (invocation.flags.flag("no-password")) {
+    if (fromFlag === "") return [given, null];
+    throw new ToolError(Exit.badArgs, "give either --no-password or --new-user-password");
+  }
   if (fromFlag !== "") return [given, passwordText(fromFlag)];
   const colon = given.indexOf(":");
   if (colon < 0) return [given, await readPassword(invocation, given)];
   if (colon === 0) throw new ToolError(Exit.badArgs, "empty user name is not allowed");
-  return [given.slice(0, colon), passwordText(given.slice(colon + 1))];
+  return [given.slice(0, colon), newPassword(given.slice(colon + 1))];
 }
 
 async function runAdd(invocation: Invocation): Promise<number> {

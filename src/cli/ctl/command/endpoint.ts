@@ -9,7 +9,7 @@ import type { EndpointHash, EndpointHealth, EndpointStatus } from "../print/prin
 import { ALARM_NAMES } from "../print/simple.ts";
 import { CLUSTER_FLAG } from "./global-flags.ts";
 import { saturated } from "./key-args.ts";
-import { errorText, withSession } from "./session.ts";
+import { errorText, exposesLogin, withSession } from "./session.ts";
 import type { Session } from "./session.ts";
 
 /** The key need not exist: the health check only needs a linearizable read. */
@@ -21,7 +21,11 @@ async function endpointsOf(invocation: Invocation, session: Session): Promise<re
   try {
     const client = await session.client();
     const { members } = await client.cluster.memberList({ timeoutMs: session.timeoutMs });
-    return members.flatMap((member) => member.clientURLs.map(toByteString));
+    return members.flatMap(({ clientURLs }) => {
+      const safe = clientURLs.filter((url) => !exposesLogin([url], session.clientOptions));
+      // A member must not go unreported. Without a safe URL, its client fails with the reason.
+      return (safe.length > 0 ? safe : clientURLs).map(toByteString);
+    });
   } catch (error) {
     const text = "failed to fetch endpoints from etcd cluster member list";
     throw new ToolError(Exit.error, `${text}: ${errorText(error)}`);
@@ -153,12 +157,18 @@ export const ENDPOINT: Command = {
     {
       name: "hashkv",
       summary: "Hashes the history of the endpoints' keys",
+      argsMax: 0,
       run: runHashKv,
       flags: [
         { name: "rev", type: "int64", fallback: "0", usage: "last revision to hash (0: newest)" },
       ],
     },
-    { name: "health", summary: "Checks whether the endpoints are healthy", run: runHealth },
-    { name: "status", summary: "Shows the state of the endpoints", run: runStatus },
+    {
+      name: "health",
+      summary: "Checks whether the endpoints are healthy",
+      argsMax: 0,
+      run: runHealth,
+    },
+    { name: "status", summary: "Shows the state of the endpoints", argsMax: 0, run: runStatus },
   ],
 };

@@ -38,8 +38,9 @@ export function applyEnvironment(flags: FlagSet, io: Io): void {
     if (value === "" || given.includes(name)) continue;
     if (name === "password-file" && hasPassword) continue;
     const problem = flags.set(name, value);
-    // An invalid value is ignored, as by etcdctl. But the default endpoint is another cluster.
-    if (problem !== null && name === "endpoints")
+    // An invalid value is ignored, as by etcdctl. But the default endpoint is another cluster, and
+    // these two `insecure` flags are on by default.
+    if (problem !== null && /^(endpoints|insecure-(transport|discovery))$/u.test(name))
       throw new ToolError(Exit.error, `${variable}: ${problem}`);
   }
   for (const variable of Object.keys(io.env)) {

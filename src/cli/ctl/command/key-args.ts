@@ -1,5 +1,6 @@
 import { rawBytes } from "../../../base/text.ts";
 import type { KeySelector } from "../../../client/index.ts";
+import { refuseExtraArguments } from "../../common/command-tree.ts";
 import type { FlagSet } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 
@@ -29,7 +30,7 @@ export function checkRangeFlags(flags: FlagSet): void {
 
 /**
  * The key and the range that `KEY [RANGE_END]` and the flags select. @throws ToolError when both a
- * range end and a flag are given.
+ * range end and a flag are given, or an argument may not be meant as the range end.
  */
 export function keyBytes(
   args: readonly string[],
@@ -42,6 +43,11 @@ export function keyBytes(
     if (prefix || fromKey) {
       const text =
         "too many arguments, only accept one argument when `--prefix` or `--from-key` is set";
+      throw new ToolError(Exit.badArgs, text);
+    }
+    refuseExtraArguments(args, 2);
+    if (flags.followsSwitch(1) && /^(true|false)$/iu.test(end)) {
+      const text = `"${end}" would be the end of a range. For a flag's value, write --flag=${end}`;
       throw new ToolError(Exit.badArgs, text);
     }
     return { key: rawBytes(key), range: { rangeEnd: rawBytes(end) } };

@@ -1,4 +1,5 @@
 import type { PutOptions } from "../../../client/index.ts";
+import { refuseExtraArguments } from "../../common/command-tree.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { parseInt64 } from "../../../base/go/go-number.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
@@ -33,6 +34,7 @@ export async function putOperation(
     const text = "put command needs only 1 argument when 'ignore-value' is set";
     throw new ToolError(Exit.badArgs, text);
   }
+  refuseExtraArguments(args, 2);
   let value = "";
   if (!ignoreValue) {
     value = given ?? (await io.readAll());

@@ -8,6 +8,11 @@ import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { logOutages } from "../../common/outage.ts";
 import type { SnapshotFile } from "../../../offline/snapshot-reader.ts";
 import { isRedirect, withoutRedirect } from "../../../client/errors.ts";
+import {
+  areAllPlain,
+  parseEndpoint,
+  unusedTlsProblem,
+} from "../../../client/transport/endpoint.ts";
 import { passwordText } from "../../common/credentials.ts";
 import type { Invocation, Io } from "../io.ts";
 import { log } from "../log.ts";
@@ -135,10 +140,29 @@ async function clusterOf({ flags, io }: Invocation) {
     discovered.length > 0 ? discovered : flags.list("endpoints").map(trimSpaceBytes);
   if (endpoints.length === 0) throw new ToolError(Exit.badConnection, emptyText("--endpoints"));
   const tls = certificates(flags);
+  const problem = unusedTlsProblem(endpoints, tls);
+  if (problem !== null) throw new ToolError(Exit.badArgs, problem);
   const token = flags.text("auth-jwt-token");
   const login = token === "" ? await identity(flags, io) : { token: passwordText(token) };
   const access: ClientOptions = { ...login, ...(tls && { tls }), keepalive: keepaliveOf(flags) };
   return { endpoints, access };
+}
+
+/** True if a user who has named only TLS endpoints would log in at `urls` without TLS. */
+export function exposesLogin(urls: readonly string[], given: ClientOptions): boolean {
+  const hasTls = (text: string): boolean => parseEndpoint(text, given.tls !== undefined).tls;
+  const hasLogin = (given.auth ?? given.token) !== undefined;
+  return hasLogin && areAllPlain(urls) && [given.endpoints!].flat().every(hasTls);
+}
+
+/** The options for some of the user's endpoints, or for members' URLs. @throws ToolError */
+function optionsFor(wanted: readonly string[], given: ClientOptions): ClientOptions {
+  if (exposesLogin(wanted, given)) {
+    const problem = `${wanted.join()} would get the login without TLS`;
+    throw new ToolError(Exit.badConnection, `${problem}. To allow that, add it to --endpoints`);
+  }
+  const { tls: _tls, ...plain } = given;
+  return { ...(areAllPlain(wanted) ? plain : given), endpoints: wanted.map(fromByteString) };
 }
 
 interface SessionOptions {
@@ -191,11 +215,7 @@ export async function withSession(
   };
   const stops: (() => void)[] = [];
   const client: Session["client"] = async (wanted = endpoints, how = { logsInNow: true }) => {
-    const made = new Client({
-      ...clientOptions,
-      endpoints: wanted.map(fromByteString),
-      onRetry,
-    });
+    const made = new Client({ ...optionsFor(wanted, clientOptions), onRetry });
     opened.push(made);
     made.on("connected", () => (hasConnected = true));
     if (how.logsInNow)

@@ -30,6 +30,10 @@ class Scanner {
     return this.#text.length < before || this.#text === "";
   }
 
+  get isAtEnd(): boolean {
+    return this.#text.replace(LEADING_SPACES, "") === "";
+  }
+
   literal(char: string): boolean {
     if (this.#text[0] !== char) return false;
     this.#text = this.#text.slice(1);
@@ -68,7 +72,8 @@ function scanCompare(rest: string): { key: string; op: string; operand: string; 
   if (!scanner.skipSpaces()) return found;
   const operand = scanner.quoted();
   if (operand === null) return found;
-  return { ...found, operand, whole: true };
+  // etcdctl drops the rest of the line, which may be a second condition.
+  return { ...found, operand, whole: scanner.isAtEnd };
 }
 
 function relation(op: string): Relation {
@@ -123,9 +128,11 @@ function withOperand(value: number, make: (value: number) => Condition): Conditi
 
 /**
  * The words of a line with a request: those in double quotes have Go's escapes, those in single
- * quotes have none.
+ * quotes have none. @throws ToolError for a wrong escape, or a quote that is not closed.
  */
 export function splitWords(line: string): string[] {
+  if (/["']/.test(line.replace(WORD, "")))
+    throw new ToolError(Exit.badInput, "invalid syntax: a quote is not closed");
   const words = line.match(WORD) ?? [];
   return words.map((word) => {
     if (word.startsWith("'")) return word.slice(1, -1);

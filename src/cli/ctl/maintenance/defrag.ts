@@ -114,6 +114,7 @@ export const DEFRAG: Command = {
   name: "defrag",
   summary: "Returns free space in members' databases to the file system",
   group: "Cluster maintenance commands",
+  argsMax: 0,
   flags: [
     { ...CLUSTER_FLAG, usage: "all members in turn, the leader last; waits for each to catch up" },
     {

@@ -5,7 +5,7 @@ import { clientSource } from "../../../doctor/node/client-source.ts";
 import { mayLogInAt } from "../../../doctor/node/scrape.ts";
 import { LiveWrites, type WritesReport } from "../../../doctor/space/live-writes.ts";
 import { ALL_KEYS } from "../../../doctor/space/source.ts";
-import { errorText, isUnknownMethod, type Session } from "../command/session.ts";
+import { errorText, exposesLogin, isUnknownMethod, type Session } from "../command/session.ts";
 
 /** The time limit of one request. A member that is down must not freeze the screen for long. */
 const TIMEOUT_MS = 2000;
@@ -118,6 +118,8 @@ export class Poller {
   async #ask(id: bigint, name: string, endpoint: string): Promise<MemberView> {
     if (endpoint === "") return { name, endpoint, status: "not started", activity: "" };
     const access = { client: this.#session.clientOptions, timeoutMs: TIMEOUT_MS };
+    if (exposesLogin([endpoint], access.client))
+      return { name, endpoint, status: "no TLS; to log in, add it to --endpoints", activity: "" };
     if (!this.#clients.has(endpoint) && !(await mayLogInAt(endpoint, id, access)))
       return {
         name,

@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import type { TlsOptions } from "../../../client/index.ts";
 import { type HttpAnswer, sendHttp } from "../../../programs/common/http-client.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { areAllPlain, unusedTlsProblem } from "../../../client/transport/endpoint.ts";
 import { emptyText } from "../../common/empty-arguments.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { fromByteString, toByteString, trimAscii } from "../../../base/text.ts";
@@ -100,6 +101,9 @@ export class Api {
       throw new ToolError(Exit.error, emptyText("an element of --endpoints"));
     api.#endpoints = endpoints.map((each) => (each.includes("://") ? each : `http://${each}`));
     api.#tls = tlsOptions(flags);
+    const hasFiles = flags.text("ca-file") !== "" || flags.text("cert-file") !== "";
+    const problem = hasFiles ? unusedTlsProblem(api.#endpoints, api.#tls) : null;
+    if (problem !== null) throw failure(V2Exit.badArgs, problem);
     let login = flags.text("username");
     if (login !== "") {
       if (!login.includes(":")) login += `:${await io.promptSecret("Password: ")}`;
@@ -115,7 +119,10 @@ export class Api {
     const { members } = parse<{ members?: { clientURLs: string[] }[] }>(body);
     // The given endpoints come first: one of them has just answered.
     const urls = members?.flatMap((member) => member.clientURLs) ?? [];
-    this.#endpoints = [...new Set([...this.#endpoints, ...urls])];
+    // A user who has named only TLS endpoints does not expect a fallback without TLS.
+    const allowsPlain = this.#endpoints.some((url) => areAllPlain([url]));
+    const usable = urls.filter((url) => allowsPlain || !areAllPlain([url]));
+    this.#endpoints = [...new Set([...this.#endpoints, ...usable])];
   }
 
   /**
@@ -204,7 +211,8 @@ function applyEnvironment(flags: FlagSet, env: Invocation["io"]["env"]): void {
   for (const { name, type } of GLOBAL_FLAGS) {
     const value = env[`ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`];
     if (!value || flags.changed(name) || !FROM_ENVIRONMENT.test(name)) continue;
-    const problem = flags.set(name, type === "bool" ? "true" : value);
+    // For etcdctl any value means true, even "false".
+    const problem = flags.set(name, type === "bool" ? String(!/^(0|false)$/iu.test(value)) : value);
     if (problem !== null) throw failure(V2Exit.badArgs, problem);
   }
 }

@@ -117,6 +117,7 @@ function command(
   return {
     name: name!,
     args: args.join(" "),
+    argsMax: usage.includes("...") ? Infinity : args.length,
     summary,
     flags,
     async run(invocation) {

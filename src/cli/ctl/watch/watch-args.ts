@@ -1,5 +1,6 @@
 import type { KeySelector, WatchOptions } from "../../../client/index.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { refuseExtraArguments } from "../../common/command-tree.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import { rawBytes } from "../../../base/text.ts";
@@ -87,10 +88,9 @@ export function watchWords(args: readonly string[], flags: FlagSet, io: Io): Wat
  * given twice.
  */
 export function watchSpec({ keys, command }: WatchWords, flags: FlagSet): WatchSpec {
-  const [key, second] = keys;
+  const [key, end] = keys;
   if (key === undefined) throw new ToolError(Exit.badArgs, BAD_NUMBER);
-  // With more arguments etcdctl ignores all except for the key.
-  const end = keys.length === 2 ? second : undefined;
+  refuseExtraArguments(keys, 2);
   if (end !== undefined && flags.flag("prefix")) {
     const text = "`range_end` and `--prefix` are mutually exclusive";
     throw new ToolError(Exit.badArgs, text);

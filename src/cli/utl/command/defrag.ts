@@ -72,5 +72,6 @@ export const DEFRAG: Command = {
   summary: "Returns free space in a stopped member's database to the file system",
   flags: [{ name: "data-dir", type: "string", fallback: "", usage: "the member's data directory" }],
   required: ["data-dir"],
+  argsMax: 0,
   run,
 };

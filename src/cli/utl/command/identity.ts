@@ -34,5 +34,6 @@ export const IDENTITY: Command = {
   name: "identity",
   summary: "Prints the member id and the cluster id of a data directory, as JSON",
   flags: [{ name: "data-dir", type: "string", fallback: ".", usage: "the data directory" }],
+  argsMax: 0,
   run,
 };

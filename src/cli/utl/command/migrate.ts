@@ -164,5 +164,6 @@ export const MIGRATE: Command = {
     },
   ],
   required: ["data-dir", "target-version"],
+  argsMax: 0,
   run,
 };

@@ -166,7 +166,7 @@ async function probeGrpc(
   const [, address, service] = /^([^/]*)\/?(.*)$/s.exec(definition.GRPC)!;
   using client = new Client({
     endpoints: [`${definition.GRPCUseTLS ? "https" : "http"}://${address}`],
-    tls: tlsOf(definition),
+    ...(definition.GRPCUseTLS && { tls: tlsOf(definition) }),
     platform: nodePlatform(lookup),
     keepalive: null,
     retriesMax: 1,
