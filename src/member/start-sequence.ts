@@ -5,6 +5,7 @@ import { assert } from "../base/assert.ts";
 import { BOOTSTRAP_TERM } from "../consensus/group/term-history.ts";
 import type { PeerPort } from "../edge/peer/peer-port.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
+import { bumpIfDue } from "../replica/bootstrap/forced-bump.ts";
 import { PendingForceError } from "../replica/bootstrap/forced-cluster.ts";
 import { noteFormerMembers } from "../replica/peers/split-brain-detector.ts";
 import { hasMoreRevisionsThanEntries } from "../storage/salvage/log-point.ts";
@@ -155,6 +156,7 @@ export class StartSequence {
     if (!config.forceNewCluster) yield* this.#checkReplica();
     if (!config.forceNewCluster) yield* this.#checkPeers();
     host.run();
+    yield* bumpIfDue({ platform, config, routine: this.#routine }, host.replica);
     // Calls wait until the member has applied an entry of its own, and so has caught up.
     yield* publish(this.#routine, host, config, boundUrls);
     // An interrupted force must be repeated. Now it is durable, and no member was added yet.

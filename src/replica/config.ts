@@ -100,6 +100,8 @@ export interface MemberConfig {
   readonly advertiseClientUrls: readonly MemberUrl[];
   readonly strictReconfigCheck: boolean;
   readonly forceNewCluster: boolean;
+  /** A forced start keeps the revision and the history, as in etcd. */
+  readonly forceNewClusterNoBump: boolean;
   /** Set by the start, and by no flag: opening the storage ends with a `PendingForceError`. */
   readonly stopsBeforeForce?: boolean;
   /** Set for a restart within the process, which ignores `--force-new-cluster`. */
@@ -314,6 +316,7 @@ const DEFAULT_BEHAVIOUR = {
   discoverySrvName: "",
   strictReconfigCheck: true,
   forceNewCluster: false,
+  forceNewClusterNoBump: false,
   maxLearners: 1,
   learnerReads: false,
   learnerAutoPromote: false,

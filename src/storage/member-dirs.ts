@@ -98,7 +98,7 @@ const MEMBER_FILES = [
   /^(db\.(sums|index)(\.new|\.tmp)?|tmp|joining|restoring|restored-from(\.tmp)?|history(\..*tmp)?)$/u,
   /^(needs-repair|copied|rejoining|disputed|separate-wal|other-history|new-cluster)(\.tmp)?$/u,
   /^(own-writes|removed|rival|forced|force-refused|former-members|joined|fenced)(\.tmp)?$/u,
-  /^(outdated|data-missing|restore-refused)(\.tmp)?$/u,
+  /^(outdated|data-missing|restore-refused|bump-due)(\.tmp)?$/u,
   /^divergence(\.part|-[\d-]+\.jsonl)$/u,
 ];
 const GROUPS: FolderNames = {

@@ -16,6 +16,7 @@ import { readV2Entry } from "../../state/apply/v2-entry.ts";
 import { ROOT } from "../../state/auth/auth-store.ts";
 import { readsEntry } from "../../state/kv/txn/compare.ts";
 import { AlarmType } from "../../state/membership/alarms.ts";
+import { isBumpingRemoval } from "../../state/membership/bumping-removal.ts";
 import { type BucketList, isDated } from "../../storage/salvage/bucket-lists.ts";
 import type { SalvagedChange } from "../../storage/salvage/leaves.ts";
 import type { LeaseRecord } from "../../storage/schema/leases.ts";
@@ -307,6 +308,8 @@ export class CheckedReplay {
   /** A restore replaces the membership, and has no place for keys of the v2 API. */
   #apply(entry: Entry): boolean {
     const { state, findings } = this.#trial;
+    if (isBumpingRemoval(entry))
+      findings.doubt("replay", `a forced start has bumped the revision after entry ${entry.index}`);
     if (entry.type !== EntryType.normal) return true;
     try {
       if (readV2Entry(entry.data)?.kind !== "data") while (this.#applier.apply([entry], 0) === 0);

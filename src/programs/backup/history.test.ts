@@ -185,6 +185,15 @@ test("a snapshot continues a backup only if the same cluster's log leads to it",
     assert.equal(await relationOf(session, other, backupOf(6, 6)), "other");
 });
 
+test("a jump of the revision shows a new history, even if the log is gone", async () => {
+  const { session } = member([batch(5), new EtcdError(GrpcCode.outOfRange, "gone")]);
+  const next = backupOf(7, 7, { start: { ...pointAt(7), revision: 2 ** 44 } });
+  assert.equal(await relationOf(session, backupOf(1, 5, { end: POINT }), next), "other");
+  // One entry of a sharded cluster can make many revisions.
+  const sharded = backupOf(1, 5, { end: POINT, isSharded: true });
+  assert.equal(await relationOf(session, sharded, next), "unknown");
+});
+
 test("nothing is proven without recorded changes, or after a return to etcd", async () => {
   const { session } = member([batch(5), batch(6)]);
   for (const [before, after] of [

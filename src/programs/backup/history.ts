@@ -22,6 +22,8 @@ const FEDERATION_TAG = 2045 * 8 + 2;
 const ANCHOR_TIMEOUT_MS = 1000;
 /** A member confirms its stream every second. After a longer time, it may have fallen behind. */
 const LIVE_MS = 1500;
+/** The revision of a backup can be a lower bound, but no stream lags by this many revisions. */
+const JUMP_REVISIONS_MIN = 1_000_000;
 
 /** What an error of `changesAfter` says about the history; null if it says nothing. */
 export function relationAfter(error: EtcdError): Relation | null {
@@ -129,7 +131,17 @@ export async function relationOf(
   if (next.start.revision < previous.end.revision) return "other";
   if (previous.isWatched) return relationAt(session, previous.clusterId, latest ?? previous.end);
   if (!previous.hasChanges || next.isWatched) return "unknown";
-  return relationUpTo(session, previous.clusterId, previous.end, next.start.index);
+  const relation = await relationUpTo(session, previous.clusterId, previous.end, next.start.index);
+  return relation === "unknown" && hasJumped(previous, next) ? "other" : relation;
+}
+
+/**
+ * True if the revision has grown by more than the entries between the backups explain, as after a
+ * forced start. That shows a new history even to a member whose log begins after it.
+ */
+function hasJumped({ end, isSharded }: Backup, { start }: Backup): boolean {
+  const unexplained = start.revision - end.revision - (start.index - end.index);
+  return isSharded !== true && unexplained >= JUMP_REVISIONS_MIN;
 }
 
 /**

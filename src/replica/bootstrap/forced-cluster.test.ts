@@ -7,7 +7,7 @@ import { encodeConfChange } from "../../raft/conf-change-codec.ts";
 import { NO_DATA } from "../../raft/types.ts";
 import { memberConfig } from "../config.ts";
 import type { StartState } from "../storage/open-log.ts";
-import { forcedAlone, refuseHalfForced } from "./forced-cluster.ts";
+import { type ForceContext, forcedAlone, refuseHalfForced } from "./forced-cluster.ts";
 
 const OWN = 1n;
 const OTHER = 2n;
@@ -52,7 +52,8 @@ test("a newcomer whose log still gives its peer URL to another member is not for
   // It has no log to write to: the refusal has to come first.
   const start = { ...log, memberId: OWN, hardState: { term: 2, vote: 0n, commit: 1 } };
   assert.throws(
-    () => forcedAlone(start as unknown as StartState, null, config, SILENT),
+    () =>
+      forcedAlone(start as unknown as StartState, null, config, { logger: SILENT } as ForceContext),
     /another member still had its peer URL/,
   );
 });

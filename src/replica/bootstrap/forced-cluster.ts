@@ -1,3 +1,4 @@
+import { bumpContext } from "../../state/membership/bumping-removal.ts";
 import { applyChange, refusalOfChange } from "../../state/membership/changes.ts";
 import {
   type ClusterMember,
@@ -13,6 +14,7 @@ import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Joining } from "./joining.ts";
+import type { Marks } from "../repair/marks.ts";
 import { RemovedError, StartError } from "../start-error.ts";
 import type { FoundLog, StartState } from "../storage/open-log.ts";
 
@@ -41,18 +43,26 @@ export class PendingForceError extends Error {
   }
 }
 
+/** What a forced start needs besides the member's log and configuration. */
+export interface ForceContext {
+  readonly logger: Logger;
+  readonly marks: Marks;
+  /** See `hasSharedRevisions`. */
+  readonly sharesRevisions: boolean;
+}
+
 /**
  * `--force-new-cluster`: makes this member the only one of its cluster. It keeps its id and data.
  * The whole log counts as committed, and removals of the other members are appended. (etcd drops
  * entries not known to be committed, although the lost majority may have acknowledged them.) The
- * caller flushes the WAL.
+ * caller flushes the WAL. If voters are removed, the mark `bump-due` is left for `bumpIfDue`.
  * @throws StartError if the member was removed or cannot be added; DiskError.
  */
 export function forcedAlone(
   start: StartState,
   schema: SchemaState | null,
   config: MemberConfig,
-  logger: Logger,
+  { logger, marks, sharesRevisions }: ForceContext,
 ): StartState {
   if (start.isNew) return start;
   const { memberId, wal, hardState } = start;
@@ -61,11 +71,17 @@ export function forcedAlone(
     .list()
     .map(({ id }) => id)
     .filter((id) => id !== memberId);
+  const mayBump = !config.forceNewClusterNoBump && !sharesRevisions;
+  const bumps = mayBump && others.some((id) => !membership.get(id)!.isLearner);
+  const context = bumps ? bumpContext() : NO_DATA;
   const changes = [
     // This member becomes a voter first: a cluster must never be without one.
     ...votingChange(memberId, membership, config),
-    ...others.map((nodeId) => ({ type: ConfChangeType.removeNode, nodeId, context: NO_DATA })),
+    ...others.map((nodeId) => ({ type: ConfChangeType.removeNode, nodeId, context })),
   ];
+  // The mark comes first: once the removals are durable, a repeated start finds no voter to remove.
+  if (bumps) marks.set("bump-due");
+  if (!mayBump) marks.clear("bump-due");
   // The term distinguishes a forced addition from a bootstrap entry; see `isForcedVoting`.
   const term = Math.max(hardState.term, FIRST_TERM + 1);
   const keptIndex = start.lastIndex - (start.entries.length - entries.length);
@@ -98,6 +114,23 @@ export function forcedAlone(
     hardState: { ...hardState, term, commit: lastIndex },
     forceRemoved: new Set(known.filter((id) => id !== memberId)),
   };
+}
+
+/**
+ * Clears the mark `bump-due` unless the log leaves this member alone. A crash may have come between
+ * the mark and the removals, or etcd may have added members since.
+ * @throws RemovedError, DiskError.
+ */
+export function forgetAbandonedBump(
+  start: StartState,
+  schema: SchemaState | null,
+  config: MemberConfig,
+  marks: Marks,
+): void {
+  if (!marks.has("bump-due")) return;
+  const members = keptLog(start, schema, config).membership.list();
+  const isAlone = members.length === 1 && members[0]!.id === start.memberId;
+  if (start.isNew || !isAlone) marks.clear("bump-due");
 }
 
 /**

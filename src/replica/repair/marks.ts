@@ -14,6 +14,7 @@ import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
  * - `removed`, `rival`, `other-history`, `outdated`: see `final-stop.ts`.
  * - `forced`: the last start had `--force-new-cluster`.
  * - `force-refused`, `data-missing`, `restore-refused`: see `start-verdict.ts`.
+ * - `bump-due`: see `forced-bump.ts`.
  * - `former-members`: see `split-brain-detector.ts`.
  * - `restored-from`: see `restore-source.ts`.
  * - `joined`: the member with this id has received its share of the data after its join.
@@ -33,6 +34,7 @@ export const MARKS = [
   "rival",
   "forced",
   "force-refused",
+  "bump-due",
   "outdated",
   "data-missing",
   "restore-refused",

@@ -30,6 +30,7 @@ import { readLeases } from "../../storage/schema/leases.ts";
 import { readForceRemovedMembers } from "../../storage/schema/members.ts";
 import { readSchema, type SchemaState } from "../../storage/schema/open-schema.ts";
 import { type StartChoice, walExists, type WalOptions } from "../../storage/wal/wal.ts";
+import { hasSharedRevisions } from "../../state/apply/settings-entries.ts";
 import type { V2Finding } from "../../state/apply/v2-store.ts";
 import {
   adoptReceivedSnapshot,
@@ -39,6 +40,7 @@ import {
 import {
   forcedAlone,
   forceRemovedBefore,
+  forgetAbandonedBump,
   PendingForceError,
   refuseHalfForced,
 } from "../bootstrap/forced-cluster.ts";
@@ -138,8 +140,12 @@ export function* openingStorage(options: StorageOptions): Sliced<OpenedStorage> 
     if (file !== null) {
       start = { ...start, forceRemoved: forceRemovedBefore(start, readForceRemovedMembers(file)) };
     }
-    if (config.forceNewCluster) start = forcedAlone(start, schema, config, logger);
-    else refuseHalfForced(start, index);
+    const marks = new Marks(disk, config.dataDir);
+    if (config.forceNewCluster) {
+      const sharesRevisions = hasSharedRevisions(file, config);
+      start = forcedAlone(start, schema, config, { logger, marks, sharesRevisions });
+    } else refuseHalfForced(start, index);
+    forgetAbandonedBump(start, schema, config, marks);
     // `Replica.run` waits for this sync.
     start.wal.flush();
     const { memberId } = start;

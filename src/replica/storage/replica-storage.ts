@@ -218,6 +218,11 @@ export class ReplicaStorage {
     return this.committer.consistentIndex >= this.#start.lastIndex;
   }
 
+  /** Index of the newest snapshot of the log that is durable. */
+  get snapshotIndex(): number {
+    return this.#snapshotter.durableIndex;
+  }
+
   /** Resumes an interrupted compaction, and starts the bootstrap defragmentation if configured. */
   resume(): void {
     if (this.store.finishedCompactRevision !== this.store.compactRevision) this.#compaction.wake();

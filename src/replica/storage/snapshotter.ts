@@ -15,6 +15,9 @@ import type { Wal, WalSnapshot } from "../../storage/wal/wal.ts";
  */
 export const SNAPSHOT_BYTES = 128 * 1024 * 1024;
 
+/** A failed snapshot that a barrier waits for is repeated after this many ticks. */
+const RETRY_TICKS = 50;
+
 /** Times a `.snap` file, for metrics. */
 export interface SnapshotTimes {
   nowMs(): number;
@@ -58,6 +61,7 @@ export class Snapshotter {
   #previousIndex: number;
   /** The cluster version in the last snapshot that was tried since the start. */
   #triedVersion: Membership["clusterVersion"] = null;
+  #ticksSinceTry = 0;
   #isBusy = false;
   #isStopped = false;
   /** The WAL ticket of the snapshot record in flight, or -1. */
@@ -89,6 +93,7 @@ export class Snapshotter {
     const { committer, membership, wal } = this.#options;
     if (this.#ticket >= 0 && wal.durableTicket() >= this.#ticket) this.#recorded();
     if (this.#isBusy || this.#isStopped) return;
+    this.#ticksSinceTry += 1;
     const { durable } = committer;
     const { term } = durable;
     if (term !== this.#firstOfTerm.term) this.#firstOfTerm = durable;
@@ -97,6 +102,7 @@ export class Snapshotter {
     // The membership is only known as it is now, not as it was at `index`.
     if (membership.changeIndex > index || wal.wouldReviveEntries(index)) return;
     this.#isBusy = true;
+    this.#ticksSinceTry = 0;
     this.#triedVersion = membership.clusterVersion;
     this.#tried = { index, term, savedBytes: wal.savedBytes() };
     this.#save(index, term);
@@ -116,10 +122,11 @@ export class Snapshotter {
   #isDue(index: number, term: number): boolean {
     const { entries, bytes, membership, wal } = this.#options;
     const tried = this.#tried;
-    if (index <= tried.index) return false;
     // An etcd that takes over this directory sends followers all entries after the last snapshot.
     const barrier = membership.replayBarrier;
-    if (this.#recordedIndex < barrier && barrier <= index) return true;
+    const isAwaited = this.#recordedIndex < barrier && barrier <= index;
+    if (index <= tried.index) return isAwaited && this.#ticksSinceTry >= RETRY_TICKS;
+    if (isAwaited) return true;
     // etcd 3.4 does not read the settings record. It stops at the cluster version in a snapshot.
     if (membership.features.length > 0 && membership.clusterVersion !== this.#triedVersion)
       return true;

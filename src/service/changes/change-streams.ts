@@ -22,9 +22,15 @@ import { type Entry, NO_ENTRIES } from "../../raft/types.ts";
 import type { Dispatcher } from "../../rpc/dispatcher.ts";
 import { WIRE_ERRORS, type WireError } from "../../rpc/errors.ts";
 import { type CallId, Code, type ReplySink } from "../../rpc/rpc.ts";
+import { isBumpingRemoval } from "../../state/membership/bumping-removal.ts";
 import type { AccessControl } from "../auth/access-control.ts";
 import type { PendingReads } from "../reads.ts";
-import { type ChangeSource, logSource, type NewChangeSource } from "./change-source.ts";
+import {
+  type ChangeSource,
+  logSource,
+  type NewChangeSource,
+  type SourceBatch,
+} from "./change-source.ts";
 
 /** Each stream holds about 1 MB for reading the WAL, and one unread message. */
 export const CHANGE_STREAMS_MAX = 32;
@@ -240,12 +246,21 @@ class ChangeStream implements Task {
     const batch = this.#source.read();
     if (batch === null) return "asleep";
     if ("code" in batch) this.#fail(batch);
-    else if (batch.entries.length + batch.effects.length > 0 || this.#isConfirmed) {
-      this.#send(batch.entries.map(withoutToken), batch.effects);
-    }
+    else this.#sendUpToBump(batch);
     if (this.#isClosed || !this.#source.isAtEnd) return "again";
     this.#options.log.onceApplied(this.#onApplied);
     return "asleep";
+  }
+
+  /** The bump of a forced start is in no entry, so the entries after it begin another history. */
+  #sendUpToBump({ entries, effects }: SourceBatch): void {
+    const removal = entries.find(isBumpingRemoval);
+    const sent = removal === undefined ? entries : entries.slice(0, entries.indexOf(removal));
+    if (sent.length + effects.length > 0 || this.#isConfirmed) {
+      this.#send(sent.map(withoutToken), effects);
+    }
+    if (removal === undefined || this.#isClosed) return;
+    this.#fail(otherHistory(`--force-new-cluster has begun a new one at entry ${removal.index}`));
   }
 
   get #isConfirmed(): boolean {

@@ -144,3 +144,15 @@ function planDenial(settings: ClusterSettings, reader: BackendReader, denial: De
 function isSameDenial(a: DeleteDenial, b: DeleteDenial): boolean {
   return a.role === b.role && isSameRange(a, b);
 }
+
+/**
+ * True in a federation, whose clusters share their revisions, so that only a promotion may bump
+ * them. A standby counts even before it has its first copy of the primary's database.
+ */
+export function hasSharedRevisions(
+  database: BackendReader | null,
+  config: { readonly federation: { readonly standbyOf: readonly string[] } },
+): boolean {
+  if (config.federation.standbyOf.length > 0) return true;
+  return database !== null && readSettings(database).features.includes(FEDERATION);
+}

@@ -62,6 +62,11 @@ export class Membership {
   downgradeIndex = 0;
   /** Index of the last applied entry that only an old etcd can apply; 0 if none is in memory. */
   oldEntryIndex = 0;
+  /**
+   * Index of the entry after which this start bumps the revision, or 0. A later start needs no such
+   * barrier, because `RecentLog` never offers the first of the applied entries.
+   */
+  bumpIndex = 0;
   /** True while a federation has another cluster or a witness, and so cannot be disabled. */
   hasOtherClusters = false;
   rules: MembershipRules = { layout: "", choosesVoters: false, canLose: () => true };
@@ -71,9 +76,10 @@ export class Membership {
    * A follower that lacks this entry needs a Raft snapshot; 0 if there is no such entry. With all
    * features disabled the follower may be etcd, which cannot replay a settings entry.
    * After a downgrade, the older etcd panics on the entry that set the higher cluster version.
+   * The bump of a forced start is only in the database.
    */
   get replayBarrier(): number {
-    return Math.max(this.etcdBarrier, this.oldEntryIndex);
+    return Math.max(this.etcdBarrier, this.oldEntryIndex, this.bumpIndex);
   }
 
   /** The database keeps etcd out until a snapshot of the log covers this index, which may be 0. */

@@ -6,6 +6,7 @@ import { test } from "node:test";
 import type { Client } from "../../../src/client/index.ts";
 import { diagnose } from "../../../src/doctor/diagnosis.ts";
 import { Examiner } from "../../../src/doctor/node/examiner.ts";
+import { ADVISED_BUMP } from "../../../src/storage/restore/restored-revisions.ts";
 import { eventually, until } from "../../until.ts";
 import { oraclePath } from "../oracles/oracles.ts";
 import { skeinutl } from "../utl/tools.ts";
@@ -73,6 +74,17 @@ async function addAgain(cluster: ProcessCluster, member: Process, others: Proces
       await client.cluster.memberPromote(added.member!.id);
   });
   await requireData(member);
+  await requireSameKeys(member, leader);
+}
+
+/** A member that had replayed the log instead of receiving a snapshot would lack the bump. */
+async function requireSameKeys(member: Process, leader: Process): Promise<void> {
+  const { revision } = (await call(leader, ({ kv }) => kv.put("compared", "1"))).header;
+  const read = (each: Process) => call(each, async ({ kv }) => (await kv.range("compared")).kvs);
+  assert.equal((await read(member))[0]!.modRevision, revision);
+  const hashOf = (each: Process) =>
+    call(each, async ({ maintenance }) => (await maintenance.hashKv({ revision })).hash);
+  assert.equal(await hashOf(member), await hashOf(leader));
 }
 
 /** Saves a snapshot of `source`, and stops the three members. Returns the snapshot's path. */
@@ -95,6 +107,25 @@ async function restore(member: Process, file: string): Promise<void> {
     ...[`--initial-cluster=${initialCluster}`, `--initial-advertise-peer-urls=${peerUrl}`],
   ]);
   assert.equal(error, "");
+}
+
+/** Neither `check` nor `recover` may take the jump of the revision for damage. */
+async function requireSound({ dataDir }: Process): Promise<void> {
+  const checked = await skeinutl()(["check", `${dataDir}/member/snap/db`]);
+  assert.equal(checked.exitCode, 0, checked.stdout + checked.error);
+  const output = `${dataDir}.recovered`;
+  rmSync(output, { force: true });
+  const recovered = await skeinutl()(["recover", `--data-dir=${dataDir}`, output]);
+  assert.equal(recovered.exitCode, 0, recovered.stdout + recovered.error);
+}
+
+/** The log is complete, but a replay of it lacks the bump. */
+async function requireDoubtWithoutDatabase({ dataDir }: Process): Promise<void> {
+  const copy = `${dataDir}.copy`;
+  cpSync(dataDir, copy, { recursive: true });
+  rmSync(`${copy}/member/snap/db`);
+  const { stdout } = await skeinutl()(["recover", `--data-dir=${copy}`, `${copy}.db`]);
+  assert.match(stdout, /Verdict: +partial/u);
 }
 
 for (const [forced, left] of [
@@ -123,6 +154,30 @@ for (const [forced, left] of [
         cluster.launch(a);
       }
       await addAgain(cluster, b, [a]);
+    }),
+  );
+}
+
+for (const [maker, version] of [
+  ["etcd-3.5", "3.5"],
+  ["etcd", "3.7"],
+] as const) {
+  test(`${maker} takes over a forced directory, and its new member has the bump`, OPTIONS, () =>
+    withCluster(["skein", maker], async (cluster) => {
+      const [a, b] = cluster.members as Three;
+      for (const member of [a, b]) await cluster.end(member, "SIGKILL");
+      cluster.launch(a, [FORCE, `--max-cluster-version=${version}`]);
+      const { revision } = (await call(a, ({ kv }) => kv.range("before"))).header;
+      assert.ok(revision > ADVISED_BUMP);
+      await cluster.end(a, "SIGKILL");
+      await requireSound(a);
+      await requireDoubtWithoutDatabase(a);
+      a.maker = maker;
+      cluster.launch(a);
+      assert.equal((await call(a, ({ kv }) => kv.range("before"))).header.revision, revision);
+      await addAgain(cluster, b, [a]);
+      await cluster.end(a, "SIGKILL");
+      await requireSound(a);
     }),
   );
 }

@@ -443,6 +443,22 @@ test("a forced member of the synchronous standby acknowledges writes only after 
   calls.put(e, "a", "1");
 });
 
+test("a forced member of a federation keeps the revision, and its standby follows it", () => {
+  const { world, calls, east, e, w } = started({ size: 3 });
+  calls.put(e, "before", "1");
+  world.clock.runFor(2000);
+  const revision = e.member!.replica.store.currentRevision;
+  world.usesStartSequence = true;
+  force(world, e);
+  world.start(east.hosts);
+  world.until("the forced start", () => e.member?.host.isServing === true);
+  world.until("writes", () => serves(east, "PRIMARY"));
+  calls.put(e, "after", "1");
+  assert.equal(e.member!.replica.store.currentRevision, revision + 1);
+  world.clock.runFor(2000);
+  assert.equal(calls.get(w, "after"), "1");
+});
+
 test("a refused standby keeps trying a URL of the primary whose neighbour is dead", () => {
   const { world, calls, east, west, e } = started();
   calls.useSynchronous(east, west);

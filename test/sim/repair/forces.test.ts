@@ -240,6 +240,8 @@ test("the flag is refused beside a member that was forced before", () => {
 test("silent peers, or one without a leader, delay a forced start by five seconds at most", () => {
   const { cluster, hosts } = founded();
   hosts[1].stall();
+  // It may learn of its removal before the forced member serves.
+  hosts[2].mayStop = true;
   const startMs = cluster.clock.monotonicMs();
   start(hosts[0], { forceNewCluster: true });
   cluster.run(2 * SETTLE_MS, () => hosts[0].isServing);

@@ -17,7 +17,8 @@ const SNAPSHOT_FILE = "tmp/snapshot.db";
 async function applyLog(dir: string): Promise<string> {
   // The pod's variables configure the chart's member, for example its encryption.
   const variables = Object.entries(process.env).filter(([name]) => !name.startsWith("ETCD_"));
-  const flags = [`--data-dir=${dir}`, "--force-new-cluster"];
+  // The restore of the snapshot bumps the revision.
+  const flags = [`--data-dir=${dir}`, "--force-new-cluster", "--force-new-cluster-no-bump"];
   const output = await withPrivateMember({ flags, env: Object.fromEntries(variables) });
   const [, term, index] = /"last-term":(\d+),"last-index":(\d+)/.exec(output) ?? [];
   if (index === undefined) throw new Error(`the directory has no log:\n${output}`);

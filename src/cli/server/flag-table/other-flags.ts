@@ -251,6 +251,12 @@ export const FEATURE_FLAGS = section("Features", [
 /** Flags that can lose data. */
 export const UNSAFE_FLAGS = section("Unsafe", [
   ["force-new-cluster", "bool", "false", "Starts as a cluster of one from its data."],
+  [
+    "force-new-cluster-no-bump",
+    "bool",
+    "false",
+    "With --force-new-cluster, keeps the revision as etcd does; watchers can miss writes.",
+  ],
   ["unsafe-no-fsync", "bool", "false", "Disables fsync; a power loss can lose writes."],
 ]);
 

@@ -185,6 +185,7 @@ export function buildConfig(
     advertiseClientUrls: advertised,
     strictReconfigCheck: settings.bool("strict-reconfig-check"),
     forceNewCluster: settings.bool("force-new-cluster"),
+    forceNewClusterNoBump: settings.bool("force-new-cluster-no-bump"),
     maxLearners: settings.number("max-learners"),
     learnerReads: settings.bool("learner-reads"),
     learnerAutoPromote: settings.bool("learner-auto-promote"),
