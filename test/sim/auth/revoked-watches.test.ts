@@ -285,13 +285,10 @@ test("a new user with the name of a deleted one does not inherit its watch", () 
 });
 
 test("apply checks no watcher, and those that the sweep has not reached get no event", (t) => {
-  const world = new AuthWorld(1, 3);
-  const ann = world.newUser("ann").at(world.follower);
-  const bob = world.newUser("bob").at(world.follower);
-  world.clock.runFor(1000);
-  const watch = ann.start("Watch", watchBytes("a", "b"));
-  const other = bob.start("Watch", watchBytes("a", "b"));
-  const member = world.follower.member!;
+  const world = new AuthWorld(1, 1);
+  const watch = world.newUser("ann").start("Watch", watchBytes("a", "b"));
+  const other = world.newUser("bob").start("Watch", watchBytes("a", "b"));
+  const member = world.first.member!;
   for (let count = 1; count < 500; count += 1) member.send(watch.id, watchBytes("a", "b"));
   world.clock.runFor(100);
   const { service } = member.replica;
@@ -303,10 +300,14 @@ test("apply checks no watcher, and those that the sweep has not reached get no e
     checksInApply.push(recheck.mock.callCount());
     member.send(other.id, PROGRESS);
   });
-  cutOffFollower(world);
+  // The sweep starts a second late, as on a busy member.
+  const { scheduler } = service.shared;
+  const run = scheduler.run.bind(scheduler);
+  t.mock.method(scheduler, "run", (...work: Parameters<typeof run>) => {
+    world.clock.startTimer(1000, () => run(...work));
+  });
   world.root.must("UserRevokeRole", REVOKE_ANN);
   world.root.put("a/1", 0n, "secret");
-  world.network.heal();
   world.clock.runFor(SUSPENSION_MS + 3000);
   assert.deepEqual(checksInApply, [0]);
   assert.deepEqual(valuesOf(watch), []);
