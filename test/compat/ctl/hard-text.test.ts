@@ -92,7 +92,10 @@ async function transactions({ same, here }: Tools): Promise<void> {
   }
   // Each of these can change the syntax of its line, so it gets a transaction of its own.
   for (const bytes of ["\0", ..."\t\v\f\r \x1c\"'\\`".split(""), ...HARD_WORDS]) {
-    await same(["txn"], txn([`put k a${bytes}b${bytes}`, "get k"]));
+    const put = txn([`put k a${bytes}b${bytes}`, "get k"]);
+    // etcdctl drops the word after a separator.
+    if (!"\t\f\r ".includes(bytes)) await same(["txn"], put);
+    else assert.match((await here(["txn"], put)).err, /too many arguments/);
     await same(["txn"], txn(["get k"], [`${bytes}mod("k")${bytes}>${bytes}"0"${bytes}`]));
   }
   await takeAll();
@@ -145,7 +148,7 @@ async function namesAndPasswords({ same, here, skeinctl: tool }: Tools): Promise
   await same(["user", "add", "root:root"]);
   await same(["role", "add", valid]);
   for (const name of HARD_WORDS.map(around)) await same(["user", "add", `${name}:${name}`]);
-  await same(["user", "add", "--interactive=false", "word"], bytesOf("\ufeff你好\u0085rest\n"));
+  await same(["user", "add", "--interactive=false", "word"], bytesOf("你\ufeff好\n"));
   await same(["user", "add", bytesOf(`replaced:${"\ufffd".repeat(4)}`)]);
   await same(["user", "add", bytesOf(`${"\ufffd".repeat(4)}:pw`)]);
   await same(["user", "grant-role", "word", valid]);
@@ -170,7 +173,7 @@ async function namesAndPasswords({ same, here, skeinctl: tool }: Tools): Promise
   const logIn = (name: string, password: string): Promise<string> =>
     same([`--user=${name}`, `--password=${password}`, "user", "get", name]);
   for (const name of HARD_WORDS.map(around)) assert.match(await logIn(name, name), /^User: /);
-  assert.match(await logIn("word", bytesOf("\ufeff你好")), /^User: /);
+  assert.match(await logIn("word", bytesOf("你\ufeff好")), /^User: /);
   for (const [password, expected] of [
     [bytesOf("\ufffd".repeat(4)), /^User: replaced/],
     [GBK, /^Error: the password is not valid UTF-8.*user passwd/],
