@@ -175,22 +175,22 @@ test("a hundred refused at once raise one alarm, and hear of it after", () => {
   assert.equal(replica.group.lastIndex, indexBefore + 1);
 });
 
-test("a write that exceeds the quota only at apply is applied, and answered with an error", () => {
+test("a write that exceeds the quota only at apply succeeds, and raises the alarm", () => {
   const world = new World();
   const { replica } = world.member;
   const outcomes: Outcome[] = [];
   for (let each = 0; each < 30; each += 1) {
-    world.member.call("Put", put(`k${each}`, 1_000_000), (outcome) => {
-      if (!outcome.ok) assert.ok(replica.alarms.active(AlarmType.noSpace), "before the alarm");
-      outcomes.push(outcome);
-    });
+    world.member.call("Put", put(`k${each}`, 1_000_000), (outcome) => outcomes.push(outcome));
   }
   assert.ok(world.clock.runUntil(() => outcomes.length === 30, READY_LIMIT_MS));
-  const refused = outcomes.filter((outcome) => !outcome.ok);
-  assert.ok(refused.length > 5 && refused.length < 25, `${refused.length} refused`);
-  for (const outcome of refused) assert.deepEqual(outcome, NO_SPACE);
+  assert.ok(
+    outcomes.every(({ ok }) => ok),
+    "an error would invite a retry of an applied write",
+  );
+  assert.deepEqual(world.call("Put", put("next", 1)), NO_SPACE);
   assert.equal(world.count(), 30);
   assert.equal(replica.store.currentRevision, 31);
+  assert.ok(replica.alarms.active(AlarmType.noSpace));
 });
 
 test("while the alarm is raised only requests that free space are accepted", () => {

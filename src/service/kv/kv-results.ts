@@ -7,7 +7,6 @@ import { ByteWriter } from "../../base/byte-writer.ts";
 import type { Alarm } from "../../state/membership/alarms.ts";
 import { newLeaseId, splitLeaseId } from "../../state/lease/lease-id.ts";
 import { encodeAlarmMemberToBytes } from "../../proto/gen/etcdserverpb.ts";
-import { WIRE_ERRORS } from "../../rpc/errors.ts";
 import { SMALL_REPLY_BYTES } from "../../rpc/parts.ts";
 import type { HeaderWriter } from "../header.ts";
 import { LeaseTag, writeIdField, writeNumberField } from "../lease/lease-fields.ts";
@@ -113,13 +112,6 @@ export class KvResults implements ApplyResults {
 
   done(requestId: number): void {
     this.#take(requestId);
-  }
-
-  overQuota(requestId: number): void {
-    const callId = this.#take(requestId);
-    if (callId === NOBODY) return;
-    const { code, message } = WIRE_ERRORS.noSpace;
-    this.#options.afterNoSpace(() => this.#options.sink.finish(callId, code, message));
   }
 
   failed(requestId: number, error: RequestError): void {

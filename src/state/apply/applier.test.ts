@@ -63,7 +63,6 @@ function newMachine(quotaBytes = NO_QUOTA, clock: Clock = new VirtualClock()): M
     auth: (id) => said.push(`done ${id}`),
     done: (id) => said.push(`done ${id}`),
     failed: (id, error) => said.push(`failed ${id}: ${String(error)}`),
-    overQuota: (id) => said.push(`over quota ${id}`),
   };
   const events: ApplyEvents = {
     onCompaction: () => {},
@@ -195,7 +194,7 @@ test("entries without effect are skipped", () => {
   assert.deepEqual(machine.said, ["put 3 at 2"]);
 });
 
-test("over the quota a write is applied but fails; a write without cost succeeds", () => {
+test("over the quota a write succeeds and asks for the alarm, unless it has no cost", () => {
   const machine = newMachine(1);
   const all = { ...createDeleteRangeRequest(), key: utf8("a") };
   const reads = { ...createTxnRequest() };
@@ -210,11 +209,11 @@ test("over the quota a write is applied but fails; a write without cost succeeds
   ]);
   assert.deepEqual(machine.said, [
     "alarm wanted",
-    "over quota 1",
+    "put 1 at 2",
     "txn 2 at 2",
     // The costlier branch counts, whichever is taken.
     "alarm wanted",
-    "over quota 3",
+    "txn 3 at 2",
     "deleted 1 4 at 3",
     "compacted 5 at 3",
   ]);
@@ -227,7 +226,7 @@ test("the quota is checked against the size before a write, as in etcd", () => {
     entry(1, { case: "put", value: large }),
     entry(2, { case: "put", value: large }),
   ]);
-  assert.deepEqual(machine.said, ["put 1 at 2", "alarm wanted", "over quota 2"]);
+  assert.deepEqual(machine.said, ["put 1 at 2", "alarm wanted", "put 2 at 3"]);
 });
 
 test("while NOSPACE is raised puts and grants are refused, while CORRUPT all that changes", () => {

@@ -292,15 +292,14 @@ export class Applier implements StateMachine {
   }
 
   #put(requestId: number, request: PutRequest, cost: number, wantsPrevKv: boolean): void {
-    const hasCapacity = this.#options.quota.hasCapacity(cost);
+    this.#checkQuota(cost);
     this.#store.begin();
     const run = wantsPrevKv ? this.#newRun(true) : undefined;
     const prevKv = this.#executor.put(request, wantsPrevKv, run);
     if (readsFirst(request)) this.#store.counts.txns += 1;
     this.#hasReadValue = prevKv !== null || request.ignoreValue || request.ignoreLease;
     const revision = this.#store.end();
-    if (!hasCapacity) this.#overQuota(requestId);
-    else if (run?.failure) this.#fail(requestId, run.failure);
+    if (run?.failure) this.#fail(requestId, run.failure);
     else this.#results.put(requestId, revision, prevKv);
   }
 
@@ -338,15 +337,14 @@ export class Applier implements StateMachine {
     if (!isLong && !fetchesFirst && planReadsValues(plan, isWanted)) {
       yield* this.#values.fetching({ case: "requestTxn", value: request }, isWanted);
     }
-    const hasCapacity = this.#options.quota.hasCapacity(cost);
+    this.#checkQuota(cost);
     store.begin();
     const run = this.#newRun(isWanted);
     const result = yield* this.#executor.runInSteps(plan, run);
     const hasWritten = store.pendingChanges > 0;
     const revision = store.end();
     if (hasSeveralOperations(plan)) store.counts.txns += 1;
-    if (!hasCapacity) this.#overQuota(requestId);
-    else if (result === "replyDamaged") this.#fail(requestId, damagedReplyOf(plan, hasWritten));
+    if (result === "replyDamaged") this.#fail(requestId, damagedReplyOf(plan, hasWritten));
     else if (typeof result === "string") this.#fail(requestId, result);
     else this.#results.txn(requestId, revision, result);
   }
@@ -378,10 +376,9 @@ export class Applier implements StateMachine {
   }
 
   #applyGrant(requestId: number, request: LeaseGrantRequest, cost: number): void {
-    const hasCapacity = this.#options.quota.hasCapacity(cost);
+    this.#checkQuota(cost);
     const granted = this.#leases.grant(request);
     if (typeof granted === "string") this.#fail(requestId, granted);
-    else if (!hasCapacity) this.#overQuota(requestId);
     else this.#results.leaseGranted(requestId, this.#store.currentRevision, granted);
   }
 
@@ -427,13 +424,12 @@ export class Applier implements StateMachine {
   }
 
   /**
-   * Reports a write that exceeded the quota. The write has been applied anyway: database sizes
-   * differ between members, and must not make their keys diverge.
+   * Raises the alarm for a write that exceeds the quota. The write is applied anyway: database sizes
+   * differ between members, and must not make their keys diverge. So its caller is told of its
+   * success, unlike in etcd, where a retry after the error applies it twice.
    */
-  #overQuota(requestId: number): void {
-    this.#times?.failed();
-    this.#options.events.onOverQuota();
-    this.#results.overQuota(requestId);
+  #checkQuota(cost: number): void {
+    if (!this.#options.quota.hasCapacity(cost)) this.#options.events.onOverQuota();
   }
 }
 

@@ -43,7 +43,6 @@ export const NO_RESULTS: ApplyResults = {
   auth: ignore,
   done: ignore,
   failed: ignore,
-  overQuota: ignore,
 };
 /** Ignores all events. */
 export const NO_EVENTS: ApplyEvents = {

@@ -30,11 +30,6 @@ export interface ApplyResults {
   /** An entry without a reply of its own (publish, cluster version) was applied. */
   done(requestId: number): void;
   failed(requestId: number, error: RequestError): void;
-  /**
-   * The write was applied although it exceeded the quota. The caller gets an error once the alarm
-   * requested by `ApplyEvents.onOverQuota` has been raised.
-   */
-  overQuota(requestId: number): void;
 }
 
 /** The result of a deletion. */
