@@ -55,7 +55,7 @@ test("a lease that is kept is renewed three times per TTL, until it is released"
   client.close();
 });
 
-test("a lease with a grace period is renewed and lost by its own TTL, before it expires", async () => {
+test("a lease with a grace period is renewed and lost by its own, shorter TTL", async () => {
   const { cluster, client } = await rig();
   cluster.servers[0]!.behaviour = member(() => 6);
   const keeping = client.lease.keep(2, { grace: 4 });

@@ -424,9 +424,9 @@ export class Applier implements StateMachine {
   }
 
   /**
-   * Raises the alarm for a write that exceeds the quota. The write is applied anyway: database sizes
-   * differ between members, and must not make their keys diverge. So its caller is told of its
-   * success, unlike in etcd, where a retry after the error applies it twice.
+   * Raises the alarm for a write that exceeds the quota. The write is applied anyway, because
+   * database sizes differ between members, and must not make their keys diverge. Its caller is told
+   * of its success. etcd returns an error, after which a retry applies the write twice.
    */
   #checkQuota(cost: number): void {
     if (!this.#options.quota.hasCapacity(cost)) this.#options.events.onOverQuota();

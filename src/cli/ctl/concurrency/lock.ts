@@ -1,12 +1,12 @@
 import { Mutex } from "../../../client/index.ts";
-import { PROGRAM_GRACE_MS } from "../../../platform/program-grace.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
+import { PROGRAM_GRACE_MS } from "../../../base/terminal/program-grace.ts";
 import { fromByteString, toByteString } from "../../../base/text.ts";
 import { saturated } from "../command/key-args.ts";
 import type { Command, Invocation } from "../io.ts";
 import { printAndHold, warnOfLoss, withOwner } from "./owned.ts";
 
-/** The lease outlasts `--ttl` by the time until SIGKILL, and by a second for that to take effect. */
+/** The lease outlasts `--ttl` by the time until SIGKILL, and a second for that to take effect. */
 const JOB_GRACE_S = PROGRAM_GRACE_MS / 1000 + 1;
 
 const LOST_TEXT =

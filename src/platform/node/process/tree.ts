@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { monotonicMs } from "../../../base/node/real-time.ts";
-import { PROGRAM_GRACE_MS } from "../../program-grace.ts";
+import { PROGRAM_GRACE_MS } from "../../../base/terminal/program-grace.ts";
 
 const POLL_MS = 100;
 

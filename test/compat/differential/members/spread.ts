@@ -16,8 +16,8 @@ const LOCAL: ReadonlySet<Call> = new Set([
 ]);
 
 /**
- * Puts a deletion of the same key before a Lock or Campaign. If the key existed already, a member of
- * a larger cluster would put it again (docs/concepts/leases.md#locks-and-elections), and the
+ * Puts a deletion of the same key before a Lock or Campaign. If the key existed already, a member
+ * of a larger cluster would put it again (docs/concepts/leases.md#locks-and-elections), and the
  * revisions would differ from then on.
  */
 function claimed(step: Step): readonly Step[] {
