@@ -112,7 +112,7 @@ for (const role of ["leader", "follower"]) {
   });
 }
 
-test("a refused force changes no file, and passes once the others are stopped", () => {
+test("a refused force changes no file, and passes once its remedy is followed", () => {
   const { cluster, hosts } = founded();
   const [host] = hosts;
   host.crash("kill");
@@ -131,6 +131,7 @@ test("a refused force changes no file, and passes once the others are stopped", 
     before,
   );
   for (const other of hosts.slice(1)) other.crash("kill");
+  host.marks.clear("force-refused");
   cluster.run(SETTLE_MS, () => host.isServing);
   assert.ok(host.isServing);
 });
@@ -195,7 +196,7 @@ test("the flag lets no empty member serve beside its cluster", () => {
   accidents.operator.mount(hosts[0]);
   start(hosts[0], { forceNewCluster: true });
   cluster.run(SETTLE_MS);
-  assert.match(String(hosts[0].exit), /--force-new-cluster is refused/u);
+  assert.match(String(hosts[0].exit), /another history/u);
   accidents.requireWrites(hosts.slice(1));
 });
 

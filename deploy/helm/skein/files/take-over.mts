@@ -55,7 +55,7 @@ export async function snapshotOf([dir = ""]: readonly string[]): Promise<void> {
   try {
     cpSync(`${dir}/member`, `${copy}/member`, { recursive: true, dereference: true });
     // These files keep a member from serving, and the copy serves nobody.
-    for (const mark of ["removed", "rival", "forced"]) {
+    for (const mark of ["removed", "rival", "forced", "force-refused"]) {
       rmSync(`${copy}/member/${mark}`, { force: true });
     }
     const end = await applyLog(copy);
