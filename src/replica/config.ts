@@ -219,6 +219,8 @@ export interface MemberConfig {
   readonly servesV2?: true;
   /** Where the master keys come from; both are empty without encryption at rest. */
   readonly encryptionKey: { readonly file: string; readonly command: string };
+  /** `--allow-unencrypted`: join an encrypted member although this one has no key. */
+  readonly allowUnencrypted: boolean;
   /** The path of the audit log; empty for none. */
   readonly auditLog: string;
   readonly auditLogRotation: LogRotation;
@@ -354,6 +356,7 @@ const DEFAULT_BEHAVIOUR = {
   rateLimitPerUser: 0,
   trustedProxies: [],
   encryptionKey: { file: "", command: "" },
+  allowUnencrypted: false,
   auditLog: "",
   auditLogRotation: {
     maxSizeBytes: 100 * 1024 * 1024,

@@ -268,6 +268,38 @@ test("an encrypted member repairs itself, but only with its key", (t) =>
     }
   }));
 
+test("a member joins an encrypted cluster without a key only if the operator says so", () =>
+  withTempDir(async (dir) => {
+    fs.writeFileSync(`${dir}/key`, newKey());
+    const [a, b] = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`);
+    await using first = await startMember({
+      name: "a",
+      dataDir: `${dir}/a`,
+      listenPeerUrls: [a],
+      flags: keyFlagOf(`${dir}/key`),
+    });
+    await first.client().kv.put("k", MARKER);
+    await first.client().cluster.memberAdd([b], { isLearner: true });
+    const join = async (flags: Record<string, boolean>): Promise<void> => {
+      const member = await startMember({
+        name: "b",
+        dataDir: `${dir}/b`,
+        listenPeerUrls: [b],
+        initialCluster: { a, b },
+        initialClusterState: "existing",
+        flags,
+      });
+      await member.close();
+    };
+    await assert.rejects(join({}), /this new member has no encryption key/);
+    await assert.rejects(join({ rejoin: true }), /this new member has no encryption key/);
+    assert.deepEqual(markedIn(dir), []);
+    await join({ "allow-unencrypted": true });
+    // Only the first join needs the flag.
+    await join({});
+    assert.notDeepEqual(markedIn(`${dir}/b`), []);
+  }));
+
 test("a conversion refuses links out of the member, and other files in its WAL directory", () =>
   withTempDir(async (dir) => {
     await (await startMember({ dataDir: `${dir}/data` })).close();

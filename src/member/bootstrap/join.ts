@@ -13,6 +13,7 @@ import { readCluster, type ReportedCluster } from "../../replica/bootstrap/membe
 import type { Steps } from "../../replica/repair/routine.ts";
 import { firstJoinHearing, firstStartHearing } from "./first-start.ts";
 import { type GuardContext, guardStart } from "./start-guard.ts";
+import { requireEncryptionKey } from "./encryption-check.ts";
 import { checkVersions } from "./cluster-version.ts";
 import { type Joining, saveJoining } from "../../replica/bootstrap/joining.ts";
 import { type DnsPlatform, needsResolving, type Resolved, resolveUrls } from "./resolved-urls.ts";
@@ -44,6 +45,7 @@ export function* joinCluster(context: JoinContext): Steps<StartError | null> {
   }
   const reported = yield* fetchMembers(context);
   if (reported instanceof UnreachedError) return reported;
+  requireEncryptionKey(config, reported);
   const { layout } = reported;
   const otherLayout = layout === config.clusterLayout ? null : new OtherLayoutError(layout);
   if (config.rejoin) return otherLayout ?? new MissingDataError(`${config.walDir} has no log`);

@@ -317,6 +317,7 @@ function requestSettings(settings: Settings) {
       file: settings.text("encryption-key-file"),
       command: settings.text("encryption-key-command"),
     },
+    allowUnencrypted: settings.bool("allow-unencrypted"),
     auditLog: settings.text("audit-log"),
     auditLogRotation: auditRotation(settings),
     rateLimitPerAddress: settings.number("rate-limit-per-address"),
