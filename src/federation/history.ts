@@ -114,8 +114,7 @@ export function hasForked(shared: Shared, point: Point): boolean {
  */
 export function lacksReleased({ timelines, sequence }: Shared, point: Point): boolean {
   const { released, releasedTimeline } = point;
-  // A record of the witness from an older version has no such field.
-  if (!releasedTimeline) return released > sequence;
+  if (releasedTimeline === 0) return released > sequence;
   const at = timelines.findIndex(({ id }) => id === releasedTimeline);
   // A request from before all remembered timelines passes, as in `contains`.
   if (at < 0) return released > (timelines[0]?.sequence ?? sequence);

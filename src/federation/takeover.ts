@@ -290,7 +290,7 @@ export class Takeover {
         "stopped, skeinctl federation promote --force continues without the witness"
       );
     }
-    const hasWinningData = record.point === undefined || contains(shared, record.point);
+    const hasWinningData = contains(shared, record.point);
     if (isWon && record.epoch > from && record.epoch >= highestEpoch && hasWinningData) {
       // This cluster has won the record before, and was interrupted.
       return { ...base, epoch: record.epoch, lossless: record.lossless, swap: null };
@@ -342,7 +342,7 @@ export class Takeover {
     const shared = stored!.shared!;
     if (this.#fencing.ahead !== undefined || this.#links.isDisplaced) return false;
     if (this.#rival() !== undefined) return false;
-    if (point !== undefined && generation > 0 && !contains(shared, point)) {
+    if (generation > 0 && !contains(shared, point)) {
       const isLater = isInEpoch(shared, point) && point.index > shared.sourceIndex;
       if (!isLater || lacksReleased(shared, point)) return false;
     }

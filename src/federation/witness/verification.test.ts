@@ -35,7 +35,6 @@ test("only a record of this history and roster, with a lease, verifies a member"
       "no lease": { ...seen, lease: 0n },
       "no record": { ...seen, record: null },
       "no roster": { ...seen, record: { ...record, roster: undefined } },
-      "no position": { ...seen, record: { ...record, point: undefined } },
       "an earlier roster": at({ sequence: site.shared.rosterSequence - 1 }),
       "another epoch": at({ epochId: 9 }),
     })) {

@@ -130,7 +130,7 @@ export class Verification {
     if (lease === 0n || record === null || !hasRosterOf(shared, record)) return false;
     // A standby may lag, so it need only be in the record's epoch. A primary must have reached the
     // record's position, or it may not know the record's roster.
-    return state.isPrimary ? contains(shared, record.point!) : isInEpoch(shared, record.point!);
+    return state.isPrimary ? contains(shared, record.point) : isInEpoch(shared, record.point);
   }
 
   #askMember(subject: Subject): void {

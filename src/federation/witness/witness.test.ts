@@ -63,12 +63,14 @@ test("a read tells a missing record from a malformed one, and from a failure", (
   assert.deepEqual(read(textWith({})), seen);
   assert.deepEqual(claimOfWitness(east.shared, seen).point, seen.record.point);
   assert.deepEqual(read(), { record: null, modRevision: 0, lease: 0n });
-  const old = read(textWith({ point: undefined, roster: undefined }));
-  assert.ok(!(old instanceof CallError), "the record of an older version");
+  const won = read(textWith({ generation: 0, roster: undefined }));
+  assert.ok(!(won instanceof CallError), "the record of a standby that has just taken over");
   for (const text of [
     "{",
     textWith({ epoch: "1" }),
     textWith({ point: {} }),
+    textWith({ point: undefined }),
+    textWith({ generation: 1, roster: undefined }),
     textWith({ roster: { standbys: [] } }),
     textWith({ roster: { standbys: [{ urls: [] }], promiseMs: 1 } }),
   ]) {

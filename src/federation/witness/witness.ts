@@ -36,11 +36,11 @@ export interface WitnessRecord {
   readonly takeover: "any" | "none" | "retired" | number;
   /** True if the epoch began without the loss of a write. */
   readonly lossless: boolean;
-  /** The history of the cluster that wrote the record. An older version wrote none. */
-  readonly point?: Point;
+  /** The history of the cluster that wrote the record. */
+  readonly point: Point;
   /**
-   * The standbys that may take over, and the duration of their promises. It is absent until the
-   * primary of this epoch has written the record. An older version wrote none.
+   * The standbys that may take over, and the duration of their promises. It is absent only while
+   * `generation` is 0.
    */
   readonly roster?: Roster;
 }
@@ -89,7 +89,7 @@ export function recordOf(shared: Shared): WitnessRecord {
  * would prove less, because a write with a roster from in between could still be on its way.
  */
 export function hasRosterOf(shared: Shared, { roster, point }: WitnessRecord): boolean {
-  return roster !== undefined && point !== undefined && point.sequence >= shared.rosterSequence;
+  return roster !== undefined && point.sequence >= shared.rosterSequence;
 }
 
 /** What the witness remembers of a federation's history. */
@@ -207,8 +207,10 @@ function put(key: Uint8Array, text: string, lease: bigint): pb.RequestOp {
 function parseRecord(value: Uint8Array): WitnessRecord | undefined {
   try {
     const record = JSON.parse(new TextDecoder().decode(value)) as WitnessRecord;
-    const numbers = [record.epoch, record.primary, record.generation];
-    if (record.point !== undefined) numbers.push(record.point.epoch, record.point.index);
+    const { epoch, primary, generation, point } = record;
+    const numbers = [epoch, primary, generation, point.epoch, point.index];
+    // Without a roster, any standby could take over while its promise to the primary stands.
+    if (record.roster === undefined && generation > 0) return undefined;
     if (record.roster !== undefined) {
       const { promiseMs, standbys } = record.roster;
       const lists = standbys.flatMap(({ urls, voters }) => [urls, voters]);
