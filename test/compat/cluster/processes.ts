@@ -6,15 +6,11 @@ import path from "node:path";
 import type { ClientOptions } from "../../../src/client/index.ts";
 import { freePorts } from "../../integration/server-process.ts";
 import { skeinProgram, type ServerProgram } from "../ctl/servers.ts";
-import { previousSkein } from "../migration/previous-release.ts";
+import { type Release, releasedSkein } from "../migration/previous-release.ts";
 import { missingOracle, oraclePath } from "../oracles/oracles.ts";
 
 /** The program that a member runs. */
-export type Maker =
-  | "skein"
-  | "previous-skein"
-  | "etcd"
-  | `etcd-${"3.6" | "3.5" | "3.5.17" | "3.4"}`;
+export type Maker = "skein" | Release | "etcd" | `etcd-${"3.6" | "3.5" | "3.5.17" | "3.4"}`;
 
 /** The certificates and password with which a test connects to the members. */
 export type Credentials = Pick<ClientOptions, "tls" | "auth">;
@@ -43,7 +39,7 @@ export interface Process {
 
 function programOf(maker: Maker, skein: ServerProgram): ServerProgram {
   if (maker === "skein") return skein;
-  if (maker === "previous-skein") return previousSkein();
+  if (maker === "previous-skein" || maker === "oldest-skein") return releasedSkein(maker);
   const version = maker === "etcd" ? "3.7" : maker.slice("etcd-".length);
   const command = oraclePath("etcd", version);
   if (command === undefined) throw new Error(missingOracle("etcd", version));

@@ -1,5 +1,5 @@
 /**
- * The promise that stored data keeps opening: the previous release writes each kind of data
+ * The promise that stored data keeps opening: an earlier release writes each kind of data
  * directory and of backup, and this version must find all of it there, and continue with it.
  */
 import assert from "node:assert/strict";
@@ -15,11 +15,11 @@ import { waitFor } from "../../until.ts";
 import { type Process, ProcessCluster } from "../cluster/processes.ts";
 import { ask, CALL_MS } from "../cluster/raft-snapshots.ts";
 import { type ServerProgram, skeinProgram } from "../ctl/servers.ts";
-import { previousSkein } from "./previous-release.ts";
+import { type Release, releasedSkein } from "./previous-release.ts";
 
 const SKEINCTL = path.join(ROOT, "src/cli/ctl/main.ts");
 
-/** A cluster of one member, which the previous release starts. */
+/** A cluster of one member, which an earlier release starts. */
 class Single implements AsyncDisposable {
   readonly member: Process;
   readonly #cluster: ProcessCluster;
@@ -29,9 +29,9 @@ class Single implements AsyncDisposable {
     this.member = cluster.members[0]!;
   }
 
-  static async start(...flags: string[]): Promise<Single> {
+  static async start(release: Release, ...flags: string[]): Promise<Single> {
     const options = { flags: ["--bcrypt-cost=4", ...flags] };
-    return new Single(await ProcessCluster.start(["previous-skein"], options));
+    return new Single(await ProcessCluster.start([release], options));
   }
 
   /** Waits until the member serves, and then calls it once. */
@@ -109,9 +109,9 @@ function writeKey(dir: string): string {
 }
 
 /** After a clean shutdown the database has the data, and after a kill the WAL has its end. */
-async function directory(...flags: string[]): Promise<void> {
+async function directory(release: Release, ...flags: string[]): Promise<void> {
   for (const signal of ["SIGTERM", "SIGKILL"] as const) {
-    await using single = await Single.start(...flags);
+    await using single = await Single.start(release, ...flags);
     const revision = await single.call(fill);
     const content = await single.call(contentOf);
     await single.end(signal);
@@ -121,11 +121,11 @@ async function directory(...flags: string[]): Promise<void> {
   }
 }
 
-async function standby(): Promise<void> {
-  await using east = await Single.start("--federation-name=east");
+async function standby(release: Release): Promise<void> {
+  await using east = await Single.start(release, "--federation-name=east");
   await east.call(fill);
   const primary = `--standby-of=http://${east.member.endpoint}`;
-  await using west = await Single.start("--federation-name=west", primary);
+  await using west = await Single.start(release, "--federation-name=west", primary);
   const content = await west.call(contentOf);
   for (const single of [west, east]) await single.end("SIGKILL");
   for (const single of [west, east]) single.startThisVersion();
@@ -158,11 +158,16 @@ async function backUp(
 }
 
 /** This version continues the target, and restores both the old part and the new one. */
-async function backups(dir: string, keyFile: string, ...flags: string[]): Promise<void> {
+async function backups(
+  release: Release,
+  dir: string,
+  keyFile: string,
+  ...flags: string[]
+): Promise<void> {
   const place = new Place(path.join(dir, "backups"), dir);
   place.keyFile = keyFile;
-  await using single = await Single.start(...flags);
-  await backUp(previousSkein(), single, place, fill);
+  await using single = await Single.start(release, ...flags);
+  await backUp(releasedSkein(release), single, place, fill);
   const { header } = await single.call(({ kv }) => kv.range("last"));
   const oldContent = await single.call(contentOf);
   await single.end("SIGTERM");
@@ -182,16 +187,22 @@ async function backups(dir: string, keyFile: string, ...flags: string[]): Promis
   }
 }
 
-/** A saved snapshot, and a directory that the previous release has restored but never started. */
-async function snapshot(dir: string): Promise<void> {
+/** A saved snapshot, and a directory that the release has restored but never started. */
+async function snapshot(release: Release, dir: string): Promise<void> {
   const file = path.join(dir, "snapshot.db");
-  await using single = await Single.start();
+  await using single = await Single.start(release);
   await single.call(fill);
   const content = await single.call(contentOf);
   const endpoints = `--endpoints=${single.member.endpoint}`;
-  await run(previousSkein("skeinctl"), endpoints, "snapshot", "save", file);
+  await run(releasedSkein(release, "skeinctl"), endpoints, "snapshot", "save", file);
 
-  await run(previousSkein("skeinutl"), "snapshot", "restore", file, ...(await single.wipe()));
+  await run(
+    releasedSkein(release, "skeinutl"),
+    "snapshot",
+    "restore",
+    file,
+    ...(await single.wipe()),
+  );
   single.startThisVersion();
   assert.deepEqual(await single.call(contentOf), content);
 
@@ -203,11 +214,15 @@ async function snapshot(dir: string): Promise<void> {
 }
 
 /** One scenario for each kind of stored data. Each gets an empty directory. */
-export const STORED_DATA: Readonly<Record<string, (dir: string) => Promise<void>>> = {
-  "encrypted-directory": (dir) => directory(`--encryption-key-file=${writeKey(dir)}`),
-  "sharded-directory": () => directory("--shards=3"),
+export const STORED_DATA: Readonly<
+  Record<string, (release: Release, dir: string) => Promise<void>>
+> = {
+  "encrypted-directory": (release, dir) =>
+    directory(release, `--encryption-key-file=${writeKey(dir)}`),
+  "sharded-directory": (release) => directory(release, "--shards=3"),
   standby,
   snapshot,
-  backup: (dir) => backups(dir, ""),
-  "encrypted-backup-of-shards": (dir) => backups(dir, writeKey(dir), "--shards=3"),
+  backup: (release, dir) => backups(release, dir, ""),
+  "encrypted-backup-of-shards": (release, dir) =>
+    backups(release, dir, writeKey(dir), "--shards=3"),
 };

@@ -36,7 +36,11 @@ const ROUTES = [
  * seed chooses one of the routes from etcd.
  */
 export async function run({ seed, size, args }: LongOptions): Promise<LongResult> {
-  const scenarios = new Map(Object.entries(STORED_DATA));
+  const scenarios = new Map<string, (dir: string) => Promise<void>>();
+  for (const [name, check] of Object.entries(STORED_DATA)) {
+    scenarios.set(name, (dir) => check("previous-skein", dir));
+    scenarios.set(`oldest-${name}`, (dir) => check("oldest-skein", dir));
+  }
   const fromEtcd = ROUTES.filter(({ from }) => from !== "previous-skein");
   const isSample = size === "ci" && args.length === 0;
   for (const route of ROUTES) {
