@@ -55,6 +55,8 @@ export function singleGroupProvider(): KeySpaceProvider {
     opened: () => {},
     servePeer: () => null,
     damageOf: () => null,
+    openPaths: () => [],
+    freeze: () => {},
     fail: () => {},
     handOver: (done) => done(),
     close: (done) => done(),

@@ -23,6 +23,7 @@ import { interimRenewals } from "../replica/snapshot/interim-renewals.ts";
 import { markForRepair } from "../replica/repair/damage.ts";
 import { refusalOfOutsider } from "../replica/repair/outsiders.ts";
 import { forkReadGate } from "../replica/peers/read-gate.ts";
+import { DirectoryGuard } from "./directory-guard.ts";
 import { DiskMonitor, type WithoutDisk } from "./disk-monitor.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import { EMULATED_VERSION, reportedStorageVersion } from "../state/membership/emulated-version.ts";
@@ -64,6 +65,7 @@ export class ReplicaHost {
   readonly keySpaces: KeySpaceProvider;
   readonly #options: ReplicaHostOptions;
   readonly #diskMonitor: DiskMonitor;
+  readonly #directoryGuard: DirectoryGuard;
   #replica: Replica | null = null;
   /** The configuration with which `#replica` was opened. */
   #config: MemberConfig | null = null;
@@ -87,6 +89,7 @@ export class ReplicaHost {
     options.dispatcher.addRefusals(() => this.#replica?.storage.damageReport.refusals() ?? []);
     options.dispatcher.addRefusals(() => this.#replica?.selfCheck?.refusals() ?? []);
     options.dispatcher.intercept(forkReadGate(() => this.#replica?.forks));
+    this.#directoryGuard = this.#newDirectoryGuard();
     this.#diskMonitor = new DiskMonitor(platform, options.dispatcher, {
       isBehind: () => this.#isBehind(),
       diskWaitMs: () => (this.isOpen ? this.replica.diskWaitMs : 0),
@@ -96,6 +99,27 @@ export class ReplicaHost {
         this.isServing && !this.#isStopping
           ? this.replica.service.cluster.leader.handOver(done)
           : done(),
+    });
+  }
+
+  #newDirectoryGuard(): DirectoryGuard {
+    return new DirectoryGuard(this.#options.platform, this.#options.dispatcher, {
+      openPaths: () => {
+        const own = this.isOpen && !this.#isStopping ? this.replica.openPaths : [];
+        return own.length === 0 ? own : [...own, ...this.keySpaces.openPaths()];
+      },
+      decidesAlone: () => {
+        const { group, keySpace, forks } = this.replica;
+        return group.readNow() && !keySpace.sharesUsers && !forks.mayLackWrites;
+      },
+      freeze: () => {
+        this.replica.freeze();
+        this.keySpaces.freeze();
+      },
+      expireReads: () => {
+        const { clusterReads, keyReads } = this.replica.service.shared;
+        for (const reads of [clusterReads, keyReads]) reads.expire(Infinity);
+      },
     });
   }
 
@@ -207,6 +231,7 @@ export class ReplicaHost {
     this.keySpaces.fail();
     if (this.#replica === null) return false;
     this.#replica.failed();
+    if (this.#directoryGuard.isGone) return false;
     const cause = this.keySpaces.damageOf(error) ?? error;
     return markForRepair(this.#options.platform.disk, config, this.#replica, cause);
   }
@@ -214,6 +239,12 @@ export class ReplicaHost {
   /** Closes the replica in any phase. `done` gets the error of the last WAL write, if any. */
   close(done: (error: Error | null) => void): void {
     this.#isStopping = true;
+    this.#directoryGuard.stop();
+    if (this.#directoryGuard.isGone) {
+      // A last commit or an index checkpoint could write into another member's directory.
+      this.keySpaces.fail();
+      this.replica.failed();
+    }
     const closed = (error: Error | null): void =>
       this.keySpaces.close(() => {
         // The monitor stops last, so that the log says why a shutdown does not end.
@@ -303,8 +334,10 @@ export class ReplicaHost {
   }
 
   #fatal(error: Error): void {
-    this.#isStopping = true;
-    this.#options.onFatal(error);
+    this.#directoryGuard.unlessGone(error, () => {
+      this.#isStopping = true;
+      this.#options.onFatal(error);
+    });
   }
 
   #newRoutes(): PeerRoutes {

@@ -20,6 +20,17 @@ export class DiskError extends Error {
 }
 
 /**
+ * What a path leads to: a file that this disk has `open` for writing, an `other` file or directory,
+ * or `nothing`. It is `unknown` if the lookup has failed.
+ */
+export type PathTarget = "open" | "other" | "nothing" | "unknown";
+
+/** True for the error of an operation whose file or directory does not exist. */
+export function isMissingPath(error: unknown): boolean {
+  return error instanceof DiskError && (error.code === "ENOENT" || error.code === "ENOTDIR");
+}
+
+/**
  * One operation of a list passed to `Disk.submit`. Offsets and lengths are in bytes.
  * - `write` writes all of `bytes[start, end)` at `offset`, or fails.
  * - `sync` is fdatasync: it makes the data and the file size durable.
@@ -141,6 +152,11 @@ export interface Disk {
   operationAgeMs(): number;
   /** Begins a scan of an open file. The caller closes it before the file. */
   scan(file: FileId): FileScan;
+  /**
+   * Finds out, without blocking, what `path` leads to, through links. `done` may be called at once,
+   * or never if the device hangs.
+   */
+  lookUp?(path: string, done: (found: PathTarget) => void): void;
 
   openSync(path: string, options: OpenOptions): FileId;
   closeSync(file: FileId): void;

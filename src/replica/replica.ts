@@ -15,19 +15,21 @@ import type { ReceivedSnapshot } from "../consensus/transport/snapshot-receiver.
 import type { Transport } from "../consensus/transport/transport.ts";
 import type { Lessor } from "../state/lease/lessor.ts";
 import type { KvStore } from "../state/mvcc/store/store.ts";
-import { DISK_HUNG_MS } from "../platform/disk.ts";
+import { DISK_HUNG_MS, isMissingPath } from "../platform/disk.ts";
 import type { Platform } from "../platform/platform.ts";
 import {
   type ProcessPlatform,
   releaseResources,
   scopeResources,
 } from "../platform/sched/resources.ts";
+import { POLL_MS, pollUntil } from "../platform/sched/retry.ts";
 import type { Dispatcher } from "../rpc/dispatcher.ts";
 import type { AutoCompactor } from "./compactor/auto-compactor.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
 import { Service } from "../service/service.ts";
 import { newAutoCompactor } from "./compactor/auto-compaction.ts";
 import type { KeySpaceHost } from "./key-space/host.ts";
+import type { OpenPath } from "./key-space/provider.ts";
 import { consensusOf } from "./peers/consensus.ts";
 import { LateHeartbeats } from "./peers/late-heartbeats.ts";
 import { Peers } from "./peers/peers.ts";
@@ -92,7 +94,8 @@ export function* openingReplica(options: ReplicaOptions): Sliced<Replica> {
     // Syncs that complete before the replica exists are noticed by `run`.
     onDurable: () => replica?.durable(),
     onFailure: (error: Error) => {
-      replica?.failed();
+      // If the directory is gone, the member is frozen instead, and can still send a snapshot.
+      if (!isMissingPath(error)) replica?.failed();
       events.onFatal(error);
     },
   };
@@ -306,6 +309,38 @@ export class Replica implements Stores {
     this.#startAutoCompaction();
     this.storage.tick();
     this.selfCheck?.tick();
+  }
+
+  /** The paths of the database and of the WAL's newest segment, while this replica runs. */
+  get openPaths(): readonly OpenPath[] {
+    const { snapDir, wal, committer } = this.storage;
+    const isRunning = this.#phase === "running" && !this.#isClosed && !committer.isSealed;
+    if (!isRunning) return [];
+    return [
+      { path: wal.newestPath(), isDatabase: false },
+      { path: `${snapDir}/db`, isDatabase: true },
+    ];
+  }
+
+  /** Stops voting and applying for good. Unlike `failed`, it leaves a snapshot possible. */
+  freeze(): void {
+    const { storage, group } = this;
+    this.#stopKeySpace();
+    this.selfCheck?.stop();
+    this.#transfer.stop();
+    this.#peers.stop();
+    this.#autoCompactor?.stop();
+    this.service.locks.stop();
+    this.service.endStreams();
+    storage.stopCleaning();
+    storage.stop();
+    // No snapshot can be taken in the middle of a long entry.
+    const isBetweenEntries = (): boolean =>
+      this.#isClosed || (!storage.committer.hasPartialEntry && this.store.pendingChanges === 0);
+    pollUntil(this.clock, POLL_MS.step, isBetweenEntries, () => {
+      group.stop();
+      group.resign();
+    });
   }
 
   /** To be called after a fatal fault: nothing more is committed, sent or applied. */

@@ -6,7 +6,7 @@ import { type ProcessPlatform, releaseResources } from "../platform/sched/resour
 import { scopeResources } from "../platform/sched/resources.ts";
 import type { MemberConfig } from "../replica/config.ts";
 import type { KeySpaceHost } from "../replica/key-space/host.ts";
-import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
+import type { KeySpaceProvider, OpenPath, ProviderOptions } from "../replica/key-space/provider.ts";
 import { StartError, UnknownClusterError } from "../replica/start-error.ts";
 import type { KeySpace } from "../service/key-space.ts";
 import { walExists } from "../storage/wal/wal.ts";
@@ -153,6 +153,18 @@ export class Sharding implements KeySpaceProvider {
   /** Takes a request of the peer port. Returns null if it is not for the shards. */
   servePeer(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> | null {
     return this.node.streams.serve(exchange, connection);
+  }
+
+  /** The lock of the shared log, and the database of one group. */
+  openPaths(): readonly OpenPath[] {
+    if (this.#node === null || this.#isStopped) return [];
+    const databases = this.files.all.values().map(({ path }) => ({ path, isDatabase: true }));
+    const lock = `${sharedDirOf(this.#files!.config)}/log/lock`;
+    return [{ path: lock, isDatabase: false }, ...databases.take(1)];
+  }
+
+  freeze(): void {
+    this.#node?.freeze();
   }
 
   /** After a fatal fault: nothing more is committed, sent or applied. */

@@ -4,6 +4,7 @@ import type { EncodedConfChange } from "../../raft/conf-change-codec.ts";
 import { isLocalMessage, type Message, MessageType } from "../../raft/message.ts";
 import type { Ready } from "../../raft/output/ready.ts";
 import { isTransfer } from "../../raft/core/election.ts";
+import { becomeFollower } from "../../raft/core/roles.ts";
 import type { RawNode } from "../../raft/raw-node.ts";
 import { toConfState } from "../../raft/tracker/config.ts";
 import {
@@ -22,6 +23,7 @@ import { Availability } from "./availability.ts";
 import { CatchUps } from "./catch-ups.ts";
 import { behindAll, DurableLog, needsDurability } from "./durable-log.ts";
 import { EarlyElection, type LeaderLoss } from "./early-election.ts";
+import { FollowUps } from "./follow-ups.ts";
 import { LeaderChanges } from "./leader-changes.ts";
 import { tickLearner } from "./learner-tick.ts";
 import { appendWindow, newNode } from "./new-node.ts";
@@ -61,8 +63,7 @@ export class Group {
   readonly #disk: DurableLog;
   /** How long the log waits for the disk, as of the last tick. */
   readonly diskLag = new DiskLag();
-  /** Callbacks that wait until the Raft core knows that an entry is applied. */
-  #followUps: { readonly index: number; readonly run: () => void }[] = [];
+  readonly #followUps = new FollowUps();
   #scheduled = false;
   #started = false;
   #stopped = false;
@@ -225,6 +226,11 @@ export class Group {
     this.#catchUps.clear();
   }
 
+  /** Call after `stop` if the member keeps running, so that it no longer reports a leader. */
+  resign(): void {
+    becomeFollower(this.#node.core, this.term, 0n);
+  }
+
   /**
    * Proposes `data`, which must not change afterwards. Returns null if it was accepted. Without a
    * leader, the proposal is queued.
@@ -265,7 +271,7 @@ export class Group {
 
   /** Calls back once entry `index` is applied and the Raft core knows it. */
   afterCore(index: number, run: () => void): void {
-    this.#followUps.push({ index, run });
+    this.#followUps.add(index, run);
     this.#schedule();
   }
 
@@ -579,7 +585,7 @@ export class Group {
     assert(applying.index <= this.recent.lastIndex(), "group: an applied entry is not in the WAL");
     for (const response of applying.takeResponses()) this.#node.step(response);
     this.#reads.applied(applying.index, this.#options.onReadable);
-    if (this.#followUps.length > 0) this.#followUp(this.#node.core.log.applied);
+    this.#followUps.runUpTo(this.#node.core.log.applied);
     const { core } = this.#node;
     const isAlone = core.tracker.isSingleton;
     const kept = core.tracker.peers.length > 1 ? this.#options.keptEntriesMax : 0;
@@ -590,11 +596,5 @@ export class Group {
     if (isAlone && isIdle && core.isPromotable && core.log.applied === core.log.committed) {
       this.#node.campaign();
     }
-  }
-
-  #followUp(appliedIndex: number): void {
-    const waiting = this.#followUps;
-    this.#followUps = waiting.filter(({ index }) => index > appliedIndex);
-    for (const { index, run } of waiting) if (index <= appliedIndex) run();
   }
 }

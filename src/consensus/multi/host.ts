@@ -1,5 +1,6 @@
 // The replicas of one node: opens, creates and removes them, routes packets to them and ticks them.
 
+import { isMissingPath } from "../../platform/disk.ts";
 import { assert } from "../../base/assert.ts";
 import type { TimerHandle } from "../../platform/clock.ts";
 import type { Logger } from "../../platform/logger.ts";
@@ -372,7 +373,7 @@ export class Host implements ReplicaEvents {
   }
 
   #fail(error: Error): void {
-    this.stop(() => {});
+    if (this.#options.survivesMissingFiles !== true || !isMissingPath(error)) this.stop(() => {});
     if (this.#options.onFailure === undefined) throw error;
     this.#options.onFailure(error);
   }

@@ -150,6 +150,11 @@ export interface MultiRaftOptions<Machine extends StateMachine> extends Partial<
    * remembers what it had acknowledged.
    */
   readonly onFailure?: (error: Error) => void;
+  /**
+   * If true, a missing file or directory stops only the log, so that the state machines can still
+   * be read. The receiver of `onFailure` must then close the node.
+   */
+  readonly survivesMissingFiles?: boolean;
 }
 
 /** The nodes that should be a group's voters. */

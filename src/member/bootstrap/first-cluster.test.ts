@@ -128,7 +128,7 @@ function recordsOf(...names: string[]): ServiceRecord[] {
 }
 
 for (const late of [["b", "c"], ["a"]]) {
-  test(`no cluster is formed while the records of ${late.join(" and ")} do not resolve`, async () => {
+  test(`no cluster is formed before the hosts resolve: ${late.join(" and ")}`, async () => {
     const rig = new Rig();
     const { services, hosts } = rig.resolver;
     services.set(PLAIN, recordsOf("a", "b", "c"));
@@ -145,7 +145,7 @@ for (const late of [["b", "c"], ["a"]]) {
   });
 }
 
-test("the wait ends when the stale record is removed, and a member that joins skips it", async () => {
+test("removing a stale record ends the wait, and a member that joins skips it", async () => {
   const rig = new Rig();
   const { services } = rig.resolver;
   services.set(PLAIN, recordsOf("a", "gone", "b", "c"));

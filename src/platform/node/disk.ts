@@ -3,9 +3,9 @@ import { DiskReads } from "../disk-reads.ts";
 import * as fs from "node:fs";
 import type { Worker } from "node:worker_threads";
 import { assert, unreachable } from "../../base/assert.ts";
-import { DiskError } from "../disk.ts";
+import { DiskError, isMissingPath } from "../disk.ts";
 import type { Disk, DiskDone, DiskOp, DiskTimes, FileId, FileScan } from "../disk.ts";
-import type { DiskQueue, LockKind, OpenOptions } from "../disk.ts";
+import type { DiskQueue, LockKind, OpenOptions, PathTarget } from "../disk.ts";
 import { DiskChannel } from "./disk/channel.ts";
 import { NodeCopier } from "./disk/copier.ts";
 import { tryLock } from "./disk/lock.ts";
@@ -43,6 +43,8 @@ export interface NodeDiskOptions {
 interface OpenFile {
   readonly fd: number;
   readonly path: string;
+  /** See `identityOf`. No other file can get it while this one is open. Null if it is read-only. */
+  readonly identity: string | null;
   /** True once a close has been submitted. The descriptor may then be reused for another file. */
   closing: boolean;
   /** True once it has a lock. */
@@ -136,6 +138,17 @@ export class NodeDisk implements Disk {
     return new NodeScan({ fd, path, isCached, pool: this.#scanPool });
   }
 
+  lookUp(path: string, done: (found: PathTarget) => void): void {
+    fs.stat(path, { bigint: true }, (error, stats) => {
+      if (error !== null) {
+        const isMissing = isMissingPath(new DiskError(posixCode(error), path, "stat"));
+        return done(isMissing ? "nothing" : "unknown");
+      }
+      const found = identityOf(stats);
+      done(this.#files.values().some(({ identity }) => identity === found) ? "open" : "other");
+    });
+  }
+
   openSync(path: string, options: OpenOptions): FileId {
     const { O_RDONLY, O_RDWR, O_CREAT, O_EXCL } = fs.constants;
     const flags =
@@ -145,8 +158,10 @@ export class NodeDisk implements Disk {
     if (flags === O_RDONLY) withDiskErrors("open", path, () => refuseSpecialFile(path));
     const fd = withDiskErrors("open", path, () => openFile(path, flags));
     if (options.create === true) this.#onCreate();
+    const stats = () => fs.fstatSync(fd, { bigint: true });
+    const identity = options.write ? identityOf(withDiskErrors("stat", path, stats)) : null;
     const file = this.#nextFile++;
-    this.#files.set(file, { fd, path, closing: false, isLocked: false });
+    this.#files.set(file, { fd, path, identity, closing: false, isLocked: false });
     return file;
   }
 
@@ -344,6 +359,11 @@ export class NodeDisk implements Disk {
         return unreachable(op);
     }
   }
+}
+
+/** What distinguishes a file from all others on this machine, whatever its name is. */
+function identityOf({ dev, ino }: fs.BigIntStats): string {
+  return `${dev}:${ino}`;
 }
 
 /** See `StartThread`. */

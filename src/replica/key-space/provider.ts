@@ -7,6 +7,13 @@ import type { Exchange, Serve } from "../../wire/http1/server.ts";
 import type { MemberConfig } from "../config.ts";
 import type { KeySpaceHost } from "./host.ts";
 
+/** A file that the member has open. It shows whether its directory is still in place. */
+export interface OpenPath {
+  readonly path: string;
+  /** False for a file of a log. */
+  readonly isDatabase: boolean;
+}
+
 /** What a provider may use of the process. */
 export interface ProviderOptions {
   readonly platform: ProcessPlatform;
@@ -32,6 +39,10 @@ export interface KeySpaceProvider {
   servePeer(exchange: Exchange, connection: PeerConnection): ReturnType<Serve> | null;
   /** The error for self-repair if `error` shows damage of the provider's files; otherwise null. */
   damageOf(error: unknown): Error | null;
+  /** See `GuardedReplica.openPaths`. */
+  openPaths(): readonly OpenPath[];
+  /** Stops voting for good, but keeps the provider's files readable for a snapshot. */
+  freeze(): void;
   /** After a fatal fault: nothing more is committed, sent or applied. */
   fail(): void;
   /** Begins a graceful shutdown, while the replica still runs. `done` is always called. */

@@ -71,6 +71,7 @@ export class ShardNode {
   /** Groups that wait for their files to catch up. */
   readonly #paused = new Set<number>();
   #timer: TimerHandle = 0;
+  #isFrozen = false;
   /** This process has created its replicas of the groups below this id. */
   #createdBelow = 0;
   /** Null once this member has held its share. Later moves and absences do not change that. */
@@ -201,6 +202,7 @@ export class ShardNode {
       onChange: () => this.driver.report(),
       onFork: (group) => this.#checks.forked(group),
       onMessage: (from, message) => this.link.receive(from, message),
+      survivesMissingFiles: true,
       onFailure: (error) => options.onFatal(memberError(config, error)),
     });
   }
@@ -257,6 +259,12 @@ export class ShardNode {
     this.#mover.handOver(done);
   }
 
+  /** Disconnects from the other members for good. The local replicas still answer queries. */
+  freeze(): void {
+    this.#isFrozen = true;
+    this.streams.transport.close();
+  }
+
   /** Nothing is applied or answered afterwards. Calls `done` when the log is closed. */
   stop(done: () => void): void {
     const { clock, scheduler } = this.#options.platform;
@@ -283,7 +291,7 @@ export class ShardNode {
     this.link.expire(nowMs);
     this.#server.expire(nowMs);
     this.driver.tick();
-    if (!this.#server.isLeaving) {
+    if (!this.#server.isLeaving && !this.#isFrozen) {
       this.#mover.tick();
       this.#balancer.tick();
     }
@@ -291,6 +299,7 @@ export class ShardNode {
     const paused = [...this.#paused];
     this.#paused.clear();
     for (const group of paused) this.raft.resume(group);
+    if (this.#isFrozen) return;
     this.#createGroups();
     this.#rollbacks.tick(nowMs);
     this.#checks.tick(nowMs);

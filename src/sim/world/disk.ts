@@ -7,7 +7,7 @@ import { Prng } from "../../base/prng.ts";
 import { Queue } from "../../base/queue.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, DiskTimes, FileId, FileScan } from "../../platform/disk.ts";
-import type { DiskQueue, LockKind, OpenOptions } from "../../platform/disk.ts";
+import type { DiskQueue, LockKind, OpenOptions, PathTarget } from "../../platform/disk.ts";
 import { SECTOR_BYTES, VirtualFile } from "./disk/file.ts";
 import { addTime, type ListQueue } from "./disk/list.ts";
 import { VirtualScan } from "./disk/scan.ts";
@@ -161,6 +161,14 @@ export class VirtualDisk implements Disk {
       },
       later: (callback) => this.#later(() => this.#notify(callback)),
     });
+  }
+
+  lookUp(path: string, done: (found: PathTarget) => void): void {
+    if (this.#dead) return;
+    const found = this.#machine.tree.find(path);
+    if (found === undefined) return done("nothing");
+    const isOpen = this.#handles.values().some(({ file, writable }) => writable && file === found);
+    done(isOpen ? "open" : "other");
   }
 
   openSync(path: string, options: OpenOptions): FileId {

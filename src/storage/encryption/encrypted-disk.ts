@@ -2,7 +2,7 @@ import type { DiskReads } from "../../platform/disk-reads.ts";
 import { assert } from "../../base/assert.ts";
 import { DiskError } from "../../platform/disk.ts";
 import type { Disk, DiskDone, DiskOp, DiskTimes, FileId, FileScan } from "../../platform/disk.ts";
-import type { DiskQueue, LockKind, OpenOptions } from "../../platform/disk.ts";
+import type { DiskQueue, LockKind, OpenOptions, PathTarget } from "../../platform/disk.ts";
 import { performSync } from "../restore/blocking-disk.ts";
 import { blockEnd, blockStart } from "./block-cipher.ts";
 import { type Change, EncryptedFile, type Plan } from "./encrypted-file.ts";
@@ -93,6 +93,11 @@ export class EncryptedDisk implements Disk {
     const scan = this.inner.scan(file);
     const encrypted = this.#files.get(file);
     return encrypted === undefined ? scan : decryptingScan(scan, encrypted);
+  }
+
+  lookUp(path: string, done: (found: PathTarget) => void): void {
+    if (this.inner.lookUp === undefined) done("unknown");
+    else this.inner.lookUp(path, done);
   }
 
   openSync(path: string, options: OpenOptions): FileId {

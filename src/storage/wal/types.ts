@@ -121,6 +121,8 @@ export interface Wal {
   durableTicket(): number;
   /** The highest ticket issued; 0 before the first. */
   lastTicket(): number;
+  /** The path of the newest segment that has its final name. It is open until `close`. */
+  newestPath(): string;
   /** Bytes of all records that were saved since the log was opened. */
   savedBytes(): number;
   /** Bytes framed and not yet durable (commit-only records included until they are written). */

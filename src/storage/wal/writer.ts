@@ -1,5 +1,5 @@
 import { assert } from "../../base/assert.ts";
-import { afterSubmitted, DiskError, isStalled } from "../../platform/disk.ts";
+import { afterSubmitted, DiskError, isMissingPath, isStalled } from "../../platform/disk.ts";
 import type { DiskDone, DiskOp, FileId } from "../../platform/disk.ts";
 import type { Entry, HardState } from "../../raft/types.ts";
 import { encodeSnapshot } from "./codec.ts";
@@ -69,6 +69,8 @@ export class WalWriter implements Wal {
   readonly #segments: HeldSegment[];
   readonly #unsynced = new UnsyncedEntries();
   #current: GrowingSegment;
+  /** The newest segment whose rename is done. */
+  #named: SegmentName;
   /** The last argument of `purge`; 0 keeps all. */
   #segmentsMax = 0;
   /** The first entry that other members need. */
@@ -108,6 +110,7 @@ export class WalWriter implements Wal {
     this.#lastIndex = start.lastIndex;
     this.#highestEntry = start.highestEntry;
     this.#segments = start.segments;
+    this.#named = last;
     this.#current = {
       file: last.file,
       path: `${dir}/${last.name}`,
@@ -196,6 +199,10 @@ export class WalWriter implements Wal {
 
   lastTicket(): number {
     return this.#ticket;
+  }
+
+  newestPath(): string {
+    return `${this.#options.dir}/${this.#named.name}`;
   }
 
   savedBytes(): number {
@@ -289,6 +296,7 @@ export class WalWriter implements Wal {
   close(done: (error: Error | null) => void): void {
     assert(this.#closing === null, "closed twice");
     this.#closing = done;
+    if (this.#failure !== null) this.#unsynced.fail(this.#failure);
     this.flush();
   }
 
@@ -427,6 +435,7 @@ export class WalWriter implements Wal {
     const runs = this.#runs;
     const ticket = this.#ticket;
     const bytes = this.#gatheredBytes;
+    const newest = this.#segments.at(-1)!;
     const startMs = clock.monotonicMs();
     this.#ops = [];
     this.#runs = [];
@@ -444,6 +453,7 @@ export class WalWriter implements Wal {
         this.#finishClose();
         return;
       }
+      this.#named = newest;
       for (const run of runs) this.#frames.recycle(run);
       this.#pendingBytes -= bytes;
       this.#meanBatchBytes += (bytes - this.#meanBatchBytes) * NEWEST_BATCH_WEIGHT;
@@ -478,7 +488,8 @@ export class WalWriter implements Wal {
     this.#runs = [];
     const { onFailure, dir } = this.#options;
     onFailure(error instanceof DiskError ? error : new DiskError("EIO", dir, error.message));
-    this.#unsynced.fail(error);
+    // If the directory is gone, the database must stay readable, so its commits wait until `close`.
+    if (!isMissingPath(error) || this.#closing !== null) this.#unsynced.fail(error);
     this.#finishClose();
   }
 

@@ -177,7 +177,7 @@ test("a restored cluster takes writes, whatever alarms its backup has", async (t
   });
 });
 
-test("--to-time leaves out later changes, and exits with 7 if it may lack earlier ones", async (t) => {
+test("--to-time leaves out later changes, and exits with 7 in a gap", async (t) => {
   const rig = new Rig(t);
   const { client, endpoints } = await testMember(t);
   await rig.start(endpoints);

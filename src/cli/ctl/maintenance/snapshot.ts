@@ -73,6 +73,8 @@ async function catchUp(io: Io, client: Client, timeoutMs: number): Promise<EtcdE
     return null;
   } catch (error) {
     if (!(error instanceof EtcdError)) throw error;
+    // The only voter of a cluster says this when it has lost its directory.
+    if (error.message.endsWith("its snapshot has every acknowledged write")) return null;
     if (error.code !== "NotSupportedForLearner") return error;
     log(io, "warn", "this member is a learner, and cannot confirm that its data is up to date");
     return null;
