@@ -50,10 +50,10 @@ export interface ServiceConfig {
 export interface Database {
   readonly backend: SizedBackend & BackendReader & Pick<BoltBackend, "damage">;
   readonly quota: Quota;
-  /** True while an accepted compaction is not finished. */
-  readonly isCompacting: boolean;
   /** The storage version; empty if the database has none. */
   readonly versionText: string;
+  /** See `CompactionDriver.afterAccepted`. */
+  afterCompaction(done: () => void): void;
   /** Defragments the file, and calls `done` at the end. */
   defragment(done: (damage?: Error) => void): void;
   /** Opens the present state. Returns null if that is not possible at this moment. */
@@ -152,7 +152,7 @@ export class SharedParts {
     // Writes.
     this.inProcess = new InProcessFrontEnd(dispatcher, service);
     this.isLive = (callId) => dispatcher.calls.find(this.inProcess.originOf(callId)) !== null;
-    this.compactions = new CompactionWaits(() => database.isCompacting);
+    this.compactions = new CompactionWaits((done) => database.afterCompaction(done));
     const proposer = (this.proposer = this.#newProposer(options));
     this.noSpace = new NoSpaceAlarm({ alarms, memberId, proposer, logger, quota: database.quota });
     this.prefixQuota = this.#newPrefixQuota(options);

@@ -41,6 +41,7 @@ function compactBeside(writes: number, valueBytes: number) {
     scheduler: scheduler as Scheduler,
     store,
     committer: new Committer(backend),
+    backend,
     batchRevisions: 256,
     sleepMs: 10,
     onFinished: () => {},

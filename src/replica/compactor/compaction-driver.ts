@@ -34,11 +34,20 @@ export interface CompactionObserver {
 /** The time that a slice spent on each part; null if it did not work on that part. */
 type SpentMs = Record<"index" | "database", number | null>;
 
+/** A caller of `afterAccepted`. */
+interface Waiter {
+  readonly revision: number;
+  /** The batch that has the end of the compaction to `revision`; null until that has ended. */
+  batch: number | null;
+  readonly done: () => void;
+}
+
 export interface CompactionDriverOptions {
   readonly clock: Clock;
   readonly scheduler: Scheduler;
   readonly store: KvStore;
   readonly committer: Committer;
+  readonly backend: { readonly durableBatch: number };
   /** Keys or revisions visited in one batch (etcd: --compaction-batch-limit). */
   readonly batchRevisions: number;
   /** Pause between batches (etcd: --compaction-sleep-interval). */
@@ -59,6 +68,7 @@ export class CompactionDriver implements Task {
   #running = false;
   #startMs = 0;
   #stopped = false;
+  readonly #waiters = new Set<Waiter>();
 
   constructor(options: CompactionDriverOptions) {
     this.#options = options;
@@ -79,6 +89,26 @@ export class CompactionDriver implements Task {
     this.#schedule();
   }
 
+  /**
+   * Calls `done` when the compactions accepted so far are durable, or damage has stopped them. It
+   * does not wait for later ones, which may keep coming faster than they end.
+   */
+  afterAccepted(done: () => void): void {
+    if (!this.#running) return done();
+    this.#waiters.add({ revision: this.#options.store.compactRevision, batch: null, done });
+  }
+
+  #releaseWaiters(): void {
+    const { store, committer, backend } = this.#options;
+    for (const waiter of this.#waiters) {
+      const hasEnded = store.finishedCompactRevision >= waiter.revision;
+      if (hasEnded) waiter.batch ??= committer.lastBatch + 1;
+      if (this.#running && backend.durableBatch < (waiter.batch ?? Infinity)) continue;
+      this.#waiters.delete(waiter);
+      waiter.done();
+    }
+  }
+
   stop(): void {
     this.#stopped = true;
   }
@@ -88,6 +118,7 @@ export class CompactionDriver implements Task {
   step(deadlineMs: number): StepOutcome {
     if (this.#stopped) return "done";
     const { clock, store, committer, sleepMs } = this.#options;
+    this.#releaseWaiters();
     // While a long entry is being applied, nobody else may write to the store.
     if (store.pendingChanges > 0 || this.#waitsForCommit()) {
       clock.startTimer(POLL_MS.disk, this.#schedule);
@@ -130,6 +161,7 @@ export class CompactionDriver implements Task {
       this.#running = false;
       observer.finished(clock.monotonicMs() - this.#startMs);
       onFinished();
+      this.#releaseWaiters();
     }
   };
 
@@ -144,6 +176,7 @@ export class CompactionDriver implements Task {
       if (!isPageDamage(error)) throw error;
       this.#running = false;
       this.#options.onFinished(error);
+      this.#releaseWaiters();
       return "damaged";
     }
   }

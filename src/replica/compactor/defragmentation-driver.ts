@@ -97,6 +97,11 @@ export class DefragmentationDriver implements Task {
     if (this.#work === null) this.#begin();
   }
 
+  /** Starts a run like the automatic ones, which erase nothing, unless one is active. */
+  start(): void {
+    if (this.#work === null) this.#begin();
+  }
+
   /** Call periodically. Starts a run if one is due. */
   tick(quota: () => Quota): void {
     const { clock, backend } = this.#options;

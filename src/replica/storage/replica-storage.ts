@@ -96,7 +96,6 @@ export class ReplicaStorage {
   readonly #snapshotter: Snapshotter;
   readonly #compaction: CompactionDriver;
   readonly #defragmentation: DefragmentationDriver;
-  readonly #afterCompaction: (() => void)[] = [];
   /** The start defragments a database with this much free space; 0: never. */
   readonly #startDefragBytes: number;
   readonly #index: KeyIndex;
@@ -175,10 +174,10 @@ export class ReplicaStorage {
       clock: platform.clock,
       store: this.store,
       committer: this.committer,
+      backend: this.backend,
       onFinished: (damage) => {
         this.damageReport.compactionEnded(damage);
         onCompacted(damage);
-        for (const begin of this.#afterCompaction.splice(0)) begin();
       },
       batchRevisions: config.compactionBatchLimitRevisions,
       sleepMs: config.compactionSleepIntervalMs,
@@ -229,7 +228,7 @@ export class ReplicaStorage {
     // --bootstrap-defrag-threshold-megabytes. Unlike in etcd, the start does not wait for it.
     const freeBytes = this.backend.sizeBytes - this.backend.sizeInUseBytes;
     if (this.#startDefragBytes === 0) return;
-    if (freeBytes >= this.#startDefragBytes) return this.#defragmentation.request(() => {});
+    if (freeBytes >= this.#startDefragBytes) return this.#defragmentation.start();
     this.#platform.logger.log("info", "Skipping defragmentation", {
       ...sizeFields(this.backend),
       "bootstrap-defrag-threshold-bytes": this.#startDefragBytes,
@@ -362,7 +361,7 @@ export class ReplicaStorage {
    * For a while, it then leaves the quota to the leader.
    */
   compact(group: { readonly isLeader: boolean }): void {
-    if (this.isCompacting) {
+    if (this.#compaction.isWorking) {
       const { clock } = this.#platform;
       const endMs = clock.monotonicMs() + OUTPACED_MS;
       this.quota.isExcused = () => !group.isLeader && clock.monotonicMs() < endMs;
@@ -370,9 +369,9 @@ export class ReplicaStorage {
     this.#compaction.wake();
   }
 
-  /** True while an accepted compaction is not finished. */
-  get isCompacting(): boolean {
-    return this.#compaction.isWorking;
+  /** See `CompactionDriver.afterAccepted`. */
+  afterCompaction(done: () => void): void {
+    this.#compaction.afterAccepted(done);
   }
 
   /**
@@ -384,8 +383,7 @@ export class ReplicaStorage {
       this.#defragmentation.request((error) => {
         done(this.damageReport.blocksCompaction ? this.backend.damage! : error);
       });
-    if (this.isCompacting) this.#afterCompaction.push(begin);
-    else begin();
+    this.afterCompaction(begin);
   }
 
   /** True while the database file is being made shorter. */

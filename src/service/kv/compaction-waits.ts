@@ -1,17 +1,17 @@
 import type { CallId } from "../../rpc/rpc.ts";
 
 /**
- * Calls of Compact with physical = true. Each is answered, with success or an error, only when no
- * compaction is in flight any more.
+ * Calls of Compact with physical = true. Each is answered, with success or an error, only when the
+ * compactions that were accepted up to it are durable.
  */
 export class CompactionWaits {
   readonly #physical = new Set<CallId>();
   readonly #waiting = new Map<CallId, () => void>();
-  readonly #isWorking: () => boolean;
+  readonly #afterCompaction: (done: () => void) => void;
 
-  /** `isWorking`: true while an accepted compaction is not finished and committed. */
-  constructor(isWorking: () => boolean) {
-    this.#isWorking = isWorking;
+  /** `afterCompaction` waits for the compactions that were accepted before its call. */
+  constructor(afterCompaction: (done: () => void) => void) {
+    this.#afterCompaction = afterCompaction;
   }
 
   /** Number of waiting calls. */
@@ -25,8 +25,11 @@ export class CompactionWaits {
 
   /** Calls `answer` now, or after the running compaction if the call asked for a physical one. */
   afterWork(callId: CallId, answer: () => void): void {
-    if (this.#physical.delete(callId) && this.#isWorking()) this.#waiting.set(callId, answer);
-    else answer();
+    if (!this.#physical.delete(callId)) return answer();
+    this.#waiting.set(callId, answer);
+    this.#afterCompaction(() => {
+      if (this.#waiting.delete(callId)) answer();
+    });
   }
 
   /** Answers the waiting calls. Call it when the compaction has finished. */

@@ -58,7 +58,7 @@ function newRig(bytesMax?: number): Rig {
     // Every request has a waiting call.
     proposer: { take: (id: number) => id, wants: () => true } as unknown as Proposer,
     sink,
-    compactions: new CompactionWaits(() => false),
+    compactions: new CompactionWaits((done) => done()),
     replies,
     afterNoSpace: (answer) => answer(),
   });

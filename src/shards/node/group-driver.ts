@@ -56,7 +56,8 @@ export class GroupDriver {
   /** For each group, the last log index that was applied when one of its freezes timed out. */
   readonly #timedOutAt = new Map<number, number>();
   readonly #compacting = new Set<number>();
-  readonly #afterCompaction: (() => void)[] = [];
+  /** The callbacks of `compactNow`, each with the revision that it waits for. */
+  readonly #afterCompaction = new Map<() => void, number>();
   /** The compaction point that the groups may use, and the one that they may use from `tick` on. */
   #compactRevision = 0;
   #nextCompaction = { revision: 0, tick: 0 };
@@ -106,13 +107,18 @@ export class GroupDriver {
   compactNow(done: () => void): void {
     this.#compactRevision = this.#options.control().compactRevision;
     for (const group of this.#options.raft().groups()) this.#compact(group);
-    this.#afterCompaction.push(done);
+    this.#afterCompaction.set(done, this.#compactRevision);
   }
 
   tick(): void {
     this.#ticks += 1;
     this.#adoptCompaction();
-    if (this.#compacting.size === 0) for (const done of this.#afterCompaction.splice(0)) done();
+    for (const [done, revision] of this.#afterCompaction) {
+      if (this.#compacting.values().some((group) => this.#isCompactingTo(group, revision)))
+        continue;
+      this.#afterCompaction.delete(done);
+      done();
+    }
     for (const group of this.#options.raft().groups()) {
       this.#abortIfLate(group);
       this.#compact(group);
@@ -209,6 +215,13 @@ export class GroupDriver {
     if (store.finishedCompactRevision === store.compactRevision) return;
     this.#compacting.add(group);
     this.#options.scheduler.add(this.#removing);
+  }
+
+  /** Later compactions do not count, because they may keep coming faster than they end. */
+  #isCompactingTo(group: number, revision: number): boolean {
+    if (this.#hasLeft(group)) return false;
+    const { store } = this.#stateOf(group).keys;
+    return store.finishedCompactRevision < Math.min(revision, store.compactRevision);
   }
 
   readonly #resumeRemoving = (): void => this.#options.scheduler.add(this.#removing);

@@ -109,6 +109,54 @@ for (const newWorld of [plain, encrypted, sharded, slowlyCompacting]) {
   });
 }
 
+const slowlyCompactingShards = (): ClusterWorld => {
+  const config = { shards: 2, compactionBatchLimitRevisions: 10, compactionSleepIntervalMs: 200 };
+  return shardedWorld(1, { members: 1, config });
+};
+
+for (const newWorld of [slowlyCompacting, slowlyCompactingShards]) {
+  test(`defrag and compact --physical ignore later compactions: ${newWorld.name}`, () => {
+    const secrets = new Secrets(newWorld());
+    const { world, machine } = secrets;
+    const outcomes: Outcome[] = [];
+    const revision = machine.member!.replica.store.currentRevision;
+    const physical = pb.encodeCompactionRequestToBytes({ revision, physical: true });
+    machine.member!.call("Compact", physical, (outcome) => outcomes.push(outcome));
+    assert.ok(world.put(machine, "hot", "").ok);
+    machine.member!.call(DEFRAGMENT, NO_BYTES, (outcome) => outcomes.push(outcome));
+    for (let round = 0; outcomes.length < 2; round++) {
+      assert.ok(round < 300, `${outcomes.length} of 2 answers in 30 s`);
+      assert.ok(world.put(machine, "hot", `${round}`).ok);
+      secrets.compact();
+      world.clock.runFor(100);
+    }
+    assert.ok(outcomes.every(({ ok }) => ok));
+    secrets.crash("power");
+    assert.equal(secrets.areInFiles, false);
+    secrets.assertOthersKept();
+  });
+}
+
+test("the defragmentation at startup zeroes no free page, because recover reads those", (t) => {
+  const secrets = new Secrets(plain());
+  const { world, machine } = secrets;
+  secrets.compact();
+  world.clock.runFor(2000);
+  const { backend } = machine.member!.replica.storage;
+  const runs = t.mock.method(
+    Object.getPrototypeOf(backend) as typeof backend,
+    "newDefragmentation",
+  );
+  world.flagsOf = () => ({ bootstrapDefragThresholdBytes: 1 });
+  secrets.crash("kill");
+  world.clock.runFor(2000);
+  assert.equal(machine.member!.replica.storage.isDefragmenting, false);
+  assert.deepEqual(
+    runs.mock.calls.map(({ result }) => result!.erases),
+    [false],
+  );
+});
+
 test("defrag erases them under writes, and keeps those writes", () => {
   const secrets = new Secrets(plain());
   const { world, machine } = secrets;
