@@ -223,6 +223,8 @@ test("the flag is refused beside a quorum of etcd, but not on a copy elsewhere",
     cluster.launch(a, [FORCE]);
     assert.equal(await ends(a, /--force-new-cluster is refused.*stop the other members/su), 1);
     cpSync(a.dataDir, copy.dataDir, { recursive: true });
+    // The first refusal is final, and its remedy for a copy names this file.
+    rmSync(`${copy.dataDir}/member/force-refused`);
     cluster.launch(a);
     copy.initialCluster = `${copy.id}=${copy.peerUrl}`;
     cluster.launch(copy, [FORCE]);
