@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DiskError } from "../platform/disk.ts";
 import { DEFAULT_FEDERATION, type MemberConfig } from "../replica/config.ts";
-import { Marks } from "../replica/repair/marks.ts";
+import { Marks } from "../storage/marks.ts";
 import { VirtualClock } from "../sim/world/clock.ts";
 import { VirtualDisk } from "../sim/world/disk.ts";
 import { claimOf } from "./fencing.ts";

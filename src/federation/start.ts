@@ -1,7 +1,7 @@
 /** What a member checks and recalls at its start, before it has heard from another cluster. */
 import { DiskError } from "../platform/disk.ts";
 import { type Claim, createClaim } from "../proto/gen/federationpb.ts";
-import { Marks } from "../replica/repair/marks.ts";
+import { Marks } from "../storage/marks.ts";
 import { StartError } from "../replica/start-error.ts";
 import type { Context } from "./context.ts";
 import { findSite } from "./shared.ts";

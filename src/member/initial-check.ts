@@ -1,7 +1,7 @@
 import type { Platform } from "../platform/platform.ts";
 import { proposalTimeoutMs } from "../service/propose/proposer.ts";
 import type { MemberConfig } from "../replica/config.ts";
-import { Marks } from "../replica/repair/marks.ts";
+import { Marks } from "../storage/marks.ts";
 import { collectHashes, provesCommonPast } from "../replica/repair/member-hashes.ts";
 import type { Replica } from "../replica/replica.ts";
 import { DamageError, StartError } from "../replica/start-error.ts";

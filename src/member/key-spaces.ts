@@ -7,7 +7,7 @@ import type { MemberConfig } from "../replica/config.ts";
 import type { KeySpaceHost } from "../replica/key-space/host.ts";
 import { LocalKeySpace } from "../replica/key-space/local.ts";
 import type { KeySpaceProvider, ProviderOptions } from "../replica/key-space/provider.ts";
-import { Marks } from "../replica/repair/marks.ts";
+import { Marks } from "../storage/marks.ts";
 import { type OtherLayoutError, StartError } from "../replica/start-error.ts";
 import type { KeySpace } from "../service/key-space.ts";
 import { shardsDirOf } from "../storage/member-dirs.ts";

@@ -39,7 +39,7 @@ import {
 import { prepareDirectories, refuseSecondLog } from "../replica/storage/directories.ts";
 import { walExists } from "../storage/wal/wal.ts";
 import type { ReplicaHost } from "./replica-host.ts";
-import { Marks } from "../replica/repair/marks.ts";
+import { Marks } from "../storage/marks.ts";
 import { isStillBlocked, NoRoomForCopyError } from "../replica/storage/doubt.ts";
 import { NO_REFUSALS, type Refusal } from "../rpc/refusal.ts";
 

@@ -1,5 +1,6 @@
 // Where a member keeps its files: in `member/` as etcd does, or in `shards/` if it is sharded.
 import type { Disk } from "../platform/disk.ts";
+import { markPath, MARKS } from "./marks.ts";
 
 /** The folders of a data directory that can hold a member's data. */
 export const DATA_FOLDERS = ["member", "shards"] as const;
@@ -53,7 +54,7 @@ export function hasStandingDoubt(disk: Disk, dataDir: string): boolean {
 
 /** The file in such a copy that names the member's `--wal-dir`, if it has one. */
 export function walPlaceFileOf(copy: string): string {
-  return `${copy}/member/separate-wal`;
+  return markPath(copy, "separate-wal");
 }
 
 /** The database file of one replica of a sharded member. */
@@ -95,10 +96,8 @@ const SNAP_FILES = [
   /^[\da-f]{16}(-[\da-f]{16}\.snap(\.broken)?|\.snap\.db)$/u,
 ];
 const MEMBER_FILES = [
-  /^(db\.(sums|index)(\.new|\.tmp)?|tmp|joining|restoring|restored-from(\.tmp)?|history(\..*tmp)?)$/u,
-  /^(needs-repair|copied|rejoining|disputed|separate-wal|other-history|new-cluster)(\.tmp)?$/u,
-  /^(own-writes|removed|rival|forced|force-refused|former-members|joined|fenced)(\.tmp)?$/u,
-  /^(outdated|data-missing|restore-refused|bump-due)(\.tmp)?$/u,
+  /^(db\.(sums|index)(\.new|\.tmp)?|tmp|joining|restoring|history\..*tmp)$/u,
+  new RegExp(`^(${MARKS.join("|")})(\\.tmp)?$`, "u"),
   /^divergence(\.part|-[\d-]+\.jsonl)$/u,
 ];
 const GROUPS: FolderNames = {

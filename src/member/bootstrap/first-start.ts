@@ -5,7 +5,7 @@ import { clusterId, memberId } from "../../state/membership/identity.ts";
 import type { ClusterMember } from "../../state/membership/membership.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { InitialMember, MemberConfig } from "../../replica/config.ts";
-import { markPath } from "../../replica/repair/marks.ts";
+import { markPath } from "../../storage/marks.ts";
 import { replacesVoter } from "../../replica/repair/replacement-id.ts";
 import { majorityRecovery } from "../../replica/start-error.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";

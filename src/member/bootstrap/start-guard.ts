@@ -3,7 +3,7 @@
 import { assert } from "../../base/assert.ts";
 import type { Platform } from "../../platform/platform.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { type Mark, Marks } from "../../replica/repair/marks.ts";
+import { type Mark, Marks } from "../../storage/marks.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { type Files, judgeStart, type MarkChange, START_MARKS } from "./start-verdict.ts";
 import { type PeerUrls, readWitnesses, type Testimony } from "./witnesses.ts";
@@ -16,6 +16,7 @@ const LONG_SILENCE_MS = 15_000;
 /** Asks the peers once. `earlier` are the witnesses against an earlier start. */
 export type Hearing = (earlier: readonly PeerUrls[]) => Steps<Testimony>;
 
+/** The member that starts, and the routine of its start. */
 export interface GuardContext {
   readonly platform: Pick<Platform, "disk" | "clock" | "logger">;
   readonly config: MemberConfig;

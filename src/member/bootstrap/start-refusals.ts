@@ -1,12 +1,13 @@
 // The errors of `judgeStart`. Each remedy names the action that lifts its refusal.
 
 import type { MemberConfig } from "../../replica/config.ts";
-import { markPath } from "../../replica/repair/marks.ts";
+import { markPath } from "../../storage/marks.ts";
 import { MissingDataError, OLDER_DATA_REMEDY, StartError } from "../../replica/start-error.ts";
 import type { Testimony } from "./witnesses.ts";
 
 type Place = Pick<MemberConfig, "dataDir">;
 
+/** For a member without a log, whose peers remember it or did so at an earlier start. */
 export function dataMissing({ dataDir }: Place, testimony: Testimony): StartError {
   const message =
     testimony.kind === "objection"
@@ -19,6 +20,7 @@ export function dataMissing({ dataDir }: Place, testimony: Testimony): StartErro
   );
 }
 
+/** For a restored member whose old cluster runs, or did so at an earlier start. */
 export function restoreRefused({ dataDir }: Place, testimony: Testimony): StartError {
   const restored = `member ${testimony.memberId.toString(16)} was restored from a snapshot`;
   const message =
@@ -51,6 +53,7 @@ export function forceRefused({ dataDir }: Place, testimony: Testimony | null): S
   );
 }
 
+/** For a flag that was left set after it had acted. */
 export function forcedBefore({ dataDir }: Place): StartError {
   return new StartError(
     "--force-new-cluster is refused, because this member has already started with it, and its " +

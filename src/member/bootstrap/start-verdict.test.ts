@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FinalStop } from "../../replica/peers/final-stop.ts";
-import type { Mark } from "../../replica/repair/marks.ts";
+import type { Mark } from "../../storage/marks.ts";
 import { type Files, judgeStart, START_MARKS, type StartFacts } from "./start-verdict.ts";
 import type { StartVerdict } from "./start-verdict.ts";
 import type { Testimony } from "./witnesses.ts";

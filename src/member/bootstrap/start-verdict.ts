@@ -6,7 +6,7 @@
 
 import type { MemberConfig } from "../../replica/config.ts";
 import { type FinalStop, finalStopError } from "../../replica/peers/final-stop.ts";
-import type { Mark } from "../../replica/repair/marks.ts";
+import type { Mark } from "../../storage/marks.ts";
 import type { StartError } from "../../replica/start-error.ts";
 import * as refusals from "./start-refusals.ts";
 import { type Testimony, witnessesText } from "./witnesses.ts";
@@ -104,6 +104,7 @@ export type VerdictName =
 /** A mark to write with this text, or to delete if the text is null. */
 export type MarkChange = readonly [mark: Mark, text: string | null];
 
+/** What a start must do next. */
 export interface StartVerdict {
   readonly name: VerdictName;
   /** The error with its remedy, if the member must exit. */

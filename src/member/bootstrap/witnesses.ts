@@ -44,6 +44,7 @@ export interface Inquiry {
 /** The clusters that peers report. A silent peer has no entry. */
 export type Answers = ReadonlyMap<PeerUrls, ReportedCluster>;
 
+/** The routine that sends the requests, and the timeout by which it waits for a quorum. */
 export interface InquiryContext {
   readonly routine: Routine;
   readonly config: Pick<MemberConfig, "electionTimeoutMs">;

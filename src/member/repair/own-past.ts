@@ -9,7 +9,7 @@ import type { Disk } from "../../platform/disk.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import { readJoining } from "../../replica/bootstrap/joining.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { Marks } from "../../replica/repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import type { Routine, Steps } from "../../replica/repair/routine.ts";
 import { forkRemedy, StartError } from "../../replica/start-error.ts";
 import { readHistory } from "../../replica/storage/history-file.ts";

@@ -33,7 +33,7 @@ import {
 } from "./find-majority.ts";
 import { CALLERS_WAIT_MS, listenForMembers } from "../bootstrap/callers.ts";
 import { NO_SUCCESSOR } from "../../replica/repair/outsiders.ts";
-import { Marks } from "../../replica/repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { snapFileMembers } from "./replace-database.ts";
 import { replacementId, replacesVoter } from "../../replica/repair/replacement-id.ts";
 import type { Steps } from "../../replica/repair/routine.ts";

@@ -36,7 +36,7 @@ import { DamageError } from "../../replica/start-error.ts";
 import { saveHistory } from "../../replica/storage/history-file.ts";
 import { reasonOf, setDatabaseAside } from "../../replica/repair/damage.ts";
 import { type Contacts, findMajority, type RepairContext, RepairRefused } from "./find-majority.ts";
-import { Marks } from "../../replica/repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import type { Steps } from "../../replica/repair/routine.ts";
 import { errorReply } from "../../wire/http1/reply.ts";
 import { isDonor } from "../../replica/repair/member-hashes.ts";

@@ -9,7 +9,7 @@ import { NO_DATA } from "../../raft/types.ts";
 import { hasSharedRevisions } from "../../state/apply/settings-entries.ts";
 import { restoredRevision } from "../../storage/restore/restored-revisions.ts";
 import type { MemberConfig } from "../config.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import type { Routine, Steps } from "../repair/routine.ts";
 import type { Replica } from "../replica.ts";
 

@@ -14,7 +14,7 @@ import { type Entry, EntryType, NO_DATA } from "../../raft/types.ts";
 import type { SchemaState } from "../../storage/schema/open-schema.ts";
 import type { MemberConfig } from "../config.ts";
 import type { Joining } from "./joining.ts";
-import type { Marks } from "../repair/marks.ts";
+import type { Marks } from "../../storage/marks.ts";
 import { RemovedError, StartError } from "../start-error.ts";
 import type { FoundLog, StartState } from "../storage/open-log.ts";
 

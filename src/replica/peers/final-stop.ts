@@ -4,7 +4,7 @@
 
 import { type Disk, DiskError } from "../../platform/disk.ts";
 import type { MemberConfig } from "../config.ts";
-import { markPath, Marks } from "../repair/marks.ts";
+import { markPath, Marks } from "../../storage/marks.ts";
 import { OLDER_DATA_REMEDY, RemovedError, StartError } from "../start-error.ts";
 
 /**

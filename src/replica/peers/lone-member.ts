@@ -3,7 +3,7 @@
 
 import type { Disk } from "../../platform/disk.ts";
 import type { MemberConfig } from "../config.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 
 type Place = Pick<MemberConfig, "dataDir">;
 

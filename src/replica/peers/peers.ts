@@ -23,7 +23,7 @@ import type { ClusterControl } from "../../service/cluster/cluster-control.ts";
 import type { Service } from "../../service/service.ts";
 import type { MemberConfig } from "../config.ts";
 import { CorruptionMonitor, raiseCorrupt } from "../corruption/monitor.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { DamageError, OLDER_DATA_REMEDY, RemovedError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import { newControl } from "./control.ts";

@@ -39,7 +39,7 @@ import type { HeadField } from "../../wire/http1/head.ts";
 import type { FormerCluster } from "../bootstrap/forced-cluster.ts";
 import { readCluster, readMemberList, type ReportedCluster } from "../bootstrap/member-list.ts";
 import { tryUrls } from "../bootstrap/try-urls.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
 import { Routine, type Steps } from "../repair/routine.ts";
 import type { ForkGuard } from "./fork-guard.ts";

@@ -6,7 +6,7 @@ import { type Message, MessageType } from "../../raft/message.ts";
 import { type Entry, EntryType } from "../../raft/types.ts";
 import { readV2Entry } from "../../state/apply/v2-entry.ts";
 import type { Membership } from "../../state/membership/membership.ts";
-import type { Marks } from "../repair/marks.ts";
+import type { Marks } from "../../storage/marks.ts";
 import { StartError } from "../start-error.ts";
 
 const { vote, preVote, app, heartbeat, prop } = MessageType;

@@ -20,7 +20,7 @@ import {
 import { makeDurableDirectory } from "../storage/directories.ts";
 import { RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
 import { walOwnerOf, walOwnerText } from "../../storage/wal-owner.ts";
-import { Marks } from "./marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { quorumOf } from "./member-hashes.ts";
 
 /**

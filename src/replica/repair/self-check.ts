@@ -19,7 +19,7 @@ import { DamageError } from "../start-error.ts";
 import type { StartState } from "../storage/open-log.ts";
 import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { reasonOf } from "./damage.ts";
-import { Marks } from "./marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { Routine, type Steps } from "./routine.ts";
 import { Scrubber } from "./scrubber.ts";
 import {

@@ -3,7 +3,7 @@ import type { Disk } from "../../platform/disk.ts";
 import { checksumsPathOf } from "../../storage/member-dirs.ts";
 import { parseSnapDatabaseName } from "../../storage/snap/names.ts";
 import { lastDurableSnapshot } from "../../storage/wal/wal.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 
 /** The directories of a member. */
 export interface MemberDirectories {

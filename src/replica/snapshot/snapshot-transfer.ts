@@ -9,7 +9,7 @@ import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { DatabaseSnapshot } from "../../service/maintenance/snapshot-streams.ts";
 import { BoltError } from "../../storage/bolt/pages/error.ts";
 import { SnapDirectory } from "../../storage/snap/snap-directory.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { saveHistory } from "../storage/history-file.ts";
 import type { ReplicaStorage } from "../storage/replica-storage.ts";
 import { membershipTree } from "../storage/snapshotter.ts";

@@ -21,7 +21,7 @@ import { DamagedPages } from "../../storage/salvage/damaged-pages.ts";
 import { listSegments } from "../../storage/wal/segments.ts";
 import type { MemberConfig } from "../config.ts";
 import { diskFault } from "../disk-fault.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { StartError } from "../start-error.ts";
 import { makeDurableDirectory } from "./directories.ts";
 

@@ -4,7 +4,7 @@
 import { crc32c } from "../../base/crc32c.ts";
 import { BOOTSTRAP_TERM, TermHistory } from "../../consensus/group/term-history.ts";
 import { type Disk, DiskError, type DiskOp } from "../../platform/disk.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import type { StartState } from "./open-log.ts";
 import type { ReplicaStorage } from "./replica-storage.ts";
 

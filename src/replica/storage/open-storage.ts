@@ -47,7 +47,7 @@ import {
 import type { MemberConfig } from "../config.ts";
 import { walMetrics } from "../metrics/disk-metrics.ts";
 import { forgetJoining } from "../bootstrap/joining.ts";
-import { Marks } from "../repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { DamageError, MissingDataError, RemovedError, StartError } from "../start-error.ts";
 import { DAMAGED_FILE_REMEDY, RECOVER_REMEDY } from "../../storage/damage-remedy.ts";
 import { isReceivedAhead, joinedToDatabase, refuseDatabaseAhead } from "./database-ahead.ts";

@@ -12,7 +12,7 @@ import type { Crypto } from "../../platform/crypto.ts";
 import type { Disk } from "../../platform/disk.ts";
 import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
 import type { MemberConfig } from "../../replica/config.ts";
-import { Marks } from "../../replica/repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { refusedFolderOf } from "../../replica/repair/refused-directory.ts";
 import { type OtherLayoutError, StartError } from "../../replica/start-error.ts";
 import { makeDurableDirectory } from "../../replica/storage/directories.ts";

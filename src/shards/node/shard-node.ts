@@ -7,7 +7,7 @@ import type { MemoryAccount } from "../../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../../platform/sched/resources.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import type { KeySpaceHost } from "../../replica/key-space/host.ts";
-import { Marks } from "../../replica/repair/marks.ts";
+import { Marks } from "../../storage/marks.ts";
 import { proposalTimeoutMs } from "../../service/propose/proposer.ts";
 import { Quota } from "../../state/apply/quota.ts";
 import { Balancer, type GroupSplits } from "../placement/balancer.ts";

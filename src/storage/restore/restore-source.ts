@@ -4,8 +4,8 @@
 
 import { comparableUrl } from "../../base/address.ts";
 import type { Disk } from "../../platform/disk.ts";
-import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
 import type { BackendReader } from "../backend/backend.ts";
+import { Marks } from "../marks.ts";
 import { SchemaError } from "../schema/error.ts";
 import { readMembers } from "../schema/members.ts";
 
@@ -30,8 +30,6 @@ export interface UnrelatedDial {
   readonly dialledId: bigint | null;
 }
 
-const pathIn = (dataDir: string): string => `${dataDir}/member/restored-from`;
-
 /** Records the members in `snapshot` durably. @throws DiskError. */
 export function writeRestoreSource(
   disk: Disk,
@@ -43,7 +41,7 @@ export function writeRestoreSource(
     id: id.toString(16),
     peerUrls,
   }));
-  writeTextFile(disk, pathIn(dataDir), JSON.stringify({ clusterId, members }));
+  new Marks(disk, dataDir).set("restored-from", JSON.stringify({ clusterId, members }));
 }
 
 /** A restore replaces the members, so damage in their records must not prevent it. */
@@ -58,8 +56,9 @@ function membersIn(snapshot: BackendReader): readonly Peer[] {
 
 /** Null if there is no readable record, as after a restore by etcdutl. @throws DiskError. */
 export function readRestoreSource(disk: Disk, dataDir: string): RestoreSource | null {
-  if (!disk.existsSync(pathIn(dataDir))) return null;
-  const text = readTextFile(disk, pathIn(dataDir));
+  const marks = new Marks(disk, dataDir);
+  if (!marks.has("restored-from")) return null;
+  const text = marks.read("restored-from");
   try {
     const { clusterId, members } = JSON.parse(text) as {
       clusterId: string | null;

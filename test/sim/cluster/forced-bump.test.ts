@@ -6,7 +6,7 @@ import * as pb from "../../../src/proto/gen/etcdserverpb.ts";
 import * as skein from "../../../src/proto/gen/skeinpb.ts";
 import { EntryType, NO_DATA } from "../../../src/raft/types.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
-import { Marks } from "../../../src/replica/repair/marks.ts";
+import { Marks } from "../../../src/storage/marks.ts";
 import { Code } from "../../../src/rpc/rpc.ts";
 import { positionOf } from "../../../src/service/changes/change-streams.ts";
 import { restoredRevision } from "../../../src/storage/restore/restored-revisions.ts";

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { REVISION_BUMP } from "../../../src/federation/state.ts";
 import { DEFAULT_FEDERATION } from "../../../src/replica/config.ts";
-import { Marks } from "../../../src/replica/repair/marks.ts";
+import { Marks } from "../../../src/storage/marks.ts";
 import * as etcd from "../../../src/proto/gen/etcdserverpb.ts";
 import * as pb from "../../../src/proto/gen/skeinpb.ts";
 import { type Calls, errorOf, putRequest } from "./calls.ts";

@@ -2,7 +2,7 @@ import type { Disk } from "../../../src/platform/disk.ts";
 import type { HardState } from "../../../src/raft/types.ts";
 import type { MemberConfig } from "../../../src/replica/config.ts";
 import { damagedPart } from "../../../src/replica/repair/damage.ts";
-import { Marks } from "../../../src/replica/repair/marks.ts";
+import { Marks } from "../../../src/storage/marks.ts";
 import { RecheckError, StartError } from "../../../src/replica/start-error.ts";
 import type { Victim } from "../../../src/sim/cluster/nemesis-target.ts";
 import type { CrashMode } from "../../../src/sim/world/disk.ts";

@@ -27,7 +27,7 @@ import { errorReply } from "../../../wire/http1/reply.ts";
 import { wholeBody } from "../../../wire/http1/whole-body.ts";
 import { httpUrl, type MemberConfig, memberConfig } from "../../config.ts";
 import { makeDurableDirectory } from "../../storage/directories.ts";
-import { Marks } from "../marks.ts";
+import { Marks } from "../../../storage/marks.ts";
 import { refusalOfOutsider } from "../outsiders.ts";
 import { Routine, type Steps } from "../routine.ts";
 

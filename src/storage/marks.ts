@@ -1,8 +1,8 @@
-import type { Disk } from "../../platform/disk.ts";
-import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
+import type { Disk } from "../platform/disk.ts";
+import { readTextFile, writeTextFile } from "../platform/text-file.ts";
 
 /**
- * The facts that self-repair keeps across restarts:
+ * The facts that a member keeps across restarts, outside its log and database:
  * - `needs-repair`: a running member found damage that the next start might not see.
  * - `copied`: the database came from another member, and no comparison has confirmed it since.
  * - `own-writes`: the database may have writes that other members have refused. So a hash that
