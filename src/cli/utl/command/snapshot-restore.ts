@@ -116,8 +116,8 @@ const NEW_HISTORY_NOTE =
   "Delete denials and a standby's queued writes are kept either way.\n";
 
 const FIXED_BUMP_WARNING =
-  `Warning: the revision was raised by ${ADVISED_BUMP}, so another restore of this snapshot would ` +
-  "reuse revisions. To avoid that, give all members the same --bump-time, set to the present.\n";
+  `Warning: the revision was raised by ${ADVISED_BUMP}, so another restore of this snapshot ` +
+  "would reuse revisions. To avoid that, give all members the same --bump-time.\n";
 
 const AHEAD_WARNING =
   "Warning: the snapshot's revision is ahead of the clock, so another restore of it could reuse " +
