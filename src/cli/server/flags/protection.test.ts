@@ -48,6 +48,7 @@ test("TLS settings that apply somewhere, and harmless leftovers, are valid", () 
     // A member that dials peers which have already moved to TLS.
     `${PLAIN_PEER} --peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file=ca`,
     PEER_MUTUAL,
+    `${PLAIN_PEER} --peer-cert-allowed-cn= --client-cert-allowed-hostname=`,
     "--client-cert-auth=false --cert-file= --trusted-ca-file= --tls-min-version=TLS1.3",
   ]) {
     assert.equal(outcomeOf(line), "run", line);

@@ -50,7 +50,8 @@ function hasTls(settings: Settings): boolean {
 }
 
 function isBlank(value: unknown): boolean {
-  return value === null || value === "" || (Array.isArray(value) && value.length === 0);
+  // An empty list flag has one empty item.
+  return [value].flat().every((item) => item === null || item === "");
 }
 
 /** An empty value turns a setting off, even if its default is not empty. */
