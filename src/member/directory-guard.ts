@@ -59,7 +59,6 @@ export interface GuardedReplica {
  * Invariant: only an answer of the file system is evidence. A slow or failed lookup is none.
  */
 export class DirectoryGuard {
-  #isGone = false;
   #isStopped = false;
   #timer: number;
   readonly #platform: Pick<Platform, "clock" | "disk" | "logger">;
@@ -74,13 +73,13 @@ export class DirectoryGuard {
     this.#platform = platform;
     this.#dispatcher = dispatcher;
     this.#replica = replica;
-    dispatcher.addRefusals(() => (this.#isGone ? [DIRECTORY_GONE] : NO_REFUSALS));
+    dispatcher.addRefusals(() => (this.isGone ? [DIRECTORY_GONE] : NO_REFUSALS));
     this.#timer = platform.clock.startTimer(CHECK_MS, this.#tick);
   }
 
   /** True once the member is frozen. */
   get isGone(): boolean {
-    return this.#isGone;
+    return this.#dispatcher.isFrozen;
   }
 
   stop(): void {
@@ -91,7 +90,7 @@ export class DirectoryGuard {
   /** Calls `fail` for a fatal `error`, unless the member must stay up for its open files. */
   unlessGone(error: Error, fail: () => void): void {
     const decide = (): void => {
-      if (!this.#isGone) return fail();
+      if (!this.isGone) return fail();
       this.#platform.logger.log("warn", "a frozen member ignores a fault", {
         error: error.message,
       });
@@ -103,18 +102,18 @@ export class DirectoryGuard {
 
   /** The next check is scheduled when this one ends, so a hung disk holds only one lookup. */
   readonly #tick = (): void => {
-    if (this.#isGone) this.#replica.expireReads();
+    if (this.isGone) this.#replica.expireReads();
     this.#check(this.#replica.openPaths(), () => {
       if (!this.#isStopped) this.#timer = this.#platform.clock.startTimer(CHECK_MS, this.#tick);
     });
   };
 
   #check([file, ...rest]: readonly OpenPath[], done: () => void): void {
-    if (file === undefined || this.#isGone) return done();
+    if (file === undefined || this.isGone) return done();
     this.#lookUp(file, (isGone) => {
       // The member may have given the file up during the lookup, for example for a Raft snapshot.
       const isOpen = this.#replica.openPaths().some(({ path }) => path === file.path);
-      if (isGone && isOpen && !this.#isGone) this.#freeze(file.path);
+      if (isGone && isOpen && !this.isGone) this.#freeze(file.path);
       this.#check(rest, done);
     });
   }
@@ -130,7 +129,7 @@ export class DirectoryGuard {
   }
 
   #freeze(path: string): void {
-    this.#isGone = true;
+    this.#dispatcher.isFrozen = true;
     this.#platform.logger.log("error", `stopped serving, because ${CAUSE}`, {
       path,
       remedy: `${REMEDY}.`,

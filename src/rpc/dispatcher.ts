@@ -50,6 +50,8 @@ export class Dispatcher {
   readonly calls: CallTable;
   /** The latest slow calls, the oldest first. `SlowCalls` fills and bounds the list. */
   readonly slowCalls: SlowCall[] = [];
+  /** True once the member has left its cluster, and only runs so that its data can be saved. */
+  isFrozen = false;
   readonly #memory: MemoryAccount;
   readonly #waiting: WaitingCalls;
   readonly #logger: Logger | undefined;

@@ -159,7 +159,7 @@ export class AuthService {
       password: password.split("", PASSWORD_BYTES_MAX + 1).join(""),
     };
     const check = (): void => this.#checkPassword(login);
-    if (consensus.readNow()) check();
+    if (this.#options.dispatcher.isFrozen || consensus.readNow()) check();
     else reads.add(check, () => this.#answer(callId, "timeout"), callId);
   }
 
@@ -257,16 +257,30 @@ export class AuthService {
       const header = this.#options.header();
       this.#answer(callId, pb.encodeAuthenticateResponseToBytes({ header, token }));
     };
-    const refusal = proposer.proposeFor({ callId }, RequestField.authenticate, entry, (error) => {
-      if (error !== null) return this.#answer(callId, error);
+    const issue = (): void => {
       // The password may have been changed while it was checked.
       if (authStore.account(name)?.passwordHash !== checkedHash) return this.#checkPassword(login);
       if (tokens.kind === "simple") return reply(simpleToken(prefix, this.#appliedIndex));
-      const passwordId = this.#options.passwordIdOf(name) ?? undefined;
+      const passwordId = this.#passwordIdOf(name) ?? undefined;
       const claims = { username: name, revision: authStore.revision, passwordId };
       this.#offload<string>(login, (finish) => tokens.issue(claims, finish), reply);
+    };
+    // An operator must be able to log in for a snapshot, although the log has stopped.
+    if (this.#options.dispatcher.isFrozen) {
+      this.#updateTokens({ case: "authenticate", value: request }, this.#appliedIndex);
+      return issue();
+    }
+    const refusal = proposer.proposeFor({ callId }, RequestField.authenticate, entry, (error) => {
+      if (error === null) issue();
+      else this.#answer(callId, error);
     });
     if (refusal !== null) this.#answer(callId, refusal);
+  }
+
+  /** A frozen member may know an old password, whose JWT the other members must not accept. */
+  #passwordIdOf(name: string): string | null {
+    const { dispatcher, gate, passwordIdOf } = this.#options;
+    return dispatcher.isFrozen ? gate.passwordIdOf(name) : passwordIdOf(name);
   }
 
   #reject({ callId, name }: Login, error: RequestError): void {
