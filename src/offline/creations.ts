@@ -5,7 +5,7 @@ import { parentOf } from "../base/parent-of.ts";
 import { Exit, ToolError } from "../base/terminal/exit.ts";
 import { DiskError } from "../platform/disk.ts";
 import { isInside } from "../platform/node/system.ts";
-import { refusedFolderOf } from "../replica/repair/refused-directory.ts";
+import { refusedFolderOf } from "../storage/refused-directory.ts";
 import { type MemberDirs, shardsDirOf } from "../storage/member-dirs.ts";
 import type { World } from "./world.ts";
 

@@ -190,7 +190,7 @@ test("restore makes a directory, then refused; a failed one leaves nothing", POS
 });
 
 for (const folder of ["member", "shards/control/member"]) {
-  test(`a directory with only ${folder}/data-missing is empty, but keeps it if a restore fails`, async () => {
+  test(`a restore replaces ${folder}/data-missing, unless it fails`, async () => {
     const machine = new Machine();
     const { disk } = machine;
     const mark = `/data/${folder}/data-missing`;

@@ -28,7 +28,7 @@ interface RestoredContext extends InquiryContext {
   readonly peerPort: Pick<PeerPort, "attach" | "detach">;
 }
 
-/** The peers object if the old cluster still runs. The hearing throws StartError for wrong flags. */
+/** The peers object if the old cluster still runs. Wrong flags throw a StartError. */
 export function restoredHearing(context: RestoredContext, restored: Joining): Hearing {
   const { platform, config, routine, peerPort } = context;
   const { memberId, clusterId, members } = restored;

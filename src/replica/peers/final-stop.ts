@@ -38,7 +38,7 @@ export function finalStopError({ dataDir }: Flags, stop: FinalStop, peer: string
   const file = markPath(dataDir, stop);
   if (stop === "outdated") {
     return new StartError(
-      `member ${peer} knows that this member has acknowledged entries, and its log ends before them`,
+      `this member has acknowledged entries to member ${peer}, and its log ends before them`,
       `${OLDER_DATA_REMEDY} If all members were taken back to older data, delete the file ${file}`,
     );
   }

@@ -13,7 +13,7 @@ import type { Disk } from "../../platform/disk.ts";
 import { readTextFile, writeTextFile } from "../../platform/text-file.ts";
 import type { MemberConfig } from "../../replica/config.ts";
 import { Marks } from "../../storage/marks.ts";
-import { refusedFolderOf } from "../../replica/repair/refused-directory.ts";
+import { refusedFolderOf } from "../../storage/refused-directory.ts";
 import { type OtherLayoutError, StartError } from "../../replica/start-error.ts";
 import { makeDurableDirectory } from "../../replica/storage/directories.ts";
 import { refuseHalfRestored } from "../../replica/storage/open-storage.ts";

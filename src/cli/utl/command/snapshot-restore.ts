@@ -14,7 +14,7 @@ import { shardFlagsProblem } from "../../common/shard-flags.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { warnOfLoss } from "../../../offline/check.ts";
-import { refusedFolderOf } from "../../../replica/repair/refused-directory.ts";
+import { refusedFolderOf } from "../../../storage/refused-directory.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { clusterOf } from "../initial-cluster.ts";
 import { logInfo } from "../log.ts";

@@ -1,7 +1,7 @@
-import { type Disk, DiskError } from "../../platform/disk.ts";
-import { listMember } from "../../storage/encryption/directory.ts";
-import { dataFolderOf, replicaDirsOf } from "../../storage/member-dirs.ts";
-import { markPath } from "../../storage/marks.ts";
+import { type Disk, DiskError } from "../platform/disk.ts";
+import { listMember } from "./encryption/directory.ts";
+import { dataFolderOf, replicaDirsOf } from "./member-dirs.ts";
+import { markPath } from "./marks.ts";
 
 /**
  * The folder `member` or `shards` of `dataDir`, if its only file is the mark `data-missing`. Such a
