@@ -196,9 +196,10 @@ test("a watch that has lost an event is replaced at the next hash", async (t) =>
   }
   const encode = t.mock.method(WatchEncoder.prototype, "encode", lose);
   await client.kv.runTxn({ success: [ops.put("lost", ""), ops.put("kept", "")] });
-  await rig.reached(2, ({ followsGap }) => followsGap);
+  const { id } = await rig.reached(2, ({ followsGap }) => followsGap);
   assert.match(rig.log, /differs from the backup at revision 2/);
-  await rig.restored(["--no-bump"], async (restored) =>
+  // A hash that differs cannot be told from a cluster that began empty, so the backup is named.
+  await rig.restored(["--no-bump", "--backup", id], async (restored) =>
     assert.deepEqual(await stateOf(restored), await stateOf(client)),
   );
 });

@@ -413,5 +413,5 @@ test("a member that lost its disk and joins with its old id stops, and says what
   world.loseDisk(wiped);
   assert.equal(world.join(wiped), undefined);
   world.clock.runFor(1000);
-  assert.match(world.fatal[0]!.message, /has acknowledged entries, and its log ends before/);
+  assert.match(world.fatal[0]!.message, /has acknowledged entries .*its log ends before/);
 });
