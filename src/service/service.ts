@@ -30,6 +30,7 @@ import type { PendingReads } from "./reads.ts";
 import { Redirects } from "./redirects.ts";
 import type { Obstacle } from "../consensus/group/availability.ts";
 import { type CallId, needsLeader } from "../rpc/rpc.ts";
+import { hasEncryptionKey } from "../storage/encryption/key-setting.ts";
 import { pollMembers } from "./settings/member-reports.ts";
 import type { ServiceOptions, SharedParts } from "./shared-parts.ts";
 import { bindHandlers, type HandlerParts, type ServiceHandlers } from "./handlers.ts";
@@ -494,6 +495,7 @@ export class Service implements RpcService {
       access,
       sink,
       header: this.#header,
+      isMemberEncrypted: hasEncryptionKey(this.#options.config),
       pollMembers: (done) =>
         pollMembers(platform, memberId, membership, done, this.#options.keepsEtcdOut()),
     });

@@ -1,4 +1,5 @@
 // The lower half of the service: the parts that the handlers, the applier and the key space share.
+import type { KeySetting } from "../storage/encryption/key-setting.ts";
 import type { CommittedLog } from "../consensus/group/committed-log.ts";
 import type { MemoryAccount } from "../platform/sched/memory-budget.ts";
 import type { ProcessPlatform } from "../platform/sched/resources.ts";
@@ -34,7 +35,7 @@ import { UnreadReplies } from "./unread-replies.ts";
 import type { BoltBackend } from "../storage/bolt/tree/bolt-backend.ts";
 
 /** The settings that the service reads. `MemberConfig` explains them. */
-export interface ServiceConfig {
+export interface ServiceConfig extends KeySetting {
   readonly bcryptCost: number;
   readonly electionTimeoutMs: number;
   readonly heartbeatIntervalMs: number;

@@ -12,7 +12,7 @@ import { startMember } from "../../src/embed/embedded-member.ts";
 import { listOwnFiles } from "../../src/storage/encryption/own-files.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import { waitFor } from "../until.ts";
-import { withTempDir } from "./program.ts";
+import { spawnServer, withTempDir } from "./program.ts";
 import { freePorts, ServerProcess } from "./server-process.ts";
 
 const MARKER = "m4rk3d";
@@ -298,6 +298,35 @@ test("a member joins an encrypted cluster without a key only if the operator say
     // Only the first join needs the flag.
     await join({});
     assert.notDeepEqual(markedIn(`${dir}/b`), []);
+  }));
+
+test("a backup of an encrypted member needs a key, also if the member starts later", () =>
+  withTempDir(async (dir) => {
+    fs.writeFileSync(`${dir}/key`, newKey());
+    const url = `http://127.0.0.1:${(await freePorts(1))[0]}`;
+    const backUp = (target: string, ...flags: string[]) =>
+      spawnServer(["backup", `--endpoints=${url}`, `--to=${dir}/${target}`, ...flags]);
+    const early = backUp("early", "--command-timeout=1s");
+    try {
+      await early.saw(/backing up/);
+      await using _member = await startMember({
+        dataDir: `${dir}/data`,
+        listenClientUrls: [url],
+        flags: keyFlagOf(`${dir}/key`),
+      });
+      const refused = backUp("target", "--once");
+      await refused.exited;
+      assert.match(refused.stderr, /plain text.*--backup-key-file/);
+      assert.ok(!fs.existsSync(`${dir}/target`));
+      assert.equal((await early.exited).code, 1);
+      assert.match(early.stderr, /plain text.*--backup-key-file/);
+      const withKey = backUp("target", "--once", `--backup-key-file=${dir}/key`);
+      const plain = backUp("plain", "--once", "--allow-unencrypted");
+      assert.equal((await withKey.exited).code, 0, withKey.stderr);
+      assert.equal((await plain.exited).code, 0, plain.stderr);
+    } finally {
+      early.kill("SIGKILL");
+    }
   }));
 
 test("a conversion refuses links out of the member, and other files in its WAL directory", () =>

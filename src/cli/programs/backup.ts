@@ -2,6 +2,7 @@
 
 import { BackupService } from "../../programs/backup/backup-service.ts";
 import { Members } from "../../programs/backup/members.ts";
+import { checkFirstAnswer, requireUnencrypted } from "../../programs/backup/plaintext.ts";
 import { BACKUP_KEY_FLAGS, openRepository } from "../../programs/backup/repository.ts";
 import { BackupError } from "../../programs/backup/target.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
@@ -30,6 +31,7 @@ export const COMMAND: ProgramCommand = {
     flag("hash-interval", "duration", "1h", "time between hashes for `backup verify` (0: none)"),
     flag("status-key", "string", "/skein/backup/status", "key for the console (empty: none)"),
     flag("command-timeout", "duration", "5s", "how long a member may take for a read"),
+    flag("allow-unencrypted", "bool", "false", "back up an encrypted member without a backup key"),
     ...BACKUP_KEY_FLAGS,
     ...CLIENT_FLAGS,
     METRICS_FLAG,
@@ -55,15 +57,19 @@ async function run(context: ProgramContext, flags: FlagSet): Promise<void> {
     endpoint,
     client: connect(context, { ...options, endpoints: endpoint }),
   });
-  const members = new Members(endpoints.map(memberAt), probeTimeoutMs);
+  const listed = endpoints.map(memberAt);
   const repository = await openRepository(flags.text("to"), (name) => flags.text(name), {
     env: process.env,
     signal: context.signal,
     warn: (message) => logger.log("warn", message),
   });
+  const mayLeak = !repository.isEncrypted && !flags.flag("allow-unencrypted");
+  const members = new Members(listed, probeTimeoutMs, mayLeak ? requireUnencrypted : undefined);
   // Opening takes the target over from a running backup, so a start must not fail after that.
   let problem: HealthCheck = () => "the backup is starting";
   await serveMetrics(context, flags, () => problem());
+  const limit = AbortSignal.any([context.signal, AbortSignal.timeout(probeTimeoutMs)]);
+  if (mayLeak) await checkFirstAnswer(listed, limit);
   const service = await BackupService.open({ ...settings, members, repository, logger, metrics });
   problem = () => service.monitor.problem(Date.now());
   const { target, isEncrypted } = repository;

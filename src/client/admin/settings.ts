@@ -27,6 +27,8 @@ export interface SettingsResult extends SettingsChangeResult {
   readonly features: readonly string[];
   /** In the order in which they were added. */
   readonly deleteDenials: readonly DeleteDenial[];
+  /** True if the member that has answered encrypts its files. Each member decides that itself. */
+  readonly isMemberEncrypted: boolean;
 }
 
 /** What one member reports. Both lists are empty for etcd and for an unreachable member. */
@@ -64,10 +66,11 @@ export class Settings {
       request,
       callOptionsOf(options, { serializable: "boolean" }),
     );
-    const { header, settings } = pb.decodeGetResponse(reply, 0, reply.length);
+    const { header, settings, isMemberEncrypted } = pb.decodeGetResponse(reply, 0, reply.length);
     return withJson({
       header: header ?? createResponseHeader(),
       ...(settings ?? pb.createClusterSettings()),
+      isMemberEncrypted,
     });
   }
 

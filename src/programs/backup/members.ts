@@ -53,6 +53,7 @@ export function otherHistory(reason: string): EtcdError {
 export class Members {
   readonly #members: readonly Member[];
   readonly #probeTimeoutMs: number;
+  readonly #checkMember: ((session: Session) => Promise<void>) | undefined;
   /** The index of the member that has last made progress. */
   #preferred = 0;
   readonly #patience = new Patience();
@@ -61,7 +62,13 @@ export class Members {
   /** Why the last survey has found the endpoints to be wrong, or null. */
   problem: string | null = null;
 
-  constructor(members: readonly Member[], probeTimeoutMs: number) {
+  /** `checkMember` runs before each piece of work, which fails if it throws. */
+  constructor(
+    members: readonly Member[],
+    probeTimeoutMs: number,
+    checkMember?: (session: Session) => Promise<void>,
+  ) {
+    this.#checkMember = checkMember;
     this.#members = members;
     this.#probeTimeoutMs = probeTimeoutMs;
   }
@@ -133,6 +140,7 @@ export class Members {
     const session = { client, signal, progressed, requireOneConnection, patience: this.#patience };
     void this.#untilUnusable(session, () => progress).then((error) => ending.abort(error));
     try {
+      if (this.#checkMember !== undefined) await this.#checkMember(session);
       return await work(session);
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;

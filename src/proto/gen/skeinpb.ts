@@ -881,12 +881,14 @@ export function encodeGetRequestToBytes(m: GetRequest): Uint8Array {
 export interface GetResponse {
   header: ResponseHeader | undefined;
   settings: ClusterSettings | undefined;
+  isMemberEncrypted: boolean;
 }
 
 export function createGetResponse(): GetResponse {
   return {
     header: undefined,
     settings: undefined,
+    isMemberEncrypted: false,
   };
 }
 
@@ -919,6 +921,9 @@ export function mergeGetResponse(m: GetResponse, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 24:
+        m.isMemberEncrypted = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -932,6 +937,9 @@ export function sizeGetResponse(m: GetResponse): number {
   }
   if (m.settings !== undefined) {
     n += 1 + delimitedSize(sizeClusterSettings(m.settings));
+  }
+  if (m.isMemberEncrypted) {
+    n += 1 + 1;
   }
   return n;
 }
@@ -947,6 +955,10 @@ export function encodeGetResponse(m: GetResponse, into: Uint8Array, start: numbe
     into[at++] = 18;
     at = writeVarint(sizeClusterSettings(m.settings), into, at);
     at = encodeClusterSettings(m.settings, into, at);
+  }
+  if (m.isMemberEncrypted) {
+    into[at++] = 24;
+    into[at++] = m.isMemberEncrypted ? 1 : 0;
   }
   return finish(into, at);
 }

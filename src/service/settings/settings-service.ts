@@ -24,6 +24,7 @@ export interface SettingsServiceOptions {
   readonly access: Pick<AccessControl, "verdict" | "proposerOf">;
   readonly sink: Pick<ReplySink, "reply" | "finish">;
   readonly header: () => ResponseHeader;
+  readonly isMemberEncrypted: boolean;
   /** Asks all members which features they support. */
   readonly pollMembers: (done: (reports: pb.MemberReport[]) => void) => void;
 }
@@ -44,9 +45,9 @@ export class SettingsService {
   }
 
   get(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { backend, header } = this.#options;
+    const { backend, header, isMemberEncrypted } = this.#options;
     const run = (): void => {
-      const response = { header: header(), settings: readSettings(backend) };
+      const response = { header: header(), settings: readSettings(backend), isMemberEncrypted };
       this.#send(callId, pb.encodeGetResponseToBytes(response));
     };
     if (pb.decodeGetRequest(bytes, start, end).serializable) run();

@@ -135,6 +135,7 @@ async function start(harness: Harness): Promise<<T>(path: string) => Promise<T>>
     ...[command, ...prefix, "backup", "--to=backups", `--endpoints=${endpoints.join()}`],
     ...[`--cacert=${ca.own.certFile}`, `--cert=${root.certFile}`, `--key=${root.keyFile}`],
     `--metrics-addr=127.0.0.1:${backupPort}`,
+    `--backup-key-file=${harness.dir}/key`,
   ]);
   harness.write("prometheus.yaml", {
     global: { scrape_interval: "2s", evaluation_interval: "2s" },
