@@ -171,7 +171,6 @@ export class SharedParts {
       replies: this.replies,
       access: this.access,
       onAuth: (requestId, request, index) => service().authApplied(requestId, request, index),
-      afterNoSpace: this.noSpace.afterRaise.bind(this.noSpace),
     });
   }
 

@@ -28,8 +28,6 @@ export interface KvResultsOptions {
   readonly replies: LargeReplies;
   readonly access: Pick<AccessControl, "refuse">;
   readonly onAuth: ApplyResults["auth"];
-  /** Calls back once the NOSPACE alarm is raised if it is being raised, else at once. */
-  readonly afterNoSpace: (answer: () => void) => void;
 }
 
 /** Turns the results of applied entries into replies for the calls that wait on this member. */

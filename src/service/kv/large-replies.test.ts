@@ -60,7 +60,6 @@ function newRig(bytesMax?: number): Rig {
     sink,
     compactions: new CompactionWaits((done) => done()),
     replies,
-    afterNoSpace: (answer) => answer(),
   });
   return { results, replies, unread, memory, clock, copied, refused, pulled };
 }

@@ -44,7 +44,8 @@ export class NoSpaceAlarm {
   refuse(fail: (error: "diskFull" | "noSpace") => void): void {
     if (this.#options.quota.refusesForDisk) return fail("diskFull");
     this.raise();
-    this.afterRaise(() => fail("noSpace"));
+    if (this.#isProposed) this.#refused.push(() => fail("noSpace"));
+    else fail("noSpace");
   }
 
   /** Reports low disk space, for which there is no alarm. */
@@ -64,12 +65,6 @@ export class NoSpaceAlarm {
     });
     const refusal = proposer.proposeInternal(RequestField.alarm, request, this.#settled);
     this.#isProposed = refusal === null;
-  }
-
-  /** If the alarm is being raised, calls `answer` when that is done or given up; else at once. */
-  afterRaise(answer: () => void): void {
-    if (this.#isProposed) this.#refused.push(answer);
-    else answer();
   }
 
   #warn(): void {
