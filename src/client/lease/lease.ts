@@ -21,6 +21,7 @@ import type { ClientPlatform } from "../platform.ts";
 import type { Id, LeaseRef, ResponseHeader } from "../types.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import { type Method, METHODS, nameOf } from "../transport/method.ts";
+import { checkCallOptions } from "../transport/options.ts";
 import type { Rpc } from "../transport/rpc.ts";
 
 /** A server's minimum TTL by default. It cannot raise a TTL that a grace period has lengthened. */
@@ -186,6 +187,7 @@ export class Lease {
     ttlSeconds: number,
     options: { readonly id?: Id } & GraceOptions & CallOptions = {},
   ): Promise<KeptLease> {
+    checkCallOptions(options, { id: "other", grace: "other" });
     const { grace = 0, ...grantOptions } = options;
     const { id: wantedId, ...callOptions } = grantOptions;
     if (integer(grace, "grace (in seconds)") < 0)
