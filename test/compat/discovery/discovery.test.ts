@@ -115,9 +115,7 @@ const PLAIN = `_etcd-server._tcp.${DOMAIN}`;
 const SECURE = `_etcd-server-ssl._tcp.${DOMAIN}`;
 const REFUSED: Readonly<Record<string, Zone>> = {
   "no records": { hosts: HOSTS },
-  "no host of its own": { services: { [PLAIN]: [[`a.${DOMAIN}`, 1]] } },
   "other members only": { hosts: HOSTS, services: { [PLAIN]: [[`b.${DOMAIN}`, 2]] } },
-  "hosts nobody knows": { hosts: HOSTS, services: { [PLAIN]: [[`c.${DOMAIN}`, 2]] } },
   "another scheme": { hosts: HOSTS, services: { [SECURE]: [[`a.${DOMAIN}`, 1]] } },
   "a broken server": { hosts: HOSTS, broken: [PLAIN, SECURE] },
   "itself twice": {
@@ -154,6 +152,26 @@ test("who finds no cluster in DNS says so, and what it was told, as etcd does", 
       const [ours, theirs] = await Promise.all(both);
       assert.deepEqual(ours, theirs, what);
     }
+  });
+});
+
+test("unlike etcd, a member waits for a host that does not resolve", async (t) => {
+  await withDns(t, async (dns, dir) => {
+    const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
+    const records: [string, number][] = [
+      [`a.${DOMAIN}`, peerPort],
+      [`c.${DOMAIN}`, 2],
+    ];
+    dns.server.zone = { hosts: HOSTS, services: { [PLAIN]: records } };
+    const run = dns.run([...SKEIN, ...flagsOf(dir, { name: "a", clientPort, peerPort })]);
+    try {
+      await run.saw(/waiting until DNS resolves all members/u);
+      assert.ok(run.stderr.includes(`["c.${DOMAIN}"]`));
+    } finally {
+      run.kill("SIGTERM");
+      await run.exited;
+    }
+    assert.doesNotMatch(run.stderr, READY);
   });
 });
 
