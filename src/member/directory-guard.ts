@@ -111,11 +111,14 @@ export class DirectoryGuard {
   #check([file, ...rest]: readonly OpenPath[], done: () => void): void {
     if (file === undefined || this.isGone) return done();
     this.#lookUp(file, (isGone) => {
-      // The member may have given the file up during the lookup, for example for a Raft snapshot.
-      const isOpen = this.#replica.openPaths().some(({ path }) => path === file.path);
-      if (isGone && isOpen && !this.isGone) this.#freeze(file.path);
+      if (isGone && this.#isOpen(file.path) && !this.isGone) this.#freeze(file.path);
       this.#check(rest, done);
     });
+  }
+
+  /** The member may give a file up during a lookup, for example for a Raft snapshot. */
+  #isOpen(path: string): boolean {
+    return this.#replica.openPaths().some((open) => open.path === path);
   }
 
   #lookUp({ path, isDatabase }: OpenPath, done: (isGone: boolean) => void): void {
@@ -123,8 +126,10 @@ export class DirectoryGuard {
     if (disk.lookUp === undefined) return done(false);
     disk.lookUp(path, (found) => {
       if (found !== "nothing" || !isDatabase) return done(found === "nothing" || found === "other");
-      // If only the database was deleted, the log is intact, and self-repair takes over.
-      disk.lookUp!(parentOf(path), (parent) => done(parent === "nothing"));
+      // If only the database was deleted, self-repair takes over, but that needs other members.
+      disk.lookUp!(parentOf(path), (parent) => {
+        done(parent === "nothing" || (this.#isOpen(path) && this.#replica.decidesAlone()));
+      });
     });
   }
 

@@ -63,6 +63,7 @@ for (const [newWorld, folder] of [
   [plain, ""],
   [plain, "/member/wal"],
   [plain, "/member/snap"],
+  [plain, "/member/snap/db"],
   [encrypted, ""],
   [sharded, ""],
   [sharded, "/shards/log"],
