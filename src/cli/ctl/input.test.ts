@@ -32,7 +32,8 @@ test("an argument that would be dropped is refused", async () => {
     assert.match(await refusal(line), /takes no arguments/, line);
   for (const line of ["set k a b", "rm a b"])
     assert.match(await refusal(line, "", { ETCDCTL_API: "2" }), /too many arguments/, line);
-  assert.match(await refusal("del a --prev-kv true"), /"true" would be the end of a range/);
+  for (const line of ["del a --prev-kv true", "watch a --prev-kv true"])
+    assert.match(await refusal(line), /"true" would be the end of a range/, line);
   assert.match(await refusal("role grant-permission r read  z --prefix"), /first key .* is empty/);
 });
 
@@ -41,6 +42,8 @@ test("no part of a line of a transaction is dropped", async () => {
   assert.match(await refusal("txn", '\nput k "open\n\n\n'), /a quote is not closed/);
   const twoConditions = 'mod("a") = "1" && mod("b") = "2"\n\n\n\n';
   assert.match(await refusal("txn", twoConditions), /malformed comparison/);
+  const extraGap = 'value("a") = "b"\n\n\nput k 1\n\nput k 2\n';
+  assert.match(await refusal("txn", extraGap), /more than three parts/);
 });
 
 test("a new password is never empty, dropped or trimmed", async () => {

@@ -22,6 +22,8 @@ export interface Io {
    * nothing beyond that line, which is slow, because the next program of a script may need it.
    */
   readLine(isShared?: boolean): Promise<string | null>;
+  /** The input that has arrived beyond the lines that were read. It never waits for more. */
+  unreadInput?(): string;
   readonly env: Readonly<Record<string, string | undefined>>;
   /** The directory in which the node's `etc/kubernetes` is, if not `/`. */
   readonly nodeRoot?: string | undefined;

@@ -96,6 +96,10 @@ class StandardInput {
     }
   }
 
+  get unread(): string {
+    return this.#rest;
+  }
+
   async readAll(): Promise<string> {
     while (await this.#more());
     const all = this.#rest;
@@ -150,6 +154,7 @@ export async function main(): Promise<never> {
     isReadByPerson: isReadByPerson("skeinctl"),
     readAll: () => input.readAll(),
     readLine: (isShared) => input.readLine(isShared),
+    unreadInput: () => input.unread,
     env: rawEnvironment(),
     sleep: (delayMs) => sleep(delayMs),
     nowMs: () => performance.now(),

@@ -46,14 +46,18 @@ export function keyBytes(
       throw new ToolError(Exit.badArgs, text);
     }
     refuseExtraArguments(args, 2);
-    if (flags.followsSwitch(1) && /^(true|false)$/iu.test(end)) {
-      const text = `"${end}" would be the end of a range. For a flag's value, write --flag=${end}`;
-      throw new ToolError(Exit.badArgs, text);
-    }
+    refuseSwitchValue(end, flags);
     return { key: rawBytes(key), range: { rangeEnd: rawBytes(end) } };
   }
   return {
     key: rawBytes(key),
     range: { ...(prefix ? { prefix } : {}), ...(fromKey ? { fromKey } : {}) },
   };
+}
+
+/** @throws ToolError if `end`, the second argument, was meant for the switch before it. */
+export function refuseSwitchValue(end: string, flags: FlagSet): void {
+  if (!flags.followsSwitch(1) || !/^(true|false)$/iu.test(end)) return;
+  const text = `"${end}" would be the end of a range. For a flag's value, write --flag=${end}`;
+  throw new ToolError(Exit.badArgs, text);
 }

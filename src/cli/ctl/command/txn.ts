@@ -81,6 +81,11 @@ async function runTxn(invocation: Invocation): Promise<number> {
     const success = await readBlock(io, (line) => parseRequest(line, io));
     prompt("failure requests (get, put, del):");
     const failure = await readBlock(io, (line) => parseRequest(line, io));
+    // Waiting for the end of the input would hang a caller that keeps its pipe open.
+    if (trimSpaceBytes(io.unreadInput?.() ?? "") !== "") {
+      const remedy = "End the comparisons and each list of requests with exactly one empty line";
+      throw new ToolError(Exit.badInput, `the transaction has more than three parts. ${remedy}`);
+    }
     const writes = [...success, ...failure].some(({ request }) => request?.case !== "requestRange");
     if (writes) io.tolerateLostOutput?.();
     try {

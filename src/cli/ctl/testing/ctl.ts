@@ -28,6 +28,7 @@ export async function ctl(
       rest = rest.slice(end + 1);
       return Promise.resolve(line);
     },
+    unreadInput: () => rest,
     env,
     nodeRoot,
     isTerminal: false,

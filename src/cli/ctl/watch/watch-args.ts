@@ -4,7 +4,7 @@ import { refuseExtraArguments } from "../../common/command-tree.ts";
 import type { FlagSet, FlagSpec } from "../../common/flags.ts";
 import { goQuote } from "../../../base/go/go-text.ts";
 import { rawBytes } from "../../../base/text.ts";
-import { saturated } from "../command/key-args.ts";
+import { refuseSwitchValue, saturated } from "../command/key-args.ts";
 import type { Io } from "../io.ts";
 
 /** Flags of `watch`, also in each line of `watch -i`. */
@@ -95,6 +95,7 @@ export function watchSpec({ keys, command }: WatchWords, flags: FlagSet): WatchS
     const text = "`range_end` and `--prefix` are mutually exclusive";
     throw new ToolError(Exit.badArgs, text);
   }
+  if (end !== undefined) refuseSwitchValue(end, flags);
   const range: KeySelector =
     end === undefined ? { prefix: flags.flag("prefix") } : { rangeEnd: rawBytes(end) };
   const options = {

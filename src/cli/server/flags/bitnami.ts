@@ -11,8 +11,11 @@ const TLS_VARIABLE =
   /^ETCD_CFG_.*(CERT|KEY_FILE|CA_FILE|CRL|TLS)|^ETCD_((CERT|KEY|TRUSTED_CA)_FILE|CLIENT_CERT_AUTH|(PEER_)?AUTO_TLS)_FILE$/u;
 const YES = /^(1|yes|true)$/iu;
 
-/** Where those scripts do run, they start a member without a login in order to create one. */
-function unreadVariables(env: Environment): Environment {
+/**
+ * No variables where those scripts do run. They use some for their own client, and start a member
+ * without a login in order to create one.
+ */
+export function unreadVariables(env: Environment): Environment {
   return env["BITNAMI_ROOT_DIR"] === undefined ? env : {};
 }
 

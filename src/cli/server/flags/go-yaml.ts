@@ -20,7 +20,7 @@ export interface YamlFile {
   readonly root: YamlValue;
   /** The line of each key, by its path with dots and in lower case. Merged keys have none. */
   readonly lines: ReadonlyMap<string, number>;
-  /** The path and value of each key that is written, even if a repeated key replaces it. */
+  /** The path and value of each key that is written, even if it is replaced or in a later document. */
   readonly written: readonly (readonly [path: string, value: YamlValue])[];
 }
 
@@ -37,7 +37,7 @@ const PARSED_LENGTH_MAX = 1_000_000;
 export function parseGoYaml(text: string): YamlFile {
   // Loaded lazily: the parser's seventy modules would slow down every start.
   const yaml = loadModule("yaml") as typeof Yaml;
-  const { document, lineCounter } = firstDocument(
+  const { documents, lineCounter } = parseDocuments(
     yaml,
     text.replace(/^\ufeff/u, "").replace(/\r\n?/gu, "\n"),
   );
@@ -67,23 +67,29 @@ export function parseGoYaml(text: string): YamlFile {
     if (node.anchor !== undefined) anchors.set(node.anchor, value);
     return value;
   };
-  return { root: convert(document?.contents, ""), lines, written };
+  const [first, ...later] = documents;
+  const file = { root: convert(first?.contents, ""), lines: new Map(lines), written };
+  // etcd reads only the first document, so a malformed later one is no error.
+  for (const { contents, errors } of later) if (errors.length === 0) convert(contents, "");
+  return file;
 }
 
 /**
  * Go needs no space before a comment, and no indentation inside quotes or brackets. Indentation has
  * no meaning there, so it is added where the library misses it.
  */
-function firstDocument(
+function parseDocuments(
   yaml: typeof Yaml,
   text: string,
-): { document: Yaml.Document | undefined; lineCounter: Yaml.LineCounter } {
+): { documents: readonly Yaml.Document[]; lineCounter: Yaml.LineCounter } {
   for (let parsedLength = text.length; ; parsedLength += text.length) {
     const lineCounter = new yaml.LineCounter();
     const options = { schema: "failsafe", uniqueKeys: false, lineCounter };
-    const [document] = yaml.parseAllDocuments(text, options);
-    const error = document?.errors.find(({ message }) => !message.startsWith("Comments must be"));
-    if (error === undefined) return { document, lineCounter };
+    const documents = yaml.parseAllDocuments(text, options);
+    const error = documents[0]?.errors.find(
+      ({ message }) => !message.startsWith("Comments must be"),
+    );
+    if (error === undefined) return { documents, lineCounter };
     if (parsedLength > PARSED_LENGTH_MAX) throw error;
     text = withIndent(text, error);
   }

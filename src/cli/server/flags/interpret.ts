@@ -20,7 +20,12 @@ import { logOutputs } from "./log-outputs.ts";
 import { exposureNotes, ignoredNotes } from "./unsupported.ts";
 import type { Note } from "./note.ts";
 import { obsoleteNote, translateOldFlags } from "./old-flags.ts";
-import { idleProtection, misplacedProtection, protectionOutsideFile } from "./protection.ts";
+import {
+  idleProtection,
+  misplacedProtection,
+  misspeltProtection,
+  protectionOutsideFile,
+} from "./protection.ts";
 import { logRotation } from "./rotation.ts";
 import { Settings } from "./settings.ts";
 import { validate } from "./validate.ts";
@@ -152,6 +157,8 @@ function fromFlags(
   const emptyKey = KEY_SETTINGS.map(envName).find((variable) => around.env[variable] === "");
   if (emptyKey !== undefined && !KEY_SETTINGS.some((name) => settings.isSet(name)))
     return invalid(emptyText(emptyKey), read.notes);
+  const lost = misspeltProtection(settings, around.env);
+  if (lost !== null) return invalid(lost, read.notes);
   return fromSettings(settings, [...notes, ...read.notes], around);
 }
 

@@ -90,6 +90,8 @@ test("a protection in the wrong place of a file is refused, however the file was
     "peer-transport-security: {peer-client-cert-auth: true}",
     "peer-transport-securty: {trusted-ca-file: ca}",
     "  trusted-ca-file: ca\nclient-transport-security: {cert-file: c}",
+    "ETCD_CLIENT_CERT_AUTH: true",
+    "---\nclient-transport-security: {trusted-ca-file: ca}",
   ]) {
     for (const file of [TLS_FILE + rest, `\ufeff${TLS_FILE}${rest}`.replaceAll("\n", "\r\n")])
       assert.match(outcomeOf("--config-file=f", file), /^f: .* is misplaced.* Write /, rest);
@@ -101,7 +103,24 @@ test("a protection in the wrong place of a file is refused, however the file was
     "peer-client-cert-auth: false\npeer-cert-file:",
     "tls-min-version: TLS1.2\nhost-whitelist: '*'",
     "conf-file: a",
+    "peer-client-cert-auth: 'False'",
+    "---\nname: a\n---\n",
   ]) {
     assert.equal(outcomeOf("--config-file=f", MUTUAL_FILE + rest), "run", rest);
   }
+});
+
+test("a misspelt or outdated variable is refused if its protection would be missing", () => {
+  for (const variable of ["ETCD_CA_FILE", "ETCD_TRUSTED_CAFILE", "ETCD_ENCRYPTION_KEYFILE"]) {
+    const outcome = outcomeOf(`${HTTPS} ${CERT}`, "", { [variable]: "a" });
+    assert.match(outcome, new RegExp(`^${variable} is unknown.* Set ETCD_\\w+_FILE`));
+  }
+  const peerCa = { ETCD_PEER_CA_FILE: "ca" };
+  assert.match(outcomeOf(`${SECURE_PEER} --peer-auto-tls`, "", peerCa), /ETCD_PEER_TRUSTED_CA/);
+  // Scripts keep the paths for their flags and for their clients in such variables.
+  assert.equal(outcomeOf(`${HTTPS} ${MUTUAL}`, "", { ETCD_CA_FILE: "ca", ...peerCa }), "run");
+  assert.equal(outcomeOf("--name=a", "", { ETCD_CA_FILE: "ca", ETCD_PORT: "tcp://a:1" }), "run");
+  assert.equal(outcomeOf(`${HTTPS} ${CERT}`, "", { ETCD_CA_FILE: "" }), "run");
+  const bitnami = { ETCD_CA_FILE: "ca", BITNAMI_ROOT_DIR: "/opt/bitnami" };
+  assert.equal(outcomeOf(`${HTTPS} ${CERT}`, "", bitnami), "run");
 });

@@ -6,8 +6,9 @@ import { isSecure } from "../../../replica/config.ts";
 import { nearest } from "../../common/nearest.ts";
 import type { FlagSyntax } from "../flag-table/flag-spec.ts";
 import { envName, SETTINGS } from "../flag-table/flag-table.ts";
+import { unreadVariables } from "./bitnami.ts";
 import type { Environment } from "./environment.ts";
-import type { YamlFile } from "./go-yaml.ts";
+import type { YamlFile, YamlValue } from "./go-yaml.ts";
 import { Settings } from "./settings.ts";
 import { parseValue, type Value } from "./values.ts";
 
@@ -100,7 +101,8 @@ const KEY_LENGTH_MAX = 64;
 function settingMeantBy(path: string): FlagSyntax | undefined {
   const leaf = path.slice(path.lastIndexOf(".") + 1).slice(0, KEY_LENGTH_MAX);
   // etcd 3.3 and older also called the CA file `ca-file`.
-  const key = leaf.replaceAll("_", "-").replace(/^(peer-)?ca-file$/u, "$1trusted-ca-file");
+  const name = leaf.replaceAll("_", "-").replace(/^etcd-/u, "");
+  const key = name.replace(/^(peer-)?ca-file$/u, "$1trusted-ca-file");
   // The blocks of both roles have the same keys, so the path must decide between them.
   const otherBlock = path.includes("peer") ? /^client(-transport|TLS)/u : /^peer(-transport|TLS)/iu;
   const bySpelling = new Map<string, FlagSyntax>();
@@ -112,6 +114,27 @@ function settingMeantBy(path: string): FlagSyntax | undefined {
   return bySpelling.get(nearest(key, [...bySpelling.keys()], MISSPELT_SHARE_MAX) ?? "");
 }
 
+function asksForNothing({ defaultText }: FlagSyntax, value: YamlValue): boolean {
+  if (isBlank(value)) return true;
+  return typeof value !== "object" && String(value).toLowerCase() === defaultText.toLowerCase();
+}
+
+/** Why a variable that is no setting must not stay without effect, or null. */
+export function misspeltProtection(settings: Settings, env: Environment): string | null {
+  const listens = (role: TlsRole): boolean => settings.urls(`listen-${role}-urls`).some(isSecure);
+  for (const [variable, text = ""] of Object.entries(unreadVariables(env))) {
+    const flag = variable.startsWith("ETCD_") ? settingMeantBy(variable.toLowerCase()) : undefined;
+    if (flag === undefined || envName(flag.name) === variable) continue;
+    if (!lacks(settings, flag.name) || asksForNothing(flag, text)) continue;
+    // Without TLS on that port, such a variable is likely to be meant for a client.
+    const isPeer = flag.name.startsWith("peer-");
+    if (!flag.name.startsWith("encryption") && !listens(isPeer ? "peer" : "client")) continue;
+    const remedy = `Set ${envName(flag.name)} instead, or unset it`;
+    return `${variable} is unknown, so its protection would be missing. ${remedy}`;
+  }
+  return null;
+}
+
 /** Why a key that is `written` in the file of `settings` must not stay without effect, or null. */
 export function misplacedProtection(
   settings: Settings,
@@ -120,8 +143,7 @@ export function misplacedProtection(
   for (const [path, value] of written) {
     const flag = value instanceof Map ? undefined : settingMeantBy(path);
     if (flag === undefined || !lacks(settings, flag.name)) continue;
-    const isDefault = typeof value !== "object" && String(value) === flag.defaultText;
-    if (isBlank(value) || isDefault) continue;
+    if (asksForNothing(flag, value)) continue;
     const [first, inner] = flag.fileKey!;
     const remedy = inner === undefined ? `${first} at the top level` : `${inner} below ${first}`;
     return (
