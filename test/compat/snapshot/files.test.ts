@@ -68,6 +68,7 @@ async function readings(file: string): Promise<unknown[]> {
       file,
       "--data-dir",
       dataDir,
+      "--bump-time=2027-01-01T00:00:00Z",
       ...flags,
     ]);
     assert.equal(restored.exitCode, 0, restored.error);
