@@ -86,3 +86,15 @@ test("a page that came over TLS cannot post a form to the plain port of its rebo
   const handshake = { upgrade: "websocket", "user-agent": "Mozilla/5.0" };
   assert.equal(verdict(`https://${host}`, { host, headers: handshake }), "trusted");
 });
+
+test("a library with a browser's user agent may post to a host name", () => {
+  const judge = (method: string, fields: Record<string, string> = {}): string => {
+    const headers = new Map(Object.entries({ "user-agent": "Mozilla/5.0", ...fields }));
+    const request = { ...REMOTE, method, target: "/v3/kv/range", headers };
+    return judgePage(request as unknown as HttpRequest, { origins: [], hosts: [] }, () => false);
+  };
+  assert.equal(judge("POST"), "trusted");
+  assert.equal(judge("POST", { origin: `http://${REMOTE.host}` }), "refused");
+  assert.equal(judge("POST", { origin: "null" }), "refused");
+  assert.equal(judge("GET"), "refused");
+});

@@ -41,6 +41,8 @@ export function judgePage(
  */
 export function mayBeRebound(request: HttpRequest, { origins, hosts }: PagePolicy): boolean {
   if (request.secure || request.headers.has("sec-fetch-site") || !isBrowser(request)) return false;
+  // Some HTTP libraries use a browser's user agent, but a browser sends an origin with these.
+  if (/^(POST|PUT|DELETE)$/.test(request.method) && !request.headers.has("origin")) return false;
   const name = hostName(request.host).toLowerCase();
   if (!isHostName(name) || name === "localhost") return false;
   if (isOwnTlsPage(request)) return false;
