@@ -39,8 +39,12 @@ function normalized({ status, headers, body }: Answer): string {
   return `${status} ${kept.map(String).sort().join("; ")}\n${text}`;
 }
 
-/** True if the transaction in `body`, or a nested one, has an unknown field. */
+const UNKNOWN_COMPARISON =
+  /"(result|target)"\s*:\s*"(?!((NOT_)?EQUAL|GREATER|LESS|VERSION|CREATE|MOD|VALUE|LEASE)")/;
+
+/** True if the transaction in `body`, or a nested one, has an unknown field or comparison. */
 function hasUnknownTxnField(body: Case["body"]): boolean {
+  if (UNKNOWN_COMPARISON.test(String(body))) return true;
   const isUnknown = (name: string): boolean => !["compare", "success", "failure"].includes(name);
   // The body may be no JSON, so only its strings and brackets are read.
   const tokens = String(body).match(/"(?:[^"\\]|\\.)*"\s*:?|[{}[\]]/gs) ?? [];
