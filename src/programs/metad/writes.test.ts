@@ -29,6 +29,8 @@ test("a rule that forbids a path below /self is refused, because it would hide n
     ruleValues(JSON.stringify({ "10.0.0.1": [{ path, mode }] }));
   for (const path of ["/self", "/self/token", "//self/"])
     assert.throws(() => valuesOf(path, 0), /rules do not apply to \/self/, path);
+  assert.throws(() => valuesOf("/nodes/1/tok*", 0), /only for a whole name/);
+  assert.equal(valuesOf("/nodes/*/token", 0).size, 1);
   assert.equal(valuesOf("/self", 1).size, 1);
   assert.equal(valuesOf("/nodes/self", 0).size, 1);
 });

@@ -122,6 +122,8 @@ export function ruleValues(body: string): Values {
     // Rules apply to the data that a mapping leads to, so this one would hide nothing.
     if (rules.some(({ path, mode }) => mode === 0 && parsePath(path)[0] === SELF))
       throw new HttpError(400, "rules do not apply to /self; forbid the path that it maps to");
+    if (rules.some(({ path, mode }) => mode === 0 && /[^/]\*|\*[^/]/u.test(path)))
+      throw new HttpError(400, "* stands only for a whole name; forbid each name on its own");
     values.set(addressOf(host), JSON.stringify(rules));
   }
   return values;

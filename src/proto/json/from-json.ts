@@ -28,8 +28,8 @@ const RANGES = {
 
 /**
  * Encodes one JSON value as a message. Accepts .proto and lowerCamelCase names, integers as numbers
- * or strings, both base64 alphabets, and enums by name or number. Ignores null, unknown enum names,
- * and unknown fields except those of a transaction.
+ * or strings, both base64 alphabets, and enums by name or number. Ignores null. Also ignores unknown
+ * fields, except those of a transaction, and unknown enum names, except those of a comparison.
  * @param json A value that `JsonScanner` has accepted, with one character per byte (Latin-1).
  * @throws JsonError for a field or oneof that is set twice, a wrong type, or a number out of range.
  */
@@ -211,8 +211,9 @@ class Converter {
   #scalar(field: FieldDescriptor): void {
     const tokens = this.#tokens;
     const value = scalarOf(field, tokens);
-    if (value === null) return;
-    if (value === undefined) {
+    // A misspelt `result` or `target` would make another comparison decide the transaction.
+    if (value === null && !messageDescriptors["etcdserverpb.Compare"].includes(field)) return;
+    if (value === undefined || value === null) {
       throw tokens.error(
         `invalid value for ${field.kind} field ${field.jsonName}: ${tokens.quoted}`,
       );

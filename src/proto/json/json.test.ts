@@ -139,3 +139,9 @@ test("an unknown field of a transaction is refused, but not one of its operation
     txn('{"compare":[{}],"success":[{"requestPut":{}}]}'),
   );
 });
+
+test("an unknown enum name is refused only in a comparison", () => {
+  for (const field of ['"result":"NOTEQUAL"', '"target":"value"'])
+    assert.throws(() => read("TxnRequest", `{"compare":[{${field}}]}`), /invalid value for enum/);
+  assert.deepEqual(read("RangeRequest", '{"sort_order":"UP"}'), read("RangeRequest", "{}"));
+});
