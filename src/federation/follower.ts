@@ -6,6 +6,7 @@ import { RETRY_MS } from "../platform/sched/retry.ts";
 import { FEDERATION } from "../proto/features.ts";
 import type { Epoch, View } from "../proto/gen/federationpb.ts";
 import * as pb from "../proto/gen/skeinpb.ts";
+import { hasEncryptionKey } from "../storage/encryption/key-setting.ts";
 import { isErrorNamed } from "../wire/grpc/error-names.ts";
 import { type Context, newId, Problem } from "./context.ts";
 import { callPeer, explain, type Links } from "./links.ts";
@@ -38,6 +39,9 @@ const DIGEST_BYTES = 32;
 const REPORT_INTERVAL_MS = 1000;
 /** Reports in flight. They overlap, so that a write need not wait for an earlier round trip. */
 const REPORTS_MAX = 8;
+const NO_KEY =
+  "the primary encrypts its files, but this standby has no encryption key. Restart its members " +
+  "on empty directories with a key, or with --allow-unencrypted to store plain text";
 
 /** One attempt to follow the primary, on one connection. */
 interface Session {
@@ -180,6 +184,10 @@ export class Follower {
     const theirs = view?.epoch;
     if (theirs === undefined) return this.#end(session, "an answer without an epoch");
     session.theirs = theirs;
+    const { config } = this.#context;
+    // Only the first seed is checked, so that encrypting the primary later stops no standby.
+    const wouldLeak = view!.isEncrypted && !hasEncryptionKey(config) && !config.allowUnencrypted;
+    if (shared === undefined && wouldLeak) return this.#end(session, NO_KEY, SEED_RETRY_MS);
     if (shared === undefined || epoch === undefined) return this.#seed(session, "it has no data");
     if (isSameEpoch(theirs, epoch) && !shared.ended) {
       if (this.#wantsSeed) this.#seed(session, "its data differs");

@@ -1,6 +1,7 @@
 /** Federation.Peer: what a member does for the members of other clusters. */
 import type * as pb from "../proto/gen/federationpb.ts";
 import type { KeeperFailure } from "../service/lease/lease-keeper.ts";
+import { hasEncryptionKey } from "../storage/encryption/key-setting.ts";
 import { SynchronousState } from "../proto/gen/skeinpb.ts";
 import { WIRE_ERRORS } from "../rpc/errors.ts";
 import type { CallId } from "../rpc/rpc.ts";
@@ -160,6 +161,7 @@ export class PeerService {
       problem: problem(),
       obstacle: this.#options.obstacles.own,
       isInDoubt: doubtOf(this.#context) !== "",
+      isEncrypted: hasEncryptionKey(this.#context.config),
       refusal: isPrimary ? (refusals.reported ?? undefined) : undefined,
       isDiskShort: host.storage.quota.refusesForDisk,
       site: stored?.id ?? 0,

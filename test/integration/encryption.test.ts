@@ -13,7 +13,7 @@ import { listOwnFiles } from "../../src/storage/encryption/own-files.ts";
 import { runHere } from "../compat/ctl/in-process.ts";
 import { waitFor } from "../until.ts";
 import { spawnServer, withTempDir } from "./program.ts";
-import { freePorts, ServerProcess } from "./server-process.ts";
+import { ANY_PORT_URL, freePorts, ServerProcess } from "./server-process.ts";
 
 const MARKER = "m4rk3d";
 const newKey = (): string => `${randomBytes(32).toString("base64")}\n`;
@@ -445,4 +445,28 @@ test("a rotation covers the member's linked folders, and names the paths that it
     fs.writeFileSync(key, second);
     await using member = await start();
     assert.equal(await member.client().kv.getText("k"), MARKER);
+  }));
+
+test("a standby copies an encrypted primary without a key only if the operator says so", () =>
+  withTempDir(async (dir) => {
+    fs.writeFileSync(`${dir}/key`, newKey());
+    const start = (name: string, flags: Record<string, string | boolean>) =>
+      startMember({ dataDir: `${dir}/${name}`, listenClientUrls: [ANY_PORT_URL], flags });
+    const primaryFlags = { "federation-name": "east", ...keyFlagOf(`${dir}/key`) };
+    await using east = await start("east", primaryFlags);
+    await east.client().kv.put("k", MARKER);
+    const flags = { "federation-name": "west", "standby-of": east.clientUrls[0]! };
+    {
+      await using west = await start("west", flags);
+      const { federation } = west.client();
+      await waitFor("the refusal", async () => {
+        const { problem } = await federation.status();
+        return problem.includes("no encryption key");
+      });
+      assert.deepEqual(markedIn(dir), []);
+    }
+    const allowed = { ...flags, "allow-unencrypted": true };
+    await using west = await start("west", allowed);
+    const read = (): Promise<unknown> => west.client().kv.getText("k");
+    assert.equal(await waitFor("the seed", () => read().catch(() => false)), MARKER);
   }));

@@ -3602,6 +3602,7 @@ export interface View {
   obstacle: string;
   sender: Site | undefined;
   isInDoubt: boolean;
+  isEncrypted: boolean;
 }
 
 export function createView(): View {
@@ -3626,6 +3627,7 @@ export function createView(): View {
     obstacle: "",
     sender: undefined,
     isInDoubt: false,
+    isEncrypted: false,
   };
 }
 
@@ -3725,6 +3727,9 @@ export function mergeView(m: View, c: Cursor): void {
       case 240:
         m.isInDoubt = readBool(c);
         break;
+      case 248:
+        m.isEncrypted = readBool(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -3791,6 +3796,9 @@ export function sizeView(m: View): number {
     n += 2 + delimitedSize(sizeSite(m.sender));
   }
   if (m.isInDoubt) {
+    n += 2 + 1;
+  }
+  if (m.isEncrypted) {
     n += 2 + 1;
   }
   return n;
@@ -3887,6 +3895,11 @@ export function encodeView(m: View, into: Uint8Array, start: number): number {
     into[at++] = 240;
     into[at++] = 1;
     into[at++] = m.isInDoubt ? 1 : 0;
+  }
+  if (m.isEncrypted) {
+    into[at++] = 248;
+    into[at++] = 1;
+    into[at++] = m.isEncrypted ? 1 : 0;
   }
   return finish(into, at);
 }

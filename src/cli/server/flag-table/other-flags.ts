@@ -22,7 +22,7 @@ export const FILE_ONLY_SETTINGS = section("Security", [
 export const SECURITY_FLAGS = section("Security", [
   ["encryption-key-file", "string", "", "Encrypts data and log with the base64 key in this file."],
   ["encryption-key-command", "string", "", "Shell command that prints the encryption key instead."],
-  ["allow-unencrypted", "bool", "false", "Lets a new member without a key join an encrypted one."],
+  ["allow-unencrypted", "bool", "false", "Lets a new member without a key copy an encrypted one."],
   ["cert-file", "string", "", "Certificate of the client listener.", tls("client", "cert-file")],
   ["key-file", "string", "", "Key of the client listener.", tls("client", "key-file")],
   [
