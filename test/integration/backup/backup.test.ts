@@ -191,7 +191,7 @@ test("--to-time leaves out later changes, and exits with 7 in a gap", async (t) 
   const inGap = await rig.utl("restore", `--data-dir=${rig.dir}/gap`, toTime(Date.now() + HOUR_MS));
   assert.equal(inGap.code, 7);
   // The chart shows only the line of the error.
-  const advice = /^Error: changes between .* restore with (.*)/m.exec(inGap.err)![1]!;
+  const advice = /^Error: changes between .* a new one with (.*)/m.exec(inGap.err)![1]!;
   assert.equal(await valueWith(advice.split(" ")), "bad");
   assert.match(await rig.failure("restore", "--to-time=2001-01-01T00:00:00Z"), /that old/);
   assert.match(await rig.failure("restore", "--to-time=9000d"), /that old/);

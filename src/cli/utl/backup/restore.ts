@@ -171,7 +171,8 @@ async function run(invocation: Invocation): Promise<number> {
   world.out(`The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`);
   if (rebuilt.hasGap && !flags.flag("allow-gap")) {
     const same = `--to-time=${new Date(goal.timeMs).toISOString()} --allow-gap`;
-    throw new ToolError(Exit.inDoubt, `${gap}. To accept this state, restore with ${same}`);
+    const remedy = `To accept this state, use the directory, or restore a new one with ${same}`;
+    throw new ToolError(Exit.inDoubt, `${gap}. ${remedy}`);
   }
   return isDoubtful && goal.timeMs !== Infinity ? Exit.inDoubt : Exit.ok;
 }
