@@ -18,6 +18,7 @@ import { type Alarms, AlarmType } from "../../state/membership/alarms.ts";
 import type { Membership } from "../../state/membership/membership.ts";
 import { readPeerUrls } from "../../state/membership/peer-urls.ts";
 import type { UnrelatedDial } from "../../storage/restore/restore-source.ts";
+import { isClockRevision } from "../../storage/restore/restored-revisions.ts";
 import type { HeadField } from "../../wire/http1/head.ts";
 import type { MemberConfig } from "../config.ts";
 import { quorumOf } from "../repair/member-hashes.ts";
@@ -221,6 +222,9 @@ export class ForkGuard {
     const hasNeverRun = member?.clientUrls.length === 0;
     // A follower may be too far behind to compare revisions.
     const isCurrent = isLeader && appliedTerm === term;
+    // If this cluster was restored too, a later bump from the clock is no sign of more data.
+    const isOnlyLater = history.initialRevision > 1 && isClockRevision(theirs.initialRevision);
+    const isHigher = theirs.initialRevision > revision() && !isOnlyLater;
     const { formerTerm } = this;
     return {
       source,
@@ -232,7 +236,7 @@ export class ForkGuard {
       hasHadLeader: theirs.lastElectedIndex > 0,
       // A removed member counts for this side, because its successor has copied this side's data.
       maySharePastVoters: voters?.some((voter) => voter !== id && this.knows(voter)) ?? true,
-      isRestoredAhead: isCurrent && hasNeverRun && theirs.initialRevision > revision(),
+      isRestoredAhead: isCurrent && hasNeverRun && isHigher,
       mayPredateRecovery: formerTerm !== null && !history.sharesTermAfter(formerTerm, theirs),
     };
   }

@@ -15,6 +15,14 @@ function revisionAt(wallMs: number): number {
   return REVISIONS_PER_MS * Math.max(0, Math.floor(wallMs - ORIGIN_MS));
 }
 
+/** The clock passed this revision in April 2020. Fixed bumps would need a thousand restores. */
+const CLOCK_REVISION_MIN = 1000 * ADVISED_BUMP;
+
+/** True for a revision that shows when a restore ran, and not how much its snapshot had. */
+export function isClockRevision(revision: number): boolean {
+  return revision >= CLOCK_REVISION_MIN;
+}
+
 /**
  * The revision at which a cluster begins if one of our tools restores it at the time `wallMs`.
  * `known` is the highest revision that the tool has found, and `knownMs` the time of that revision.

@@ -8,6 +8,7 @@ import { httpUrl, memberConfig } from "../../../src/replica/config.ts";
 import type { StartError } from "../../../src/replica/start-error.ts";
 import { restore as restoreSnapshot } from "../../../src/storage/restore/restore.ts";
 import { newDigest } from "../../../src/storage/restore/testing/rig.ts";
+import { restoredRevision } from "../../../src/storage/restore/restored-revisions.ts";
 import { ClusterWorld, peerUrl } from "../cluster/world.ts";
 import { Accidents } from "./accidents.ts";
 import { RepairCluster, replicaOf } from "./cluster.ts";
@@ -64,6 +65,22 @@ test("members that were restored from different snapshots of one revision do not
   accidents.requireWrites([b, c]);
   cluster.run(SETTLE_MS);
   assert.equal(a.isServing, false);
+});
+
+test("a member that is restored later, and so has a higher revision, stops no majority", () => {
+  const { cluster, accidents, hosts } = founded();
+  const [late, ...others] = hosts;
+  const snapshot = accidents.operator.snapshot(late);
+  const bumpMs = Date.UTC(2027, 0, 1);
+  for (const host of others)
+    accidents.operator.restore(host, snapshot, restoredRevision(0, bumpMs));
+  for (const host of others) start(host);
+  accidents.requireWrites(others);
+  accidents.operator.restore(late, snapshot, restoredRevision(0, bumpMs + 60_000));
+  start(late);
+  cluster.run(SETTLE_MS);
+  accidents.requireWrites(others);
+  assert.equal(late.isServing, false);
 });
 
 test("a restored directory does not start with the old log", () => {
