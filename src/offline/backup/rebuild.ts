@@ -131,8 +131,7 @@ class ChangeReader {
     this.#checkHashes();
     const { revision, timeMs } = backup.start;
     const isWithinBound = backup.isWatched && this.#index <= revision;
-    if (backup.hasChanges && !isWithinBound)
-      this.#checkRevision(revision, `${backup.id}'s snapshot`);
+    if (!isWithinBound) this.#checkRevision(revision, `${backup.id}'s snapshot`);
     const time = { earliestMs: 0, latestMs: timeMs, isLive: false };
     if (this.#goesOn(time) && (await this.#applyFiles())) {
       if (this.#index !== Math.max(backup.end.index, this.#snapshotIndex)) {

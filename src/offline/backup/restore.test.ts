@@ -12,7 +12,7 @@ test("a restore uses the newest backup that reaches its goal, unless two histori
     backupOf(20, 30),
     backupOf(40, 50),
     backupOf(50, 60, { history: "other" }),
-    backupOf(70, 70, { history: "other", hasChanges: false }),
+    backupOf(70, 70, { history: "other" }),
   ];
   const chosen = (goal: object): number => backups.indexOf(choose(backups, { ...END, ...goal }));
   const inFirstHistory = (revision: number): number =>
@@ -29,7 +29,7 @@ test("a restore uses the newest backup that reaches its goal, unless two histori
   assert.equal(chosen({ timeMs: 39 }), 1);
   assert.equal(chosen({ timeMs: 50 }), 3);
   assert.equal(chosen({ timeMs: Infinity }), 4);
-  for (const revision of [9, 31, 70]) assert.throws(() => chosen({ revision }), /no backup has/);
+  for (const revision of [9, 31, 71]) assert.throws(() => chosen({ revision }), /no backup has/);
   assert.throws(() => chosen({ revision: 50 }), /both have a revision 50/);
   assert.throws(() => chosen({ timeMs: 9 }), /that old/);
 });
@@ -54,7 +54,7 @@ test("nor is a cluster that began empty and has overtaken the revision of the lo
   const choice = RegExp(`--backup ${lost.id}. For its newest .* --backup ${emptied.id}`);
   assert.throws(() => requireNotEmptied([lost, emptied], emptied), choice);
   // These have no position in a log that could show a restore.
-  for (const fields of [{ isWatched: true }, { isSharded: true }, { hasChanges: false }]) {
+  for (const fields of [{ isWatched: true }, { isSharded: true }]) {
     const unproven = after(0, 11, fields);
     assert.throws(() => requireNotEmptied([lost, unproven], unproven), /Nothing was restored/);
     const bumped = after(0, 5 + ADVISED_BUMP, fields);

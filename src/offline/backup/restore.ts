@@ -30,8 +30,8 @@ export function revisionBeyond(revisionMax: number, nowMs: number, endMs: number
 }
 
 /** True if a replay of the backup's changes can stop at `revision`. */
-export function recordsRevision({ start, end, hasChanges }: Backup, revision: number): boolean {
-  return hasChanges && start.revision <= revision && revision <= end.revision;
+export function recordsRevision({ start, end }: Backup, revision: number): boolean {
+  return start.revision <= revision && revision <= end.revision;
 }
 
 /**
@@ -62,15 +62,13 @@ export function choose(backups: readonly Backup[], { revision, timeMs }: Goal): 
     const oldest = new Date(backups[0]!.start.timeMs).toISOString();
     throw new BackupError(`no backup is that old; the oldest is from ${oldest}`);
   }
-  const remedy = backups.some(({ hasChanges }) => hasChanges)
-    ? "backup list shows the revisions and gaps"
-    : "choose a snapshot of etcd with --to-time or --backup";
+  const remedy = "backup list shows the revisions and gaps";
   throw new BackupError(`no backup has revision ${revision}; ${remedy}`);
 }
 
 /** True if the cluster of this backup cannot have counted its revisions up from an empty store. */
-function hasInheritedRevisions({ start, hasChanges, isWatched, isSharded }: Backup): boolean {
-  const hasLogPosition = hasChanges && isWatched !== true && isSharded !== true;
+function hasInheritedRevisions({ start, isWatched, isSharded }: Backup): boolean {
+  const hasLogPosition = isWatched !== true && isSharded !== true;
   return start.revision >= ADVISED_BUMP || (hasLogPosition && hasMoreRevisionsThanEntries(start));
 }
 

@@ -136,7 +136,6 @@ export class BackupService {
       for (const { recorder } of this.#recordings) recorder.stop();
     });
     const newest = this.#catalog.backups.at(-1);
-    if (newest?.hasChanges === false) this.#noteGap("it is a snapshot without changes");
     this.#checkClock();
     if (newest !== undefined && this.#gap === null) {
       this.#current = this.#record(newest, null);
@@ -454,7 +453,7 @@ export class BackupService {
       if (signal.aborted) return;
       const newest = this.#catalog.saved;
       // A backup of etcd writes nothing to the cluster.
-      if (newest?.hasChanges !== true || newest.isWatched) continue;
+      if (newest === undefined || newest.isWatched) continue;
       // The console reports a status that is not renewed as late.
       if (this.monitor.problem(Date.now()) !== null) continue;
       const status = JSON.stringify({

@@ -237,3 +237,10 @@ test("an unsaved first backup is kept, and is saved even if the catalog is lost"
   await writer.save();
   assert.deepEqual(await listed(), [10]);
 });
+
+test("a catalog from before format version 1 is refused", async () => {
+  const { repository, writer, a } = await stored();
+  Object.assign(a, { hasChanges: false });
+  await writer.save();
+  await assert.rejects(repository.readCatalog(), /from before Skein 0\.1\.0/);
+});

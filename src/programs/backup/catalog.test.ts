@@ -55,10 +55,8 @@ test("two backups with changes have a gap unless they meet in one history", () =
     [6, {}, true],
     [5, { followsGap: true }, true],
     [5, { history: "other" }, true],
-    [6, { hasChanges: false }, false],
   ] as const)
     assert.equal(hasGap(backupOf(1, 5), backupOf(start, 9, fields)), expected);
-  assert.ok(!hasGap(backupOf(1, 1, { hasChanges: false }), backupOf(6, 9)));
 });
 
 test("the names of a backup's files stay as stored targets have them", () => {

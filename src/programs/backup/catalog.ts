@@ -24,8 +24,8 @@ export interface Backup {
   history: string;
   /** The id of the first backup that it is proven to continue. Older catalogs have none. */
   chain?: string;
-  /** False only in older catalogs, for a snapshot of etcd that no watch follows. */
-  readonly hasChanges: boolean;
+  /** A catalog in which this is not true is from before format version 1, and is refused. */
+  readonly hasChanges: true;
   /**
    * True if the changes are from a watch, as for etcd. etcd does not tell the revision of a
    * snapshot, so `start` is an upper bound, and `end` begins at a lower one.
@@ -149,9 +149,8 @@ export function changesFiles(backup: Backup): string[] {
   );
 }
 
-/** True if `next` does not continue `previous`, although both record changes. */
+/** True if `next` does not continue `previous`. */
 export function hasGap(previous: Backup, next: Backup): boolean {
-  if (!previous.hasChanges || !next.hasChanges) return false;
   return next.followsGap || previous.history !== next.history || !reaches(previous, next);
 }
 

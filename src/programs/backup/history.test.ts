@@ -194,15 +194,10 @@ test("a jump of the revision shows a new history, even if the log is gone", asyn
   assert.equal(await relationOf(session, sharded, next), "unknown");
 });
 
-test("nothing is proven without recorded changes, or after a return to etcd", async () => {
+test("nothing is proven after a return to etcd", async () => {
   const { session } = member([batch(5), batch(6)]);
-  for (const [before, after] of [
-    [{ hasChanges: false }, {}],
-    [{}, { isWatched: true }],
-  ]) {
-    const previous = backupOf(1, 5, { end: POINT, ...before });
-    assert.equal(await relationOf(session, previous, backupOf(6, 6, after)), "unknown");
-  }
+  const previous = backupOf(1, 5, { end: POINT });
+  assert.equal(await relationOf(session, previous, backupOf(6, 6, { isWatched: true })), "unknown");
 });
 
 test("adding an anchor has a time limit, and may fail", async (t) => {

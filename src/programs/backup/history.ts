@@ -130,7 +130,7 @@ export async function relationOf(
   if (previous?.clusterId !== next.clusterId) return "other";
   if (next.start.revision < previous.end.revision) return "other";
   if (previous.isWatched) return relationAt(session, previous.clusterId, latest ?? previous.end);
-  if (!previous.hasChanges || next.isWatched) return "unknown";
+  if (next.isWatched) return "unknown";
   const relation = await relationUpTo(session, previous.clusterId, previous.end, next.start.index);
   return relation === "unknown" && hasJumped(previous, next) ? "other" : relation;
 }

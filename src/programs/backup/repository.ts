@@ -165,7 +165,9 @@ export class Repository {
   /** Resolves with null if the target has never had a backup. */
   async readCatalog(): Promise<Catalog | null> {
     try {
-      return JSON.parse((await this.read(CATALOG)).toString()) as Catalog;
+      const catalog = JSON.parse((await this.read(CATALOG)).toString()) as Catalog;
+      if (catalog.backups.every(({ hasChanges }) => hasChanges)) return catalog;
+      throw new BackupError("these backups are from before Skein 0.1.0; use another target");
     } catch (error) {
       if (!(error instanceof DamagedBackupError)) throw error;
       const hasCopy = (await this.target.get(CATALOG_COPY)) !== null;

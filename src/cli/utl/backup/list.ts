@@ -9,9 +9,9 @@ const HEADER = ["BACKUP", "FROM", "TO", "REVISIONS", "SIZE"];
 /** Missing files that are named for each backup. */
 const MISSING_SHOWN_MAX = 10;
 
-function rowOf({ id, start, end, hasChanges, storedBytes }: Backup): string[] {
+function rowOf({ id, start, end, storedBytes }: Backup): string[] {
   const size = `${(storedBytes / 1e6).toFixed(1)} MB`;
-  if (!hasChanges || end.revision < start.revision)
+  if (end.revision < start.revision)
     return [id, timeText(start.timeMs), "snapshot only", `${end.revision}+`, size];
   const to = timeText(Math.max(start.timeMs, end.completeMs));
   return [id, timeText(start.timeMs), to, `${start.revision}-${end.revision}`, size];
