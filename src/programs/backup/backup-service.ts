@@ -453,7 +453,7 @@ export class BackupService {
       if (signal.aborted) return;
       const newest = this.#catalog.saved;
       // A backup of etcd writes nothing to the cluster.
-      if (newest === undefined || newest.isWatched) continue;
+      if (!newest || newest.isWatched) continue;
       // The console reports a status that is not renewed as late.
       if (this.monitor.problem(Date.now()) !== null) continue;
       const status = JSON.stringify({

@@ -28,8 +28,8 @@ const RANGES = {
 
 /**
  * Encodes one JSON value as a message. Accepts .proto and lowerCamelCase names, integers as numbers
- * or strings, both base64 alphabets, and enums by name or number. Ignores null. Also ignores unknown
- * fields, except those of a transaction, and unknown enum names, except those of a comparison.
+ * or strings, both base64 alphabets, and enums by name or number. Ignores null. Also ignores
+ * unknown fields, except in a transaction, and unknown enum names, except in a comparison.
  * @param json A value that `JsonScanner` has accepted, with one character per byte (Latin-1).
  * @throws JsonError for a field or oneof that is set twice, a wrong type, or a number out of range.
  */

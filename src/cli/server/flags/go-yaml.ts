@@ -20,7 +20,7 @@ export interface YamlFile {
   readonly root: YamlValue;
   /** The line of each key, by its path with dots and in lower case. Merged keys have none. */
   readonly lines: ReadonlyMap<string, number>;
-  /** The path and value of each key that is written, even if it is replaced or in a later document. */
+  /** The path and value of each written key, even if it is replaced or in a later document. */
   readonly written: readonly (readonly [path: string, value: YamlValue])[];
 }
 
