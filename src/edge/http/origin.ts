@@ -41,14 +41,22 @@ export function judgePage(
  */
 export function mayBeRebound(request: HttpRequest, { origins, hosts }: PagePolicy): boolean {
   if (request.secure || request.headers.has("sec-fetch-site") || !isBrowser(request)) return false;
-  // Some HTTP libraries use a browser's user agent, but a browser sends an origin with these.
-  if (/^(POST|PUT|DELETE)$/.test(request.method) && !request.headers.has("origin")) return false;
+  if (isRemoteLibrary(request)) return false;
   const name = hostName(request.host).toLowerCase();
   if (!isHostName(name) || name === "localhost") return false;
   if (isOwnTlsPage(request)) return false;
   const origin = request.headers.get("origin") ?? `http://${request.host}`;
   if (origins.includes("*") || origins.includes(origin)) return false;
   return !hosts.some((each) => each === "*" || each.toLowerCase() === name);
+}
+
+/**
+ * Some HTTP libraries use a browser's user agent, but a browser sends an origin with these methods.
+ * A client on this machine can use `localhost`, so it needs no such exception.
+ */
+function isRemoteLibrary(request: HttpRequest): boolean {
+  const isWrite = /^(POST|PUT|DELETE)$/.test(request.method);
+  return isWrite && !request.headers.has("origin") && !isLocalClient(request);
 }
 
 /**
