@@ -39,7 +39,7 @@ export interface JwtClaims {
   readonly revision: number;
   /** Unix ms; Infinity for a token without `exp`. */
   readonly expiresMs: number;
-  /** Identifies the password of the login. Only a member of a federation states it. */
+  /** Identifies the password of the login. etcd does not state it. */
   readonly passwordId?: string | undefined;
 }
 

@@ -535,8 +535,7 @@ export class Service implements RpcService {
   }
 
   #newAuth(): AuthService {
-    const { platform, config, stores, dispatcher, tokens, keySpace } = this.#options;
-    const { authenticator } = this.shared.access;
+    const { platform, config, stores, dispatcher, tokens } = this.#options;
     const { memory, random, logger, metrics } = platform;
     const { clusterConsensus, clusterReads, proposer, gate, scheduler, sink } = this.shared;
     return new AuthService({
@@ -548,8 +547,7 @@ export class Service implements RpcService {
       bcryptCost: config.bcryptCost,
       authStore: stores.authStore,
       tokens,
-      // Other clusters accept the JWT, and this one may have old users, or those of a stranger.
-      passwordIdOf: (name) => (keySpace().sharesUsers ? authenticator.passwordIdOf(name) : null),
+      passwordClaimOf: (name) => this.shared.access.authenticator.passwordClaimOf(name),
       consensus: clusterConsensus,
       reads: clusterReads,
       proposer,

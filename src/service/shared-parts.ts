@@ -174,7 +174,8 @@ export class SharedParts {
     });
   }
 
-  #newAccessControl({ platform, stores, dispatcher, tokens }: ServiceOptions): AccessControl {
+  #newAccessControl(options: ServiceOptions): AccessControl {
+    const { platform, stores, dispatcher, tokens, keySpace } = options;
     return new AccessControl({
       dispatcher,
       tokens,
@@ -186,6 +187,7 @@ export class SharedParts {
       memory: platform.memory,
       logger: platform.logger,
       newSha256: () => platform.crypto.newSha256(),
+      sharesUsers: () => keySpace().sharesUsers === true,
     });
   }
 

@@ -77,9 +77,10 @@ test("a JWT from a frozen member is bound to the password that it has checked", 
     const { auth } = member.client();
     await auth.userAdd("root", "secret");
     await auth.userGrantRole("root", "root");
+    await auth.userAdd("ann", "secret");
     await auth.enable();
     const claimCount = async (): Promise<number> => {
-      const body = JSON.stringify({ name: "root", password: "secret" });
+      const body = JSON.stringify({ name: "ann", password: "secret" });
       const reply = await fetch(`${url}/v3/auth/authenticate`, { method: "POST", body });
       const { token } = (await reply.json()) as { token: string };
       const claims = Buffer.from(token.split(".")[1]!, "base64url").toString();

@@ -38,8 +38,8 @@ export interface AuthServiceOptions {
   readonly sink: ReplySink;
   readonly authStore: AuthStore;
   readonly tokens: TokenProvider;
-  /** The claim that binds a user's new JWT to its present password; null for a JWT like etcd's. */
-  readonly passwordIdOf: (name: string) => string | null;
+  /** See `Authenticator.passwordClaimOf`. */
+  readonly passwordClaimOf: (name: string) => string | undefined;
   readonly passwords: Passwords;
   readonly bcryptCost: number;
   readonly consensus: ClusterConsensus;
@@ -261,7 +261,7 @@ export class AuthService {
       // The password may have been changed while it was checked.
       if (authStore.account(name)?.passwordHash !== checkedHash) return this.#checkPassword(login);
       if (tokens.kind === "simple") return reply(simpleToken(prefix, this.#appliedIndex));
-      const passwordId = this.#passwordIdOf(name) ?? undefined;
+      const passwordId = this.#options.passwordClaimOf(name);
       const claims = { username: name, revision: authStore.revision, passwordId };
       this.#offload<string>(login, (finish) => tokens.issue(claims, finish), reply);
     };
@@ -275,12 +275,6 @@ export class AuthService {
       else this.#answer(callId, error);
     });
     if (refusal !== null) this.#answer(callId, refusal);
-  }
-
-  /** A frozen member may know an old password, whose JWT the other members must not accept. */
-  #passwordIdOf(name: string): string | null {
-    const { dispatcher, gate, passwordIdOf } = this.#options;
-    return dispatcher.isFrozen ? gate.passwordIdOf(name) : passwordIdOf(name);
   }
 
   #reject({ callId, name }: Login, error: RequestError): void {

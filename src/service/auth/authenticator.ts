@@ -41,6 +41,8 @@ export interface AuthenticatorOptions {
   readonly memory: MemoryBudget;
   readonly logger: Logger;
   readonly newSha256: () => Digest;
+  /** See `KeySpace.sharesUsers`. */
+  readonly sharesUsers: () => boolean;
 }
 
 /** Attaches a credential to each call once, and checks at every use that it is still valid. */
@@ -103,11 +105,21 @@ export class Authenticator {
     return withoutScheme(sink.metadata(callId, "token") ?? sink.metadata(callId, "authorization"));
   }
 
+  /** The claim that binds a user's new JWT to its present password; none for a JWT like etcd's. */
+  passwordClaimOf(name: string): string | undefined {
+    const { authStore, dispatcher, sharesUsers } = this.#options;
+    // An outdated auth revision ends a token's access to keys, but not its administrative rights.
+    const isRoot = authStore.account(name)?.isRoot === true;
+    // Other members and clusters accept the JWT, although this one may know only old passwords.
+    const mayBeOutdated = dispatcher.isFrozen || sharesUsers();
+    return isRoot || mayBeOutdated ? (this.#passwordIdOf(name) ?? undefined) : undefined;
+  }
+
   /**
    * Identifies the present password of a user; null if there is no such user. The hash has a random
    * salt, so its digest does not help to guess the password.
    */
-  passwordIdOf(name: string): string | null {
+  #passwordIdOf(name: string): string | null {
     const account = this.#options.authStore.account(name);
     if (account === null) return null;
     if (!this.#passwordIds.has(account))
@@ -116,8 +128,13 @@ export class Authenticator {
   }
 
   #isValid(credential: Credential): boolean {
-    const { user, passwordId } = credential;
-    return credential.use() && (passwordId === undefined || passwordId === this.passwordIdOf(user));
+    const { user, passwordId, authRevision } = credential;
+    if (!credential.use()) return false;
+    if (passwordId === undefined || passwordId === this.#passwordIdOf(user)) return true;
+    // This member may not have applied the new password yet. Another cluster's auth revision
+    // proves nothing, since that cluster may have been wiped.
+    const { authStore, sharesUsers } = this.#options;
+    return (authRevision ?? 0) > authStore.revision && !sharesUsers();
   }
 
   #identityOf(credential: Credential): Identity {

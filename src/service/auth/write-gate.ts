@@ -68,11 +68,6 @@ export class WriteGate {
     return typeof user !== "string" && authorizer.checkRoot(user) === null;
   }
 
-  /** See `Authenticator.passwordIdOf`. */
-  passwordIdOf(name: string): string | null {
-    return this.#options.access.authenticator.passwordIdOf(name);
-  }
-
   /** True if authentication is enabled, and the call has neither a token nor a certificate. */
   isAnonymous(callId: CallId): boolean {
     const { access } = this.#options;
