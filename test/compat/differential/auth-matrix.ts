@@ -106,9 +106,12 @@ class Fixture {
   readonly #tokens = new Map(FIXED_TOKENS);
   /** The create revision of all keys. */
   #revision = "";
+  readonly #keepsStaleRoot: boolean;
 
-  constructor(side: Side) {
+  /** `keepsStaleRoot` is true for etcd with JWTs, whose root tokens survive a password change. */
+  constructor(side: Side, keepsStaleRoot: boolean) {
     this.#side = side;
+    this.#keepsStaleRoot = keepsStaleRoot;
   }
 
   async create(): Promise<void> {
@@ -125,6 +128,8 @@ class Fixture {
     for (const name of STALE_USERS)
       await this.#asRoot("UserChangePassword", { name, password: "x" });
     await this.#asRoot("UserDelete", { name: "deleted" });
+    // Skein must answer that token as etcd answers an invalid one.
+    if (this.#keepsStaleRoot) this.#tokens.set("stale root", FIXED_TOKENS.get("forged")!);
     await this.#logIn(USERS);
     await this.#restoreKeys();
   }
@@ -194,8 +199,9 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     for (const tokens of variantsFor(TOKEN_KINDS, { seed: seed + at, size })) {
       const sides = await startSides(skeinProgram(), 1, { tokens, shards });
       try {
+        // The first side is etcd.
         const { passed, failed } = await compare(
-          sides.map((side) => new Fixture(side)),
+          sides.map((side, index) => new Fixture(side, index === 0 && tokens === "jwt")),
           via,
           shards > 0,
         );

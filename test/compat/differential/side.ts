@@ -122,6 +122,9 @@ export class Side {
     const endpoint = this.#endpoint(step.member ?? 0);
     const answer = await send(endpoint, step, request, this.tokenOf(step.caller));
     if (spec.changesAuth && answer.code === 0) await this.#renewRootToken(endpoint);
+    if (/^User(ChangePassword|Delete)$/.test(step.call) && answer.code === 0) {
+      this.#dropJwt(textIn(request, 1));
+    }
     if (step.call === "Authenticate" && answer.code === 0) {
       this.#tokens.set(textIn(request, 1), textIn(answer.messages[0]!, 2));
       await this.#catchUpAll();
@@ -177,6 +180,12 @@ export class Side {
       const id = numberIn(lease, 1);
       if (!LEASES.includes(id) && !this.#names.has(id)) this.#names.set(id, "lease of a session");
     }
+  }
+
+  /** Unlike etcd, Skein ends an administrator's JWT with its password. See auth-matrix.ts. */
+  #dropJwt(user: string): void {
+    const isJwt = this.#tokens.get(user)?.split(".").length === 3;
+    if (isJwt) this.#tokens.set(user, FIXED_TOKENS.get("forged")!);
   }
 
   async #renewRootToken({ wire }: Endpoint): Promise<void> {
