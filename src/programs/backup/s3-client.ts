@@ -8,15 +8,26 @@ import { buildQueryString, type HttpRequest } from "@smithy/core/protocols";
 import { socketErrorText } from "../../client/tls.ts";
 import { sendHttp } from "../common/http-client.ts";
 import { proxyAgent } from "../common/proxy-agent.ts";
+import { faultOfAnswer } from "./s3-answer.ts";
 import { BackupError, type Environment, TargetError } from "./target.ts";
 
-/** The SDK retries nothing: it has a budget of retries that a minute of throttling would use up. */
-export async function openS3Client(
-  env: Environment,
-  silenceMs: number,
-  send = sendHttp,
-): Promise<S3Client> {
-  const profile = (await parseKnownFiles({}))[getProfileName({})] ?? {};
+/** What the clients of one target share. */
+export interface S3ClientOptions {
+  readonly env: Environment;
+  readonly silenceMs: number;
+  readonly send: typeof sendHttp | undefined;
+  /** The connection pools, by origin. */
+  readonly agents: Map<string, Agent>;
+}
+
+/**
+ * Reads the profiles and credentials anew. `region` replaces the configured one. The SDK retries
+ * nothing: it has a budget of retries that a minute of throttling would use up.
+ */
+export async function openS3Client(options: S3ClientOptions, region?: string): Promise<S3Client> {
+  const { env, silenceMs, send = sendHttp, agents } = options;
+  // This also refreshes the SDK's cache of the files, which its credential chain reads.
+  const profile = (await parseKnownFiles({ ignoreCache: true }))[getProfileName({})] ?? {};
   const endpoint = env["AWS_ENDPOINT_URL_S3"] || env["AWS_ENDPOINT_URL"];
   if (endpoint && !(/^https?:\/\//.test(endpoint) && URL.canParse(endpoint))) {
     throw new BackupError("AWS_ENDPOINT_URL must be a URL that begins with http:// or https://");
@@ -33,7 +44,7 @@ export async function openS3Client(
     throw new BackupError("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither");
   const session = env["AWS_SESSION_TOKEN"] && { sessionToken: env["AWS_SESSION_TOKEN"] };
   const caFile = env["AWS_CA_BUNDLE"] || profile["ca_bundle"];
-  const agents = new Map<string, Agent>();
+  const configuredRegion = env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || profile["region"];
 
   /** Also serves STS and SSO. The SDK's own handler would bypass our checks of certificates. */
   async function handle({ protocol, hostname, port, path, query, ...request }: HttpRequest) {
@@ -41,7 +52,7 @@ export async function openS3Client(
     const search = buildQueryString(query);
     const agent = agents.get(url.origin) ?? proxyAgent(url, env, caFile ? { caFile } : {});
     agents.set(url.origin, agent);
-    const { status, headers, body } = await send(url, {
+    const answer = await send(url, {
       method: request.method,
       path: search === "" ? path : `${path}?${search}`,
       headers: request.headers,
@@ -51,6 +62,14 @@ export async function openS3Client(
     }).catch((cause: Error) => {
       throw new TargetError(`cannot reach ${url.origin}: ${socketErrorText(cause)}`, { cause });
     });
+    const { status, headers, body } = answer;
+    const fault = faultOfAnswer(query, answer);
+    if (fault !== null) {
+      const remedy = "check the endpoint, and any proxy in front of it";
+      throw new TargetError(
+        `the answer ${status} of ${url.origin} is not S3's: ${fault}; ${remedy}`,
+      );
+    }
     return { response: { statusCode: status, headers, body: Readable.from([body]) } };
   }
 
@@ -61,7 +80,7 @@ export async function openS3Client(
     ...(accessKeyId &&
       secretAccessKey && { credentials: { accessKeyId, secretAccessKey, ...session } }),
     ...(endpoint && { endpoint: endpoint.replace(/\/+$/, "") }),
-    region: env["AWS_REGION"] || env["AWS_DEFAULT_REGION"] || profile["region"] || "us-east-1",
+    region: region || configuredRegion || "us-east-1",
     forcePathStyle: pathStyle ? pathStyle === "true" : isPathDefault,
     // Many compatible servers refuse the newer checksums.
     requestChecksumCalculation: "WHEN_REQUIRED",

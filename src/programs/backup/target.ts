@@ -6,7 +6,7 @@ export interface TargetOptions {
   readonly env: Environment;
   /** Reports a request that keeps failing, and is being retried. */
   readonly warn?: (message: string) => void;
-  /** Ends the retries, but no request. */
+  /** Ends the retries within a few seconds, but no request. */
   readonly signal?: AbortSignal;
 }
 

@@ -66,7 +66,7 @@ export class S3Mock {
 
   /** The key id that has signed the last request. */
   get lastKeyId(): string {
-    return /Credential=([^/]+)/.exec(this.requests.at(-1)!.headers.authorization!)![1]!;
+    return keyIdOf(this.requests.at(-1)!);
   }
 
   async #serve(request: http.IncomingMessage, response: http.ServerResponse): Promise<unknown> {
@@ -76,7 +76,7 @@ export class S3Mock {
     const url = new URL(request.url!, this.url);
     if (url.pathname === "/credentials")
       return response.end(JSON.stringify(this.#issue(headers.authorization!, "Token")));
-    if (method === "POST") return response.end(this.#assumeRole(String(body)));
+    if (method === "POST") return this.#assumeRole(new URLSearchParams(String(body)), response);
     this.requests.push(request);
     if (this.expiredKeys.has(this.lastKeyId)) return refuse(response, 400, "ExpiredToken");
     if (this.fault(response) !== false) return;
@@ -90,14 +90,15 @@ export class S3Mock {
         headers["x-amz-content-sha256"] === hash("sha256", body);
       if (!isIntact) return refuse(response, 400, "InvalidRequest");
       this.objects.set(key, body);
-      return response.end();
+      return response.writeHead(200, { etag: etagOf(body), "content-type": "text/html" }).end();
     }
     if (method === "DELETE") {
       this.objects.delete(key);
       return response.writeHead(204).end();
     }
     const object = this.objects.get(key);
-    return object === undefined ? refuse(response, 404, "NoSuchKey") : response.end(object);
+    if (object === undefined) return refuse(response, 404, "NoSuchKey");
+    return response.setHeader("etag", etagOf(object)).end(object);
   }
 
   #issue(login: string, tokenField: string): Record<string, string> {
@@ -109,11 +110,19 @@ export class S3Mock {
     };
   }
 
-  #assumeRole(form: string): string {
-    const issued = this.#issue(new URLSearchParams(form).get("WebIdentityToken")!, "SessionToken");
+  /** The login is a web identity's token, or the id of the source keys. */
+  #assumeRole(form: URLSearchParams, response: http.ServerResponse): void {
+    const action = form.get("Action")!;
+    const login = form.get("WebIdentityToken") ?? keyIdOf(response.req);
+    if (this.expiredKeys.has(login)) {
+      const error = tag("Error", tag("Code", "ExpiredToken") + tag("Message", "Expired."));
+      response.writeHead(403).end(tag("ErrorResponse", error));
+      return;
+    }
+    const issued = this.#issue(login, "SessionToken");
     const fields = Object.entries(issued).map(([name, value]) => tag(name, value));
-    const result = tag("AssumeRoleWithWebIdentityResult", tag("Credentials", fields.join("")));
-    return tag("AssumeRoleWithWebIdentityResponse", result);
+    const result = tag(`${action}Result`, tag("Credentials", fields.join("")));
+    response.end(tag(`${action}Response`, result));
   }
 
   #list(query: URLSearchParams): string {
@@ -133,8 +142,17 @@ export class S3Mock {
           : tag("Contents", tag("Key", name)),
       );
     const next = end < names.size ? tag("NextContinuationToken", String(end)) : "";
-    return tag("ListBucketResult", tag("Prefix", prefix) + entries.join("") + next);
+    const head = tag("Prefix", prefix) + tag("IsTruncated", String(next !== ""));
+    return tag("ListBucketResult", head + entries.join("") + next);
   }
+}
+
+function keyIdOf({ headers }: http.IncomingMessage): string {
+  return /Credential=([^/]+)/.exec(headers.authorization!)![1]!;
+}
+
+function etagOf(object: Buffer): string {
+  return `"${hash("md5", object)}"`;
 }
 
 function tag(name: string, content: string): string {

@@ -19,6 +19,7 @@ assert.equal(process.env["AWS_EC2_METADATA_DISABLED"], "true", "run this file wi
 
 const KEYS = { AWS_ACCESS_KEY_ID: "static", AWS_SECRET_ACCESS_KEY: "secret" };
 const DATA = Buffer.from("data");
+const ETAG = { etag: '"1"' };
 const CA = pem(certificate({ subject: "root", extensions: [AUTHORITY] }));
 
 function tempDir(t: TestContext): string {
@@ -99,7 +100,7 @@ async function addressOf(env: Environment, bucket = "bucket"): Promise<string> {
   const send: typeof sendHttp = async (url, { path, headers }) => {
     const region = /Credential=\w+\/\d+\/([^/]+)/.exec(JSON.stringify(headers))![1];
     address = `${(url as URL).origin}${path!.split("?")[0]} ${region}`;
-    return { status: 200, headers: {}, body: DATA };
+    return { status: 200, headers: ETAG, body: DATA };
   };
   await (await S3Target.open(`s3://${bucket}`, { env: { ...KEYS, ...env }, send })).get("a");
   return address;
@@ -177,6 +178,53 @@ for (const [name, variables] of Object.entries(ROLES)) {
   });
 }
 
+function profileWith(name: string, keyId: string): string {
+  return `[${name}]\naws_access_key_id = ${keyId}\naws_secret_access_key = secret\n`;
+}
+
+test("keys that are rotated in the credentials file are read again", async (t) => {
+  const s3 = await S3Mock.start(t);
+  const file = fileWith(t, profileWith("default", "old"));
+  setVariables(t, { AWS_SHARED_CREDENTIALS_FILE: file });
+  const { target } = await open(s3, {});
+  await target.put("a", DATA);
+  s3.fault = (response) => s3.lastKeyId === "old" && refuse(response, 403, "InvalidAccessKeyId");
+  await assert.rejects(target.put("a", DATA), { name: "TargetError" });
+  writeFileSync(file, "");
+  await assert.rejects(target.put("a", DATA), { name: "TargetError" });
+  writeFileSync(file, profileWith("default", "new"));
+  await target.put("a", DATA);
+  assert.equal(s3.lastKeyId, "new");
+});
+
+test("a role's source keys are read again when they have expired", async (t) => {
+  const s3 = await S3Mock.start(t);
+  const role = "[default]\nrole_arn = arn:aws:iam::123456789012:role/b\nsource_profile = source\n";
+  const file = fileWith(t, role + profileWith("source", "old"));
+  setVariables(t, { AWS_SHARED_CREDENTIALS_FILE: file, AWS_ENDPOINT_URL_STS: s3.url });
+  const { target } = await open(s3, {});
+  await target.put("a", DATA);
+  s3.expiredKeys.add("old").add("role-1");
+  await assert.rejects(target.put("a", DATA), { name: "TargetError" });
+  writeFileSync(file, role + profileWith("source", "new"));
+  await target.put("a", DATA);
+  assert.deepEqual(s3.logins, ["old", "new"]);
+});
+
+test("keys in variables end the process only if nothing succeeds for a while", async (t) => {
+  const s3 = await S3Mock.start(t);
+  const { target } = await open(s3);
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  s3.fault = (response) => response.req.method === "PUT" && refuse(response, 403, "AccessDenied");
+  await assert.rejects(target.put("a", DATA), { name: "TargetError" });
+  await target.get("a");
+  nowMs += 60_000;
+  await assert.rejects(target.put("a", DATA), { name: "TargetError" });
+  nowMs += 60_000;
+  await assert.rejects(target.put("a", DATA), /BackupError.*keep being refused; start again/);
+});
+
 test("without credentials, the error says how to give some", async (t) => {
   const { target, clock } = await open(await S3Mock.start(t), {});
   await assert.rejects(target.get("a"), /set AWS_ACCESS_KEY_ID .* or use a role/);
@@ -233,6 +281,12 @@ const FAULTS: Record<string, Fault> = {
   "400 RequestTimeout": (response) => refuse(response, 400, "RequestTimeout"),
   "409 OperationAborted": (response) => refuse(response, 409, "OperationAborted"),
   "a gateway's error page": (response) => response.writeHead(502).end("<html><hr>Bad</html>"),
+  "an ingress's 404": (response) => response.writeHead(404).end("404 page not found"),
+  "a web page with 200": (response) =>
+    response.writeHead(200, { ...ETAG, "content-type": "text/html" }).end("<html></html>"),
+  "JSON with 200": (response) => response.writeHead(200, { etag: 'W/"1"' }).end("{}"),
+  "empty answers with 200": (response) => response.end(),
+  "202 Accepted": (response) => response.writeHead(202, ETAG).end(),
   resets: (response) => response.socket!.resetAndDestroy(),
   "truncated bodies": (response) =>
     response.writeHead(200, { "content-length": 99 }).write("<", () => response.destroy()),
@@ -242,6 +296,7 @@ for (const [name, fault] of Object.entries(FAULTS)) {
   test(`a minute of ${name} costs only retries, but they end`, async (t) => {
     const s3 = await S3Mock.start(t);
     const { target, clock, warnings } = await open(s3);
+    assert.equal(await target.get("catalog"), null);
     s3.fault = (response) => clock.nowMs < 60_000 && fault(response);
     const afterMinute = <T>(request: () => Promise<T>): Promise<T> => {
       clock.nowMs = 0;
@@ -250,29 +305,79 @@ for (const [name, fault] of Object.entries(FAULTS)) {
     await afterMinute(() => target.put("f/a", DATA));
     assert.deepEqual(await afterMinute(() => target.get("f/a")), DATA);
     assert.deepEqual(await afterMinute(() => target.files("f")), ["f/a"]);
+    await target.put("g/a", DATA);
+    s3.fault = (response) =>
+      response.req.method === "DELETE" && clock.nowMs < 60_000 && fault(response);
+    await afterMinute(() => target.removeFolder("g"));
+    assert.deepEqual(await target.files("g"), []);
     assert.match(warnings[0]!, /^cannot write f\/a to s3:.*; retrying$/);
     s3.fault = fault;
     await assert.rejects(target.get("f/a"), { name: "TargetError" });
   });
 }
 
+test("a listing that may be incomplete is an error", async (t) => {
+  const s3 = await S3Mock.start(t);
+  const { target } = await open(s3);
+  const start = "<ListBucketResult><Contents><Key>a</Key></Contents>";
+  for (const rest of [
+    "<IsTruncated>true</IsTruncated></ListBucketResult>",
+    "<IsTruncated>true</IsTruncated><NextContinuationToken/></ListBucketResult>",
+    "</ListBucketResult>",
+    "<IsTruncated>false</IsTruncated>",
+  ]) {
+    s3.fault = (response) => response.end(start + rest);
+    await assert.rejects(target.files("f"), /TargetError.* is not S3's: .*listing/, rest);
+  }
+});
+
+test("a bucket in another region is followed, and its region remembered", async (t) => {
+  const s3 = await S3Mock.start(t);
+  const redirects: Fault[] = [
+    (response) =>
+      refuse(response.setHeader("x-amz-bucket-region", "eu-west-1"), 301, "PermanentRedirect"),
+    (response) =>
+      response
+        .writeHead(400)
+        .end("<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-west-1</Region></Error>"),
+  ];
+  for (const redirect of redirects) {
+    s3.fault = (response) =>
+      !response.req.headers.authorization!.includes("/eu-west-1/") && redirect(response);
+    s3.requests.length = 0;
+    const { target } = await open(s3);
+    await target.put("a", DATA);
+    assert.deepEqual(await target.get("a"), DATA);
+    assert.equal(s3.requests.length, 3);
+  }
+});
+
 test("a temporary failure of DNS is retried, also in the first request", async (t) => {
-  const send = t.mock.fn<typeof sendHttp>(async () => ({ status: 200, headers: {}, body: DATA }));
+  const send = t.mock.fn<typeof sendHttp>(async () => ({ status: 200, headers: ETAG, body: DATA }));
   const error = Object.assign(new Error("getaddrinfo EAI_AGAIN"), { code: "EAI_AGAIN" });
   send.mock.mockImplementationOnce(() => Promise.reject(error));
   const { target } = await open(await S3Mock.start(t), KEYS, { send });
   assert.deepEqual(await target.get("a"), DATA);
 });
 
-test("a refusal, a full target and a shutdown are not retried", async (t) => {
+test("after a stop signal, requests are retried for a few seconds in total", async (t) => {
   const s3 = await S3Mock.start(t);
-  for (const [status, code, options] of [
-    [403, "AccessDenied", {}],
-    [507, "XMinioStorageFull", {}],
-    [503, "SlowDown", { signal: AbortSignal.abort() }],
+  const { target, clock } = await open(s3, KEYS, { signal: AbortSignal.abort() });
+  s3.fault = (response) => s3.requests.length === 1 && refuse(response, 429, "TooManyRequests");
+  await target.put("a", DATA);
+  s3.fault = (response) => refuse(response, 503, "SlowDown");
+  for (const name of ["b", "c"]) await assert.rejects(target.put(name, DATA), /503 SlowDown/);
+  assert.ok(clock.nowMs < 10_000);
+});
+
+test("a refusal and a full target are not retried", async (t) => {
+  const s3 = await S3Mock.start(t);
+  for (const [status, code] of [
+    [403, "AccessDenied"],
+    [507, "XMinioStorageFull"],
   ] as const) {
     s3.fault = (response) => refuse(response, status, code);
-    const { target, clock } = await open(s3, KEYS, options);
+    const { target, clock } = await open(s3);
     await assert.rejects(target.put("a", DATA), new RegExp(`TargetError.* ${status} ${code}`));
     assert.equal(clock.nowMs, 0);
   }
@@ -295,7 +400,7 @@ test("a slow download has no deadline", async (t) => {
   const requests = t.mock.method(http, "request");
   t.mock.timers.enable({ apis: ["setTimeout"] });
   s3.fault = (response) =>
-    response.write("da", () => {
+    response.writeHead(200, ETAG).write("da", () => {
       t.mock.timers.tick(3_600_000);
       response.end("ta");
     });
@@ -389,4 +494,20 @@ test("a backup ends when its static credentials expire, and prints no secret", a
   assert.equal((await program.exited).code, 1);
   assert.match(program.stderr, /the credentials have expired; renew AWS_SESSION_TOKEN/);
   assert.doesNotMatch(program.stderr, /hunter2/);
+});
+
+test("a clean stop finishes its last write although S3 throttles it", async (t) => {
+  const s3 = await S3Mock.start(t);
+  const { endpoints } = await testMember(t);
+  const env = { ...KEYS, AWS_ENDPOINT_URL: s3.url };
+  const flags = ["--to=s3://bucket", `--endpoints=${endpoints[0]}`, "--flush-interval=1h"];
+  const program = spawnServer(["backup", ...flags], env);
+  t.after(() => program.kill("SIGKILL"));
+  await program.saw(/stored a snapshot/);
+  let refusals = 0;
+  s3.fault = (response) =>
+    response.req.method === "PUT" && refusals++ === 0 && refuse(response, 429, "TooManyRequests");
+  program.kill("SIGTERM");
+  assert.equal((await program.exited).signal, "SIGTERM", program.stderr);
+  assert.ok(refusals > 1);
 });
