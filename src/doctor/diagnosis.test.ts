@@ -163,6 +163,15 @@ table("a certificate is a warning for a month, and critical for a week", [
   ["?certificates", factsOf([{}], { unreadCertificates: ["a:2"] })],
 ]);
 
+const lateAfter = (lateAfterMs: number): Facts =>
+  factsOf([{}], { backup: { target: "s3://b", timeMs: 0, lateAfterMs } });
+
+table("a backup that has stopped reporting is a warning", [
+  ["", lateAfter(NOW_MS)],
+  ["backup-overdue", lateAfter(NOW_MS - 1)],
+  ["?backup", factsOf([{}], { backup: "permission denied" })],
+]);
+
 table("the fullest member decides about the quota, and any member about free space", [
   ["", sized(799)],
   ["quota", sized(800)],

@@ -1,5 +1,6 @@
 // From facts to findings. skeinctl and the console both call this, and it does no I/O.
 
+import { backupFindings } from "./backup.ts";
 import { uncompared } from "./compare/rules.ts";
 import {
   alarmed,
@@ -56,6 +57,9 @@ export function diagnose(facts: Facts, measured: Space | string): Diagnosis {
   };
   const findings = memberFindings(facts);
   const unchecked = [...uncheckedOfMembers(facts), ...uncompared(facts)];
+  const { backup } = facts;
+  if (typeof backup === "string") unchecked.push({ id: "backup", values: { error: backup } });
+  else if (backup !== null) findings.push(...backupFindings(backup, facts.nowMs));
   if (typeof measured === "string") unchecked.push({ id: "space", values: { error: measured } });
   else if (!measured.coverage.hasAllKeys) unchecked.push({ id: "some-keys", values: {} });
   if (storage.databases.length > 0) {

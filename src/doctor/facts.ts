@@ -1,6 +1,7 @@
 // What an examination has found out, as plain JSON, and what follows directly from it.
 // All ids are hexadecimal.
 
+import type { BackupStatus } from "./backup.ts";
 import type { Hashes } from "./compare/hashes.ts";
 import type { Revisions } from "./compare/revisions.ts";
 import type { Vitals } from "./vitals.ts";
@@ -76,6 +77,8 @@ export interface Facts {
   readonly federation: { readonly isServing: boolean; readonly problem: string } | null;
   /** Why it is unknown whether the cluster has shards or a federation; empty if that is known. */
   readonly extensionsError: string;
+  /** Null if no backup reports to the cluster. A string says why its key could not be read. */
+  readonly backup: BackupStatus | string | null;
   readonly revisions: Revisions;
   /** A string says why there are none. Null if they were not tried, as in the console. */
   readonly hashes: Hashes | string | null;

@@ -152,6 +152,11 @@ If you need all keys, raise --quota-backend-bytes.`,
     "{percent}% of the database of {name} is free space: {size}",
     "Shrink the files. An etcd member pauses while it is defragmented.",
   ],
+  "backup-overdue": [
+    "The backup to {target} is overdue: it last reported success at {time}",
+    `Check that skein backup runs; its log says why it fails. If you have retired this backup on \
+purpose, delete its status key: run the last line without the #.`,
+  ],
   "slow-disk": [
     "The disk of {name} is slow: a sync takes {median} ms, and 1% take over {p99} ms",
     "Give the data directory an SSD that nothing else writes to. A slow member should not lead.",
@@ -204,6 +209,7 @@ export const UNCHECKED = {
   quota: "the quota of {names}, which this etcd has only in its metrics",
   certificates: "the certificates of {names}",
   extensions: "shards and standby clusters: {error}",
+  backup: "whether a backup is overdue: {error}",
   revisions: "the exact revision of {names}, which was not seen at the log index of another member",
   hashes: "the hashes of the members' data: {error}",
   "hashes-untried": "the hashes of the members' data (see skeinctl doctor)",

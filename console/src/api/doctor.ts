@@ -134,8 +134,9 @@ async function gatewayFacts(): Promise<Facts> {
     certificates: [],
     unreadCertificates: secure.map(({ name }) => name),
     spareReplicas: spares === undefined ? null : Math.min(...spares),
-    // The overview has its own notice for this.
+    // The overview has its own notices for these two.
     federation: null,
+    backup: null,
     extensionsError: "",
     revisions,
     hashes: null,

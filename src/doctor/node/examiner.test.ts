@@ -27,6 +27,8 @@ interface Server extends Partial<Record<"status" | "list" | "read", EtcdError>> 
   readonly id: number;
   readonly clusterId?: bigint;
   readonly index?: number;
+  /** The value of the backup's status key. */
+  readonly backup?: string;
   /** The ids in its member list, if that lacks some. */
   readonly lists?: readonly number[];
 }
@@ -41,6 +43,7 @@ function clientOf(server: Server | undefined): Client {
     [1, 2, 3],
     [1, 2],
   ].map((available) => ({ available, members: [1, 2, 3] }));
+  const kvs = server?.backup ? [{ value: Buffer.from(server.backup) }] : [];
   return {
     maintenance: {
       status: answer(
@@ -49,7 +52,7 @@ function clientOf(server: Server | undefined): Client {
       ),
     },
     cluster: { memberList: answer({ members: id === 0 ? [{ id: 0n }] : members }, server?.list) },
-    kv: { range: answer({}, server?.read) },
+    kv: { range: answer({ kvs }, server?.read) },
     shards: { status: answer({ shards }) },
     federation: {
       status: answer({ role: id === 1 ? "none" : "standby", serving: true, problem: "p" }),
@@ -85,6 +88,18 @@ test("a member is recognized by the id in its answer, never by its address", asy
       expected,
     );
   }
+});
+
+test("the backup's status comes from the most current member, and is safe to print", async () => {
+  const at = (timeMs: number): string =>
+    JSON.stringify({ target: "备份\u001b", time: new Date(timeMs), lateAfter: new Date(9000) });
+  const lagging = { id: 1, index: 20, backup: at(1000) };
+  const backupOf = async (server: Server) => (await examine([1], { 1: lagging, 2: server })).backup;
+  const expected = { target: "备份?", timeMs: 2000, lateAfterMs: 9000 };
+  assert.deepEqual(await backupOf({ id: 2, backup: at(2000) }), expected);
+  assert.equal(await backupOf({ id: 2 }), null);
+  assert.equal(await backupOf({ id: 2, backup: "null" }), null);
+  assert.equal(await backupOf({ id: 2, read: DENIED }), "etcdserver: permission denied");
 });
 
 test("a missing list and a foreign endpoint are facts, but a refused login is not", async () => {

@@ -6,6 +6,7 @@ import { Client, type ClientOptions, EtcdError, GrpcCode } from "../../client/in
 import type { Member, StatusResult } from "../../client/index.ts";
 import { areAllPlain, type Endpoint, parseEndpoint } from "../../client/transport/endpoint.ts";
 import { sendHttp } from "../../programs/common/http-client.ts";
+import { BACKUP_STATUS_KEY, parseBackupStatus } from "../backup.ts";
 import { throwIfBug } from "../bugs.ts";
 import { compareRevisions, NO_REVISIONS, type Revisions } from "../compare/revisions.ts";
 import { type ExaminedMember, type Facts, type MemberState, spareOf } from "../facts.ts";
@@ -169,13 +170,15 @@ export class Examiner implements Disposable {
       ? await Promise.all(list.members.map((member) => this.#find(member, own)))
       : own.map(unlisted);
     const committed = Math.max(...found.map(({ look }) => statusOf(look)?.raftIndex ?? 0));
-    const [members, certificates, extensions, revisions, splitEndpoints] = await Promise.all([
-      Promise.all(found.map((each) => this.#examineMember(each, committed))),
-      this.#certificates(found),
-      this.#extensions(own.find(statusOf)),
-      this.#revisions(found),
-      this.#splitEndpoints([...new Set([...own, ...found.flatMap(({ look }) => look ?? [])])]),
-    ]);
+    const [members, certificates, extensions, revisions, splitEndpoints, backup] =
+      await Promise.all([
+        Promise.all(found.map((each) => this.#examineMember(each, committed))),
+        this.#certificates(found),
+        this.#extensions(own.find(statusOf)),
+        this.#revisions(found),
+        this.#splitEndpoints([...new Set([...own, ...found.flatMap(({ look }) => look ?? [])])]),
+        this.#backup(found),
+      ]);
     return {
       nowMs: Date.now(),
       clusterId: clusterId?.toString(16) ?? "",
@@ -188,6 +191,7 @@ export class Examiner implements Disposable {
         .map(({ endpoint }) => endpoint),
       ...certificates,
       ...extensions,
+      backup,
       // A cluster that does not serve may be replacing its data, one member after the other.
       revisions: extensions.federation?.isServing === false ? NO_REVISIONS : revisions,
       hashes: null,
@@ -381,6 +385,21 @@ export class Examiner implements Disposable {
       this.#lastCertificates = { timeMs, read };
     }
     return this.#lastCertificates.read;
+  }
+
+  /** Asks the member that has applied the most, because one that lags has an old status. */
+  async #backup(found: readonly Found[]): Promise<Facts["backup"]> {
+    const applied = (look: Look): number => statusOf(look)?.raftAppliedIndex ?? 0;
+    const looks = found.flatMap(({ look }) => look ?? []);
+    const [look] = looks.sort((a, b) => applied(b) - applied(a));
+    if (look === undefined) return "no member answers";
+    if (look.status instanceof EtcdError && !HARMLESS.includes(look.status.code))
+      return look.status.grpcMessage;
+    const request = { serializable: true, timeoutMs: this.#options.timeoutMs };
+    const { kv } = this.client(look.endpoint);
+    const result = await kv.range(BACKUP_STATUS_KEY, request).catch(asValue);
+    if (result instanceof EtcdError) return result.grpcMessage;
+    return parseBackupStatus(new TextDecoder().decode(result.kvs[0]?.value));
   }
 
   /** etcd refuses both calls. A call that gets no answer does not show that a feature is off. */

@@ -79,6 +79,7 @@ export function factsOf(members: Patch[] = [{}, {}, {}], more: Partial<Facts> = 
     spareReplicas: null,
     federation: null,
     extensionsError: "",
+    backup: null,
     revisions: { gaps: [], matched: ids },
     hashes: { revision: 900, byMember: Object.fromEntries(ids.map((id) => [id, 7])) },
     ...more,

@@ -4,11 +4,12 @@ import { once } from "node:events";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import net from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { BACKUP_STATUS_KEY } from "../../../src/doctor/backup.ts";
 import { issueCertificate, saveCertificate } from "../../../src/platform/node/tls/generate.ts";
 import type { Maker } from "../../compat/cluster/processes.ts";
-import { withTempDir } from "../program.ts";
+import { spawnServer, withTempDir } from "../program.ts";
 import { freePort } from "../server-process.ts";
-import { Clinic, doctor, eventually, shell } from "./clinic.ts";
+import { Clinic, doctor, eventually, HOURS_LATER, shell } from "./clinic.ts";
 
 /** A member is frozen, then dead and replaced; then the majority is lost, and then all. */
 export async function failures(maker: Maker): Promise<void> {
@@ -52,6 +53,24 @@ export async function failures(maker: Maker): Promise<void> {
   for (const at of [0, 1, 2]) await clinic.restart(at);
   for (const report of [minority, none]) await clinic.follow(report);
   await clinic.expect();
+}
+
+/** A backup is killed, and then retired. */
+export async function deadBackup(maker: Maker): Promise<void> {
+  await using clinic = await Clinic.start([maker]);
+  await withTempDir(async (dir) => {
+    const backup = spawnServer(["backup", `--to=${dir}`, clinic.flags]);
+    try {
+      await eventually(async () => assert.ok(await clinic.client.kv.get(BACKUP_STATUS_KEY)));
+      await clinic.expect();
+    } finally {
+      backup.kill("SIGKILL");
+      await backup.exited;
+    }
+    clinic.env = HOURS_LATER;
+    await clinic.follow(await clinic.expect("backup-overdue"));
+    await clinic.expect();
+  });
 }
 
 /** Mixed versions, a foreign endpoint, and a member that only the doctor cannot reach. */

@@ -251,7 +251,7 @@ export async function users(maker: Maker): Promise<void> {
   );
   assert.deepEqual(
     [...app.unchecked, ...nobody.unchecked].map(({ id }) => id),
-    ["some-keys", "space"],
+    ["backup", "some-keys", "backup", "space"],
   );
   assert.equal((await shell(`skeinctl doctor ${as("stranger")}`)).code, 3);
   clinic.flags = as("root");

@@ -28,6 +28,7 @@ const SCENARIOS: readonly (readonly [typeof kubernetes, readonly Maker[]])[] = [
   [space.shards, ["skein"]],
   [space.standby, ["skein"]],
   [members.failures, ALL],
+  [members.deadBackup, ["skein"]],
   [members.mixtures, BOTH],
   [members.corruption, ["etcd"]],
   [data.skippedEntries, ETCDS],
