@@ -36,6 +36,17 @@ groups:
           summary: Half or more of the members of {{ $labels.job }} are down.
           description: Start them. If they are lost, restore the cluster from a backup.
           runbook_url: docs/guides/runbook.md#the-quorum-is-lost
+      - alert: SkeinClusterMissing
+        # Service discovery drops the targets of deleted pods, so the rules above see nothing.
+        expr: |
+          count by (job) (last_over_time(up{job=~".*skein.*", job!~"skein-read-replicas.*"}[1d]))
+            unless count by (job) (up)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: Prometheus finds no member of {{ $labels.job }} any more.
+          description: Check the pods and the service discovery. If the cluster was retired, silence this for a day.
+          runbook_url: docs/guides/runbook.md#the-quorum-is-lost
       - alert: SkeinFrequentElections
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".*skein.*"}[30m])) > 5
         labels: { severity: warning }

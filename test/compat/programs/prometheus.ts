@@ -97,6 +97,37 @@ export async function prometheus(harness: Harness): Promise<void> {
   await raised("SkeinMemberDown");
 }
 
+/** Service discovery drops all targets of one job, as when its pods are deleted. */
+export async function vanishedCluster(harness: Harness): Promise<void> {
+  // The suite verifies a cluster after each scenario.
+  await harness.startCluster();
+  const [port] = await freePorts(1);
+  const address = `127.0.0.1:${port}`;
+  const discover = (...jobs: string[]): void =>
+    harness.write(
+      "targets.json",
+      jobs.map((job) => ({ targets: [address], labels: { job } })),
+    );
+  discover("skein-gone", "skein-kept");
+  harness.write("prometheus.yaml", {
+    global: { scrape_interval: "1s", evaluation_interval: "1s" },
+    rule_files: [path.join(MONITORING, "alerts.yaml")],
+    scrape_configs: [{ job_name: "pods", file_sd_configs: [{ files: ["targets.json"] }] }],
+  });
+  const flags = ["--config.file=prometheus.yaml", `--web.listen-address=${address}`];
+  harness.start("prometheus", ["prometheus", ...flags]);
+  const hasJobs = async (query: string, expected: string): Promise<boolean> => {
+    const response = await fetch(`http://${address}/api/v1/query?query=${query}`);
+    const { data } = (await response.json()) as { data: { result: { metric: { job: string } }[] } };
+    const jobs = data.result.map(({ metric }) => metric.job);
+    return jobs.sort().join() === expected;
+  };
+  await harness.until("both jobs", () => hasJobs("up", "skein-gone,skein-kept"));
+  discover("skein-kept");
+  const alerts = 'ALERTS{alertname="SkeinClusterMissing"}';
+  await harness.until("the alert", () => hasJobs(alerts, "skein-gone"));
+}
+
 function dashboardQueries(): string[] {
   const text = readFileSync(path.join(MONITORING, "dashboard.json"), "utf8");
   const { panels } = JSON.parse(text) as { panels: { targets?: { expr: string }[] }[] };

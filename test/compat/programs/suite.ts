@@ -17,7 +17,7 @@ import { Harness } from "./harness.ts";
 import { install, PACKAGES } from "./install.ts";
 import { kubernetes } from "./kubernetes.ts";
 import { patroni } from "./patroni.ts";
-import { prometheus } from "./prometheus.ts";
+import { prometheus, vanishedCluster } from "./prometheus.ts";
 import { restore } from "./restore.ts";
 import { rollout } from "./rollout.ts";
 import { tooz } from "./tooz.ts";
@@ -26,6 +26,7 @@ import { vault } from "./vault.ts";
 const SCENARIOS = [
   { scenario: coredns, packages: PACKAGES.coredns },
   { scenario: prometheus, packages: PACKAGES.prometheus },
+  { scenario: vanishedCluster, packages: PACKAGES.prometheus },
   { scenario: tooz, packages: PACKAGES.python },
   { scenario: vault, packages: PACKAGES.vault },
   { scenario: patroni, packages: PACKAGES.python },
