@@ -16,7 +16,7 @@ subscribe("tracing:skeindb:call:start", (message) => {
   const event = message as CallEvent;
   const span = tracer.startSpan(event.call, { kind: SpanKind.CLIENT });
   spans.set(event, span);
-  // This sets event.traceparent, which the client sends to the server.
+  // This sets event.traceparent and event.tracestate, which the client sends to the server.
   propagation.inject(trace.setSpan(context.active(), span), event);
 });
 subscribe("tracing:skeindb:call:asyncEnd", (message) => {

@@ -13,13 +13,15 @@ function tracedClient(name: string) {
   const tracer = tracingChannel<CallEvent, CallEvent>(name);
   const cluster = Object.assign(new FakeCluster(1), { tracer });
   const parents: (string | undefined)[] = [];
+  const states: (string | undefined)[] = [];
   cluster.servers[0]!.behaviour = (call: SeenCall): void => {
     if (call.path.includes(".KV/")) parents.push(call.headers.get("traceparent"));
+    if (call.path.includes(".KV/")) states.push(call.headers.get("tracestate"));
     if (call.path.endsWith("/Put")) answer(call);
     else call.connection.fail(call.streamId, 7, "etcdserver: permission denied");
   };
   const client = new Client({ endpoints: cluster.endpoints, platform: cluster });
-  return { tracer, cluster, client, parents };
+  return { tracer, cluster, client, parents, states };
 }
 
 test("a caller's traceparent is sent, and a malformed one fails no call", async () => {
@@ -35,14 +37,26 @@ test("a caller's traceparent is sent, and a malformed one fails no call", async 
   for (const { state } of calls) assert.equal(state, "done");
 });
 
+test("a tracestate is sent only if it is well-formed and has a parent", async () => {
+  const { cluster, client, states } = tracedClient("test:state");
+  for (const tracestate of ["a=1, b=2", "a=\n", "a=值", `a=${"1".repeat(600)}`])
+    outcome(client.kv.put("k", "v", { traceparent: PARENT, tracestate }));
+  outcome(client.kv.put("k", "v", { tracestate: "a=1" }));
+  outcome(client.kv.rangeStream("k", { traceparent: PARENT, tracestate: "c=3" }).next());
+  await cluster.run();
+  client.close();
+  assert.deepEqual(states, ["a=1, b=2", undefined, undefined, undefined, undefined, "c=3"]);
+});
+
 test("a subscriber sees each call start and end, sets its parent, and gets no value", async () => {
-  const { tracer, cluster, client, parents } = tracedClient("test:observed");
+  const { tracer, cluster, client, parents, states } = tracedClient("test:observed");
   const started: CallEvent[] = [];
   const ended: string[] = [];
   tracer.start.subscribe((message) => {
     const event = message as CallEvent;
     started.push({ ...event });
     event.traceparent = CHILD;
+    event.tracestate = "a=1";
   });
   tracer.asyncEnd.subscribe((message) => {
     const { call, error, ...others } = message as CallEvent;
@@ -55,9 +69,9 @@ test("a subscriber sees each call start and end, sets its parent, and gets no va
   await cluster.run();
   client.close();
   assert.deepEqual(started, [
-    { call: "KV.Put", key: "键", traceparent: PARENT },
-    { call: "KV.Range", key: "b", traceparent: undefined },
-    { call: "KV.RangeStream", key: "c", traceparent: undefined },
+    { call: "KV.Put", key: "键", traceparent: PARENT, tracestate: undefined },
+    { call: "KV.Range", key: "b", traceparent: undefined, tracestate: undefined },
+    { call: "KV.RangeStream", key: "c", traceparent: undefined, tracestate: undefined },
   ]);
   assert.deepEqual(ended, [
     "KV.Put undefined",
@@ -65,5 +79,6 @@ test("a subscriber sees each call start and end, sets its parent, and gets no va
     "KV.RangeStream PermissionDenied",
   ]);
   assert.deepEqual(parents, [CHILD, CHILD, CHILD]);
+  assert.deepEqual(states, ["a=1", "a=1", "a=1"]);
   assert.match(get.state!, /^PermissionDenied/);
 });

@@ -13,12 +13,14 @@ export function traceCall<T>(tracer: CallTracer, spec: CallSpec, start: (spec: C
     call: nameOf(spec.method),
     key: typeof spec.key === "object" ? new TextDecoder().decode(spec.key) : spec.key,
     traceparent: spec.options.traceparent,
+    tracestate: spec.options.tracestate,
   };
   const { promise, resolve, reject } = Promise.withResolvers<void>();
   const onDone = (error: EtcdError | null): void => (error === null ? resolve() : reject(error));
   let call!: T;
   const traced = tracer.tracePromise(() => {
-    call = start({ ...spec, options: { ...spec.options, traceparent: event.traceparent }, onDone });
+    const { traceparent, tracestate } = event;
+    call = start({ ...spec, options: { ...spec.options, traceparent, tracestate }, onDone });
     return promise;
   }, event);
   // The caller gets the error from the call itself.

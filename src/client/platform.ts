@@ -60,6 +60,8 @@ export interface CallEvent {
   readonly key: string | undefined;
   /** The W3C trace context that the server gets. A subscriber of `start` may set it. */
   traceparent: string | undefined;
+  /** The vendors' data that goes with `traceparent`. A subscriber of `start` may set it too. */
+  tracestate?: string | undefined;
   /** Why the call has failed, from the event `error` on. */
   readonly error?: EtcdError;
 }

@@ -6,6 +6,7 @@
 import type { SpanAttributes, Tracer, TraceSpan } from "../platform/tracer.ts";
 import type * as pb from "../proto/gen/etcdserverpb.ts";
 import { ProtoError } from "../proto/wire.ts";
+import { CODE_NAMES } from "../wire/grpc/status.ts";
 import { TxnSummary } from "./audit/txn-summary.ts";
 import type { Call, Interceptor } from "./call.ts";
 import { isClientStreaming, type MethodPath, type RequestOf } from "./methods.ts";
@@ -90,16 +91,20 @@ export class Tracing implements Interceptor {
     const traced = this.#traced.get(call.id);
     if (traced === undefined) return;
     this.#traced.delete(call.id);
-    const [service, method] = call.method.path.split("/");
     const attributes = {
-      "rpc.system": "grpc",
-      "rpc.service": service,
-      "rpc.method": method,
-      "rpc.grpc.status_code": code,
+      "rpc.system.name": "grpc",
+      "rpc.method": call.method.path,
+      "rpc.response.status_code": canonicalName(code),
     };
     traced.child?.end();
     traced.span.end(attributes, SERVER_ERRORS.has(code) ? message : "");
   }
+}
+
+/** The name in gRPC's specification, such as `OUT_OF_RANGE`. Go spells one of them differently. */
+function canonicalName(code: Code): string {
+  if (code === Code.canceled) return "CANCELLED";
+  return CODE_NAMES[code]!.replace(/(?<=[a-z])(?=[A-Z])/g, "_").toUpperCase();
 }
 
 function startOperation(parent: TraceSpan, { method }: Call, bytes: Uint8Array): TraceSpan | null {

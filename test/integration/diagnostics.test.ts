@@ -21,7 +21,11 @@ const [LOGS, TRACES, PROFILES] = [...PAGE.matchAll(/^skein (.*)/gm)].map(([, lin
 /** Resolves with the output, after a graceful shutdown. */
 function serve(flags: string, use: (client: Client, url: string) => Promise<void>) {
   return withTempDir(async (dir) => {
-    const env = { ETCD_OTHER_PASSWORD: SECRET };
+    const env = {
+      ETCD_OTHER_PASSWORD: SECRET,
+      OTEL_EXPORTER_OTLP_HEADERS: `X-Key=a%20b=, x-secret=${SECRET}`,
+      OTEL_RESOURCE_ATTRIBUTES: "zone=north%201,service.name=overridden,service.instance.id=pod",
+    };
     const server = await ServerProcess.start(dir, await freePort(), flags.split(" "), [], env);
     const client = new Client({ endpoints: [server.endpoint], timeoutMs: 60_000 });
     try {
@@ -76,6 +80,9 @@ async function startCollector(t: TestContext): Promise<{ flags: string; chunks: 
   const chunks: Buffer[] = [];
   const port = await freePort();
   const collector = http2.createServer((request, response) => {
+    // As a collector that requires a key.
+    if (request.headers["x-key"] !== "a b=")
+      return void response.writeHead(200, { "grpc-status": "16" }).end();
     request.on("data", (chunk: Buffer) => chunks.push(chunk));
     request.on("end", () => response.writeHead(200, { "grpc-status": "0" }).end());
   });
@@ -127,12 +134,20 @@ test("only sampled calls reach the collector, with keys and without values", asy
     await post(`${url}/v3/kv/txn`, TXN, parent);
     await post(`${url}/v3/kv/range`, { key: btoa("wanted") }, parent);
     await post(`${url}/v3/lease/keepalive`, { ID: 5 }, parent);
+    const future = { revision: 99, traceparent: parent, tracestate: "vendor=state" };
+    await assert.rejects(client.kv.get("a", future));
   });
   const sent = Buffer.concat(chunks);
-  assert.equal(sent.toString("hex").split(traceId).length - 1, 6);
+  assert.equal(sent.toString("hex").split(traceId).length - 1, 8);
   const text = sent.toString("latin1");
   assert.match(text, /compare_first_key.{4}guard.*success_first_key.{4}written.*KV\/Txn/s);
   assert.match(text, /range_begin.{4}wanted.*KV\/Range.*lease_renew/s);
+  // The names and values that etcd 3.7.5 sends.
+  assert.match(text, /rpc.system.name.{4}grpc.*rpc.method.{4}etcdserverpb.KV\/Txn/s);
+  assert.match(text, /rpc.response.status_code.{4}OK.*status_code.{4}OUT_OF_RANGE/s);
+  for (const part of [/zone.{4}north 1/s, /instance.id.{4}pod/s, /vendor=state/])
+    assert.match(text, part);
+  assert.ok(!text.includes("overridden"));
   assert.ok(!text.includes(SECRET) && !text.includes("unsampled"));
 });
 

@@ -13,7 +13,7 @@ import { REDIRECTS_KEY, withoutRedirect } from "../../wire/grpc/redirect.ts";
 
 /**
  * The options of a call. Recipes such as locks take only `timeoutMs` and `signal`, and streams also
- * `traceparent`. They refuse the other options with a TypeError.
+ * `traceparent` and `tracestate`. They refuse the other options with a TypeError.
  */
 export interface CallOptions {
   /** Ends the call with `DeadlineExceeded` after this time, retries included. Can be `Infinity`. */
@@ -27,6 +27,8 @@ export interface CallOptions {
   readonly token?: string | undefined;
   /** A W3C trace context, which becomes the parent of the server's span. Ignored if malformed. */
   readonly traceparent?: string | undefined;
+  /** The W3C `tracestate` that goes with `traceparent`. Ignored without it, or if malformed. */
+  readonly tracestate?: string | undefined;
   /** For a proxy: the `host:port` of the client of this unary call; see `--trusted-proxies`. */
   readonly forwardedFor?: string;
   /**
@@ -93,6 +95,8 @@ export interface ChannelOptions {
 
 /** W3C Trace Context §3.2. It often comes from a stranger's request, and must not fail the call. */
 const TRACEPARENT = /^[\da-f]{2}-[\da-f]{32}-[\da-f]{16}-[\da-f]{2}$/;
+/** §3.3: a valid header value, up to the 512 characters that must be passed on. */
+const TRACESTATE = /^[!-~]([\t -~]{0,510}[!-~])?$/;
 
 /** Backoff between rounds of attempts, and its jitter, as in etcd's client. */
 const BACKOFF_MS = 25;
@@ -149,6 +153,7 @@ export class Channel {
       readonly token?: string | undefined;
       readonly forwardedFor?: string | undefined;
       readonly traceparent?: string | undefined;
+      readonly tracestate?: string | undefined;
     },
     handler: CallHandler,
   ): LiveCall | null {
@@ -167,6 +172,7 @@ export class Channel {
     if (how.forwardedFor !== undefined) extraFields.push([FORWARDED_FOR, how.forwardedFor]);
     if (how.traceparent !== undefined && TRACEPARENT.test(how.traceparent)) {
       extraFields.push(["traceparent", how.traceparent]);
+      if (TRACESTATE.test(how.tracestate ?? "")) extraFields.push(["tracestate", how.tracestate!]);
     }
     const { path, isOpen = false, maxReceiveBytes } = method;
     // With one endpoint, a redirect still tells a call its cause, but a stream would gain nothing.

@@ -15,6 +15,7 @@ export const CALL_OPTIONS = {
   ...LIMIT_OPTIONS,
   token: "string",
   traceparent: "string",
+  tracestate: "string",
   forwardedFor: "string",
   admitsResponse: "function",
 } as const;

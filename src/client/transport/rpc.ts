@@ -45,7 +45,7 @@ export class Rpc {
 
   /** One request, many replies. The iterator throws EtcdError. */
   stream(method: Method, request: Uint8Array, options: CallOptions, key?: Bytes): StreamCall {
-    checkLimitOptions(options, { ...method.options, traceparent: "string" });
+    checkLimitOptions(options, { ...method.options, traceparent: "string", tracestate: "string" });
     const spec = { method, request, options, key, origin: new Error() };
     const { tracer } = this.#channel.options.platform;
     if (tracer?.hasSubscribers !== true) return new StreamCall(this.#channel, spec);

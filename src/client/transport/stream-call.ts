@@ -50,7 +50,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
   #key: CallSpec["key"];
   #origin: Error;
   readonly #onDone: CallSpec["onDone"];
-  readonly #traceparent: string | undefined;
+  readonly #trace: Pick<CallOptions, "traceparent" | "tracestate">;
   #endpoint: string | undefined;
   /** Ends a call without a time limit when no endpoint can be reached. */
   #giveUp: ((error: EtcdError) => void) | null = null;
@@ -63,7 +63,7 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     this.#key = key;
     this.#origin = origin;
     this.#onDone = onDone;
-    this.#traceparent = options.traceparent;
+    this.#trace = { traceparent: options.traceparent, tracestate: options.tracestate };
     this.#signal = options.signal;
     const refusal = channel.refusal(request, options.signal);
     if (refusal !== null) {
@@ -211,8 +211,14 @@ export class StreamCall implements CallHandler, AsyncIterableIterator<Uint8Array
     if (credentials?.ready === false) return this.#renew(credentials);
     const canRetry = this.#attempts + 1 < this.#channel.options.retriesMax;
     const moves = canRetry || this.#method.isOpen === true ? this.#moves : null;
-    const traceparent = this.#traceparent;
-    const how = { deadlineMs: this.#deadlineMs, hasBackpressure: true, moves, traceparent };
+    const { traceparent, tracestate } = this.#trace;
+    const how = {
+      deadlineMs: this.#deadlineMs,
+      hasBackpressure: true,
+      moves,
+      traceparent,
+      tracestate,
+    };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     this.connection = this.#live?.connection ?? null;
     this.isAtReplica = this.#live?.isAtReplica === true;

@@ -137,7 +137,7 @@ export class UnaryCall implements CallHandler {
     if (this.#done) return;
     const { credentials } = this.#channel.options;
     if (credentials?.ready === false) return this.#renew(credentials);
-    const { token, forwardedFor, traceparent } = this.#options;
+    const { token, forwardedFor, traceparent, tracestate } = this.#options;
     const moves = this.#attempt + 1 < this.#channel.options.retriesMax ? this.#moves : null;
     const how = {
       deadlineMs: this.#deadlineMs,
@@ -147,6 +147,7 @@ export class UnaryCall implements CallHandler {
       token,
       forwardedFor,
       traceparent,
+      tracestate,
     };
     this.#live = this.#channel.attempt(this.#method, this.#request, how, this);
     if (this.#live !== null) {

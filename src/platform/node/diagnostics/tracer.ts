@@ -5,10 +5,12 @@ import * as api from "@opentelemetry/api";
 import {
   type ExportResult,
   ExportResultCode,
+  getStringFromEnv,
+  parseKeyPairsIntoRecord,
   W3CTraceContextPropagator,
 } from "@opentelemetry/core";
 import { ProtobufTraceSerializer } from "@opentelemetry/otlp-transformer";
-import { resourceFromAttributes } from "@opentelemetry/resources";
+import { detectResources, envDetector, resourceFromAttributes } from "@opentelemetry/resources";
 import * as sdk from "@opentelemetry/sdk-trace";
 import type { Logger } from "../../logger.ts";
 import type { Tracer, TraceSpan, TracingConfig } from "../../tracer.ts";
@@ -34,15 +36,19 @@ const HEADER_GETTER: api.TextMapGetter<(name: string) => string | undefined> = {
   keys: () => [],
 };
 
-/** Opens a tracer. The SDK queues at most 2,048 spans, and drops further ones. */
+/**
+ * Opens a tracer. As in etcd, OpenTelemetry's variables add headers and resource attributes, and
+ * the flags take precedence. The SDK queues at most 2,048 spans, and drops further ones.
+ */
 export function openTracer(config: TracingConfig, logger: Logger): Tracer {
   const root = new sdk.TraceIdRatioBasedSampler(config.samplesPerMillion / 1e6);
   const exporter = new GrpcExporter(config.address, logger);
+  const fromFlags = resourceFromAttributes({
+    "service.name": config.serviceName,
+    "service.instance.id": config.instanceId || undefined,
+  });
   const provider = new sdk.TracerProvider({
-    resource: resourceFromAttributes({
-      "service.name": config.serviceName,
-      "service.instance.id": config.instanceId || undefined,
-    }),
+    resource: detectResources({ detectors: [envDetector] }).merge(fromFlags),
     sampler: new sdk.ParentBasedSampler({ root }),
     spanProcessors: [new sdk.BatchSpanProcessor({ exporter })],
   });
@@ -82,6 +88,10 @@ class RefusedError extends Error {}
 class GrpcExporter implements sdk.SpanExporter {
   readonly #address: string;
   readonly #logger: Logger;
+  readonly #headers = parseKeyPairsIntoRecord(
+    getStringFromEnv("OTEL_EXPORTER_OTLP_TRACES_HEADERS") ??
+      getStringFromEnv("OTEL_EXPORTER_OTLP_HEADERS"),
+  );
   #isFailing = false;
   #isClosing = false;
   #endPause = (): void => {};
@@ -139,6 +149,10 @@ class GrpcExporter implements sdk.SpanExporter {
   async #send(frame: Buffer): Promise<void> {
     const session = http2.connect(`http://${this.#address}`);
     const { promise, resolve, reject } = Promise.withResolvers<void>();
+    session.on("error", reject);
+    // The request throws if a header from the variables is not valid.
+    using _closing = { [Symbol.dispose]: () => session.destroy() };
+    const stream = session.request({ ...this.#headers, ...EXPORT_HEADERS });
     const timer = setTimeout(() => reject(new Error("timed out")), EXPORT_TIMEOUT_MS);
     const onHeaders = ({ "grpc-status": status }: http2.IncomingHttpHeaders): void => {
       // The trailers can overtake the message.
@@ -148,7 +162,6 @@ class GrpcExporter implements sdk.SpanExporter {
         reject(new Failure(`gRPC status ${String(status)}`));
       }
     };
-    const stream = session.on("error", reject).request(EXPORT_HEADERS);
     stream.on("response", onHeaders).on("trailers", onHeaders).on("error", reject);
     let response = Buffer.alloc(0);
     stream.on("data", (chunk: Buffer) => {
@@ -156,10 +169,7 @@ class GrpcExporter implements sdk.SpanExporter {
       if (response.length > RESPONSE_BYTES_MAX) reject(new RefusedError("the answer is too large"));
     });
     stream.end(frame);
-    await promise.finally(() => {
-      clearTimeout(timer);
-      session.destroy();
-    });
+    await promise.finally(() => clearTimeout(timer));
     const message = response.subarray(GRPC_PREFIX_BYTES);
     const { rejectedSpans = 0, errorMessage = "" } =
       ProtobufTraceSerializer.deserializeResponse(message).partialSuccess ?? {};
