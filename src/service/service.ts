@@ -36,6 +36,7 @@ import type { ServiceOptions, SharedParts } from "./shared-parts.ts";
 import { bindHandlers, type HandlerParts, type ServiceHandlers } from "./handlers.ts";
 import { WatchService } from "./watch/watch-service.ts";
 import { SettingsService } from "./settings/settings-service.ts";
+import { readRestoreSource } from "../storage/restore/restore-source.ts";
 import { isPageDamage } from "../storage/bolt/pages/error.ts";
 
 const BUILT_IN_ERRORS = [Error, TypeError, RangeError, SyntaxError, ReferenceError, URIError];
@@ -496,6 +497,7 @@ export class Service implements RpcService {
       sink,
       header: this.#header,
       isMemberEncrypted: hasEncryptionKey(this.#options.config),
+      restoredFrom: readRestoreSource(platform.disk, this.#options.config.dataDir)?.clusterId ?? "",
       pollMembers: (done) =>
         pollMembers(platform, memberId, membership, done, this.#options.keepsEtcdOut()),
     });

@@ -36,6 +36,7 @@ import type { BoltBackend } from "../storage/bolt/tree/bolt-backend.ts";
 
 /** The settings that the service reads. `MemberConfig` explains them. */
 export interface ServiceConfig extends KeySetting {
+  readonly dataDir: string;
   readonly bcryptCost: number;
   readonly electionTimeoutMs: number;
   readonly heartbeatIntervalMs: number;

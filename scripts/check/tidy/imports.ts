@@ -75,9 +75,28 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
   doctor: { values: BELOW_UNDO },
   "doctor/node": { values: [...BELOW_UNDO, "client", "programs/common"] },
   programs: { values: BELOW_PROGRAMS },
+  // It asks the code of a restore which clusters are related, and which versions it can open.
+  "programs/backup": {
+    values: [
+      ...BELOW_PROGRAMS,
+      "programs/common",
+      "storage/restore/restored-ids.ts",
+      "storage/schema",
+    ],
+  },
   "programs/console": { values: [...BELOW_PROGRAMS, "doctor"] },
   offline: { values: [...BELOW_OFFLINE, "raft", "kubernetes"] },
-  "cli/programs": { values: [...BELOW_PROGRAMS, "programs", "cli/common", "cli/server"] },
+  "cli/programs": {
+    values: [
+      ...BELOW_PROGRAMS,
+      "programs",
+      "cli/common",
+      "cli/server",
+      // The retention of `skein backup` replays backups.
+      "offline/backup/same-history.ts",
+      "cli/utl/program.ts",
+    ],
+  },
   // Flags and tables in Go's manner.
   "cli/common": { values: ["base", "platform/node"], types: ["replica"] },
   "cli/server": {

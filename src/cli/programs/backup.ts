@@ -1,6 +1,7 @@
 // `skein backup`: snapshots and committed changes, to a directory or S3.
 
 import { BackupService } from "../../programs/backup/backup-service.ts";
+import type { CompareKeys } from "../../programs/backup/gaps.ts";
 import { Members } from "../../programs/backup/members.ts";
 import { checkFirstAnswer, requireUnencrypted } from "../../programs/backup/plaintext.ts";
 import { BACKUP_KEY_FLAGS, openRepository } from "../../programs/backup/repository.ts";
@@ -32,6 +33,7 @@ export const COMMAND: ProgramCommand = {
     flag("status-key", "string", "/skein/backup/status", "key for the console (empty: none)"),
     flag("command-timeout", "duration", "5s", "how long a member may take for a read"),
     flag("allow-unencrypted", "bool", "false", "back up an encrypted member without a backup key"),
+    flag("new-cluster-id", "string", "", "id of an unrelated cluster that replaces the target's"),
     ...BACKUP_KEY_FLAGS,
     ...CLIENT_FLAGS,
     METRICS_FLAG,
@@ -70,7 +72,21 @@ async function run(context: ProgramContext, flags: FlagSet): Promise<void> {
   await serveMetrics(context, flags, () => problem());
   const limit = AbortSignal.any([context.signal, AbortSignal.timeout(probeTimeoutMs)]);
   if (mayLeak) await checkFirstAnswer(listed, limit);
-  const service = await BackupService.open({ ...settings, members, repository, logger, metrics });
+  const compareKeys: CompareKeys = async (previous, next) => {
+    // The state machine is loaded only if a gap has to be judged.
+    const { unchangedKeysMatch } = await import("../../offline/backup/same-history.ts");
+    const { realWorld } = await import("../utl/program.ts");
+    const comparison = { world: realWorld(), repository, signal: context.signal };
+    return unchangedKeysMatch(comparison, previous, next);
+  };
+  const service = await BackupService.open({
+    ...settings,
+    members,
+    repository,
+    compareKeys,
+    logger,
+    metrics,
+  });
   problem = () => service.monitor.problem(Date.now());
   const { target, isEncrypted } = repository;
   logger.log("info", "backing up", { target: target.location, encrypted: isEncrypted });
@@ -89,7 +105,12 @@ function settingsOf(flags: FlagSet) {
   if (flushIntervalMs > FLUSH_INTERVAL_MAX_MS) {
     throw new UsageError("--flush-interval must be at most 1h");
   }
+  const newClusterId = flags.text("new-cluster-id");
+  if (!/^[0-9a-f]{0,16}$/i.test(newClusterId)) {
+    throw new UsageError("--new-cluster-id must be the hexadecimal id that the backup's log names");
+  }
   return {
+    newClusterId: newClusterId && BigInt(`0x${newClusterId}`).toString(16),
     flushIntervalMs,
     snapshotIntervalMs: duration("snapshot-interval"),
     retentionMs: duration("retention", true),

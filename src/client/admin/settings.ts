@@ -29,6 +29,8 @@ export interface SettingsResult extends SettingsChangeResult {
   readonly deleteDenials: readonly DeleteDenial[];
   /** True if the member that has answered encrypts its files. Each member decides that itself. */
   readonly isMemberEncrypted: boolean;
+  /** The hexadecimal id of the cluster from whose backup that member was restored; else empty. */
+  readonly restoredFrom: string;
 }
 
 /** What one member reports. Both lists are empty for etcd and for an unreachable member. */
@@ -66,11 +68,16 @@ export class Settings {
       request,
       callOptionsOf(options, { serializable: "boolean" }),
     );
-    const { header, settings, isMemberEncrypted } = pb.decodeGetResponse(reply, 0, reply.length);
+    const { header, settings, isMemberEncrypted, restoredFrom } = pb.decodeGetResponse(
+      reply,
+      0,
+      reply.length,
+    );
     return withJson({
       header: header ?? createResponseHeader(),
       ...(settings ?? pb.createClusterSettings()),
       isMemberEncrypted,
+      restoredFrom,
     });
   }
 

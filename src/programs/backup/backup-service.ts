@@ -1,18 +1,12 @@
 import { EtcdError } from "../../client/index.ts";
 import { backoffMs } from "../../platform/sched/retry.ts";
 import { pause } from "../common/pause.ts";
-import {
-  type Backup,
-  changesFiles,
-  isAhead,
-  latestMs,
-  link,
-  manifestFile,
-  newBackupId,
-} from "./catalog.ts";
+import { foreignClusterProblem, versionProblem } from "./admission.ts";
+import { type Backup, changesFiles, isAhead, latestMs, link, manifestFile } from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
+import { type CompareKeys, judgeGaps } from "./gaps.ts";
 import { addAnchor, relationAt, relationOf, relationUpTo } from "./history.ts";
-import type { Member, Members, Session } from "./members.ts";
+import { confirmedRead, type Member, type Members, type Session } from "./members.ts";
 import { LOGIN_REMEDY, Monitor, type MonitorOptions, type Operation } from "./monitor.ts";
 import { Recorder } from "./recorder.ts";
 import { CATALOG, type Repository } from "./repository.ts";
@@ -20,12 +14,14 @@ import {
   BadSnapshotError,
   fetchHash,
   fetchKeyHash,
+  newBackup,
   openEtcdSnapshot,
   openSkeinSnapshot,
   type OpenSnapshot,
   storeSnapshot,
 } from "./snapshot.ts";
 import { BackupError, LOST_TARGET_REMEDY, TargetError } from "./target.ts";
+import { verifyFiles } from "./verifier.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** How often the status key is written. Each write adds a revision to the cluster. */
@@ -56,6 +52,9 @@ export interface BackupServiceOptions extends MonitorOptions {
   readonly statusKey: string;
   /** Makes `run` end after one snapshot, and fail instead of trying again. */
   readonly isOnce?: boolean;
+  /** The hexadecimal id of an unrelated cluster that may take over the target. */
+  readonly newClusterId?: string;
+  readonly compareKeys: CompareKeys;
 }
 
 interface Recording {
@@ -93,6 +92,10 @@ export class BackupService {
   #downloads = 0;
   /** True while the newest backup needs an earlier key, which the operator may soon remove. */
   #needsEarlierKey = false;
+  /** Why the snapshots of the cluster at the endpoints are refused, or null. */
+  #refusal: string | null = null;
+  /** Why the etcd that is being watched has snapshots that cannot be restored, or null. */
+  #versionProblem: string | null = null;
   #isTargetReadable = true;
   #hashedMs = Date.now();
   #fatal: { readonly error: unknown } | null = null;
@@ -150,6 +153,7 @@ export class BackupService {
     const loops = [
       this.#options.isOnce ? this.#backUpOnce() : this.#schedule(),
       this.#watchTarget(),
+      this.#verify(),
       this.#watchEndpoints(),
       this.#reportStatus(),
       this.#awaitReady(onReady),
@@ -186,6 +190,8 @@ export class BackupService {
   async #backUpOnce(): Promise<void> {
     if (!(await this.#beginBackup())) throw onceError("no snapshot was stored");
     if (!this.#current?.recorder.backup.isWatched) await this.#hash();
+    if (!(await this.#options.repository.hasIntactSnapshot(this.#catalog.saved!)))
+      throw new BackupError("the new snapshot is damaged when it is read back; check the target");
     const isPruned = await this.#runOrReport("retention", () => this.#prune());
     if (!isPruned) throw onceError("the snapshot is stored, but old backups were not deleted");
     this.#stopping.abort();
@@ -242,7 +248,12 @@ export class BackupService {
   #obstacle(): string | null {
     const { saved, backups } = this.#catalog;
     const { members, repository } = this.#options;
-    const problem = members.problem ?? repository.keyCheck?.problem ?? null;
+    const problem =
+      members.problem ??
+      this.#refusal ??
+      this.#versionProblem ??
+      repository.keyCheck?.problem ??
+      null;
     if (problem !== null) return problem;
     if (this.#gap !== null) return `the last backup cannot be continued: ${this.#gap}`;
     if (!this.#isTargetReadable) return "the target cannot be read";
@@ -257,8 +268,44 @@ export class BackupService {
     while (!signal.aborted) {
       const newest = this.#catalog.backups.at(-1);
       if (newest !== undefined) await this.#options.members.survey(newest.clusterId, signal);
+      if (newest?.isWatched) await this.#checkVersion();
+      else this.#versionProblem = null;
       await this.#surveyDue.wait(SURVEY_INTERVAL_MS, signal);
     }
+  }
+
+  /** Notices an upgrade of etcd hours before the next snapshot would. */
+  async #checkVersion(): Promise<void> {
+    const [member] = this.#options.members.inTurn();
+    if (member === undefined) return;
+    const signal = AbortSignal.any([
+      this.#stopping.signal,
+      AbortSignal.timeout(SURVEY_INTERVAL_MS),
+    ]);
+    try {
+      this.#versionProblem = await versionProblem({ client: member.client, signal });
+    } catch (error) {
+      // The recorder reports a member that does not answer.
+      if (!(error instanceof EtcdError)) throw error;
+    }
+  }
+
+  async #verify(): Promise<void> {
+    const { repository, flushIntervalMs, isOnce } = this.#options;
+    if (isOnce) return;
+    await verifyFiles({
+      target: repository.target,
+      flushIntervalMs,
+      signal: this.#stopping.signal,
+      newest: () => this.#catalog.saved,
+      attempt: (read) => this.#runOrReport("store", read),
+      onDamage: (backup, name) => this.#noteDamage(backup, `${name} is damaged`),
+    });
+  }
+
+  #noteDamage({ id }: Backup, reason: string): void {
+    this.monitor.unrestorableId = id;
+    if (id === this.#catalog.backups.at(-1)?.id) this.#noteGap(reason);
   }
 
   /** Notices lost files, and makes room on a target that may be full. */
@@ -288,9 +335,7 @@ export class BackupService {
       throw new TargetError(`${location} has lost its files; ${LOST_TARGET_REMEDY}`);
     }
     const [missing] = await repository.missingFiles(saved);
-    if (missing !== undefined) this.monitor.unrestorableId = saved.id;
-    const isNewest = saved.id === this.#catalog.backups.at(-1)?.id;
-    if (missing !== undefined && isNewest) this.#noteGap(`${missing} is missing`);
+    if (missing !== undefined) this.#noteDamage(saved, `${missing} is missing`);
   }
 
   /** Notes a gap if the given keys cannot open the newest backup. @throws TargetError */
@@ -303,8 +348,7 @@ export class BackupService {
     this.#needsEarlierKey = needed.some((id) => id !== given[0]);
     const missing = needed.find((id) => !given.includes(id));
     if (missing === undefined) return;
-    this.monitor.unrestorableId = saved.id;
-    this.#noteGap(`it needs the key ${missing}, which was not given`);
+    this.#noteDamage(saved, `it needs the key ${missing}, which was not given`);
   }
 
   /** Stores and lists a snapshot, from a member that runs Skein if possible. False if it fails. */
@@ -313,13 +357,17 @@ export class BackupService {
     const previous = structuredClone(this.#catalog.backups.at(-1));
     const withoutStream: Member[] = [];
     let stored = await this.#onAnyMember("snapshot", async (session, member) => {
+      // Before the snapshot, so that a refused cluster is not asked for one again and again.
+      await this.#admit(session, (await confirmedRead(session)).header.clusterId.toString(16));
       const snapshot = await openSkeinSnapshot(session);
       if (snapshot === null) withoutStream.push(member);
       return snapshot && this.#store(session, member, snapshot, previous);
     });
     if (stored === null && withoutStream.length > 0) {
-      const store = async (session: Session, member: Member): Promise<StoredSnapshot> =>
-        this.#store(session, member, await openEtcdSnapshot(session), previous);
+      const store = async (session: Session, member: Member): Promise<StoredSnapshot> => {
+        this.#refuseFor(await versionProblem(session));
+        return this.#store(session, member, await openEtcdSnapshot(session), previous);
+      };
       stored = await this.#onAnyMember("snapshot", store, withoutStream);
       if (stored !== null)
         logger.log("info", "the cluster runs etcd; following a watch", { limits: WATCH_LIMITS });
@@ -333,6 +381,26 @@ export class BackupService {
     return true;
   }
 
+  /** @throws BadSnapshotError unless this cluster may provide the next backup; EtcdError. */
+  async #admit(session: Session, clusterId: string): Promise<void> {
+    const { members, newClusterId } = this.#options;
+    const { backups } = this.#catalog;
+    const known = backups.at(-1)?.clusterId ?? clusterId;
+    if (clusterId === known) return;
+    const wanted = await members.survey(known, session.signal);
+    if (wanted !== null && wanted !== clusterId) {
+      throw new BadSnapshotError(`the member is of the cluster ${clusterId}, not ${wanted}`);
+    }
+    if (clusterId === newClusterId) return;
+    this.#refuseFor(await foreignClusterProblem(session, clusterId, backups));
+  }
+
+  #refuseFor(problem: string | null): void {
+    if (problem === null) return;
+    this.#refusal = problem;
+    throw new BadSnapshotError(problem);
+  }
+
   /** Writes the folder of a new backup. @throws EtcdError, TargetError, BadSnapshotError. */
   async #store(
     session: Session,
@@ -340,14 +408,8 @@ export class BackupService {
     snapshot: OpenSnapshot,
     previous: Backup | undefined,
   ): Promise<StoredSnapshot> {
-    const { members, repository } = this.#options;
-    const { clusterId } = snapshot;
-    if (previous !== undefined && clusterId !== previous.clusterId) {
-      const wanted = await members.survey(previous.clusterId, session.signal);
-      if (wanted !== null && wanted !== clusterId) {
-        throw new BadSnapshotError(`the member is of the cluster ${clusterId}, not ${wanted}`);
-      }
-    }
+    const { repository } = this.#options;
+    await this.#admit(session, snapshot.clusterId);
     const backup = newBackup(snapshot, this.#gap !== null);
     this.#catalog.begunId = backup.id;
     this.#downloads += 1;
@@ -377,6 +439,7 @@ export class BackupService {
     const previous = this.#current;
     this.#current = next;
     this.#gap = null;
+    this.#refusal = null;
     this.#needsEarlierKey = false;
     this.#catalog.backups.push(backup);
     for (
@@ -441,7 +504,9 @@ export class BackupService {
   async #prune(): Promise<void> {
     const { logger } = this.#options;
     if (this.#stopping.signal.aborted) return;
-    const backups = await this.#catalog.prune(retainedSinceMs(this.#options));
+    const sinceMs = retainedSinceMs(this.#options);
+    await judgeGaps([...this.#catalog.backups], sinceMs, this.#options);
+    const backups = await this.#catalog.prune(sinceMs);
     if (backups.length > 0) logger.log("info", "deleted old or unfinished backups", { backups });
   }
 
@@ -518,22 +583,4 @@ function onceError(outcome: string): BackupError {
 /** The oldest time that must stay restorable, in ms since the Unix epoch. */
 function retainedSinceMs({ retentionMs }: BackupServiceOptions): number {
   return retentionMs === 0 ? 0 : Date.now() - retentionMs;
-}
-
-function newBackup(snapshot: OpenSnapshot, followsGap: boolean): Backup {
-  const { clusterId, isWatched, isSharded, start, end } = snapshot;
-  const id = newBackupId(start.completeMs);
-  const empty = { snapshotFiles: 0, databaseBytes: 0, storedBytes: 0, runs: [], hashes: [] };
-  return {
-    id,
-    history: id,
-    clusterId,
-    hasChanges: true,
-    isWatched,
-    isSharded,
-    followsGap,
-    start,
-    end,
-    ...empty,
-  };
 }

@@ -2,9 +2,16 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Backup, changesFile, manifestFile, snapshotFile } from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
-import { CATALOG, CATALOG_COPY, decodeBatches, encodeBatch, Repository } from "./repository.ts";
+import {
+  CATALOG,
+  CATALOG_COPY,
+  decodeBatches,
+  encodeBatch,
+  encodeState,
+  Repository,
+} from "./repository.ts";
 import { type Target, TargetError } from "./target.ts";
-import { backupOf } from "./testing/backups.ts";
+import { backupOf, pointAt } from "./testing/backups.ts";
 
 /** A target in memory that lists backups from the times 10, 20 and 30. */
 async function stored() {
@@ -66,8 +73,8 @@ test("a backup leaves both catalogs before its files go, unless the target is fu
   assert.deepEqual(await writer.prune(19), []);
   assert.deepEqual(await writer.prune(20), [a.id]);
   assert.deepEqual(disk.operations.splice(0), [CATALOG, CATALOG_COPY, "remove"]);
-  await writer.save();
-  assert.deepEqual(disk.operations.splice(0), [CATALOG]);
+  await writer.confirm();
+  assert.deepEqual(disk.operations.splice(0), []);
   assert.ok(!(await CatalogWriter.open(repository, 30)).isRebuilt);
   assert.deepEqual(await listed(), [20, 30]);
   disk.isFull = true;
@@ -78,9 +85,10 @@ test("a backup leaves both catalogs before its files go, unless the target is fu
 });
 
 test("a backup expires only in favour of a whole, saved one that continues it", async () => {
-  for (const fault of ["file", "history", "unsaved"]) {
+  for (const fault of ["file", "damage", "history", "unsaved"]) {
     const { files, writer, add, a, b, c } = await stored();
     if (fault === "file") files.delete(snapshotFile(c, 1));
+    if (fault === "damage") files.set(snapshotFile(c, 1), Uint8Array.of(1));
     if (fault === "history") c.chain = c.id;
     if (fault === "unsaved") writer.backups.push(await add(30));
     assert.deepEqual(await writer.prune(30), fault === "unsaved" ? [a.id, b.id] : [a.id]);
@@ -137,6 +145,7 @@ test("a process neither saves nor deletes after another has taken over", async (
   const { files, repository, writer } = await stored();
   await CatalogWriter.open(repository);
   await assert.rejects(writer.prune(99), /another skein backup/);
+  await assert.rejects(writer.confirm(), /another skein backup/);
   files.delete(CATALOG);
   await assert.rejects(writer.save(), /another skein backup/);
 });
@@ -219,7 +228,7 @@ test("a file that cannot be read now counts as neither damaged nor missing", asy
   for (const part of ["manifest", "changes"]) {
     const { files, target, repository, c } = await stored();
     await repository.write(changesFile(c, "aa", 1), changesOf([31]));
-    files.delete(CATALOG);
+    for (const name of [CATALOG, CATALOG_COPY]) files.delete(name);
     const read = repository.read.bind(repository);
     repository.read = (name) =>
       name.includes(part) ? Promise.reject(new TargetError(target.location)) : read(name);
@@ -243,4 +252,53 @@ test("a catalog from before format version 1 is refused", async () => {
   Object.assign(a, { hasChanges: false });
   await writer.save();
   await assert.rejects(repository.readCatalog(), /from before Skein 0\.1\.0/);
+});
+
+test("a backup that lacks changes is not displaced by one with a damaged snapshot", async () => {
+  const { files, writer, a, b, c } = await stored();
+  b.runs.push({ id: "lost", files: 1 });
+  files.set(snapshotFile(c, 1), Uint8Array.of(1));
+  assert.deepEqual(await writer.prune(30), []);
+  assert.deepEqual(writer.backups, [a, b, c]);
+});
+
+test("flushes write both catalogs every three minutes", async (t) => {
+  const { disk, writer } = await stored();
+  const startMs = performance.now();
+  const now = t.mock.method(performance, "now");
+  for (let elapsedMs = 0; elapsedMs < 360_000; elapsedMs += 2000) {
+    now.mock.mockImplementation(() => startMs + elapsedMs);
+    await writer.confirm();
+  }
+  now.mock.restore();
+  assert.deepEqual(disk.operations, [CATALOG, CATALOG_COPY]);
+});
+
+test("a reader adds the writer's later files, and counts a hole or a damaged one", async () => {
+  const { files, repository, writer, b, c } = await stored();
+  const store = (backup: Backup, runId: string, number: number, index: number) => {
+    const state = encodeState({ end: pointAt(index), hashes: [], storedBytes: 0 });
+    const content = Buffer.concat([changesOf([index]), state]);
+    return repository.write(changesFile(backup, runId, number), content);
+  };
+  const read = async (at = -1) => (await repository.readCatalog())!.backups.at(at)!;
+  await store(b, writer.id, 1, 21);
+  await store(c, "fenced", 9, 99);
+  for (const number of [1, 2, 3]) await store(c, writer.id, number, 30 + number);
+  assert.deepEqual((await read(-2)).end, pointAt(21));
+  assert.deepEqual((await read()).end, pointAt(33));
+  assert.deepEqual(await repository.missingFiles(await read()), []);
+
+  files.delete(changesFile(c, writer.id, 2));
+  assert.deepEqual(await repository.missingFiles(await read()), [changesFile(c, writer.id, 2)]);
+  files.set(changesFile(c, writer.id, 3), Uint8Array.of(1));
+  assert.deepEqual((await read()).runs, [{ id: writer.id, files: 3 }]);
+  assert.deepEqual((await read()).end, pointAt(31));
+  assert.deepEqual((await CatalogWriter.open(repository)).saved, await read(), "after a restart");
+});
+
+test("a file that an earlier release stored just before a crash stays unlisted", async () => {
+  const { repository, writer, c } = await stored();
+  await repository.write(changesFile(c, writer.id, 1), changesOf([31]));
+  assert.deepEqual((await repository.readCatalog())!.backups.at(-1), c);
 });

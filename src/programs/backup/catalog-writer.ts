@@ -11,18 +11,18 @@ import { recoverBackups, withUnlisted } from "./recovery.ts";
 import { CATALOG, CATALOG_COPY, type Repository } from "./repository.ts";
 import { BackupError, LOST_TARGET_REMEDY, type Target, TargetError } from "./target.ts";
 
-/** How old the catalog's copy may get. */
-const COPY_INTERVAL_MS = 60_000;
+/** How often flushes rewrite the catalog. A bucket may limit the versions of an object. */
+const WRITE_INTERVAL_MS = 180_000;
 
 /**
  * Keeps a target's catalog, and deletes what it no longer lists. The process that opened the target
- * last owns it; an earlier one notices that before its next write of the catalog.
+ * last owns it; an earlier one notices that at its next flush.
  */
 export class CatalogWriter {
   readonly id = randomId();
   /** What the next `save` writes. Recorders update these objects. */
   backups: Backup[] = [];
-  /** The newest backup as it was last saved; null if there is none. */
+  /** The newest backup as a reader finds it; null if there is none. */
   saved: Backup | null = null;
   /** The id of the backup whose snapshot is being stored, or null. `prune` leaves it alone. */
   begunId: string | null = null;
@@ -31,7 +31,8 @@ export class CatalogWriter {
   readonly #repository: Repository;
   /** The ids of the folders whose deletion has been interrupted, or has yet to end. */
   readonly #dropped = new Set<string>();
-  #copiedMs = Number.NEGATIVE_INFINITY;
+  /** When both catalogs were last written; monotonic. */
+  #writtenMs = Number.NEGATIVE_INFINITY;
   #queue: Promise<unknown> = Promise.resolve();
 
   private constructor(repository: Repository) {
@@ -67,6 +68,20 @@ export class CatalogWriter {
   /** @throws TargetError; BackupError if another process has taken over. */
   save(): Promise<void> {
     return this.#inTurn(() => this.#checkOwner().then(() => this.#write()));
+  }
+
+  /**
+   * Call after storing a file of changes, which readers find by listing. Checks that the target is
+   * still ours, and writes the catalog only if that is due. @throws as `save`.
+   */
+  confirm(): Promise<void> {
+    return this.#inTurn(async () => {
+      await this.#checkOwner();
+      const newest = this.backups.at(-1) ?? null;
+      const isDue = performance.now() - this.#writtenMs >= WRITE_INTERVAL_MS;
+      if (isDue || newest?.id !== this.saved?.id) await this.#write();
+      else this.saved = structuredClone(newest);
+    });
   }
 
   /**
@@ -106,8 +121,24 @@ export class CatalogWriter {
     for (const each of present.filter(({ start }) => start.completeMs <= sinceMs)) {
       if ((await this.#repository.missingFiles(each)).length > 0) whole.delete(each);
     }
-    const kept = [...retained(present, sinceMs), ...retained([...whole], sinceMs)];
+    const kept = await this.#kept(present, whole, sinceMs);
     return [...durable.filter((each) => !kept.includes(each)).map(({ id }) => id), ...unfinished];
+  }
+
+  /** Reads the snapshot of each backup that would displace others, which stay if it is damaged. */
+  async #kept(present: Backup[], whole: Set<Backup>, sinceMs: number): Promise<Backup[]> {
+    const lists = [present, [...whole]];
+    const kept = lists.flatMap((list) => retained(list, sinceMs));
+    const displacing = lists.flatMap((list) =>
+      list.filter((each, at) => at > 0 && kept.includes(each) && !kept.includes(list[at - 1]!)),
+    );
+    for (const each of new Set(displacing)) {
+      if (await this.#repository.hasIntactSnapshot(each)) continue;
+      whole.delete(each);
+      const others = present.filter((other) => other !== each);
+      return [...kept, ...(await this.#kept(others, whole, sinceMs))];
+    }
+    return kept;
   }
 
   /** Drops the backups from both catalogs before it deletes their files, if the target allows. */
@@ -124,7 +155,6 @@ export class CatalogWriter {
 
   /** Writes the catalog and its copy. Resolves with false if the target refuses. */
   async #tryWrite(): Promise<boolean> {
-    this.#copiedMs = Number.NEGATIVE_INFINITY;
     try {
       await this.#write();
       return true;
@@ -145,6 +175,7 @@ export class CatalogWriter {
     const { location } = this.#repository.target;
     const content = await this.#repository.read(CATALOG).catch(async (error: unknown) => {
       if (!(error instanceof DamagedBackupError)) throw error;
+      this.#writtenMs = Number.NEGATIVE_INFINITY;
       const copy = await this.#copyIfIntact();
       if (copy !== null) return copy;
       // The other files may be gone too, so a new catalog could promise too much.
@@ -165,13 +196,11 @@ export class CatalogWriter {
     const newest = structuredClone(this.backups.at(-1) ?? null);
     const catalog: Catalog = { writer: this.id, backups: this.backups };
     const content = Buffer.from(JSON.stringify(catalog));
-    const nowMs = performance.now();
-    const isCopyDue = nowMs - this.#copiedMs >= COPY_INTERVAL_MS;
+    this.#writtenMs = Number.NEGATIVE_INFINITY;
     await this.#repository.write(CATALOG, content);
     this.saved = newest;
-    if (!isCopyDue) return;
     await this.#repository.write(CATALOG_COPY, content);
-    this.#copiedMs = nowMs;
+    this.#writtenMs = performance.now();
   }
 }
 

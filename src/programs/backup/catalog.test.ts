@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
-  type Backup,
   beforeHistoryOf,
   chainOf,
   changesFiles,
@@ -14,7 +13,7 @@ import {
 import { backupOf } from "./testing/backups.ts";
 
 test("retention keeps the backup that covers its oldest time, and always the newest", () => {
-  const backups = [10, 20, 30].map((completeMs) => ({ start: { completeMs } }) as Backup);
+  const backups = [10, 20, 30].map((completeMs) => backupOf(completeMs, completeMs));
   const kept = (sinceMs: number) => retained(backups, sinceMs).map(({ start }) => start.completeMs);
   assert.deepEqual(kept(0), [10, 20, 30]);
   assert.deepEqual(kept(19), [10, 20, 30]);
@@ -23,8 +22,8 @@ test("retention keeps the backup that covers its oldest time, and always the new
 });
 
 test("retention keeps the last backup of each history", () => {
-  const backups = ["a", "a", "b", "c", "c", "c"].map(
-    (history, completeMs) => ({ history, start: { completeMs } }) as Backup,
+  const backups = ["a", "a", "b", "c", "c", "c"].map((history, completeMs) =>
+    backupOf(completeMs, completeMs, { history }),
   );
   assert.deepEqual(
     retained(backups, 99).map(({ start }) => start.completeMs),

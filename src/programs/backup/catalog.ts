@@ -24,6 +24,13 @@ export interface Backup {
   history: string;
   /** The id of the first backup that it is proven to continue. Older catalogs have none. */
   chain?: string;
+  /** The id of a backup after a gap, whose keys show that it has the same history. */
+  continuedBy?: string;
+  /**
+   * True once the keys after a gap have failed to show that. It is final, because a later backup
+   * could have overwritten the keys that differ.
+   */
+  endsHistory?: boolean;
   /** A catalog in which this is not true is from before format version 1, and is refused. */
   readonly hasChanges: true;
   /**
@@ -48,6 +55,9 @@ export interface Backup {
   /** What the cluster reported, for `backup verify`. */
   hashes: readonly SourceHash[];
 }
+
+/** What each file of changes records about its backup. The size lacks that of the file itself. */
+export type BackupState = Pick<Backup, "end" | "hashes" | "storedBytes">;
 
 /** A revision, and the digest of all events from the beginning of the watch up to it. */
 export type HistoryMark = readonly [revision: number, digest: number];
@@ -188,11 +198,15 @@ export function beforeHistoryOf(backups: readonly Backup[], backup: Backup): Bac
  * other, which must not displace the backups of that data.
  */
 export function retained(backups: readonly Backup[], sinceMs: number): Backup[] {
-  const first = backups.findLastIndex(({ start }) => start.completeMs <= sinceMs);
-  // A snapshot that was taken with a slow clock looks old, and must not displace recent ones.
-  const isRecent = ({ start }: Backup): boolean => start.completeMs > sinceMs;
   return backups.filter((each, at) => {
-    const next = backups[at + 1]!;
-    return at >= first || isRecent(each) || isRecent(next) || chainOf(each) !== chainOf(next);
+    const next = backups[at + 1];
+    if (next === undefined || !isOutdated(each, next, sinceMs)) return true;
+    return chainOf(each) !== chainOf(next) && each.continuedBy !== next.id;
   });
+}
+
+/** True if no time from `sinceMs` on needs `backup`, provided that `next` continues it. */
+export function isOutdated(backup: Backup, next: Backup, sinceMs: number): boolean {
+  // A snapshot that was taken with a slow clock looks old, and must not displace a recent one.
+  return backup.start.completeMs <= sinceMs && next.start.completeMs <= sinceMs;
 }

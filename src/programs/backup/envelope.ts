@@ -51,7 +51,7 @@ export async function seal(name: string, content: Uint8Array, keys: BackupKeys):
  */
 export async function unseal(name: string, file: Uint8Array, keys: BackupKeys): Promise<Buffer> {
   const bytes = Buffer.from(file.buffer, file.byteOffset, file.length).subarray(0, -CHECKSUM_BYTES);
-  if (!checksum(name, [bytes]).equals(file.subarray(bytes.length))) {
+  if (!hasValidChecksum(name, file)) {
     throw new DamagedBackupError(`${name} is damaged or truncated: its checksum does not match`);
   }
   if (!MAGIC.equals(bytes.subarray(0, MAGIC.length))) {
@@ -66,6 +66,12 @@ export async function unseal(name: string, file: Uint8Array, keys: BackupKeys): 
     throw new BackupError(`${name} is not encrypted; ${remedy}`);
   }
   return promisify(zstdDecompress)(body);
+}
+
+/** True if the file is as `seal` made it for this name. It needs no key. */
+export function hasValidChecksum(name: string, file: Uint8Array): boolean {
+  const bytes = file.subarray(0, -CHECKSUM_BYTES);
+  return checksum(name, [bytes]).equals(file.subarray(bytes.length));
 }
 
 /** True if the file begins as a result of `seal` does. The rest may be damaged. */

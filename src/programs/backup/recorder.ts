@@ -6,13 +6,13 @@ import type { CatalogWriter } from "./catalog-writer.ts";
 import { anchorAfter, changesAfter, relationAfter } from "./history.ts";
 import type { Member, Members, Session } from "./members.ts";
 import type { Monitor } from "./monitor.ts";
-import { encodeBatch, FILE_BYTES, type Repository } from "./repository.ts";
+import { encodeBatch, encodeState, FILE_BYTES, type Repository } from "./repository.ts";
 import { TargetError } from "./target.ts";
 import { Wakeup } from "./wakeup.ts";
 import type { KeysDigest } from "./watch/digests.ts";
 import { type Step, watchAfter } from "./watch/follow.ts";
 
-/** Without changes, the catalog is saved this often, to record that there were none. */
+/** Without changes, a file is stored this often, to record that there were none. */
 const IDLE_SAVE_MS = 10_000;
 /** How long a member that is down is waited for, while only that member may have the entries. */
 const GAP_WAIT_MS = 20_000;
@@ -240,13 +240,19 @@ export class Recorder {
   async #flush(isLast: boolean): Promise<void> {
     const { backup } = this;
     const { catalog, repository, monitor } = this.#options;
-    const content = Buffer.concat(this.#batches);
+    const batches = this.#batches;
     const end = this.#received;
     const hashes = this.#hashes;
     this.#batches = [];
     this.#batchBytes = 0;
     this.#hasCapacity.wake();
-    if (content.length > 0) {
+    const isRecent = Math.abs(end.completeMs - backup.end.completeMs) < IDLE_SAVE_MS;
+    const isSame = end.revision === backup.end.revision && hashes === backup.hashes;
+    if (batches.length === 0 && isRecent && isSame && !isLast) return;
+    // After the last flush, the catalog has the state.
+    if (batches.length > 0 || !isLast) {
+      const state = encodeState({ end, hashes, storedBytes: backup.storedBytes });
+      const content = Buffer.concat([...batches, state]);
       const run = backup.runs.find(({ id }) => id === catalog.id) ?? { id: catalog.id, files: 0 };
       const name = changesFile(backup, run.id, run.files + 1);
       const bytes = await this.#retry(() => repository.write(name, content));
@@ -254,14 +260,11 @@ export class Recorder {
       run.files += 1;
       backup.storedBytes += bytes;
       monitor.writtenBytes.add(bytes);
-    } else {
-      const isRecent = Math.abs(end.completeMs - backup.end.completeMs) < IDLE_SAVE_MS;
-      const isSame = end.revision === backup.end.revision && hashes === backup.hashes;
-      if (isRecent && isSame && !isLast) return;
     }
     backup.end = end;
     backup.hashes = hashes;
-    if (catalog.backups.includes(backup)) await this.#retry(() => catalog.save());
+    if (!catalog.backups.includes(backup)) return;
+    await this.#retry(() => (isLast ? catalog.save() : catalog.confirm()));
   }
 
   async #retry<T>(write: () => Promise<T>): Promise<T> {

@@ -5,6 +5,7 @@ import * as pb from "../../proto/gen/skeinpb.ts";
 import {
   type Backup,
   BACKUP_ID,
+  type BackupState,
   type Catalog,
   changesFile,
   changesFiles,
@@ -12,19 +13,29 @@ import {
   snapshotFiles,
 } from "./catalog.ts";
 import { DirectoryTarget } from "./directory-target.ts";
-import { type BackupKeys, DamagedBackupError, keyIdOf, seal, unseal } from "./envelope.ts";
+import {
+  type BackupKeys,
+  DamagedBackupError,
+  hasValidChecksum,
+  ifDamaged,
+  keyIdOf,
+  seal,
+  unseal,
+} from "./envelope.ts";
 import { KeyCheck } from "./key-check.ts";
 import { BackupError, type Target, type TargetOptions } from "./target.ts";
 
 /** The file with the `Catalog`. */
 export const CATALOG = "catalog";
-/** At most a minute older than the catalog, so that a lost one is rebuilt from few files. */
+/** Written with the catalog, so that a lost one is rebuilt from few files. */
 export const CATALOG_COPY = "catalog.copy";
 /** A file is closed when its content reaches this size. It bounds the memory of both sides. */
 export const FILE_BYTES = 8 * 1024 * 1024;
 /** Files that are fetched ahead, to hide the latency of a remote target. */
 const READ_AHEAD_FILES = 8;
 const LENGTH_BYTES = 4;
+/** The newest backup grows, and so does the one before it, until they overlap. */
+const GROWING_BACKUPS = 2;
 
 /** The flags that give the keys of a target. */
 export const BACKUP_KEY_FLAGS = (
@@ -54,7 +65,7 @@ export interface StoredBatch {
 /** A file of changes is a sequence of these: a length, and a skeinpb.StoredChanges. */
 export function encodeBatch(batch: StoredBatch): Buffer {
   const { entries, effects, revision, timeMs, completeMs, isLive } = batch;
-  const message = pb.encodeStoredChangesToBytes({
+  return encodeMessage({
     header: { ...createResponseHeader(), revision },
     entries: entries as pb.StoredChanges["entries"],
     effects: [...effects],
@@ -62,6 +73,15 @@ export function encodeBatch(batch: StoredBatch): Buffer {
     completeMs,
     isLive,
   });
+}
+
+/** The message that ends a file of changes. */
+export function encodeState(state: BackupState): Buffer {
+  return encodeMessage({ state: Buffer.from(JSON.stringify(state)) });
+}
+
+function encodeMessage(fields: Partial<pb.StoredChanges>): Buffer {
+  const message = pb.encodeStoredChangesToBytes({ ...pb.createStoredChanges(), ...fields });
   const length = Buffer.alloc(LENGTH_BYTES);
   length.writeUInt32LE(message.length);
   return Buffer.concat([length, message]);
@@ -69,11 +89,22 @@ export function encodeBatch(batch: StoredBatch): Buffer {
 
 /** The batches in the content of a file of changes. */
 export function* decodeBatches(content: Buffer): Generator<StoredBatch, void, undefined> {
+  for (const { header, state, ...rest } of decodeMessages(content)) {
+    if (state.length === 0) yield { ...rest, revision: header?.revision ?? 0 };
+  }
+}
+
+/** Null for a file of an earlier release, which only its catalog can add to a backup. */
+function decodeState(content: Buffer): BackupState | null {
+  const last = decodeMessages(content).find(({ state }) => state.length > 0);
+  return last === undefined ? null : JSON.parse(Buffer.from(last.state).toString());
+}
+
+function* decodeMessages(content: Buffer): Generator<pb.StoredChanges, void, undefined> {
   for (let at = 0; at < content.length;) {
     const start = at + LENGTH_BYTES;
     at = start + content.readUInt32LE(at);
-    const { header, ...rest } = pb.decodeStoredChanges(content, start, at);
-    yield { ...rest, revision: header?.revision ?? 0 };
+    yield pb.decodeStoredChanges(content, start, at);
   }
 }
 
@@ -162,8 +193,44 @@ export class Repository {
     }
   }
 
-  /** Resolves with null if the target has never had a backup. */
+  /**
+   * The catalog, with the files that its writer has stored since. Resolves with null if the target
+   * has never had a backup.
+   */
   async readCatalog(): Promise<Catalog | null> {
+    const catalog = await this.#readStoredCatalog();
+    if (catalog === null) return null;
+    for (const backup of catalog.backups.slice(-GROWING_BACKUPS))
+      await this.#extend(backup, catalog.writer);
+    return catalog;
+  }
+
+  /**
+   * Adds the run's files up to the highest number in the folder. So a missing or damaged one fails
+   * each restore that needs it, and never makes the backup look shorter. Other runs are left out,
+   * because their processes have lost the target.
+   */
+  async #extend(backup: Backup, runId: string): Promise<void> {
+    const run = backup.runs.find(({ id }) => id === runId) ?? { id: runId, files: 0 };
+    const numbers = (await this.target.files(backup.id, { includesEmpty: true }))
+      .map((name) => /\/changes-(\w+)-(\d+)$/.exec(name))
+      .flatMap((match) => (match?.[1] === runId ? Number(match[2]) : []))
+      .filter((number) => number > run.files)
+      .sort((a, b) => b - a);
+    if (numbers.length === 0) return;
+    for (const number of numbers) {
+      const content = await this.read(changesFile(backup, runId, number)).catch(ifDamaged);
+      if (content === null) continue;
+      const state = decodeState(content);
+      if (state === null) return;
+      Object.assign(backup, state);
+      break;
+    }
+    if (run.files === 0) backup.runs.push(run);
+    run.files = numbers[0]!;
+  }
+
+  async #readStoredCatalog(): Promise<Catalog | null> {
     try {
       const catalog = JSON.parse((await this.read(CATALOG)).toString()) as Catalog;
       if (catalog.backups.every(({ hasChanges }) => hasChanges)) return catalog;
@@ -180,6 +247,15 @@ export class Repository {
   /** The folders that are named as backups are, whether the catalog has them or not. */
   async backupFolders(): Promise<string[]> {
     return (await this.target.folders()).filter((name) => BACKUP_ID.test(name));
+  }
+
+  /** Reads the backup's snapshot, and tells whether all of its parts are intact. */
+  async hasIntactSnapshot(backup: Backup): Promise<boolean> {
+    for (const name of snapshotFiles(backup)) {
+      const file = await this.target.get(name);
+      if (file === null || !hasValidChecksum(name, file)) return false;
+    }
+    return true;
   }
 
   /** The names of the backup's files that the target does not have. */

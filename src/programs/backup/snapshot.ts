@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { EtcdError } from "../../client/index.ts";
-import { type Backup, type Point, snapshotFile, type SourceHash } from "./catalog.ts";
+import { type Backup, newBackupId, type Point, snapshotFile, type SourceHash } from "./catalog.ts";
 import { confirmedRead, type Session } from "./members.ts";
 import { FILE_BYTES, type Repository } from "./repository.ts";
 import { BackupError } from "./target.ts";
@@ -14,7 +14,7 @@ const DIGEST_BYTES = 32;
 /** A member hashes 8 GiB in a few minutes, also while it is busy. */
 const HASH_TIMEOUT_MS = 15 * 60_000;
 
-/** The member sent a snapshot that does not match its own SHA-256, or is of another cluster. */
+/** The member sent a snapshot that does not match its SHA-256, or that must not be stored. */
 export class BadSnapshotError extends BackupError {
   override readonly name = "BadSnapshotError";
 }
@@ -127,4 +127,23 @@ export async function storeSnapshot(
   }
   await store();
   return storedBytes;
+}
+
+/** The entry of a backup that begins with `snapshot`, and has no files yet. */
+export function newBackup(snapshot: OpenSnapshot, followsGap: boolean): Backup {
+  const { clusterId, isWatched, isSharded, start, end } = snapshot;
+  const id = newBackupId(start.completeMs);
+  const empty = { snapshotFiles: 0, databaseBytes: 0, storedBytes: 0, runs: [], hashes: [] };
+  return {
+    id,
+    history: id,
+    clusterId,
+    hasChanges: true,
+    isWatched,
+    isSharded,
+    followsGap,
+    start,
+    end,
+    ...empty,
+  };
 }

@@ -882,6 +882,7 @@ export interface GetResponse {
   header: ResponseHeader | undefined;
   settings: ClusterSettings | undefined;
   isMemberEncrypted: boolean;
+  restoredFrom: string;
 }
 
 export function createGetResponse(): GetResponse {
@@ -889,6 +890,7 @@ export function createGetResponse(): GetResponse {
     header: undefined,
     settings: undefined,
     isMemberEncrypted: false,
+    restoredFrom: "",
   };
 }
 
@@ -924,6 +926,9 @@ export function mergeGetResponse(m: GetResponse, c: Cursor): void {
       case 24:
         m.isMemberEncrypted = readBool(c);
         break;
+      case 34:
+        m.restoredFrom = readString(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -940,6 +945,9 @@ export function sizeGetResponse(m: GetResponse): number {
   }
   if (m.isMemberEncrypted) {
     n += 1 + 1;
+  }
+  if (m.restoredFrom.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.restoredFrom));
   }
   return n;
 }
@@ -959,6 +967,10 @@ export function encodeGetResponse(m: GetResponse, into: Uint8Array, start: numbe
   if (m.isMemberEncrypted) {
     into[at++] = 24;
     into[at++] = m.isMemberEncrypted ? 1 : 0;
+  }
+  if (m.restoredFrom.length !== 0) {
+    into[at++] = 34;
+    at = writeText(m.restoredFrom, into, at);
   }
   return finish(into, at);
 }
@@ -2353,6 +2365,7 @@ export interface StoredChanges {
   timeMs: number;
   completeMs: number;
   isLive: boolean;
+  state: Uint8Array;
   effects: Effect[];
 }
 
@@ -2363,6 +2376,7 @@ export function createStoredChanges(): StoredChanges {
     timeMs: 0,
     completeMs: 0,
     isLive: false,
+    state: EMPTY_BYTES,
     effects: [],
   };
 }
@@ -2406,6 +2420,9 @@ export function mergeStoredChanges(m: StoredChanges, c: Cursor): void {
       case 56:
         m.isLive = readBool(c);
         break;
+      case 66:
+        m.state = readBytes(c);
+        break;
       case 322: {
         const outer = enter(c, readUint(c));
         const value = createEffect();
@@ -2437,6 +2454,9 @@ export function sizeStoredChanges(m: StoredChanges): number {
   if (m.isLive) {
     n += 1 + 1;
   }
+  if (m.state.length !== 0) {
+    n += 1 + delimitedSize(m.state.length);
+  }
   for (const v of m.effects) {
     n += 2 + delimitedSize(sizeEffect(v));
   }
@@ -2466,6 +2486,10 @@ export function encodeStoredChanges(m: StoredChanges, into: Uint8Array, start: n
   if (m.isLive) {
     into[at++] = 56;
     into[at++] = m.isLive ? 1 : 0;
+  }
+  if (m.state.length !== 0) {
+    into[at++] = 66;
+    at = writeBytes(m.state, into, at);
   }
   for (const v of m.effects) {
     into[at++] = 194;

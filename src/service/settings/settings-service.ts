@@ -25,6 +25,8 @@ export interface SettingsServiceOptions {
   readonly sink: Pick<ReplySink, "reply" | "finish">;
   readonly header: () => ResponseHeader;
   readonly isMemberEncrypted: boolean;
+  /** The hexadecimal id of the cluster from whose backup this member was restored, or empty. */
+  readonly restoredFrom: string;
   /** Asks all members which features they support. */
   readonly pollMembers: (done: (reports: pb.MemberReport[]) => void) => void;
 }
@@ -45,9 +47,10 @@ export class SettingsService {
   }
 
   get(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
-    const { backend, header, isMemberEncrypted } = this.#options;
+    const { backend, header, isMemberEncrypted, restoredFrom } = this.#options;
     const run = (): void => {
-      const response = { header: header(), settings: readSettings(backend), isMemberEncrypted };
+      const settings = readSettings(backend);
+      const response = { header: header(), settings, isMemberEncrypted, restoredFrom };
       this.#send(callId, pb.encodeGetResponseToBytes(response));
     };
     if (pb.decodeGetRequest(bytes, start, end).serializable) run();

@@ -21,6 +21,12 @@ test("a cluster is wiped and passes its old revision while the backup is stopped
   await operator.act("wipe", "overdue");
 });
 
+test("a file is damaged, and a cluster is rolled back during a gap", async (t) => {
+  const operator = await Operator.start(t, 1);
+  await operator.act("damageFile", "running");
+  await operator.act("rollBack", "gap");
+});
+
 // A seed replaces the database without a break in the log, so a backup must not continue across it.
 test("a former primary is seeded again", async (t) => {
   const operator = await Operator.start(t, 1);

@@ -2,7 +2,7 @@
  * What operators do to a cluster, its backup process and the target. After each event it checks:
  *
  * - the backup becomes healthy, and then restores the cluster's state under the right revision;
- * - every backup in the list can be restored, unless the operator has deleted one of its files;
+ * - every backup in the list can be restored, unless the operator has damaged one of its files;
  * - the last state of each history that has ended can still be restored, in spite of retention.
  */
 import assert from "node:assert/strict";
@@ -10,7 +10,7 @@ import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs
 import { isDeepStrictEqual } from "node:util";
 import { Prng } from "../../../src/base/prng.ts";
 import type { BackupService } from "../../../src/programs/backup/backup-service.ts";
-import { snapshotFiles } from "../../../src/programs/backup/catalog.ts";
+import { changesFiles, snapshotFiles } from "../../../src/programs/backup/catalog.ts";
 import { waitFor } from "../../until.ts";
 import { type State, stateOf } from "./checks.ts";
 import { HOUR_MS, Rig, type Scope, write } from "./rig.ts";
@@ -18,10 +18,14 @@ import { Site } from "./site.ts";
 
 /** These can happen while the backup runs, or while it is stopped. */
 const CLUSTER_EVENTS = ["restart", "wipe", "rollBack", "restore", "force", "seedAgain"] as const;
-const EVENTS = [...CLUSTER_EVENTS, "freeze", "unmount", "loseFile", "rollBackCatalog"] as const;
+const OTHER_EVENTS = ["freeze", "unmount", "loseFile", "damageFile", "rollBackCatalog"] as const;
+const EVENTS = [...CLUSTER_EVENTS, ...OTHER_EVENTS] as const;
 type Event = (typeof EVENTS)[number];
-/** What the backup process does during an event. `overdue` begins with a snapshot afterwards. */
-const MODES = ["running", "stopped", "overdue"] as const;
+/**
+ * What the backup process does during an event. `overdue` begins with a snapshot afterwards, and so
+ * does `gap`, in which the log no longer proves anything.
+ */
+const MODES = ["running", "stopped", "overdue", "gap"] as const;
 type Mode = (typeof MODES)[number];
 
 export class Operator {
@@ -88,7 +92,8 @@ export class Operator {
         const { raftIndex } = await this.site.client.maintenance.status();
         if (raftIndex <= index)
           await Promise.all(puts.map((at) => this.site.client.kv.put("passing", `${at}`)));
-        await (mode === "overdue" ? this.#takeSnapshot() : this.#startBackup(HOUR_MS));
+        if (mode === "gap") await this.rig.loseProof();
+        await (mode === "stopped" ? this.#startBackup(HOUR_MS) : this.#takeSnapshot());
       }
       await this.#settle();
       await this.#check();
@@ -171,6 +176,13 @@ export class Operator {
     const newest = (await this.rig.backups()).at(-1)!;
     this.#damagedIds.add(newest.id);
     rmSync(`${this.rig.location}/${snapshotFiles(newest)[0]}`);
+    await this.rig.reached(1, ({ id }) => id !== newest.id);
+  }
+
+  async damageFile(): Promise<void> {
+    const newest = (await this.rig.backups()).at(-1)!;
+    this.#damagedIds.add(newest.id);
+    this.rig.damage(this.#prng.pick([...snapshotFiles(newest), ...changesFiles(newest)]));
     await this.rig.reached(1, ({ id }) => id !== newest.id);
   }
 

@@ -6,6 +6,8 @@ import { tmpdir } from "node:os";
 import { MetricsRegistry } from "../../../src/base/metrics/registry.ts";
 import type { Prng } from "../../../src/base/prng.ts";
 import { Client, type ClientOptions, EtcdError } from "../../../src/client/index.ts";
+import { realWorld } from "../../../src/cli/utl/program.ts";
+import { unchangedKeysMatch } from "../../../src/offline/backup/same-history.ts";
 import type { Logger } from "../../../src/platform/logger.ts";
 import {
   BackupService,
@@ -56,11 +58,15 @@ export class Rig extends Place {
     const members = new Members(clients, this.probeTimeoutMs);
     this.#stops.unshift(async () => clients.forEach(({ client }) => client.close()));
     this.metrics = new MetricsRegistry();
+    const repository = await this.repository();
+    const stopping = new AbortController();
+    const comparison = { world: realWorld(), repository, signal: stopping.signal };
     const service = await BackupService.open({
       members,
       logger,
       metrics: this.metrics,
-      repository: await this.repository(),
+      repository,
+      compareKeys: (previous, next) => unchangedKeysMatch(comparison, previous, next),
       flushIntervalMs: 20,
       snapshotIntervalMs: HOUR_MS,
       hashIntervalMs: HOUR_MS,
@@ -68,7 +74,6 @@ export class Rig extends Place {
       statusKey: "",
       ...options,
     });
-    const stopping = new AbortController();
     const running = service.run(stopping.signal).catch((error: unknown) => error);
     this.#stops.unshift(async () => {
       stopping.abort();
@@ -85,6 +90,24 @@ export class Rig extends Place {
   /** Puts a key, and waits until the target has it. */
   async put({ kv }: Client, key: string, value = "v"): Promise<Backup> {
     return this.reached((await waitFor("put", () => kv.put(key, value))).header.revision);
+  }
+
+  /** Makes the stopped backup meet a gap, as if the members had purged their logs. */
+  async loseProof(): Promise<void> {
+    const backups = await this.backups();
+    const newest = backups.at(-1)!;
+    const { index, term } = newest.end;
+    newest.end = { ...newest.end, anchor: { index, term, checksum: 0 } };
+    const catalog = Buffer.from(JSON.stringify({ writer: "", backups }));
+    await (await this.repository()).write("catalog", catalog);
+  }
+
+  /** Overwrites four bytes in the middle of a file of the target. */
+  damage(name: string): void {
+    const bytes = readFileSync(`${this.location}/${name}`);
+    const at = bytes.length >> 1;
+    bytes.writeInt32LE(~bytes.readInt32LE(at), at);
+    writeFileSync(`${this.location}/${name}`, bytes);
   }
 
   metric(name: string): number {

@@ -28,13 +28,26 @@ export class KeysDigest {
 
   /** `stored` is the key's encoded mvccpb.KeyValue, or null for a deletion. */
   set(key: Uint8Array, stored: Uint8Array | null): void {
-    const keyHash = sha256(key);
-    const parts = this.#parts[keyHash[0]!]!;
-    const id = keyHash.readUIntLE(1, DIGEST_BYTES);
+    const { parts, id } = this.#placeOf(key);
     const part = stored === null ? 0 : addToDigest(0, stored);
     this.value = (this.value + MODULUS - (parts.get(id) ?? 0) + part) % MODULUS;
     if (stored === null) parts.delete(id);
     else parts.set(id, part);
+  }
+
+  has(key: Uint8Array): boolean {
+    const { parts, id } = this.#placeOf(key);
+    return parts.has(id);
+  }
+
+  /** The number of live keys. */
+  get size(): number {
+    return this.#parts.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  #placeOf(key: Uint8Array): { parts: Map<number, number>; id: number } {
+    const keyHash = sha256(key);
+    return { parts: this.#parts[keyHash[0]!]!, id: keyHash.readUIntLE(1, DIGEST_BYTES) };
   }
 }
 
