@@ -109,6 +109,8 @@ function settingsOf(flags: FlagSet) {
   if (!/^[0-9a-f]{0,16}$/i.test(newClusterId)) {
     throw new UsageError("--new-cluster-id must be the hexadecimal id that the backup's log names");
   }
+  // Only the operator knows whether and when `--once` runs again.
+  const hasSchedule = !flags.flag("once") || flags.changed("snapshot-interval");
   return {
     newClusterId: newClusterId && BigInt(`0x${newClusterId}`).toString(16),
     flushIntervalMs,
@@ -117,7 +119,6 @@ function settingsOf(flags: FlagSet) {
     hashIntervalMs: duration("hash-interval", true),
     probeTimeoutMs: duration("command-timeout"),
     isOnce: flags.flag("once"),
-    // The console would report the backup as late between two runs.
-    statusKey: flags.flag("once") ? "" : flags.text("status-key"),
+    statusKey: hasSchedule ? flags.text("status-key") : "",
   };
 }

@@ -7,7 +7,13 @@ import { CatalogWriter } from "./catalog-writer.ts";
 import { type CompareKeys, judgeGaps } from "./gaps.ts";
 import { addAnchor, relationAt, relationOf, relationUpTo } from "./history.ts";
 import { confirmedRead, type Member, type Members, type Session } from "./members.ts";
-import { LOGIN_REMEDY, Monitor, type MonitorOptions, type Operation } from "./monitor.ts";
+import {
+  INTERVALS_MAX,
+  LOGIN_REMEDY,
+  Monitor,
+  type MonitorOptions,
+  type Operation,
+} from "./monitor.ts";
 import { Recorder } from "./recorder.ts";
 import { CATALOG, type Repository } from "./repository.ts";
 import {
@@ -48,7 +54,7 @@ export interface BackupServiceOptions extends MonitorOptions {
   readonly retentionMs: number;
   /** 0 records no hashes. */
   readonly hashIntervalMs: number;
-  /** The key that tells the console about the last backup; empty for none. */
+  /** The key that tells the doctor and the console about the last backup; empty for none. */
   readonly statusKey: string;
   /** Makes `run` end after one snapshot, and fail instead of trying again. */
   readonly isOnce?: boolean;
@@ -192,6 +198,7 @@ export class BackupService {
     if (!this.#current?.recorder.backup.isWatched) await this.#hash();
     if (!(await this.#options.repository.hasIntactSnapshot(this.#catalog.saved!)))
       throw new BackupError("the new snapshot is damaged when it is read back; check the target");
+    await this.#writeStatus(INTERVALS_MAX * this.#options.snapshotIntervalMs);
     const isPruned = await this.#runOrReport("retention", () => this.#prune());
     if (!isPruned) throw onceError("the snapshot is stored, but old backups were not deleted");
     this.#stopping.abort();
@@ -511,26 +518,31 @@ export class BackupService {
   }
 
   async #reportStatus(): Promise<void> {
-    const { statusKey, repository } = this.#options;
     const { signal } = this.#stopping;
-    while (statusKey !== "") {
+    while (!this.#options.isOnce) {
       await this.#statusDue.wait(STATUS_INTERVAL_MS, signal);
       if (signal.aborted) return;
-      const newest = this.#catalog.saved;
-      // A backup of etcd writes nothing to the cluster.
-      if (!newest || newest.isWatched) continue;
-      // The console reports a status that is not renewed as late.
+      // The doctor and the console report a status that is not renewed as overdue.
       if (this.monitor.problem(Date.now()) !== null) continue;
-      const status = JSON.stringify({
-        target: repository.target.location,
-        time: new Date(newest.end.completeMs),
-        revision: newest.end.revision,
-        lateAfter: new Date(newest.end.completeMs + this.monitor.ageMaxMs + STATUS_INTERVAL_MS),
-      });
-      await this.#onAnyMember("status", (session) =>
-        session.client.kv.put(statusKey, status, { signal: session.signal }),
-      );
+      await this.#writeStatus(this.monitor.ageMaxMs + STATUS_INTERVAL_MS);
     }
+  }
+
+  /** The backup is overdue once it is older than `ageMaxMs`. */
+  async #writeStatus(ageMaxMs: number): Promise<void> {
+    const { statusKey, repository } = this.#options;
+    const newest = this.#catalog.saved;
+    // A backup of etcd writes nothing to the cluster.
+    if (statusKey === "" || !newest || newest.isWatched) return;
+    const status = JSON.stringify({
+      target: repository.target.location,
+      time: new Date(newest.end.completeMs),
+      revision: newest.end.revision,
+      lateAfter: new Date(newest.end.completeMs + ageMaxMs),
+    });
+    await this.#onAnyMember("status", (session) =>
+      session.client.kv.put(statusKey, status, { signal: session.signal }),
+    );
   }
 
   /**

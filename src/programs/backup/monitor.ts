@@ -7,7 +7,7 @@ import { type Backup, isAhead } from "./catalog.ts";
 /** A continuous backup that is older is unhealthy. It leaves time for a restart of the cluster. */
 const CONTINUOUS_AGE_MAX_MS = 120_000;
 /** A backup is late when it has missed one whole interval. */
-const INTERVALS_MAX = 2;
+export const INTERVALS_MAX = 2;
 /** How often a lasting problem is logged again. */
 const WARNING_INTERVAL_MS = 30_000;
 const OPERATIONS = ["stream", "store", "snapshot", "hash", "retention", "status"] as const;

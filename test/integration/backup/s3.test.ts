@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import http from "node:http";
 import { tmpdir } from "node:os";
 import { test, type TestContext } from "node:test";
+import { BACKUP_STATUS_KEY, parseBackupStatus } from "../../../src/doctor/backup.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import { type S3Options, S3Target } from "../../../src/programs/backup/s3-target.ts";
 import type { Environment } from "../../../src/programs/backup/target.ts";
@@ -510,4 +511,19 @@ test("a clean stop finishes its last write although S3 throttles it", async (t) 
   program.kill("SIGTERM");
   assert.equal((await program.exited).signal, "SIGTERM", program.stderr);
   assert.ok(refusals > 1);
+});
+
+test("skein backup --once says when it is overdue, if it knows its schedule", async (t) => {
+  const { client, endpoints } = await testMember(t);
+  const args = ["backup", "--once", `--to=${tempDir(t)}`, `--endpoints=${endpoints[0]}`];
+  const statusAfter = async (...flags: string[]) => {
+    const program = spawnServer([...args, ...flags]);
+    t.after(() => program.kill("SIGKILL"));
+    assert.equal((await program.exited).code, 0, program.stderr);
+    return parseBackupStatus((await client.kv.getText(BACKUP_STATUS_KEY)) ?? "");
+  };
+  assert.equal(await statusAfter(), null);
+  const status = await statusAfter("--snapshot-interval=24h");
+  assert.ok(status);
+  assert.equal(status.lateAfterMs - status.timeMs, 48 * 3_600_000);
 });
