@@ -1,5 +1,5 @@
 /** `npm run package`: writes the tarballs of the server, the client and the Raft library. */
-import { cpSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, globSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { buildConsole } from "../../console/build.ts";
 import { PACKAGE_ROOT } from "../../src/platform/node/assets.ts";
@@ -34,7 +34,9 @@ export async function stageServer(): Promise<ServerPackage> {
   writeFileSync(path.join(dist, "THIRD-PARTY-NOTICES.txt"), noticesText(components));
   emitDeclarations(exportedSources(manifest), DECLARATIONS);
   copyTypes(exportedSources(manifest), DECLARATIONS, dist);
-  for (const name of ["console/dist", ...LEGAL_FILES, "README.md", "README.zh-CN.md"]) {
+  const deployPatterns = manifest.files.filter((name) => name.startsWith("deploy/"));
+  const assets = ["console/dist", ...globSync(deployPatterns, { cwd: PACKAGE_ROOT })];
+  for (const name of [...assets, ...LEGAL_FILES, "README.md", "README.zh-CN.md"]) {
     cpSync(path.join(PACKAGE_ROOT, name), path.join(folder, name), { recursive: true });
   }
   writeManifest(folder, packedManifest(manifest));

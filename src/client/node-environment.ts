@@ -5,13 +5,14 @@ import { readPasswordFile } from "../base/node/text-file.ts";
 import { toByteString, undecodedProblem } from "../base/text.ts";
 import { ADDRESS_OPTIONS } from "./address-options.ts";
 import type { ClientOptions } from "./client-options.ts";
+import { folderSettings } from "./node-folder.ts";
 
 /** Environment variables by name. */
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** See `Client.fromEnv`. */
 export function optionsFromEnv(own: ClientOptions, env: Environment = process.env): ClientOptions {
-  const variables = new Variables(env);
+  const variables = new Variables(withFolder(env));
   const hasAddress = "url" in own || "endpoints" in own || "clusters" in own;
   const hasLogin = (own.auth ?? own.token) !== undefined || String(own.url).includes("@");
   const connectTimeoutMs = variables.parsed("DIAL_TIMEOUT", parseFlagDurationMs);
@@ -23,6 +24,21 @@ export function optionsFromEnv(own: ClientOptions, env: Environment = process.en
     ...(timeoutMs ? { timeoutMs } : {}),
     ...definedOf(own),
     ...tlsOf(variables, own.tls),
+  };
+}
+
+/** Adds the variables that `ETCDCTL_FOLDER` stands for. */
+function withFolder(env: Environment): Environment {
+  const given = new Variables(env);
+  const dir = given.text("FOLDER");
+  if (dir === "") return env;
+  const settings = folderSettings(dir, (flag) => given.text(flag.toUpperCase()) !== "");
+  return {
+    ...env,
+    ETCDCTL_ENDPOINTS: env["ETCDCTL_ENDPOINTS"] ?? settings.endpoints,
+    ETCDCTL_CACERT: settings.cacert,
+    ETCDCTL_CERT: settings.cert,
+    ETCDCTL_KEY: settings.key,
   };
 }
 

@@ -94,9 +94,10 @@ export class FlagSet {
     return null;
   }
 
-  /** Replaces the default of a string flag, if the command has that flag. */
+  /** Replaces the default of a string or list flag, if the command has that flag. */
   setDefault(name: string, text: string): void {
-    if (this.#values.has(name) && !this.changed(name)) this.#values.set(name, text);
+    if (!this.#values.has(name) || this.changed(name)) return;
+    this.#values.set(name, Array.isArray(this.#values.get(name)) ? text.split(",") : text);
   }
 
   /** True when the flag was on the command line. */

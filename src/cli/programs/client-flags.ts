@@ -1,11 +1,13 @@
 // The flags and variables with which every tool connects to its cluster. They have etcdctl's names.
 
+import { folderSettings } from "../../client/node-folder.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../common/flags.ts";
 import { flag, refuseUndecoded } from "./command.ts";
 
 /** The flags that `clientOptions` reads. */
 export const CLIENT_FLAGS: readonly FlagSpec[] = [
   flag("endpoints", "strings", "127.0.0.1:2379", "comma-separated client endpoints of the cluster"),
+  flag("folder", "string", "", "folder with endpoints and certificates, from init or grant"),
   flag("cacert", "string", "", "file with the CA certificates that verify the cluster"),
   flag("cert", "string", "", "file with the client certificate to show to the cluster"),
   flag("key", "string", "", "file with the key of --cert"),
@@ -41,5 +43,17 @@ export function applyVariables(flags: FlagSet, env: NodeJS.ProcessEnv): string[]
     if (problem !== null) throw new UsageError(`${variable}: ${problem}`);
     used.push(variable);
   }
+  if (flags.changed("folder")) applyFolder(flags);
   return used;
+}
+
+function applyFolder(flags: FlagSet): void {
+  try {
+    const settings = folderSettings(flags.text("folder"), (name) => flags.changed(name));
+    for (const [name, text] of Object.entries(settings)) {
+      if (!flags.changed(name)) flags.set(name, text);
+    }
+  } catch (error) {
+    throw error instanceof RangeError ? new UsageError(error.message) : error;
+  }
 }

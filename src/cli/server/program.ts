@@ -88,6 +88,11 @@ export async function runProgram(newPlatform = nodePlatform): Promise<void> {
     case "invalid":
       return refuse(outcome);
     case "run":
+      if (outcome.expectedHost !== undefined) {
+        const { wrongHostProblem } = await import("./expected-host.ts");
+        const message = await wrongHostProblem(outcome.expectedHost);
+        if (message !== null) return refuse({ kind: "invalid", message, notes: [] });
+      }
       return runServer(outcome, newPlatform);
   }
 }

@@ -36,6 +36,12 @@ export function withAuth(
 function runEnable(invocation: Invocation): Promise<number> {
   requireArgs(invocation, 0, "auth enable command does not accept any arguments");
   return withAuth(invocation, async (auth, _print, timeout) => {
+    // The admin folder and the backup's have certificates of root, who needs no password.
+    if (
+      invocation.flags.changed("folder") &&
+      !(await auth.userList(timeout)).users.includes("root")
+    )
+      await auth.userAdd("root", null, timeout);
     try {
       await auth.enable(timeout);
     } catch (error) {
@@ -70,7 +76,11 @@ export const AUTH: Command = {
   group: AUTH_GROUP,
   children: [
     { name: "disable", summary: "Turns authentication off", run: runDisable },
-    { name: "enable", summary: "Turns authentication on; add the user root first", run: runEnable },
+    {
+      name: "enable",
+      summary: "Turns authentication on; without --folder, add the user root first",
+      run: runEnable,
+    },
     { name: "status", summary: "Shows whether authentication is on", run: runStatus },
   ],
 };

@@ -1,6 +1,7 @@
 import type { FlagSet } from "../../common/flags.ts";
 import { REDACTED } from "../../../base/secrets.ts";
-import { lossyText } from "../../../base/text.ts";
+import { fromByteString, lossyText, toByteString } from "../../../base/text.ts";
+import { folderSettings } from "../../../client/node-folder.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import type { Io } from "../io.ts";
 import { log } from "../log.ts";
@@ -24,7 +25,7 @@ function logOf(io: Io, level: "warn" | "fatal", message: string, variable: strin
 }
 
 /**
- * Sets global flags from the environment, and warns of unknown variables with the prefix.
+ * Sets global flags from the environment and `--folder`, and warns of unknown `ETCDCTL_` variables.
  * @throws ToolError when a flag is set both there and on the command line.
  */
 export function applyEnvironment(flags: FlagSet, io: Io): void {
@@ -55,6 +56,19 @@ export function applyEnvironment(flags: FlagSet, io: Io): void {
       logOf(io, "fatal", text, variable);
       throw new ToolError(Exit.error, "");
     }
+  }
+  if (flags.changed("folder")) applyFolder(flags);
+}
+
+/** The folder's settings are defaults, so the doctor's commands repeat only its name. */
+function applyFolder(flags: FlagSet): void {
+  const dir = fromByteString(flags.text("folder"));
+  try {
+    const settings = folderSettings(dir, (name) => flags.changed(name));
+    for (const [name, text] of Object.entries(settings)) flags.setDefault(name, toByteString(text));
+  } catch (error) {
+    if (!(error instanceof RangeError)) throw error;
+    throw new ToolError(Exit.badArgs, toByteString(error.message));
   }
 }
 

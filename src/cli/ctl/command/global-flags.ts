@@ -8,6 +8,12 @@ export const GLOBAL_FLAGS: readonly FlagSpec[] = [
     fallback: "127.0.0.1:2379",
     usage: "comma-separated client endpoints",
   },
+  {
+    name: "folder",
+    type: "string",
+    fallback: "",
+    usage: "folder with endpoints and certificates, from skeinutl init or grant",
+  },
   { name: "debug", type: "bool", fallback: "false", usage: "show the settings in use" },
   {
     name: "write-out",

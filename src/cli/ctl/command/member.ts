@@ -1,3 +1,4 @@
+import { extension } from "../../common/command-tree.ts";
 import type { Command, Invocation } from "../io.ts";
 import { ToolError, Exit } from "../../../base/terminal/exit.ts";
 import { isSerializable } from "./get.ts";
@@ -44,6 +45,7 @@ export const MEMBER: Command = {
       run: runList,
     },
     MEMBER_PROMOTE,
+    extension("provision", async () => (await import("../folder/provision.ts")).PROVISION),
     MEMBER_REMOVE,
     MEMBER_UPDATE,
   ],

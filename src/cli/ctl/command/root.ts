@@ -48,6 +48,7 @@ const COMMANDS: readonly Command[] = [
   lazy("lease", async () => (await import("../lease/lease.ts")).LEASE),
   lazy("lock", async () => (await import("../concurrency/lock.ts")).LOCK),
   lazy("auth", async () => (await import("../auth/auth.ts")).AUTH),
+  extension("grant", async () => (await import("../folder/grant.ts")).GRANT),
   lazy("role", async () => (await import("../auth/role.ts")).ROLE),
   lazy("user", async () => (await import("../auth/user.ts")).USER),
   extension("bench", async () => (await import("../load/bench.ts")).BENCH),

@@ -12,7 +12,7 @@ import type { Invocation } from "../io.ts";
 
 /** The flags that a printed command repeats. A flag that is not listed may hold a secret. */
 const REPEATED =
-  /^(endpoints|cacert|cert|key|user|password-file|dial-timeout|insecure-.*|discovery-srv.*)$/;
+  /^(endpoints|folder|cacert|cert|key|user|password-file|dial-timeout|insecure-.*|discovery-srv.*)$/;
 
 /** The flag `--metrics-urls`. */
 export const METRICS_FLAG: FlagSpec = {

@@ -10,7 +10,7 @@ import { findNodeEtcd } from "./find-etcd.ts";
 
 /** The flags that say which cluster to reach, or as whom. */
 const CONNECTION =
-  /^(endpoints|cacert|cert|key|user|password.*|auth-jwt-token|insecure-.*|discovery-srv.*)$/;
+  /^(endpoints|folder|cacert|cert|key|user|password.*|auth-jwt-token|insecure-.*|discovery-srv.*)$/;
 /** In a remedy: the program's name before a command that does not look for the node's etcd. */
 const PLAIN_COMMAND =
   /\bskeinctl(?= (?:alarm|compaction|defrag|del|diff|endpoint|get|history|member|put|snapshot|tree)\b)/g;

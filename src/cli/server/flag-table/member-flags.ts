@@ -162,7 +162,7 @@ export const MEMBER_FLAGS = section("Member", [
     { file: "-" },
   ],
   ["feature-gates", "gates", "", "Comma-separated NAME=true|false pairs."],
-  ["config-file", "string", "", "YAML file; every other flag and variable is then ignored."],
+  ["config-file", "string", "", "YAML file; flags and variables but --rejoin are then ignored."],
   ["version", "bool", "false", "Prints versions and stops.", { file: "-" }],
 ]);
 

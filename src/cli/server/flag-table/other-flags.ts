@@ -16,6 +16,8 @@ export const FILE_ONLY_SETTINGS = section("Security", [
     "",
     tls("client", "skip-client-san-verification"),
   ],
+  ["member-folder", "bool", "false", ""],
+  ["expected-host", "string", "", ""],
 ]);
 
 /** TLS, and the origins and hosts that HTTP accepts. */

@@ -17,6 +17,7 @@ import { envName } from "../flag-table/flag-table.ts";
 import { readEnvironment } from "./environment.ts";
 import { parseCommandLine } from "./go-flags.ts";
 import { logOutputs } from "./log-outputs.ts";
+import { combineWithFile } from "./member-folder.ts";
 import { exposureNotes, ignoredNotes } from "./unsupported.ts";
 import type { Note } from "./note.ts";
 import { obsoleteNote, translateOldFlags } from "./old-flags.ts";
@@ -72,6 +73,8 @@ export type Interpretation =
       readonly config: MemberConfig;
       readonly enableV2: boolean;
       readonly authRequiredBy: string | undefined;
+      /** The name or address that this machine must have, since the member has no data yet. */
+      readonly expectedHost?: string;
       /** Null if the flag is not given. The member then has no threads, and may advise them. */
       readonly ioThreads: number | "auto" | null;
       readonly log: LogSettings;
@@ -133,15 +136,19 @@ function fromFile(
   if ("error" in read) {
     return read.plain ? { kind: "plain", message: read.error } : invalid(read.error, []);
   }
-  const others = "other configuration command line flags and environment variables";
+  const combined = combineWithFile(file, read.values, onLine, around.env);
+  if ("error" in combined) return invalid(combined.error, []);
+  const settings = new Settings(combined.value, file);
+  const others = settings.bool("member-folder")
+    ? "environment variables"
+    : "other configuration command line flags and environment variables";
   const message = `loaded server configuration, ${others} will be ignored if provided`;
   const note: Note = { level: "info", message, fields: { path: file } };
-  const settings = new Settings(read.values, file);
   const lost =
     protectionOutsideFile(settings, onLine, around.env) ??
     misplacedProtection(settings, read.written);
   if (lost !== null) return invalid(lost, []);
-  return refuseEmpty(read.values) ?? fromSettings(settings, [note, ...read.notes], around);
+  return refuseEmpty(combined.value) ?? fromSettings(settings, [note, ...read.notes], around);
 }
 
 function fromFlags(
@@ -196,8 +203,10 @@ function fromSettings(
   if ("error" in outputs) return invalid(outputs.error, early);
   const rotation = logRotation(settings);
   if ("error" in rotation) return invalid(rotation.error, early);
+  const expectedHost = isNew ? settings.text("expected-host") : "";
   return {
     kind: "run",
+    ...(expectedHost === "" ? {} : { expectedHost }),
     config: buildConfig(settings, cluster.value, advertised.value, auth.value),
     enableV2: settings.bool("enable-v2"),
     authRequiredBy: authVariableOf(around.env),

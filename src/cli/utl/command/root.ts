@@ -40,8 +40,10 @@ const COMMANDS: readonly Command[] = [
   extension("encrypt", async () => (await import("./convert.ts")).ENCRYPT),
   lazy("hashkv", async () => keyed((await import("./hashkv.ts")).HASHKV)),
   extension("identity", async () => keyed((await import("./identity.ts")).IDENTITY)),
+  extension("init", async () => (await import("../folder/init.ts")).INIT),
   lazy("migrate", async () => keyed((await import("./migrate.ts")).MIGRATE)),
   extension("recover", async () => keyed((await import("./recover.ts")).RECOVER)),
+  extension("renew", async () => (await import("../folder/renew.ts")).RENEW),
   {
     name: "shard",
     summary: "Commands about the data directories of a sharded cluster",

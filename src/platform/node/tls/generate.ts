@@ -3,7 +3,7 @@
 // The library needs this polyfill to be loaded first.
 import "reflect-metadata";
 import * as x509 from "@peculiar/x509";
-import { KeyObject, type webcrypto } from "node:crypto";
+import { createPrivateKey, KeyObject, type webcrypto, X509Certificate } from "node:crypto";
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { isIP } from "node:net";
 import path from "node:path";
@@ -52,12 +52,10 @@ export async function issueCertificate(
   ]);
   const { commonName, days } = request;
   const subject = new x509.Name([{ O: ["Skein"] }, ...(commonName ? [{ CN: [commonName] }] : [])]);
-  const endMs = Math.min(wallMs() + days * DAY_MS, LAST_DATE_MS);
   const certificate = await x509.X509CertificateGenerator.create({
     subject,
     issuer: issuer?.certificate.subjectName ?? subject,
-    notBefore: new Date(Math.min(wallMs(), endMs) - CLOCK_SKEW_MS),
-    notAfter: new Date(endMs),
+    ...validityOf(days, issuer),
     publicKey,
     signingKey: issuer?.privateKey ?? privateKey,
     signingAlgorithm: ALGORITHM,
@@ -69,6 +67,50 @@ export async function issueCertificate(
   });
   const key = String(KeyObject.from(privateKey).export({ type: "pkcs8", format: "pem" }));
   return { certificate, privateKey, cert: `${certificate.toString("pem")}\n`, key };
+}
+
+/** No certificate outlasts its issuer, so that its expiry date tells when it stops working. */
+function validityOf(days: number, issuer?: Issued): { notBefore: Date; notAfter: Date } {
+  const lastMs = issuer?.certificate.notAfter.getTime() ?? LAST_DATE_MS;
+  const endMs = Math.min(wallMs() + days * DAY_MS, lastMs);
+  const notBefore = new Date(Math.min(wallMs(), endMs) - CLOCK_SKEW_MS);
+  return { notBefore, notAfter: new Date(endMs) };
+}
+
+/** Reads the PEM texts of an `Issued`. @throws Error if they are no pair of `ALGORITHM`. */
+export async function loadIssued(cert: string, key: string): Promise<Issued> {
+  const parsed = new X509Certificate(cert);
+  const keyObject = createPrivateKey(key);
+  if (!parsed.checkPrivateKey(keyObject)) throw new Error("the key does not fit the certificate");
+  const der = keyObject.export({ type: "pkcs8", format: "der" });
+  const privateKey = await crypto.subtle.importKey("pkcs8", der, ALGORITHM, false, ["sign"]);
+  return { certificate: new x509.X509Certificate(parsed.raw), privateKey, cert, key };
+}
+
+/**
+ * A certificate with the key, names and usages of the PEM text `cert`, valid for `days` from now.
+ * @throws Error unless `issuer` has signed `cert`.
+ */
+export async function renewCertificate(
+  cert: string,
+  issuer: Issued,
+  days: number,
+): Promise<{ readonly cert: string; readonly notAfter: Date }> {
+  const parsed = new X509Certificate(cert);
+  if (!parsed.verify(new X509Certificate(issuer.cert).publicKey)) {
+    throw new Error("another CA has signed it");
+  }
+  const { subjectName, publicKey, extensions } = new x509.X509Certificate(parsed.raw);
+  const renewed = await x509.X509CertificateGenerator.create({
+    subject: subjectName,
+    issuer: issuer.certificate.subjectName,
+    ...validityOf(days, issuer),
+    publicKey,
+    signingKey: issuer.privateKey,
+    signingAlgorithm: ALGORITHM,
+    extensions,
+  });
+  return { cert: `${renewed.toString("pem")}\n`, notAfter: renewed.notAfter };
 }
 
 /** Writes a pair for its owner only. The certificate appears last, so it implies a complete key. */
