@@ -265,11 +265,26 @@ function commands({ findings }: Diagnosis): string {
 }
 
 const KUBEADM = { use: "client", isFile: true, place: "/etc/kubernetes/pki/c" } as const;
+const FOLDER_CA: CertificateFacts = {
+  use: "CA",
+  isFile: true,
+  subject: "Skein client CA 1",
+  place: "prod/admin/ca.crt",
+  expiresAtMs: Infinity,
+};
 const ADD_C = "endpoint health @c; # member remove c @a && member add c --peer-urls=http://c:2";
 table(
   "commands go to members that can take them, and remove only what a majority rejects",
   [
-    [`${ADD_C} @a`, factsOf([MISSES_C, {}, GONE])],
+    [`${ADD_C} --learner @a`, factsOf([MISSES_C, {}, GONE])],
+    [
+      "endpoint health @c; # member provision c=c:2 --replace=c @a",
+      factsOf([MISSES_C, {}, GONE], { certificates: [FOLDER_CA] }),
+    ],
+    [
+      "skeinutl renew prod/",
+      factsOf([{}], { certificates: [FOLDER_CA, ...expiring(0).certificates] }),
+    ],
     [`${ADD_C} --learner @a`, factsOf([MISSES_C, {}, { ...GONE, isLearner: true }])],
     ["endpoint health @c", third(FROZEN)],
     ["endpoint health @a,b,c", factsOf([LEADERLESS, GONE, GONE])],

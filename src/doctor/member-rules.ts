@@ -16,7 +16,7 @@ import {
   spareOf,
 } from "./facts.ts";
 import { at, othersThan, statusTable } from "./steps.ts";
-import { critical, type Finding, warning } from "./texts.ts";
+import { critical, type Finding, type Step, warning } from "./texts.ts";
 import type { Durations, Latency } from "./vitals.ts";
 
 /** The lag from which a member is reported. A short pause under a light load stays below it. */
@@ -130,9 +130,31 @@ function absence(member: ExaminedMember, facts: Facts): Finding[] {
   if (!isDown || others.length === 0 || facts.listError !== "") {
     return [finding("member-silent", { name, error }, health)];
   }
-  const flags = [`--peer-urls=${member.peerUrls.join(",")}`, ...(isLearner ? ["--learner"] : [])];
-  const add = { ...at(others, "member", "add", name, ...flags), needsPrevious: true };
-  return [finding("member-down", { name, spare }, health, { ...remove, needsDecision: true }, add)];
+  return [finding("member-down", { name, spare }, health, ...replacement(member, others, facts))];
+}
+
+/** The folder of `skeinutl init`, which the name of its CA reveals; null for another cluster. */
+function clusterFolder({ certificates }: Facts): string | null {
+  const ca = certificates.find(
+    (each) => each.isFile && each.subject.startsWith("Skein client CA "),
+  );
+  return ca === undefined ? null : ca.place.replace(/[^/]*\/+ca\.crt$/, "") || ".";
+}
+
+/** Removes `member` and adds a learner: in one command if there is a folder, or else in two. */
+function replacement(member: ExaminedMember, others: ExaminedMember[], facts: Facts): Step[] {
+  const { id, name, endpoint, peerUrls, isLearner } = member;
+  // A provisioned member promotes itself, which a read replica must not do.
+  if (clusterFolder(facts) !== null && !isLearner) {
+    const address = `${endpoint.replace("https://", "")}:${peerUrls[0]!.split(":").at(-1)}`;
+    const words = ["member", "provision", `${name}=${address}`, `--replace=${id}`];
+    return [{ ...at(others, ...words), needsDecision: true }];
+  }
+  const add = at(others, "member", "add", name, `--peer-urls=${peerUrls.join(",")}`, "--learner");
+  return [
+    { ...at(others, "member", "remove", id), needsDecision: true },
+    { ...add, needsPrevious: true },
+  ];
 }
 
 function service(member: ExaminedMember, facts: Facts, lacksQuorum: boolean): Finding[] {
@@ -302,7 +324,8 @@ function slowPeers({ members }: Facts): Finding[] {
   });
 }
 
-function expiry(certificate: CertificateFacts, { nowMs, certificates }: Facts): Finding[] {
+function expiry(certificate: CertificateFacts, facts: Facts): Finding[] {
+  const { nowMs, certificates } = facts;
   const { use, subject, place, expiresAtMs } = certificate;
   const leftMs = expiresAtMs - nowMs;
   if (leftMs > EXPIRY_MS.warning) return [];
@@ -311,9 +334,10 @@ function expiry(certificate: CertificateFacts, { nowMs, certificates }: Facts): 
   const inspect = certificate.isFile
     ? ["x509", "-noout", "-subject", "-issuer", "-enddate", "-in", place]
     : ["s_client", "-showcerts", "-connect", place];
-  const step = kubeadmName
-    ? { program: "kubeadm", words: ["certs", "renew", kubeadmName] }
-    : { program: "openssl", words: inspect };
+  const folder = use === "CA" ? null : clusterFolder(facts);
+  let step = { program: "openssl", words: inspect };
+  if (kubeadmName) step = { program: "kubeadm", words: ["certs", "renew", kubeadmName] };
+  else if (folder !== null) step = { program: "skeinutl", words: ["renew", folder] };
   const finding = leftMs > EXPIRY_MS.critical ? warning : critical;
   const values = { use, subject, place, date: new Date(expiresAtMs).toISOString().slice(0, 10) };
   return [finding(leftMs < 0 ? "certificate-expired" : "certificate-expiring", values, step)];

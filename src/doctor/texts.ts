@@ -115,7 +115,7 @@ healthy majority, stop it meanwhile, so that its clients move on.`,
   ],
   "two-voters": [
     "The cluster has two voters, and stops if either fails",
-    "Add a third member with member add, or promote a learner.",
+    "Add a third member as a learner, and promote it. member provision does both.",
   ],
   "key-reload": [
     "{name} could not reload its encryption keys, so its next start may fail",
@@ -175,11 +175,11 @@ purpose, delete its status key: run the last line without the #.`,
   ],
   "certificate-expired": [
     "The {use} certificate {subject} of {place} expired on {date}",
-    "Renew it on its host. etcd needs a restart only for a new CA.",
+    "Renew it, and replace the file on its host. etcd needs a restart only for a new CA.",
   ],
   "certificate-expiring": [
     "The {use} certificate {subject} of {place} expires on {date}",
-    "Renew it on its host. etcd needs a restart only for a new CA.",
+    "Renew it, and replace the file on its host. etcd needs a restart only for a new CA.",
   ],
 } as const;
 

@@ -37,10 +37,13 @@ for (const tool of ["backup", "confd", "consul", "grpc-proxy", "metad", "v2-prox
     const { COMMAND } = (await import(`./${tool}.ts`)) as { COMMAND: ProgramCommand };
     const flags = new FlagSet(COMMAND.flags ?? COMMAND.sharedFlags!);
     for (const { name, type } of CLIENT_FLAGS.toReversed()) {
+      // A folder excludes the flags for certificates.
+      if (name === "folder") continue;
       const value = type === "bool" ? "true" : "17s";
       applyVariables(flags, { [`ETCDCTL_${name.toUpperCase().replaceAll("-", "_")}`]: value });
       assert.ok(flags.shown(name).includes(value), name);
     }
+    assert.throws(() => applyVariables(flags, { ETCDCTL_FOLDER: "f" }), /its own certificates/);
   });
 }
 
