@@ -26,11 +26,11 @@ export const COMMAND: ProgramCommand = {
   flags: [
     flag("to", "string", "", "directory, or s3://BUCKET/PREFIX"),
     flag("once", "bool", "false", "store one snapshot, apply --retention and exit, as for cron"),
-    flag("snapshot-interval", "duration", "6h", "time between full snapshots"),
+    flag("snapshot-interval", "duration", "6h", "time between snapshots, or runs of --once"),
     flag("flush-interval", "duration", "2s", "longest time that a change waits to be stored"),
     flag("retention", "duration", "168h", "how far back a restore can go (0: keep everything)"),
     flag("hash-interval", "duration", "1h", "time between hashes for `backup verify` (0: none)"),
-    flag("status-key", "string", "/skein/backup/status", "key for the console (empty: none)"),
+    flag("status-key", "string", "/skein/backup/status", "key for the doctor (empty: none)"),
     flag("command-timeout", "duration", "5s", "how long a member may take for a read"),
     flag("allow-unencrypted", "bool", "false", "back up an encrypted member without a backup key"),
     flag("new-cluster-id", "string", "", "id of an unrelated cluster that replaces the target's"),
