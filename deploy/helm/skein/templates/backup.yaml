@@ -32,6 +32,8 @@ spec:
             {{- end }}
           args: {{ toJson .Values.backup.extraArgs }}
           {{- include "skein.container" . | nindent 10 }}
+            # Retention replays backups there, to compare them across a gap.
+            - { name: TMPDIR, value: /skein/tmp }
           {{- with .Values.backup.credentialsSecret }}
           envFrom:
             - secretRef: { name: {{ quote . }} }
