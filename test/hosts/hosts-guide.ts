@@ -4,7 +4,7 @@ import { Guide } from "./machines/guide.ts";
 
 /** The blocks of the guide that each suite runs. Together they are all of its blocks. */
 const BLOCKS = {
-  systemd: ["systemd/1", "a-cluster/1", "back-up-and-restore/1", "back-up-and-restore/2"],
+  systemd: ["systemd/1", "back-up-and-restore/1", "back-up-and-restore/2"],
   docker: [
     "containers/1",
     "containers/2",

@@ -19,13 +19,14 @@ function addressesOf(boxes: readonly Box[]): Record<string, string> {
   return Object.fromEntries(boxes.map((box, at) => [`10.0.0.${at + 1}`, box.address]));
 }
 
-async function configure(guide: Guide, boxes: readonly Box[]): Promise<void> {
+async function configure(boxes: readonly Box[]): Promise<void> {
+  const guide = new Guide("docs/guides/cluster-flags.md");
   for (const box of boxes) {
     const own = {
       "ETCD_NAME=a": `ETCD_NAME=${box.name}`,
       "URLS=http://10.0.0.1": `URLS=http://${box.address}`,
     };
-    await box.run(guide.commands("a-cluster/1", { ...own, ...addressesOf(boxes) }));
+    await box.run(guide.commands("with-systemd/1", { ...own, ...addressesOf(boxes) }));
   }
 }
 
@@ -38,7 +39,7 @@ export async function clusterScenarios(lan: Lan, guide: Guide): Promise<void> {
   const endpoints = boxes.map((box) => `${box.address}:2379`);
 
   const hasStarted = await scenario("the first start waits for a second member", async () => {
-    await configure(guide, boxes);
+    await configure(boxes);
     const install = guide.commands("systemd/1");
     const firstStart = a.outcomeOf(install);
     await a.until("journalctl --unit skein | grep 'waiting for a quorum'", PATIENCE_MS);
