@@ -25,6 +25,8 @@ export interface World {
   readonly resolvePath?: (path: string) => string;
   /** Has a temporary directory removed if the process dies before the result is disposed. */
   readonly removeAfterExit?: (dir: string) => Disposable;
+  /** True if a process listens on this local address. A simulated machine has no ports. */
+  readonly isPortTaken?: (host: string, port: number) => Promise<boolean>;
 }
 
 /** A progress bar on the tool's standard error. */

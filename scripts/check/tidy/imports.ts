@@ -85,7 +85,7 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
     ],
   },
   "programs/console": { values: [...BELOW_PROGRAMS, "doctor"] },
-  offline: { values: [...BELOW_OFFLINE, "raft", "kubernetes"] },
+  offline: { values: [...BELOW_OFFLINE, "raft", "kubernetes", "replica/repair/replacement-id.ts"] },
   "cli/programs": {
     values: [
       ...BELOW_PROGRAMS,
@@ -137,8 +137,8 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
     ],
   },
   "cli/utl": {
-    values: [...BELOW_OFFLINE, "offline", "cli/common"],
-    types: ["raft"],
+    values: [...BELOW_OFFLINE, "offline", "cli/common", "cli/server/flags/report.ts"],
+    types: ["raft", "replica"],
   },
   "cli/bench": { values: ["client", "base", "platform", "platform/node"] },
   // It uses the server's flag parser, and the simulator's disk and network.

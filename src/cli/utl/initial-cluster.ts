@@ -42,6 +42,17 @@ export function clusterOf(crypto: Crypto, flags: ClusterFlags): RestoredCluster 
   };
 }
 
+/** The members in `--members`, which has the form of `--initial-cluster`. @throws ToolError */
+export function listedMembersOf(text: string): Pick<MemberRecord, "name" | "peerUrls">[] {
+  if (!text.split(",").every((part) => /^[^=]+=./u.test(part))) {
+    throw new ToolError(Exit.badArgs, "--members must look like a=https://10.0.0.1:2380,b=…");
+  }
+  const members = [...parseCluster(text)].map(([name, peerUrls]) => ({ name, peerUrls }));
+  const all = members.flatMap(({ peerUrls }) => peerUrls.map(comparableUrl));
+  if (new Set(all).size === all.length) return members;
+  throw new ToolError(Exit.badArgs, "--members lists a URL twice");
+}
+
 /** The valid URLs, sorted. @throws ToolError */
 function urlsOf(texts: readonly string[]): readonly string[] {
   return texts

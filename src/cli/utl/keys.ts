@@ -1,4 +1,5 @@
 import type { World } from "../../offline/world.ts";
+import type { KeySource } from "../../platform/node/encryption-key.ts";
 import { EncryptedDisk } from "../../storage/encryption/encrypted-disk.ts";
 import { MasterKeys } from "../../storage/encryption/header.ts";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
@@ -7,13 +8,32 @@ import { KEY_FLAGS } from "../common/key-flags.ts";
 import { type Command, type Invocation, textFlag } from "./invocation.ts";
 
 /** Loads the keys that `KEY_FLAGS` name; null if they name none. @throws ToolError. */
-export async function masterKeysOf(flags: FlagSet): Promise<MasterKeys | null> {
+export function masterKeysOf(flags: FlagSet): Promise<MasterKeys | null> {
   const [file, command] = KEY_FLAGS.map(({ name }) => textFlag(flags, name));
-  if (file === "" && command === "") return null;
-  const { KeyError, loadKeys } = await import("../../platform/node/encryption-key.ts");
+  return loadMasterKeys({ file, command });
+}
+
+/** Loads a member's keys; null if `source` names none. @throws ToolError. */
+export async function loadMasterKeys(source: KeySource): Promise<MasterKeys | null> {
+  const keys = await loadToolKeys(source);
+  if (keys === null) return null;
   const { nodeCiphers } = await import("../../platform/node/ciphers.ts");
+  return new MasterKeys(nodeCiphers, keys);
+}
+
+/** Loads the keys that `BACKUP_KEY_FLAGS` name; null if they name none. @throws ToolError. */
+export function backupKeysOf(flags: FlagSet): Promise<Uint8Array[] | null> {
+  const file = textFlag(flags, "backup-key-file");
+  const command = textFlag(flags, "backup-key-command");
+  if (file === "" || command === "") return loadToolKeys({ file, command });
+  throw new ToolError(Exit.error, "give --backup-key-file or --backup-key-command");
+}
+
+async function loadToolKeys(source: KeySource): Promise<Uint8Array[] | null> {
+  if (!source.file && !source.command) return null;
+  const { KeyError, loadKeys } = await import("../../platform/node/encryption-key.ts");
   try {
-    return new MasterKeys(nodeCiphers, (await loadKeys({ file, command }))!);
+    return await loadKeys(source);
   } catch (error) {
     throw error instanceof KeyError ? new ToolError(Exit.error, error.message) : error;
   }

@@ -1,3 +1,4 @@
+import { statSync } from "node:fs";
 import { Exit, ToolError } from "../../base/terminal/exit.ts";
 import { ownerOf } from "../../platform/node/disk/file-status.ts";
 
@@ -18,4 +19,25 @@ export function refuseRootForOtherOwner(paths: () => readonly string[]): void {
         "If the service runs as root, make root the owner instead.",
     );
   }
+}
+
+/**
+ * If this process is root, it becomes the first other user that owns one of `paths`, for good. That
+ * avoids both dangers of `refuseRootForOtherOwner`.
+ */
+export function becomeOwnerOf(paths: readonly string[]): void {
+  if (process.geteuid?.() !== 0) return;
+  const path = paths.find((each) => (ownerOf(each) ?? 0) !== 0);
+  if (path === undefined) return;
+  const { uid, gid } = statSync(path);
+  // Node has this function wherever it has `geteuid`, but its types lack it.
+  const { initgroups } = process as unknown as { initgroups(uid: number, gid: number): void };
+  try {
+    initgroups(uid, gid);
+  } catch {
+    // The user of a container often has no name, and so no further groups.
+    process.setgroups!([gid]);
+  }
+  process.setgid!(gid);
+  process.setuid!(uid);
 }

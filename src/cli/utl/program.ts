@@ -41,6 +41,8 @@ export function realWorld(disk = new NodeDisk()): World {
     sleep: (delayMs) => new Promise((resolve) => setTimeout(resolve, delayMs)),
     resolvePath,
     removeAfterExit,
+    isPortTaken: async (host, port) =>
+      (await import("../../platform/node/sockets/port-probe.ts")).isPortTaken(host, port),
     ...(process.argv[1] === IN_CLONE && { ownCommand: ["node", withSlashes(IN_CLONE)] }),
   };
 }

@@ -78,7 +78,9 @@ export async function rebuild(work: Rebuild): Promise<Rebuilt> {
   return rebuilt;
 }
 
-async function download({ world, progress, repository, backup, path }: Rebuild): Promise<void> {
+/** Writes only the snapshot of the backup to the file. @throws BackupError, DiskError. */
+export async function download(work: Rebuild): Promise<void> {
+  const { world, progress, repository, backup, path } = work;
   const { disk } = world;
   const file = disk.openSync(path, { write: true, create: true, exclusive: true });
   const digest = world.newDigest();

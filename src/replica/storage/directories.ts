@@ -1,4 +1,5 @@
 import { type Disk, DiskError, syncParentIfAllowed } from "../../platform/disk.ts";
+import { stagingDirOf } from "../../storage/restore/half-restored.ts";
 import { walExists } from "../../storage/wal/wal.ts";
 import type { MemberConfig } from "../config.ts";
 import { diskFault } from "../disk-fault.ts";
@@ -11,6 +12,7 @@ export function prepareDirectories(
   disk: Disk,
   config: Pick<MemberConfig, "dataDir" | "walDir">,
 ): void {
+  refuseUnfinishedRestore(disk, config.dataDir);
   const memberDir = `${config.dataDir}/member`;
   const snapDir = `${memberDir}/snap`;
   const walParent = config.walDir.slice(0, Math.max(1, config.walDir.lastIndexOf("/")));
@@ -31,6 +33,21 @@ export function prepareDirectories(
       );
     }
   }
+}
+
+/** The directory may have no data, or a database and a log that do not belong together. */
+function refuseUnfinishedRestore(disk: Disk, dataDir: string): void {
+  try {
+    if (!disk.existsSync(stagingDirOf(dataDir))) return;
+  } catch (error) {
+    // The caller explains a directory that cannot be read.
+    if (error instanceof DiskError) return;
+    throw error;
+  }
+  throw new StartError(
+    `the restore into ${dataDir} is running, or was interrupted`,
+    "If it has ended, run skeinutl restore apply again.",
+  );
 }
 
 /**

@@ -21,6 +21,11 @@ export function endRestore(disk: Disk, dataDir: string): void {
   disk.syncDirSync(`${dataDir}/member`);
 }
 
+/** Where `skeinutl restore apply` builds the new data. No member starts while it exists. */
+export function stagingDirOf(dataDir: string): string {
+  return `${dataDir}/unfinished-restore`;
+}
+
 function markPath(dataDir: string): string {
   return `${dataDir}/member/restoring`;
 }

@@ -37,10 +37,13 @@ export function writeRestoreSource(
   snapshot: BackendReader,
   clusterId: string | null,
 ): void {
-  const members = membersIn(snapshot).map(({ id, peerUrls }) => ({
-    id: id.toString(16),
-    peerUrls,
-  }));
+  saveRestoreSource(disk, dataDir, { clusterId, members: membersIn(snapshot) });
+}
+
+/** Records `source` durably. @throws DiskError. */
+export function saveRestoreSource(disk: Disk, dataDir: string, source: RestoreSource): void {
+  const { clusterId } = source;
+  const members = source.members.map(({ id, peerUrls }) => ({ id: id.toString(16), peerUrls }));
   new Marks(disk, dataDir).set("restored-from", JSON.stringify({ clusterId, members }));
 }
 

@@ -120,17 +120,40 @@ export function restore(restoring: Restore): bigint {
     for (const member of restoring.cluster.members) writeMember(backend, member);
     const { bumpRevision, onBump } = restoring;
     if (bumpRevision !== null) bump(backend, bumpRevision, onBump);
-    const commit = restoring.cluster.members.length;
-    commitWithoutPast(disk, backend, commit);
-    // Otherwise a power loss could leave a WAL without a database, which looks like a new member.
-    disk.syncDirSync(snapDir);
-    writeLog(disk, snapDir, { ...restoring, cluster }, entriesOf(backend, cluster));
-    assert(backend.isIdle, "restore: a commit is in flight");
+    beginCluster(disk, backend, { ...restoring, cluster });
   } finally {
     if (backend.isIdle) backend.close();
   }
   endRestore(disk, restoring.dataDir);
   return cluster.clusterId;
+}
+
+/** The directories of a restored member, and its identity. */
+type Destination = Pick<Restore, "clock" | "dataDir" | "walDir" | "cluster">;
+
+/**
+ * Completes a data directory that has only a copy of the database that `restore` has made for
+ * another member of `cluster`. The result is durable on return. @throws as `restore`.
+ */
+export function adoptRestored(adopting: Destination & Pick<Restore, "disk">): void {
+  const disk = new BlockingDisk(adopting.disk);
+  const backend = openBackend(disk, `${adopting.dataDir}/member/snap/db`, () => {});
+  try {
+    beginCluster(disk, backend, adopting);
+  } finally {
+    if (backend.isIdle) backend.close();
+  }
+}
+
+/** Commits the database, and writes the log with which the cluster begins. */
+function beginCluster(disk: BlockingDisk, backend: BoltBackend, destination: Destination): void {
+  const { dataDir, cluster } = destination;
+  const snapDir = `${dataDir}/member/snap`;
+  commitWithoutPast(disk, backend, cluster.members.length);
+  // Otherwise a power loss could leave a WAL without a database, which looks like a new member.
+  disk.syncDirSync(snapDir);
+  writeLog(disk, snapDir, destination, entriesOf(backend, cluster));
+  assert(backend.isIdle, "restore: a commit is in flight");
 }
 
 /**
@@ -274,7 +297,7 @@ function entriesOf(backend: Backend, { members }: RestoredCluster): Entry[] {
 function writeLog(
   disk: BlockingDisk,
   snapDir: string,
-  { walDir, clock, cluster }: Restore,
+  { walDir, clock, cluster }: Destination,
   entries: readonly Entry[],
 ): void {
   const failures: (Error | null)[] = [];

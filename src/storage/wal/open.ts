@@ -20,10 +20,13 @@ import type { HeldSegment } from "./writer.ts";
 const FIRST_TEMPORARY = "first.tmp";
 /** The subdirectory in which a repair keeps the files that it has replaced. */
 export const DAMAGED_DIRECTORY = "damaged";
+/** The subdirectory in which `skeinutl restore apply` keeps the log that it has replaced. */
+export const BEFORE_RESTORE_DIRECTORY = "before-restore";
 /** Names that an unused directory may hold: from an interrupted start, or from mkfs. */
 const HARMLESS_NAMES: ReadonlySet<string> = new Set([
   FIRST_TEMPORARY,
   DAMAGED_DIRECTORY,
+  BEFORE_RESTORE_DIRECTORY,
   ".touch",
   ".touch-skein",
   "lost+found",

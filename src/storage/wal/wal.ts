@@ -29,9 +29,14 @@ export function walExists(place: WalLocation): boolean {
 
 /** The id of the member that has written the newest segment. @throws WalError, DiskError. */
 export function readWalMemberId(place: WalLocation): bigint {
+  return readWalMetadata(place).nodeId;
+}
+
+/** The member id and the cluster id in the newest segment. @throws WalError, DiskError. */
+export function readWalMetadata(place: WalLocation): ReturnType<typeof decodeMetadata> {
   return withReader(place, listSegments(place.disk, place.dir).slice(-1), (reader) => {
     while (inOneGo(retrying(() => reader.next()))) {
-      if (reader.type === RecordType.metadata) return decodeMetadata(reader.data).nodeId;
+      if (reader.type === RecordType.metadata) return decodeMetadata(reader.data);
     }
     throw reader.refuse("corrupt", "no metadata record");
   });

@@ -1,9 +1,10 @@
-// Checks a member's configuration for `skeinctl migrate plan`. It uses the server's own parser, so
-// the two cannot disagree.
+// Checks a member's configuration for `skeinctl migrate plan` and `skeinutl restore apply`. It uses
+// the server's own parser, so that they cannot disagree.
 
 import { redactUrls } from "../../../base/secrets.ts";
+import type { MemberConfig } from "../../../replica/config.ts";
 import type { Environment } from "./environment.ts";
-import { interpret } from "./interpret.ts";
+import { interpret, type Interpretation } from "./interpret.ts";
 import type { Note } from "./note.ts";
 import { SURROUNDINGS } from "./surroundings.ts";
 
@@ -20,7 +21,20 @@ export interface FlagReport {
  */
 export function checkFlags(words: readonly string[], env: Environment): FlagReport {
   const argv = words[0]?.startsWith("-") ? words : words.slice(1);
-  const outcome = interpret(argv, { ...SURROUNDINGS, env, hasMember: () => true });
+  return reportOf(interpretWithData(argv, env));
+}
+
+/** The configuration with which the server would start on its data, or why it would refuse. */
+export function readMemberConfig(argv: readonly string[], env: Environment): MemberConfig | string {
+  const outcome = interpretWithData(argv, env);
+  return outcome.kind === "run" ? outcome.config : reportOf(outcome).refusal!;
+}
+
+function interpretWithData(argv: readonly string[], env: Environment): Interpretation {
+  return interpret(argv, { ...SURROUNDINGS, env, hasMember: () => true });
+}
+
+function reportOf(outcome: Interpretation): FlagReport {
   switch (outcome.kind) {
     case "run":
       return { refusal: null, warnings: warningsIn(outcome.notes) };

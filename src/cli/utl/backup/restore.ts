@@ -8,7 +8,7 @@ import {
 } from "../../../offline/backup/restore.ts";
 import { timeText } from "../../../offline/backup/times.ts";
 import { newProgress } from "../../../offline/world.ts";
-import { isAhead } from "../../../programs/backup/catalog.ts";
+import { type Backup, isAhead } from "../../../programs/backup/catalog.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
@@ -29,10 +29,11 @@ import {
   timeOf,
 } from "../restore-flags.ts";
 import { END, type Goal, type Rebuilt } from "../../../offline/backup/rebuild.ts";
-import { openSource, SOURCE_FLAGS } from "./source.ts";
+import { openSource, type Source, SOURCE_FLAGS } from "./source.ts";
 import { watchNote } from "../../../offline/backup/watch-replay.ts";
 
-const FLAGS: readonly FlagSpec[] = [
+/** The flags that choose and check the state. */
+export const STATE_FLAGS: readonly FlagSpec[] = [
   { name: "to-revision", type: "int64", fallback: "0", usage: "stop at this revision" },
   {
     name: "to-time",
@@ -47,6 +48,15 @@ const FLAGS: readonly FlagSpec[] = [
     usage: "succeed even if the backup may lack changes from just before --to-time",
   },
   {
+    name: "skip-hash-check",
+    type: "bool",
+    fallback: "false",
+    usage: "do not compare with the hashes that a member reported; files are still checked",
+  },
+];
+
+const BUMP_FLAGS: readonly FlagSpec[] = [
+  {
     name: "bump-revision",
     type: "int64",
     fallback: "0",
@@ -59,15 +69,10 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "false",
     usage: "keep the revision and the history; clients with caches can then miss changes",
   },
-  {
-    name: "skip-hash-check",
-    type: "bool",
-    fallback: "false",
-    usage: "do not compare with the hashes that a member reported; files are still checked",
-  },
 ];
 
-function goalOf(flags: FlagSet, nowMs: number): Goal {
+/** The state that `STATE_FLAGS` ask for. @throws UsageError */
+export function goalOf(flags: FlagSet, nowMs: number): Goal {
   if (flags.changed("to-revision")) {
     if (flags.changed("to-time")) throw new UsageError("give --to-revision or --to-time, not both");
     return { ...END, revision: positive(flags, "to-revision") };
@@ -124,7 +129,8 @@ async function run(invocation: Invocation): Promise<number> {
   const bumpTimeMs = bump === "by time" ? bumpTimeOf(invocation) : Infinity;
   const place = destinationOf(invocation);
   const sharded = await shardedRestoreOf(flags);
-  const { repository, backups, revisionMax, newestEndMs } = await openSource(invocation);
+  const source = await openSource(invocation);
+  const { repository, backups, revisionMax, newestEndMs } = source;
   const backup = choose(backups, goal);
   if (goal === END) requireNotEmptied(backups, backup);
   const beyond = bump === "by time" ? revisionBeyond(revisionMax, bumpTimeMs, newestEndMs) : 0;
@@ -149,13 +155,44 @@ async function run(invocation: Invocation): Promise<number> {
     skipsHashes,
     mayCompact,
   };
-  const rebuilt = await restoreBackup({ ...work, restoreShards: sharded?.restore }).catch(
-    (error: unknown) => {
-      if (!(error instanceof DamagedBackupError)) throw error;
-      const remedy = "Replace the file, or choose an earlier state with --to-revision or --backup.";
-      throw new BackupError(`${error.message}. Nothing was restored. ${remedy}`);
-    },
+  const restoring = restoreBackup({ ...work, restoreShards: sharded?.restore });
+  const rebuilt = await restoring.catch(explainDamage);
+  if (memberCount === 1) world.err(ONE_MEMBER_NOTE);
+  const from = `revision ${rebuilt.revision} from ${backup.id}`;
+  return reportState(
+    invocation,
+    { source, backup, goal, rebuilt, bumpTimeMs },
+    `Restored ${from} into ${givenDirsOf(flags).dataDir}.\n`,
+    `The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`,
   );
+}
+
+/** A rejection handler that adds the remedy to a DamagedBackupError. */
+export function explainDamage(error: unknown): never {
+  if (!(error instanceof DamagedBackupError)) throw error;
+  const remedy = "Replace the file, or choose an earlier state with --to-revision or --backup.";
+  throw new BackupError(`${error.message}. Nothing was restored. ${remedy}`);
+}
+
+/** What a restore was asked for, and what it has reached. */
+interface ReachedState {
+  readonly source: Source;
+  readonly backup: Backup;
+  readonly goal: Goal;
+  readonly rebuilt: Rebuilt;
+  readonly bumpTimeMs: number;
+}
+
+/**
+ * Prints how complete the state is, between the two texts, and returns the exit code.
+ * @throws ToolError if changes may be missing.
+ */
+export function reportState(
+  { world, flags }: Invocation,
+  { source: { backups, newestEndMs }, backup, goal, rebuilt, bumpTimeMs }: ReachedState,
+  opening: string,
+  closing: string,
+): number {
   const complete = timeText(rebuilt.completeMs);
   const gap = `changes between ${complete} and --to-time may be missing`;
   if (rebuilt.hasGap && flags.flag("allow-gap")) world.err(`Warning: ${gap}.\n`);
@@ -164,14 +201,12 @@ async function run(invocation: Invocation): Promise<number> {
   if (isAhead(newestEndMs, bumpTimeMs)) world.err(BUMP_WARNING);
   if (goal.revision === Infinity) world.err(historyWarning(backups, backup));
   if (backup.isWatched) world.err(watchNote(backup, rebuilt.guessedLeases));
-  if (memberCount === 1) world.err(ONE_MEMBER_NOTE);
-  const from = `revision ${rebuilt.revision} from ${backup.id}`;
-  world.out(`Restored ${from} into ${givenDirsOf(flags).dataDir}.\n`);
+  world.out(opening);
   if (!isDoubtful) world.out(`It has every change before ${complete}.\n`);
-  world.out(`The new cluster's id is ${rebuilt.clusterId.toString(16)}.\n`);
+  world.out(closing);
   if (rebuilt.hasGap && !flags.flag("allow-gap")) {
     const same = `--to-time=${new Date(goal.timeMs).toISOString()} --allow-gap`;
-    const remedy = `To accept this state, use the directory, or restore a new one with ${same}`;
+    const remedy = `To accept this state, use the result, or restore a new one with ${same}`;
     throw new ToolError(Exit.inDoubt, `${gap}. ${remedy}`);
   }
   return isDoubtful && goal.timeMs !== Infinity ? Exit.inDoubt : Exit.ok;
@@ -182,7 +217,7 @@ export const RESTORE: Command = {
   name: "restore",
   args: "--from <target> --data-dir <directory>",
   summary: "Restores one member of a new cluster to a revision or time",
-  flags: [...SOURCE_FLAGS, ...FLAGS, ...DESTINATION_FLAGS],
+  flags: [...SOURCE_FLAGS, ...STATE_FLAGS, ...BUMP_FLAGS, ...DESTINATION_FLAGS],
   required: ["from"],
   argCount: 0,
   checkFlags: (flags) => {

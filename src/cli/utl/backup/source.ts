@@ -25,7 +25,9 @@ export interface Source {
   readonly backups: readonly Backup[];
   /** The highest revision in the target, also in backups that are not selected. */
   readonly revisionMax: number;
-  /** The history of the target's newest backup, also if that is not selected. */
+  /** The target's newest backup, also if that is not selected. */
+  readonly newest: Backup;
+  /** The history of that backup. */
   readonly newestHistory: string;
   /** When that backup ends. */
   readonly newestEndMs: number;
@@ -59,8 +61,9 @@ export async function openSource(
   const backups = all.filter((backup) => id === "" || backup.id === id);
   const revisionMax = all.reduce((max, { end }) => Math.max(max, end.revision), 0);
   if (backups.length > 0) {
-    const { history: newestHistory, end } = all.at(-1)!;
-    return { repository, backups, revisionMax, newestHistory, newestEndMs: end.timeMs };
+    const newest = all.at(-1)!;
+    const { history: newestHistory, end } = newest;
+    return { repository, backups, revisionMax, newest, newestHistory, newestEndMs: end.timeMs };
   }
   const { location } = repository.target;
   if (all.length > 0) throw new BackupError(`${location} has no backup ${id}; see backup list`);

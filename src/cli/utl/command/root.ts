@@ -45,6 +45,15 @@ const COMMANDS: readonly Command[] = [
   extension("recover", async () => keyed((await import("./recover.ts")).RECOVER)),
   extension("renew", async () => (await import("../folder/renew.ts")).RENEW),
   {
+    name: "restore",
+    summary: "Commands that restore a whole cluster from one file",
+    isExtension: true,
+    children: [
+      lazy("apply", async () => (await import("../restore/apply.ts")).APPLY),
+      lazy("prepare", async () => (await import("../restore/prepare.ts")).PREPARE),
+    ],
+  },
+  {
     name: "shard",
     summary: "Commands about the data directories of a sharded cluster",
     isExtension: true,

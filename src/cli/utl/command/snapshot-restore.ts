@@ -229,7 +229,6 @@ export function destinationOf(
   const { flags, world } = invocation;
   const cluster = clusterOfFlags(invocation);
   const { dataDir, walDir } = unusedDirs(world, givenDirsOf(flags));
-  const progress = newProgress(world);
   const { disk, clock, newDigest } = world;
   return {
     disk,
@@ -238,17 +237,25 @@ export function destinationOf(
     dataDir,
     walDir,
     cluster,
+    ...reportsOf(world),
+    onBump: (from, to) => {
+      const change = { "latest-revision": from, "bump-amount": to - from };
+      logInfo(world, "bumping latest revision", { ...change, "new-latest-revision": to });
+      logInfo(world, "marking revision compacted", { revision: to });
+    },
+  };
+}
+
+/** How a restore shows its progress, and what it has changed. */
+export function reportsOf(world: World): Pick<Restore, "onProgress" | "onSettings" | "onAlarms"> {
+  const progress = newProgress(world);
+  return {
     onProgress: (stage, done, total) => {
       if (done === total) progress.end();
       else progress.show(stage, done, total);
     },
     onSettings: (kept, disabled) => reportSettings(world, kept, disabled),
     onAlarms: (cleared) => reportAlarms(world, cleared),
-    onBump: (from, to) => {
-      const change = { "latest-revision": from, "bump-amount": to - from };
-      logInfo(world, "bumping latest revision", { ...change, "new-latest-revision": to });
-      logInfo(world, "marking revision compacted", { revision: to });
-    },
   };
 }
 

@@ -1,6 +1,7 @@
 // Facts about a path that `Disk` does not give, because a simulated disk has no links and no users.
 
 import { lstatSync, statSync } from "node:fs";
+import { dirname } from "node:path";
 
 /** True if the last name of `path` is a symbolic link. False if the path cannot be examined. */
 export function isLink(path: string): boolean {
@@ -18,5 +19,14 @@ export function ownerOf(path: string): number | null {
     return statSync(path).uid;
   } catch {
     return null;
+  }
+}
+
+/** True if `path` is a symbolic link, or is on another device than its parent. */
+export function isLinkOrMount(path: string): boolean {
+  try {
+    return isLink(path) || statSync(path).dev !== statSync(dirname(path)).dev;
+  } catch {
+    return false;
   }
 }
