@@ -339,6 +339,17 @@ table(
     filled(FINDINGS[first!.id][0], first!.values, (bytes) => `${bytes / MB}`),
 );
 
+test("during an upgrade, the doctor says which member runs which version of Skein", () => {
+  const running = (skeinVersion: string): Patch => ({
+    state: { version: "3.7.5" },
+    vitals: { isSkein: true, skeinVersion },
+  });
+  const facts = factsOf([running("0.1.0"), running("0.2.0"), running("0.1.0")]);
+  const finding = diagnose(facts, spaceOf()).findings.find(({ id }) => id === "mixed-versions");
+  const expected = "Skein 0.1.0 for etcd API 3.7.5 (a, c), Skein 0.2.0 for etcd API 3.7.5 (b)";
+  assert.ok(JSON.stringify(finding).includes(expected), JSON.stringify(finding));
+});
+
 test("only working voters count towards the failures that a cluster can take", () => {
   const healthy = [1, 2, 3, 4, 5].map((length) => factsOf(Array.from({ length }, () => ({}))));
   assert.deepEqual(healthy.map(failuresTolerated), [0, 0, 1, 1, 2]);

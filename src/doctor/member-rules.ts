@@ -226,15 +226,20 @@ function refusals({ members, federation }: Facts): Finding[] {
 }
 
 /** The distinct programs and versions of the members, such as `etcd 3.6.4`. */
-export function versionsOf({ members }: Facts): string[] {
+export function versionsOf(facts: Facts): string[] {
+  return [...membersByVersion(facts).keys()].sort();
+}
+
+function membersByVersion({ members }: Facts): Map<string, ExaminedMember[]> {
   const known = members.filter(({ state }) => state !== null);
   // Only the metrics tell the two programs apart.
   const hasPrograms = known.every(({ vitals }) => vitals !== null);
-  const versions = known.map(({ state, vitals }) => {
+  return Map.groupBy(known, ({ state, vitals }) => {
     if (!hasPrograms) return state!.version;
-    return `${vitals!.isSkein ? "Skein for etcd API" : "etcd"} ${state!.version}`;
+    if (!vitals!.isSkein) return `etcd ${state!.version}`;
+    const program = vitals!.skeinVersion === "" ? "Skein" : `Skein ${vitals!.skeinVersion}`;
+    return `${program} for etcd API ${state!.version}`;
   });
-  return [...new Set(versions)].sort();
 }
 
 function composition(facts: Facts): Finding[] {
@@ -244,7 +249,9 @@ function composition(facts: Facts): Finding[] {
     const step = { words: ["member", "list"], flags: { endpoints } };
     findings.push(critical("other-cluster", { endpoints }, step));
   }
-  const versions = versionsOf(facts);
+  const versions = [...membersByVersion(facts)]
+    .map(([version, same]) => `${version} (${same.map(({ name }) => name).join(", ")})`)
+    .sort();
   if (versions.length > 1) {
     findings.push(warning("mixed-versions", { versions: versions.join(", ") }, statusTable(facts)));
   }

@@ -30,6 +30,7 @@ ${more}`);
 test("recent durations are those between the two scrapes", () => {
   assert.deepEqual(vitalsOf(scrape(0), scrape(100)), {
     isSkein: false,
+    skeinVersion: "",
     hasLeader: true,
     leaderChanges: 8,
     quotaBytes: 2e9,

@@ -26,6 +26,8 @@ export interface RefusedPrefix {
 /** Member ids are hexadecimal. */
 export interface Vitals {
   readonly isSkein: boolean;
+  /** Empty for etcd, and for a release of Skein that does not tell it. */
+  readonly skeinVersion: string;
   readonly hasLeader: boolean;
   /** The leader changes since the member's start. Its first leader is not a change. */
   readonly leaderChanges: number;
@@ -101,6 +103,7 @@ export function vitalsOf(before: Metrics | null, after: Metrics): Vitals {
   );
   return {
     isSkein: [...after.keys()].some((series) => series.startsWith("skein_")),
+    skeinVersion: labelsOf(after, /^skein_version\{version="([\w.+-]+)"/u)[0] ?? "",
     hasLeader: after.get("etcd_server_has_leader") === 1,
     leaderChanges: Math.max(0, (after.get("etcd_server_leader_changes_seen_total") ?? 0) - 1),
     quotaBytes: after.get("etcd_server_quota_backend_bytes") ?? 0,

@@ -15,6 +15,8 @@ import type { OnTlsLimit, TlsEndpoint, TlsEndpointOptions } from "./tls.ts";
  * sim/world.
  */
 export interface Platform {
+  /** The release of Skein that runs. A simulated member has none. */
+  readonly skeinVersion?: string;
   readonly clock: Clock;
   readonly disk: Disk;
   readonly network: Network;

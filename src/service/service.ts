@@ -425,6 +425,7 @@ export class Service implements RpcService {
     const { platform, config, stores, memberId, control } = this.#options;
     const { clusterConsensus, clusterReads, proposer, access, sink } = this.shared;
     return new ClusterCalls({
+      skeinVersion: platform.skeinVersion ?? "",
       clock: platform.clock,
       memberId,
       membership: stores.membership,
@@ -507,6 +508,7 @@ export class Service implements RpcService {
     const { platform, stores, dispatcher } = this.#options;
     const { scheduler, sink } = this.shared;
     return new InsightService({
+      skeinVersion: platform.skeinVersion ?? "",
       clock: platform.clock,
       random: platform.random,
       store: stores.store,

@@ -7,11 +7,14 @@ import path from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
+import { parseMetrics } from "../../src/base/metrics/scrape.ts";
 import { printable } from "../../src/base/terminal/escape.ts";
 import { fit } from "../../src/cli/ctl/top/layout.ts";
 import { Poller } from "../../src/cli/ctl/top/poller.ts";
 import { Client } from "../../src/client/index.ts";
+import { vitalsOf } from "../../src/doctor/vitals.ts";
 import { testCluster, testMember } from "../../src/embed/testing.ts";
+import { ownManifest } from "../../src/platform/node/assets.ts";
 
 const MAIN = path.join(import.meta.dirname, "../../src/cli/ctl/main.ts");
 const run = async (command: string, ...args: string[]): Promise<string> =>
@@ -47,6 +50,23 @@ test("top in a pipe prints one screen, with alarms, and says when root is needed
   await client.auth.enable();
   assert.match(await top("--user=ann:secret"), /leader[^]*No insight: it needs the root role/);
   await assert.rejects(top("--user=ann:wrong"), /authentication failed/);
+});
+
+test("top, the console's call and the metrics tell Skein's version", async (t) => {
+  const { version } = ownManifest();
+  const [endpoint] = (await testCluster(t)).endpoints;
+  const flags = [`--endpoints=${endpoint}`, "--interval=100ms"];
+  const screen = await run(process.execPath, MAIN, "top", ...flags);
+  assert.equal(screen.split("\n").filter((line) => line.endsWith(` ${version}`)).length, 3, screen);
+  const request = { method: "POST", body: "{}" };
+  const reply = await fetch(`${endpoint}/v3/skein/members/statuses`, request);
+  const { members } = (await reply.json()) as { members: { skein_version: string }[] };
+  assert.deepEqual(
+    members.map((each) => each.skein_version),
+    [version, version, version],
+  );
+  const metrics = parseMetrics(await (await fetch(`${endpoint}/metrics`)).text());
+  assert.equal(vitalsOf(null, metrics).skeinVersion, version);
 });
 
 test("top in a terminal of 80 and 200 columns follows the cluster", { skip }, async (t) => {
@@ -90,7 +110,7 @@ test("top sends no password to another cluster at an advertised URL", async (t) 
   const other = { id: 2n, name: "other", clientURLs: [advertised] };
   const { client, endpoints } = await testMember(t);
   client.cluster.memberList = async () => ({ header: { memberId: 1n }, members: [other] }) as never;
-  const clientOptions = { auth: { username: "root", password: "secret" } };
+  const clientOptions = { endpoints, auth: { username: "root", password: "secret" } };
   using lazy = new Client({ ...clientOptions, endpoints: [advertised] });
   const clientOf = async ([url]: string[]) => (url === advertised ? lazy : client);
   const session = { endpoints, timeoutMs: 60_000, clientOptions, client: clientOf };

@@ -31,6 +31,8 @@ export interface MemberStatus {
   readonly reachable?: boolean;
   /** Absent if the member is not reachable, or runs etcd. */
   readonly status?: Status | undefined;
+  /** Absent if the member does not tell it. */
+  readonly skein_version?: string;
   /** With etcd: the endpoint at which skeinctl reaches the member; empty if there is none. */
   readonly endpoint?: string;
 }

@@ -102,6 +102,7 @@ export function MemberTable(props: {
                 )}
               </span>
               <small class="mono muted line">{hexId(member.ID)}</small>
+              {each.skein_version && <small class="muted line">Skein {each.skein_version}</small>}
             </td>
             <td>
               <Role {...each} />

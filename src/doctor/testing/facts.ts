@@ -28,6 +28,7 @@ function memberOf(id: string, { state, vitals, ...rest }: Patch): ExaminedMember
   const goodState = { version: "3.6.1", leader: "a", revision: 900, lagEntries: 0, errors: [] };
   const goodVitals = {
     isSkein: false,
+    skeinVersion: "",
     hasLeader: true,
     leaderChanges: 0,
     quotaBytes: 0,

@@ -28,7 +28,11 @@ import {
 } from "../../consensus/transport/identity.ts";
 import { encodeMemberReportToBytes } from "../../proto/gen/skeinpb.ts";
 import { encodeStatusResponseToBytes } from "../../proto/gen/etcdserverpb.ts";
-import { type MemberStatuses, STATUS_PATH } from "../../service/cluster/member-statuses.ts";
+import {
+  type MemberStatuses,
+  STATUS_PATH,
+  VERSION_HEADER,
+} from "../../service/cluster/member-statuses.ts";
 import { PADDED_PROBE_TARGET, PADDING_BYTES } from "../../service/cluster/round-trip.ts";
 import { TRANSFEREE_PATH, type TransfereeCheck } from "../../service/cluster/transferee-check.ts";
 import { FEATURES_PATH, ownReport } from "../../service/settings/member-reports.ts";
@@ -42,7 +46,7 @@ export interface PeerRoutesOptions extends RaftRoutesOptions {
   readonly onIdleLeases: IdleLeasesSink;
   readonly changes: MemberChanges;
   readonly hashes: KvHashes;
-  readonly statuses: Pick<MemberStatuses, "own">;
+  readonly statuses: Pick<MemberStatuses, "own" | "skeinVersion">;
   readonly transfereeCheck: Pick<TransfereeCheck, "answer">;
   readonly reads: Pick<PendingReads<"cluster">, "scope" | "add">;
   /** See `Replica.keepsEtcdOut`. */
@@ -139,8 +143,10 @@ export class PeerRoutes {
   }
 
   #status(exchange: Exchange): void {
-    const body = encodeStatusResponseToBytes(this.#options.statuses.own());
-    this.#answerGet(exchange, "application/protobuf", body);
+    const { statuses } = this.#options;
+    const body = encodeStatusResponseToBytes(statuses.own());
+    const version: HeadField = [VERSION_HEADER, statuses.skeinVersion];
+    this.#answerGet(exchange, "application/protobuf", body, [version]);
   }
 
   #transferee(exchange: Exchange): void {

@@ -10,6 +10,7 @@ import { NodeDisk, type NodeDiskOptions } from "./disk.ts";
 import type { IoThreads } from "./io/io-threads.ts";
 import { openLogFile } from "./log-file.ts";
 import { NodeNetwork, type SocketTraffic } from "./network.ts";
+import { ownManifest } from "./assets.ts";
 import { maxDescriptors, registerProcessMetrics } from "./process-metrics.ts";
 import { NodeRandom } from "./random.ts";
 import { NodeResolver } from "./resolver.ts";
@@ -100,6 +101,12 @@ export function nodePlatform(
   const metrics = new MetricsRegistry();
   const clock = new NodeClock();
   registerProcessMetrics(metrics, clock);
+  // It is read now, because an upgrade may replace the package while this process runs.
+  const skeinVersion = ownManifest().version;
+  const help = "Always 1; the label has the version of Skein.";
+  metrics.collected({ name: "skein_version", help, type: "gauge", labels: ["version"] }, (emit) =>
+    emit(1, [skeinVersion]),
+  );
   io?.registerMetrics(metrics);
   const descriptorsMax = maxDescriptors() || Infinity;
   const peersMax = Math.min(PEER_CONNECTIONS_MAX, Math.floor(descriptorsMax / 4));
@@ -108,6 +115,7 @@ export function nodePlatform(
   const localClients = new NodeNetwork({ maxConnections: clientsMax });
   let tls: NodeTls | undefined;
   return {
+    skeinVersion,
     clock,
     disk,
     network:

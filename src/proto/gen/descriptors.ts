@@ -446,6 +446,7 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "member", jsonName: "member", number: 1, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.Member", values: undefined },
     { name: "reachable", jsonName: "reachable", number: 2, kind: "bool", repeated: false, oneof: undefined, message: undefined, values: undefined },
     { name: "status", jsonName: "status", number: 3, kind: "message", repeated: false, oneof: undefined, message: "etcdserverpb.StatusResponse", values: undefined },
+    { name: "skein_version", jsonName: "skeinVersion", number: 4, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "skeinpb.DeleteDenial": [
     { name: "role", jsonName: "role", number: 1, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
@@ -471,6 +472,7 @@ export const messageDescriptors: Readonly<Record<string, MessageDescriptor>> = {
     { name: "clients", jsonName: "clients", number: 6, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.Traffic", values: undefined },
     { name: "slow_requests", jsonName: "slowRequests", number: 7, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.SlowRequest", values: undefined },
     { name: "lagging_watchers", jsonName: "laggingWatchers", number: 8, kind: "message", repeated: true, oneof: undefined, message: "skeinpb.LaggingWatcher", values: undefined },
+    { name: "skein_version", jsonName: "skeinVersion", number: 9, kind: "string", repeated: false, oneof: undefined, message: undefined, values: undefined },
   ],
   "skeinpb.Traffic": [
     { name: "key", jsonName: "key", number: 1, kind: "bytes", repeated: false, oneof: undefined, message: undefined, values: undefined },

@@ -231,6 +231,7 @@ export interface MemberStatus {
   member: Member | undefined;
   reachable: boolean;
   status: StatusResponse | undefined;
+  skeinVersion: string;
 }
 
 export function createMemberStatus(): MemberStatus {
@@ -238,6 +239,7 @@ export function createMemberStatus(): MemberStatus {
     member: undefined,
     reachable: false,
     status: undefined,
+    skeinVersion: "",
   };
 }
 
@@ -273,6 +275,9 @@ export function mergeMemberStatus(m: MemberStatus, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 34:
+        m.skeinVersion = readString(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -289,6 +294,9 @@ export function sizeMemberStatus(m: MemberStatus): number {
   }
   if (m.status !== undefined) {
     n += 1 + delimitedSize(sizeStatusResponse(m.status));
+  }
+  if (m.skeinVersion.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.skeinVersion));
   }
   return n;
 }
@@ -308,6 +316,10 @@ export function encodeMemberStatus(m: MemberStatus, into: Uint8Array, start: num
     into[at++] = 26;
     at = writeVarint(sizeStatusResponse(m.status), into, at);
     at = encodeStatusResponse(m.status, into, at);
+  }
+  if (m.skeinVersion.length !== 0) {
+    into[at++] = 34;
+    at = writeText(m.skeinVersion, into, at);
   }
   return finish(into, at);
 }
@@ -1269,6 +1281,7 @@ export interface ActivityResponse {
   clients: Traffic[];
   slowRequests: SlowRequest[];
   laggingWatchers: LaggingWatcher[];
+  skeinVersion: string;
 }
 
 export function createActivityResponse(): ActivityResponse {
@@ -1281,6 +1294,7 @@ export function createActivityResponse(): ActivityResponse {
     clients: [],
     slowRequests: [],
     laggingWatchers: [],
+    skeinVersion: "",
   };
 }
 
@@ -1352,6 +1366,9 @@ export function mergeActivityResponse(m: ActivityResponse, c: Cursor): void {
         leave(c, outer);
         break;
       }
+      case 74:
+        m.skeinVersion = readString(c);
+        break;
       default:
         skipField(c, tag);
     }
@@ -1383,6 +1400,9 @@ export function sizeActivityResponse(m: ActivityResponse): number {
   }
   for (const v of m.laggingWatchers) {
     n += 1 + delimitedSize(sizeLaggingWatcher(v));
+  }
+  if (m.skeinVersion.length !== 0) {
+    n += 1 + delimitedSize(textSize(m.skeinVersion));
   }
   return n;
 }
@@ -1426,6 +1446,10 @@ export function encodeActivityResponse(m: ActivityResponse, into: Uint8Array, st
     into[at++] = 66;
     at = writeVarint(sizeLaggingWatcher(v), into, at);
     at = encodeLaggingWatcher(v, into, at);
+  }
+  if (m.skeinVersion.length !== 0) {
+    into[at++] = 74;
+    at = writeText(m.skeinVersion, into, at);
   }
   return finish(into, at);
 }

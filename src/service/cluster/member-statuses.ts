@@ -4,7 +4,11 @@ import {
   decodeStatusResponse,
   type StatusResponse,
 } from "../../proto/gen/etcdserverpb.ts";
-import { encodeStatusesResponseToBytes, type MemberStatus } from "../../proto/gen/skeinpb.ts";
+import {
+  createMemberStatus,
+  encodeStatusesResponseToBytes,
+  type MemberStatus,
+} from "../../proto/gen/skeinpb.ts";
 import { ProtoError } from "../../proto/wire.ts";
 import type { CallId, ReplySink } from "../../rpc/rpc.ts";
 import type { Membership } from "../../state/membership/membership.ts";
@@ -13,8 +17,11 @@ import type { PeerPoll } from "./peer-poll.ts";
 
 /** The peer route that returns a member's own StatusResponse. etcd answers 404. */
 export const STATUS_PATH = "/skein/status";
+/** The header of that response with the release of Skein. The status has etcd's version. */
+export const VERSION_HEADER = "x-skein-version";
 
 export interface MemberStatusesOptions {
+  readonly skeinVersion: string;
   readonly memberId: bigint;
   readonly membership: Membership;
   readonly sink: Pick<ReplySink, "reply">;
@@ -46,6 +53,11 @@ export class MemberStatuses {
     this.#waiting.delete(callId);
   }
 
+  /** The release that the local member runs. */
+  get skeinVersion(): string {
+    return this.#options.skeinVersion;
+  }
+
   /** The local member's status. */
   own(): StatusResponse {
     return this.#options.ownStatus();
@@ -57,8 +69,9 @@ export class MemberStatuses {
     const own = this.own();
     const members = membership.list();
     const statuses = members.map((member): MemberStatus => {
-      const isOwn = member.id === ownId;
-      return { member: asProto(member), reachable: isOwn, status: isOwn ? own : undefined };
+      const unknown = { ...createMemberStatus(), member: asProto(member) };
+      if (member.id !== ownId) return unknown;
+      return { ...unknown, reachable: true, status: own, skeinVersion: this.skeinVersion };
     });
     const done = (): void => {
       const reply = encodeStatusesResponseToBytes({ header: own.header, members: statuses });
@@ -78,7 +91,9 @@ export class MemberStatuses {
 function updatedStatus(known: MemberStatus, response: PeerResponse | null): MemberStatus {
   if (response?.status === 404) return { ...known, reachable: true };
   const status = readStatus(response, known.member!.id);
-  return status === null ? known : { ...known, reachable: true, status };
+  if (status === null) return known;
+  const skeinVersion = response!.fields.get(VERSION_HEADER) ?? "";
+  return { ...known, reachable: true, status, skeinVersion };
 }
 
 /** The status in a response from `STATUS_PATH`; null unless it is a valid one of member `id`. */

@@ -21,6 +21,7 @@ export const SAMPLING_IDLE_MS = 600_000;
 const WATCHERS_PER_STEP = 1024;
 
 export interface InsightServiceOptions {
+  readonly skeinVersion: string;
   readonly clock: Clock;
   readonly random: Random;
   readonly scheduler: Scheduler;
@@ -42,7 +43,7 @@ export class InsightService {
 
   activity(callId: CallId, bytes: Uint8Array, start: number, end: number): void {
     pb.decodeActivityRequest(bytes, start, end);
-    const { header, dispatcher } = this.#options;
+    const { header, dispatcher, skeinVersion } = this.#options;
     const sampler = this.#keepSampling();
     this.#run(callId, this.#laggingWatchers(), (laggingWatchers) =>
       pb.encodeActivityResponseToBytes({
@@ -50,6 +51,7 @@ export class InsightService {
         ...sampler.report(),
         slowRequests: dispatcher.slowCalls.map(slowRequest).reverse(),
         laggingWatchers,
+        skeinVersion,
       }),
     );
   }

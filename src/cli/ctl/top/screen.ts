@@ -100,7 +100,7 @@ function memberPanel({ members }: ClusterView, statuses: readonly StatusResult[]
   const newest = Math.max(...statuses.map(({ raftIndex }) => raftIndex));
   const row = ({ name, endpoint, status, activity }: MemberView): string[] => {
     const member = `${name} ${endpoint.replace(/^\w+:\/\//, "")}`;
-    if (typeof status === "string") return [member, status, "-", "-", "-", "-", "-"];
+    if (typeof status === "string") return [member, status, "-", "-", "-", "-", "-", "-"];
     const { leader, header, isLearner, raftTerm, raftAppliedIndex, dbSize, dbSizeQuota } = status;
     return [
       member,
@@ -110,9 +110,10 @@ function memberPanel({ members }: ClusterView, statuses: readonly StatusResult[]
       humanBytes(dbSize),
       dbSizeQuota > 0 ? `${Math.round((100 * dbSize) / dbSizeQuota)}%` : "-",
       typeof activity === "string" ? "-" : rateText(perSecond(activity.requests, activity)),
+      (typeof activity === "string" ? "" : printable(activity.skeinVersion)) || "-",
     ];
   };
-  const headings = ["MEMBER", "ROLE", "TERM", "LAG", "DB SIZE", "QUOTA", "REQ/S"];
+  const headings = ["MEMBER", "ROLE", "TERM", "LAG", "DB SIZE", "QUOTA", "REQ/S", "SKEIN"];
   return { headings, rows: members.map(row), whenEmpty: "" };
 }
 
