@@ -49,6 +49,8 @@ export async function usePrograms(bin: string, cwd: string, env: NodeJS.ProcessE
   writeFileSync(path.join(cwd, "skein.yml"), config.join("\n"));
   assert.match(await tool("skein", "--version"), /^Skein Version: \d/);
   await checkEtcdNames(bin, cwd, env);
+  // It reads the templates and the units of the package.
+  assert.match(await tool("skeinutl", "init", "prod", "a=h", "--backup-to=/b"), /^Wrote prod/);
   assert.match(await tool("skein", "grpc-proxy", "--help"), /grpc-proxy/);
   const options = { cwd, env, timeout: TIMEOUT_MS };
   const server = spawn(path.join(bin, "skein"), ["--config-file=skein.yml"], options);
