@@ -4,7 +4,7 @@
 # Relative paths start at the folder of this file, and flags on the command line override it.
 member-folder: true
 
-name: {{name}}
+name: $name
 # install.sh makes this a link to /var/lib/skein.
 data-dir: data
 # Without compaction, old values fill the database until it refuses writes.
@@ -12,13 +12,13 @@ auto-compaction-retention: 1h
 
 # A member without data starts only on the machine that has this address.
 # Behind NAT, delete the next two settings, and listen on an address of the machine.
-expected-host: {{host}}
+expected-host: $host
 # Dials from the advertised IP address, which the other members compare with the certificate.
 feature-gates: SetMemberLocalAddr=true
-listen-client-urls: {{listenClientUrl}}
-listen-peer-urls: {{listenPeerUrl}}
-advertise-client-urls: {{clientUrl}}
-initial-advertise-peer-urls: {{peerUrl}}
+listen-client-urls: $listenClientUrl
+listen-peer-urls: $listenPeerUrl
+advertise-client-urls: $clientUrl
+initial-advertise-peer-urls: $peerUrl
 
 client-transport-security:
   cert-file: tls/server.crt

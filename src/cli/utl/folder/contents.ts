@@ -120,7 +120,7 @@ export function memberConfig(
     peerUrl: httpsUrl(host, peerPort),
   };
   // JSON is YAML, and its quotes keep a name such as `no` or `1e3` a string.
-  const text = template("folder/skein.yml").replaceAll(/\{\{(\w+)\}\}/gu, (_, key: string) =>
+  const text = template("folder/skein.yml").replaceAll(/\$(\w+)/gu, (_, key: string) =>
     JSON.stringify(values[key]),
   );
   const lines = Object.entries(bootstrap).map(([key, each]) => `${key}: ${JSON.stringify(each)}\n`);
