@@ -67,7 +67,8 @@ services:
       test: [CMD, node, -e, *probe, "2382"]
     environment:
       ETCDCTL_ENDPOINTS: a:2379,b:2379,c:2379
-    volumes: ["backups:/var/lib/skein-backup"]
+    # Retention replays backups in /tmp, to compare them across a gap.
+    volumes: ["backups:/var/lib/skein-backup", "/tmp"]
   restore:
     <<: *container
     profiles: [restore]
