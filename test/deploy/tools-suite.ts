@@ -14,8 +14,8 @@ const CHECKS: Record<string, () => unknown> = Object.fromEntries(
   ]),
 );
 
-/** The checks of the small size: those in which a user could keep or gain access. */
-const CI_CHECKS = /upgrades take permissions away|with a bad password/u;
+/** The checks of the small size: those in which a user could keep or gain access, or lose data. */
+const CI_CHECKS = /upgrades take permissions away|with a bad password|a backup brings back/u;
 
 /** `--only REGEX` selects checks by name. */
 export async function run({ size, args }: LongOptions): Promise<LongResult> {

@@ -35,7 +35,9 @@ export class Accounts {
   readonly #env: NodeJS.ProcessEnv;
 
   constructor(endpoint: string) {
-    this.#env = { ETCDCTL_ENDPOINTS: endpoint };
+    // The private member has no TLS, and skeinctl refuses TLS settings that it cannot use.
+    const noTls = { ETCDCTL_CACERT: undefined, ETCDCTL_CERT: undefined, ETCDCTL_KEY: undefined };
+    this.#env = { ETCDCTL_ENDPOINTS: endpoint, ...(endpoint.startsWith("http://") && noTls) };
   }
 
   /** Asks without a login, because a restored cluster may have other passwords. */
