@@ -15,8 +15,18 @@ mktemp() { step mktemp && command mktemp "$@"; }
 kill() { :; }
 skeinctl() { [[ $* != *disarm* ]] || step disarm; }
 
+# It refuses while the member holds its lock, and keeps the old data.
+apply_restore_file() {
+  [ -e "$1" ] && step apply || return
+  [ ! -e "$2/member/snap/db" ] || flock -n "$2/member/snap/db" true || return
+  [ ! -e "$2/member" ] || command mv "$2/member" "$2/member.before"
+  mkdir -p "$2/member" && echo restored > "$2/member/data"
+}
+
 # A restore that fails leaves an empty directory. One that is killed leaves a mark.
 skeinutl() {
+  [ "$1 $2" != "restore prepare" ] || { step restore && : > "$3"; return; }
+  [ "$1 $2" != "restore apply" ] || { apply_restore_file "$3" "$(data_dir_of "$@")"; return; }
   [ "$2" = restore ] || return 0
   local dir=$(data_dir_of "$@")
   mkdir -p "$dir"

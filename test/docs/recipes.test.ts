@@ -12,7 +12,8 @@ import { anchorOf } from "../../scripts/check/tidy/markdown.ts";
 import { ROOT, withTempDir } from "../integration/program.ts";
 import { type Step, stepsOfSection } from "./page.ts";
 
-const REPLACES_DATA = /(snapshot|backup|--rm) restore|force-new-cluster|set_aside|\bmv |\brm -r/;
+const REPLACES_DATA =
+  /(snapshot|backup|--rm) restore|restore apply|force-new-cluster|set_aside|\bmv |\brm -r/;
 const RUNBOOK = "docs/guides/runbook.md";
 const BACKUP_GUIDE = "docs/guides/backup-restore.md";
 const PROGRAMS = path.join(import.meta.dirname, "recipe-programs.sh");
@@ -25,8 +26,6 @@ interface Recipe {
   readonly starts: readonly ("old" | "restored" | "joining")[];
   /** The later blocks of the section replace nothing, and follow a check by the reader. */
   readonly isOneBlock?: true;
-  /** The section only has another first block for this recipe. */
-  readonly variantOf?: string;
 }
 
 const MEMBERS = ["a.data", "b.data", "c.data"];
@@ -35,11 +34,6 @@ const RECIPES: Readonly<Record<string, Recipe>> = {
   [`${BACKUP_GUIDE}#restore-a-cluster`]: {
     old: MEMBERS,
     starts: ["restored", "restored", "restored"],
-  },
-  [`${BACKUP_GUIDE}#from-a-snapshot-file`]: {
-    old: MEMBERS,
-    starts: ["restored", "restored", "restored"],
-    variantOf: `${BACKUP_GUIDE}#restore-a-cluster`,
   },
   "docs/guides/hosts.md#back-up-and-restore": { old: ["var/lib/skein"], starts: ["restored"] },
   "docs/guides/hosts.md#three-members-with-compose": { old: ["volume"], starts: ["restored"] },
@@ -72,10 +66,9 @@ function replacingSteps(section: string): Step[] {
 /** The commands of a recipe, with relative paths in place of those of the host. */
 function scriptOf(section: string, recipe: Recipe): string {
   const own = replacingSteps(section).slice(0, recipe.isOneBlock ? 1 : undefined);
-  const rest = recipe.variantOf === undefined ? [] : replacingSteps(recipe.variantOf).slice(1);
   const usesRunbookShell = section.startsWith(RUNBOOK) || section.startsWith(BACKUP_GUIDE);
   const setUp = usesRunbookShell ? stepsOfSection(`${RUNBOOK}#set-up-your-shell`) : [];
-  const commands = [...setUp, ...own, ...rest].filter(({ kind }) => kind !== "output");
+  const commands = [...setUp, ...own].filter(({ kind }) => kind !== "output");
   const script = commands.map(({ text }) => text.replaceAll(" /var/", " var/")).join("\n");
   assert.doesNotMatch(script, /[\s=][/~]\w/, "the recipe would touch a file of this machine");
   return script;

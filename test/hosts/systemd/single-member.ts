@@ -173,6 +173,6 @@ async function failRunbookRestore(box: Box): Promise<void> {
     (cd backups; ${SPOILED_BACKUPS["damaged"]})
     ${section("backup-restore.md#restore-a-cluster")}
     skeinctl --command-timeout 60s get key --print-value-only`);
-  assert.doesNotMatch(output, /Restored revision/);
+  assert.doesNotMatch(output, /Prepared revision/);
   assert.equal(stdout.trim().split("\n").at(-1), "kept", output);
 }
