@@ -944,9 +944,9 @@ export const SUITES: Readonly<Record<string, Suite>> = {
     proves: "the three units and their guides under systemd",
     group: "Installation and guides",
     module: "test/hosts/systemd/suite.ts",
-    options: "--only single, or --only cluster",
+    options: "--only life, single or cluster",
     needs: ["root", "cgroup v1"],
-    release: { size: "full", lane: "shared", minutes: 7 },
+    release: { size: "full", lane: "shared", minutes: 8 },
   },
   "kubelet-chart": {
     proves: "the Helm chart and its guide on three nodes of kubeadm, under load",

@@ -10,6 +10,7 @@ import type { LongOptions, LongResult } from "../../../scripts/test/long.ts";
 import { HELM } from "../../deploy/rendering.ts";
 import { SHAPE_OPTIONS } from "../cluster/cluster-shape.ts";
 import { missingOracle, oraclePath } from "../oracles/oracles.ts";
+import { clusterFolder } from "./cluster-folder.ts";
 import { coredns } from "./coredns.ts";
 import { events } from "./events.ts";
 import { flood } from "./flood.ts";
@@ -32,6 +33,7 @@ const SCENARIOS = [
   { scenario: patroni, packages: PACKAGES.python },
   { scenario: kubernetes, packages: PACKAGES.kubernetes },
   { scenario: restore, packages: PACKAGES.kubernetes },
+  { scenario: clusterFolder, packages: PACKAGES.kubernetes },
   { scenario: flood, packages: PACKAGES.kubernetes },
   { scenario: events, packages: PACKAGES.kubernetes },
   { scenario: rollout, packages: { conda: [...PACKAGES.kubernetes.conda, ...HELM.conda] } },
@@ -58,8 +60,8 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
   const { only, etcd, shards, members, "newest-kubernetes": isNewest = false } = values;
   const shape = { members: Number(members ?? 3), shards: Number(shards ?? 0) };
   // A sharded cluster has no prefix quota. The cluster of `events` is etcd, which has no shards.
-  // `restore` makes ordinary directories.
-  const unsharded = [flood, events, restore];
+  // `restore` and `clusterFolder` make ordinary directories.
+  const unsharded = [flood, events, restore, clusterFolder];
   const possible = SCENARIOS.filter(
     ({ scenario }) => shape.shards === 0 || !unsharded.includes(scenario),
   ).filter(({ packages }) => !isNewest || packages.conda[0]!.startsWith("kubernetes"));
@@ -76,7 +78,8 @@ export async function run({ args }: LongOptions): Promise<LongResult> {
     const harness = new Harness(maker, bin, shape);
     try {
       await scenario(harness);
-      await harness.verifyCluster();
+      // That scenario starts its members from their folders, and not through the harness.
+      if (scenario !== clusterFolder) await harness.verifyCluster();
     } catch (error) {
       failed += 1;
       console.log(`FAIL ${scenario.name}; logs are in ${harness.dir}\n`, error);

@@ -5,6 +5,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import { chownSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
 import path from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -130,6 +131,12 @@ export class Box {
     await ended;
     this.#process = undefined;
     await removeCgroups((name) => name === this.#cgroupName);
+  }
+
+  /** Powers the box off, and deletes its files. `powerOn` then starts a new machine. */
+  async destroy(): Promise<void> {
+    await this.powerOff();
+    await rm(this.root, { recursive: true, force: true });
   }
 
   /**

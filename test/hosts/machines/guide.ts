@@ -8,6 +8,19 @@ import { ROOT } from "../../integration/program.ts";
 /** A heading, or a fenced block with its indentation, its language and its body. */
 const HEADING_OR_BLOCK = /^#+ (.*)$|^( *)```(\w*).*\n([^]*?)^\2```$/gm;
 
+/** Names and addresses of a guide, with those of the test. */
+export type Replacements = Readonly<Record<string, string>>;
+
+/** Applies the replacements in their order, and asserts that each occurs. */
+export function replaced(commands: string, replacements: Replacements): string {
+  let text = commands;
+  for (const [from, to] of Object.entries(replacements)) {
+    assert.ok(text.includes(from), `these commands do not contain ${from}:\n${commands}`);
+    text = text.replaceAll(from, () => to);
+  }
+  return text;
+}
+
 /** One page. A block is named `ANCHOR/N`: the Nth `sh` block below that heading, from 1. */
 export class Guide {
   readonly #page: string;
@@ -31,19 +44,12 @@ export class Guide {
     }
   }
 
-  /**
-   * Returns a block, and notes that it was run.
-   * @param replacements Names and addresses of the guide, with those of the test. Each must occur.
-   */
-  commands(name: string, replacements: Readonly<Record<string, string>> = {}): string {
-    let text = this.#blocks.get(name);
+  /** Returns a block, and notes that it was run. */
+  commands(name: string, replacements: Replacements = {}): string {
+    const text = this.#blocks.get(name);
     assert.ok(text !== undefined, `${this.#page} has no block ${name}`);
-    for (const [from, to] of Object.entries(replacements)) {
-      assert.ok(text.includes(from), `block ${name} of ${this.#page} does not contain ${from}`);
-      text = text.replaceAll(from, () => to);
-    }
     this.#taken.add(name);
-    return text;
+    return replaced(text, replacements);
   }
 
   /**

@@ -28,6 +28,8 @@ export interface LoadOptions {
 interface Acknowledged {
   readonly bytes: number;
   readonly revision: number;
+  /** When the answer arrived, by the wall clock. */
+  readonly timeMs: number;
 }
 
 function valueOf(key: string, bytes: number): Buffer {
@@ -59,7 +61,20 @@ export class Load {
 
   /** The highest revision of an acknowledged put, or 0. */
   get lastRevision(): number {
-    return [...this.#acknowledged.values()].reduce((last, put) => Math.max(last, put.revision), 0);
+    return this.lastRevisionBefore(Infinity);
+  }
+
+  /** The highest revision of a put that was acknowledged before this time, or 0. */
+  lastRevisionBefore(timeMs: number): number {
+    const puts = [...this.#acknowledged.values()].filter((put) => put.timeMs < timeMs);
+    return puts.reduce((last, put) => Math.max(last, put.revision), 0);
+  }
+
+  /** Gives up the puts that a restore to this revision discards. The store must be down. */
+  forgetAfter(revision: number): void {
+    for (const [key, put] of this.#acknowledged) {
+      if (put.revision > revision) this.#acknowledged.delete(key);
+    }
   }
 
   /** Starts the writers. A put that fails is not repeated. */
@@ -77,7 +92,7 @@ export class Load {
       const bytes = this.#options.valueBytes?.() ?? 256;
       try {
         const { header } = await client.kv.put(key, valueOf(key, bytes));
-        this.#acknowledged.set(key, { bytes, revision: header.revision });
+        this.#acknowledged.set(key, { bytes, revision: header.revision, timeMs: Date.now() });
       } catch (error) {
         if (!(error instanceof EtcdError)) throw error;
         if (this.#running?.client === client) this.#failedCount += 1;

@@ -1,9 +1,10 @@
 /** Skein's image, as a real `docker build` makes it from deploy/Containerfile in a box. */
 import { createHash } from "node:crypto";
 import { copyFileSync, cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
-import { writeFileSync } from "node:fs";
+import { realpathSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { nativeLibraries, readManifest } from "../../../scripts/package/manifest.ts";
+import { stageServer, writeTarballs } from "../../../scripts/package/packages.ts";
 import { ROOT } from "../../integration/program.ts";
 import type { Box } from "./box.ts";
 import { cached, execute } from "./cache.ts";
@@ -24,7 +25,7 @@ const IMAGE_SOURCES = [
   "bin",
   "package-lock.json",
   "NOTICE",
-  "deploy/Containerfile",
+  "deploy",
   ":!*.test.ts",
   ":!*.md",
 ];
@@ -75,12 +76,25 @@ function npmCache(): Promise<string> {
   });
 }
 
+function npmFolder(): string {
+  return path.join(execute(["npm", "root", "--global"]).trim(), "npm");
+}
+
+/** The part of the share with which a box installs the server's tarball, without a registry. */
+export async function packageFiles(): Promise<Share> {
+  const tarball = await cached("skeindb.tgz", sourcesDigest(), async (target, scratch) => {
+    const [server] = await writeTarballs(await stageServer(), scratch);
+    copyFileSync(path.join(scratch, server!), target);
+  });
+  const node = realpathSync(process.execPath);
+  return { "skeindb.tgz": tarball, node, npm: npmFolder() };
+}
+
 /**
  * A stand-in for docker.io/library/node:26-slim, with its paths, user and entry point. Unlike the
  * real image, it has a filled cache, and its npm is offline.
  */
 async function nodeImage(): Promise<string> {
-  const npm = path.join(execute(["npm", "root", "--global"]).trim(), "npm");
   return imageFile("node", {
     tags: ["node:26-slim"],
     programs: [process.execPath],
@@ -93,7 +107,7 @@ async function nodeImage(): Promise<string> {
       mkdir -p usr/local/lib/node_modules usr/local/include/node home/node
       mkdir -m 700 root
       chown 1000:1000 home/node
-      cp -r '${npm}' usr/local/lib/node_modules/
+      cp -r '${npmFolder()}' usr/local/lib/node_modules/
       ln -s ../lib/node_modules/npm/bin/npm-cli.js usr/local/bin/npm
       ln -s ../lib/node_modules/npm/bin/npx-cli.js usr/local/bin/npx
       cp -r '${await npmCache()}' root/.npm

@@ -12,17 +12,20 @@ export async function booted(box: Box): Promise<void> {
   await box.until("systemctl is-system-running | grep -E 'running|degraded'", PATIENCE_MS);
 }
 
-/**
- * Starts a box with the folder deploy in /root. The programs come from the image, in which
- * `npm install --global` has put them into /usr/local.
- */
+/** Installs Node and the tarball in /usr/local. Offline, npm leaves out the native libraries. */
+export async function installSkein(box: Box): Promise<void> {
+  await box.run(`
+    ln -s /share/node /usr/local/bin/node
+    ln -s /share/npm/bin/npm-cli.js /usr/local/bin/npm
+    npm install --global --offline --prefix /usr/local /share/skeindb.tgz`);
+  await booted(box);
+}
+
+/** Starts a box with Skein's programs, and the folder deploy in /root. */
 export async function startServer(lan: Lan, name: string): Promise<Box> {
   const box = await lan.box(name, "systemd");
-  await box.run(`
-    cp -r /share/deploy .
-    layer=$(tar -xOf /share/images/skein.tar manifest.json | jq -r '.[0].Layers[0]')
-    tar -xOf /share/images/skein.tar $layer | tar -C / -x usr/local`);
-  await booted(box);
+  await box.run("cp -r /share/deploy .");
+  await installSkein(box);
   return box;
 }
 

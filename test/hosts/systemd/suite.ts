@@ -5,15 +5,16 @@ import { ROOT } from "../../integration/program.ts";
 import { blocksOf, hostsGuide } from "../hosts-guide.ts";
 import type { Lan } from "../machines/lan.ts";
 import { boxFiles, runHostSuite } from "../machines/run-on-lan.ts";
-import { skeinImage } from "../machines/skein-image.ts";
+import { packageFiles } from "../machines/skein-image.ts";
 import { clusterScenarios } from "./cluster.ts";
+import { lifeScenarios } from "./life.ts";
 import { singleMemberScenarios } from "./single-member.ts";
 
-/** `--only single` and `--only cluster` select a half. Each scenario needs those before it. */
+/** `--only single`, `cluster` or `life` selects a part. Each scenario needs those before it. */
 export function run(options: LongOptions): Promise<LongResult> {
   return runHostSuite(import.meta.filename, options, async () => ({
     ...(await boxFiles()),
-    "images/skein.tar": await skeinImage(),
+    ...(await packageFiles()),
     deploy: path.join(ROOT, "deploy"),
   }));
 }
@@ -21,6 +22,7 @@ export function run(options: LongOptions): Promise<LongResult> {
 /** Runs the scenarios. */
 export async function onLan(lan: Lan): Promise<void> {
   const guide = hostsGuide();
+  await lifeScenarios(lan);
   await singleMemberScenarios(lan, guide);
   await clusterScenarios(lan, guide);
   if (lan.runsAll) {
