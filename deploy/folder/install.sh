@@ -17,6 +17,14 @@ case "$*" in "" | --no-start) ;; *) fail "the only option is --no-start" ;; esac
 if [ -e "$here/data" ] && [ ! -L "$here/data" ]; then
   fail "$here/data has the data of an earlier run. If it is this member's, move it to /var/lib/skein"
 fi
+backups=$(sed -n 's|^BACKUP_TO="\(/.*\)"$|\1|p' "$here/$settings")
+case $backups/ in
+  /home/* | /root/* | /run/user/*)
+    fail "the unit cannot use $backups, because systemd hides home directories from it." \
+      "Change that path in $here/$settings and $here/$unit.service," \
+      "for example to /var/lib/skein-backup"
+    ;;
+esac
 if ! cmp -s "$here/$settings" "$target/$settings"; then
   if [ $unit = skein ] && [ -e /var/lib/skein/member ]; then
     fail "/var/lib/skein has the data of a member with other settings. If this folder replaces" \
@@ -33,7 +41,6 @@ if [ $unit = skein ]; then
   install -d -m 700 -o skein -g skein /var/lib/skein
   ln -sfT /var/lib/skein $target/data
 else
-  backups=$(sed -n 's|^BACKUP_TO="\(/.*\)"$|\1|p' $target/$settings)
   [ -z "$backups" ] || install -d -m 700 -o skein -g skein "$backups"
 fi
 # The copy may have any owner and modes.
