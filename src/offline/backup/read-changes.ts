@@ -29,6 +29,7 @@ export interface ChangeQuery extends Pick<Rebuild, "world" | "progress" | "repos
   /** Reading ends at the first change for which this is true. */
   readonly isTooLate?: (time: ChangeTime) => boolean;
   readonly onChange: (change: RecordedChange) => void;
+  readonly onSnapshot?: Rebuild["onSnapshot"];
 }
 
 function decode(stored: ByteSpan): KeyValue {
@@ -64,7 +65,7 @@ function report(query: ChangeQuery, store: KvStore, first: number, time: ChangeT
 export async function readChanges(
   query: ChangeQuery,
 ): Promise<{ revision: number; compactRevision: number }> {
-  const { progress, repository, backup } = query;
+  const { progress, repository, backup, onSnapshot } = query;
   const world = withScratchKey(query.world);
   using made = new Creations(world);
   const dir = made.scratch(`${query.tempDir || tmpdir()}/skein-`);
@@ -83,7 +84,7 @@ export async function readChanges(
   };
   try {
     const path = `${dir}/db`;
-    const work = { world, progress, repository, backup, goal: END, path, observe };
+    const work = { world, progress, repository, backup, goal: END, path, observe, onSnapshot };
     await rebuild({ ...work, mayCompact: true });
     return read;
   } finally {

@@ -48,6 +48,8 @@ export interface Rebuild {
   readonly appliesQueue?: boolean;
   /** True if the keys are not to be compared with what the cluster reported. */
   readonly skipsHashes?: boolean;
+  /** Called with the revision and the log index of the snapshot itself. */
+  readonly onSnapshot?: ((revision: number, index: number) => void) | undefined;
   /** Called after the snapshot and after each entry. The replay ends when it returns false. */
   readonly observe?: (store: KvStore, time: ChangeTime) => boolean;
 }
@@ -73,6 +75,7 @@ export interface Rebuilt {
 export async function rebuild(work: Rebuild): Promise<Rebuilt> {
   await download(work);
   using replay = new Replay(work.world, work.path, work.goal.revision);
+  work.onSnapshot?.(replay.store.currentRevision, replay.appliedIndex);
   const rebuilt = await new ChangeReader(work, replay).run();
   replay.commit();
   return rebuilt;

@@ -61,6 +61,11 @@ export class Replay implements Disposable {
     this.#applier = state.newApplier(world.clock, hook, 0);
   }
 
+  /** The index of the last log entry that the file contains. */
+  get appliedIndex(): number {
+    return this.#committer.applied.index;
+  }
+
   /** Applies the next entry of the log. */
   apply(entry: Omit<Entry, "type"> & { readonly type: number }): void {
     if (entry.type !== NORMAL) return;

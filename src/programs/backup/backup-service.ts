@@ -25,6 +25,7 @@ import {
   openSkeinSnapshot,
   type OpenSnapshot,
   storeSnapshot,
+  WATCH_LIMITS,
 } from "./snapshot.ts";
 import { BackupError, LOST_TARGET_REMEDY, TargetError } from "./target.ts";
 import { verifyFiles } from "./verifier.ts";
@@ -43,9 +44,6 @@ const CHECK_FLUSHES = 3;
 const LISTING_PAGE_FILES = 1000;
 /** The schedule follows the wall clock, which can jump, so it is read at least this often. */
 const SLEEP_MAX_MS = 60_000;
-const WATCH_LIMITS =
-  "A watch carries only keys. A restore takes users and roles from the last snapshot (see " +
-  "--snapshot-interval), and starts each lease that has keys again with its full TTL.";
 
 export interface BackupServiceOptions extends MonitorOptions {
   readonly members: Members;
@@ -196,7 +194,7 @@ export class BackupService {
   async #backUpOnce(): Promise<void> {
     if (!(await this.#beginBackup())) throw onceError("no snapshot was stored");
     if (!this.#current?.recorder.backup.isWatched) await this.#hash();
-    if (!(await this.#options.repository.hasIntactSnapshot(this.#catalog.saved!)))
+    if ((await this.#options.repository.damagedBase(this.#catalog.saved!)) !== null)
       throw new BackupError("the new snapshot is damaged when it is read back; check the target");
     await this.#writeStatus(INTERVALS_MAX * this.#options.snapshotIntervalMs);
     const isPruned = await this.#runOrReport("retention", () => this.#prune());
@@ -510,10 +508,13 @@ export class BackupService {
 
   async #prune(): Promise<void> {
     const { logger } = this.#options;
-    if (this.#stopping.signal.aborted) return;
+    // A process that was given another cluster's target must not apply its own --retention there.
+    if (this.#stopping.signal.aborted || this.#refusal !== null) return;
     const sinceMs = retainedSinceMs(this.#options);
     await judgeGaps([...this.#catalog.backups], sinceMs, this.#options);
-    const backups = await this.#catalog.prune(sinceMs);
+    const backups = await this.#catalog.prune(sinceMs, (file) => {
+      logger.log("warn", "a file is missing or damaged, so an older backup may be kept", { file });
+    });
     if (backups.length > 0) logger.log("info", "deleted old or unfinished backups", { backups });
   }
 

@@ -262,6 +262,19 @@ test("a backup that lacks changes is not displaced by one with a damaged snapsho
   assert.deepEqual(writer.backups, [a, b, c]);
 });
 
+test("a snapshot of etcd displaces nothing if its first changes are damaged", async () => {
+  const { files, repository, writer, a, b, c } = await stored();
+  Object.assign(c, { isWatched: true, runs: [{ id: "aa", files: 2 }] });
+  const state = encodeState({ end: c.start, hashes: [], storedBytes: 0 });
+  const first = changesFile(c, "aa", 1);
+  for (const name of [first, changesFile(c, "aa", 2)]) files.set(name, Uint8Array.of(1));
+  const damaged: string[] = [];
+  assert.deepEqual(await writer.prune(30, (name) => damaged.push(name)), [a.id]);
+  assert.deepEqual(damaged, [first]);
+  await repository.write(first, Buffer.concat([changesOf([30]), state]));
+  assert.deepEqual(await writer.prune(30), [b.id]);
+});
+
 test("flushes write both catalogs every three minutes", async (t) => {
   const { disk, writer } = await stored();
   const startMs = performance.now();

@@ -14,6 +14,8 @@ import { BackupError, LOST_TARGET_REMEDY, type Target, TargetError } from "./tar
 /** How often flushes rewrite the catalog. A bucket may limit the versions of an object. */
 const WRITE_INTERVAL_MS = 180_000;
 
+type OnDamage = (name: string) => void;
+
 /**
  * Keeps a target's catalog, and deletes what it no longer lists. The process that opened the target
  * last owns it; an earlier one notices that at its next flush.
@@ -86,10 +88,11 @@ export class CatalogWriter {
 
   /**
    * Deletes the backups that no time from `sinceMs` on needs, and unfinished ones. It needs no free
-   * space. Resolves with their ids. @throws as `save`.
+   * space. Resolves with their ids. `onDamage` gets the missing or damaged files that it finds.
+   * @throws as `save`.
    */
-  async prune(sinceMs: number): Promise<string[]> {
-    const ids = await this.#unwanted(sinceMs);
+  async prune(sinceMs: number, onDamage?: OnDamage): Promise<string[]> {
+    const ids = await this.#unwanted(sinceMs, onDamage);
     if (ids.length === 0) return ids;
     await this.#checkOwner();
     await this.#delete(ids);
@@ -97,7 +100,7 @@ export class CatalogWriter {
   }
 
   /** The ids of expired and unfinished backups, and of those whose folder someone has deleted. */
-  async #unwanted(sinceMs: number): Promise<string[]> {
+  async #unwanted(sinceMs: number, onDamage: OnDamage = () => {}): Promise<string[]> {
     const { saved } = this;
     const durable = this.backups.slice(0, this.backups.findIndex(({ id }) => id === saved?.id) + 1);
     const folders = await this.#repository.backupFolders();
@@ -119,24 +122,34 @@ export class CatalogWriter {
     const present = durable.filter(({ id }) => folders.includes(id));
     const whole = new Set(present);
     for (const each of present.filter(({ start }) => start.completeMs <= sinceMs)) {
-      if ((await this.#repository.missingFiles(each)).length > 0) whole.delete(each);
+      const [missing] = await this.#repository.missingFiles(each);
+      if (missing === undefined) continue;
+      whole.delete(each);
+      onDamage(missing);
     }
-    const kept = await this.#kept(present, whole, sinceMs);
+    const kept = await this.#kept(present, whole, sinceMs, onDamage);
     return [...durable.filter((each) => !kept.includes(each)).map(({ id }) => id), ...unfinished];
   }
 
   /** Reads the snapshot of each backup that would displace others, which stay if it is damaged. */
-  async #kept(present: Backup[], whole: Set<Backup>, sinceMs: number): Promise<Backup[]> {
+  async #kept(
+    present: Backup[],
+    whole: Set<Backup>,
+    sinceMs: number,
+    onDamage: OnDamage,
+  ): Promise<Backup[]> {
     const lists = [present, [...whole]];
     const kept = lists.flatMap((list) => retained(list, sinceMs));
     const displacing = lists.flatMap((list) =>
       list.filter((each, at) => at > 0 && kept.includes(each) && !kept.includes(list[at - 1]!)),
     );
     for (const each of new Set(displacing)) {
-      if (await this.#repository.hasIntactSnapshot(each)) continue;
+      const damaged = await this.#repository.damagedBase(each);
+      if (damaged === null) continue;
+      onDamage(damaged);
       whole.delete(each);
       const others = present.filter((other) => other !== each);
-      return [...kept, ...(await this.#kept(others, whole, sinceMs))];
+      return [...kept, ...(await this.#kept(others, whole, sinceMs, onDamage))];
     }
     return kept;
   }

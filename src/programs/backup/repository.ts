@@ -23,7 +23,7 @@ import {
   unseal,
 } from "./envelope.ts";
 import { KeyCheck } from "./key-check.ts";
-import { BackupError, type Target, type TargetOptions } from "./target.ts";
+import { BackupError, type Target, TargetError, type TargetOptions } from "./target.ts";
 
 /** The file with the `Catalog`. */
 export const CATALOG = "catalog";
@@ -249,13 +249,25 @@ export class Repository {
     return (await this.target.folders()).filter((name) => BACKUP_ID.test(name));
   }
 
-  /** Reads the backup's snapshot, and tells whether all of its parts are intact. */
-  async hasIntactSnapshot(backup: Backup): Promise<boolean> {
+  /**
+   * Reads the files without which no revision of the backup can be restored. Resolves with the name
+   * of one that is missing or damaged, or with null. @throws TargetError
+   */
+  async damagedBase(backup: Backup): Promise<string | null> {
     for (const name of snapshotFiles(backup)) {
-      const file = await this.target.get(name);
-      if (file === null || !hasValidChecksum(name, file)) return false;
+      if (typeof (await probeFile(this.target, name)) === "string") return name;
     }
-    return true;
+    // A snapshot of etcd can be older than the backup's start, and needs the changes up to there.
+    for (const name of backup.isWatched ? changesFiles(backup) : []) {
+      if (typeof (await probeFile(this.target, name)) === "string") return name;
+      // Without the file's key, or the state that newer files record, all files are checked.
+      const state = await this.read(name).then(decodeState, (error: unknown) => {
+        if (error instanceof BackupError) return null;
+        throw error;
+      });
+      if (state !== null && state.end.revision >= backup.start.revision) break;
+    }
+    return null;
   }
 
   /** The names of the backup's files that the target does not have. */
@@ -265,4 +277,23 @@ export class Repository {
     const present = new Set(await this.target.files(backup.id));
     return expected.filter((name) => !present.has(name));
   }
+}
+
+/**
+ * Checks a file without its key, and resolves with its size in bytes. A file that fails twice while
+ * the catalog can be read is damaged, as ZFS and btrfs report bit rot with EIO. @throws TargetError
+ */
+export async function probeFile(
+  target: Target,
+  name: string,
+): Promise<number | "missing" | "damaged"> {
+  const get = (): Promise<Uint8Array | null | "damaged"> =>
+    target.get(name).catch((error: unknown) => {
+      if (!(error instanceof TargetError)) throw error;
+      return target.get(CATALOG).then(() => "damaged" as const);
+    });
+  let file = await get();
+  if (file === "damaged") file = await get();
+  if (file === null) return "missing";
+  return file !== "damaged" && hasValidChecksum(name, file) ? file.length : "damaged";
 }

@@ -58,6 +58,11 @@ export async function openSkeinSnapshot(session: Session): Promise<OpenSnapshot 
   }
 }
 
+/** What the log says about a backup of etcd. */
+export const WATCH_LIMITS =
+  "A watch carries only keys. A restore takes users and roles from the last snapshot (see " +
+  "--snapshot-interval), and starts each lease that has keys again with its full TTL.";
+
 /** Begins a snapshot through etcd's API. @throws EtcdError */
 export async function openEtcdSnapshot(session: Session): Promise<OpenSnapshot> {
   await requireOneMember(session);

@@ -2,7 +2,7 @@
 
 import { pause } from "../common/pause.ts";
 import { type Backup, changesFiles, snapshotFiles } from "./catalog.ts";
-import { hasValidChecksum } from "./envelope.ts";
+import { probeFile } from "./repository.ts";
 import type { Target } from "./target.ts";
 
 /** After each file, a reader pauses for `fileMs`, or longer if the file is large. */
@@ -51,9 +51,9 @@ async function readInPasses(
       if (signal.aborted || newest()?.id !== backup.id) break;
       let bytes = 0;
       await attempt(async () => {
-        const file = await target.get(name);
-        bytes = file?.length ?? 0;
-        if (file !== null && !hasValidChecksum(name, file)) onDamage(backup, name);
+        const found = await probeFile(target, name);
+        if (typeof found === "number") bytes = found;
+        else if (found === "damaged") onDamage(backup, name);
       });
       await pause(Math.max(pace.fileMs, (1000 * bytes) / pace.bytesPerSecond), signal);
     }

@@ -100,7 +100,11 @@ test("backups from cron expire although etcd is compacted between the runs", asy
 test("a backup before a gap stays unless unchanged keys exist and all of them match", async (t) => {
   withoutChangeStream(t);
   // The writes of a cluster that has the same id, and has passed the old revision 3.
-  const successors = { differs: ["a=1", "b=other"], "is overwritten": ["c=1", "c=2"] };
+  const successors = {
+    differs: ["a=1", "b=other"],
+    "is overwritten": ["c=1", "c=2"],
+    "was created before the gap, but is not in the backup": ["a=1", "c=2"],
+  };
   for (const [name, writes] of Object.entries(successors)) {
     const rig = new Rig(t);
     const old = await testMember(t);
@@ -123,6 +127,61 @@ test("a backup before a gap stays unless unchanged keys exist and all of them ma
     assert.equal(backups[0]!.history, backups[1]!.history, name);
     assert.equal(backups.length, 2, name);
   }
+});
+
+test("a backup stays if an older snapshot was restored, although its keys match", async (t) => {
+  withoutChangeStream(t);
+  const rig = new Rig(t);
+  const older = new Rig(t);
+  const old = await testMember(t);
+  await old.client.kv.put("config", "1");
+  await once(older, old.endpoints);
+  await old.client.kv.put("lost", "1");
+  await once(rig, old.endpoints);
+  const dataDir = `${older.dir}/restored`;
+  await older.utl("restore", `--data-dir=${dataDir}`);
+  await using restored = await startMember({ dataDir, listenClientUrls: ["http://127.0.0.1:0"] });
+  const { clusterId } = (await restored.client().kv.put("new", "1")).header;
+  // A restore by etcdutl with the same flags keeps the cluster's id.
+  const backups = await rig.backups();
+  Object.assign(backups[0]!, { clusterId: clusterId.toString(16) });
+  const catalog = Buffer.from(JSON.stringify({ writer: "", backups }));
+  await (await rig.repository()).write("catalog", catalog);
+  await once(rig, restored.clientUrls);
+  const [first, second] = await rig.backups();
+  assert.equal(first!.id, backups[0]!.id);
+  assert.equal(first!.history, second!.history);
+});
+
+test("a refused cluster's --retention deletes nothing", async (t) => {
+  const rig = new Rig(t);
+  const own = await testMember(t);
+  for (let run = 0; run < 2; run += 1) {
+    await (
+      await rig.start(own.endpoints, { isOnce: true })
+    ).running;
+    await rig.stop();
+  }
+  const foreign = await testMember(t, { flags: { "initial-cluster-token": "foreign" } });
+  const { service } = await rig.start(foreign.endpoints, { retentionMs: 1 });
+  await failsHealth(service, /unrelated cluster/);
+  // Retention would run between two attempts.
+  const attempts = (): number => rig.metric('failures_total{operation="snapshot"}');
+  await waitFor("a second attempt", async () => attempts() >= 2);
+  await rig.stop();
+  assert.equal((await rig.backups()).length, 2);
+});
+
+test("a file that stays unreadable counts as damaged", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  const repository = await rig.repository();
+  await rig.start(endpoints, { repository });
+  const backup = await rig.put(client, "a");
+  const get = repository.target.get.bind(repository.target);
+  repository.target.get = (name) =>
+    name === snapshotFiles(backup)[0] ? Promise.reject(new TargetError("EIO")) : get(name);
+  await rig.reached(1, (newest) => newest.id !== backup.id);
 });
 
 test("a gap in the log of one history keeps no backup", async (t) => {
