@@ -72,6 +72,11 @@ export function backupFiles(target: string): Files {
   };
 }
 
+/** The addresses in a peer certificate. Any loopback connection can come from 127.0.0.1. */
+export function peerHostsOf(host: string): string[] {
+  return host.startsWith("127.") ? [...new Set([host, "127.0.0.1"])] : [host];
+}
+
 /** A member's folder, except for skein.yml. */
 export async function memberFiles(
   cas: Authorities,
@@ -84,9 +89,7 @@ export async function memberFiles(
     { commonName, hosts, days, usages: ["serverAuth"] },
     cas.client,
   );
-  // A connection to any loopback address comes from 127.0.0.1.
-  const peerHosts = host.startsWith("127.") ? [...new Set([host, "127.0.0.1"])] : hosts;
-  const peer = await issueCertificate({ commonName, hosts: peerHosts, days }, cas.peer);
+  const peer = await issueCertificate({ commonName, hosts: peerHostsOf(host), days }, cas.peer);
   const settings = /^Environment=ETCD_DATA_DIR=.*?^Environment=ETCD_AUTO_COMPACTION[^\n]*/msu;
   return {
     "tls/ca.crt": cas.client.cert,

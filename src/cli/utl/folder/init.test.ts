@@ -143,6 +143,26 @@ test("init names the cause of bad input, and writes nothing", async (t) => {
   assert.deepEqual(filesIn(dir), before);
 });
 
+test("renew gives a member's certificates a new address, and keeps their keys", async (t) => {
+  const dir = newPath(t);
+  await utl("init", dir, "a=10.0.0.1");
+  fs.cpSync(path.join(dir, "admin/client.crt"), path.join(dir, "app/client.crt"));
+  const before = filesIn(dir);
+  assert.match(await utl("renew", dir, "a=0.0.0.0"), /nobody can dial/u);
+  assert.match(await utl("renew", dir, "a=10.0.0.2:3379"), /certificates have no ports/u);
+  assert.match(await utl("renew", dir, "app=10.0.0.2"), /no certificates of a member/u);
+  assert.deepEqual(filesIn(dir), before);
+  const names = ["server", "peer"];
+  const old = names.map((name) => certificate(dir, `a/tls/${name}.crt`));
+  await utl("renew", dir, "a=db.example.com");
+  for (const [at, name] of names.entries()) {
+    const renewed = certificate(dir, `a/tls/${name}.crt`);
+    assert.equal(renewed.subjectAltName, "DNS:db.example.com");
+    assert.deepEqual(renewed.keyUsage, old[at]!.keyUsage);
+    assert.ok(renewed.publicKey.equals(old[at]!.publicKey));
+  }
+});
+
 test("renew changes only certificates, and nothing if one of them is foreign", async (t) => {
   const dir = newPath(t);
   await utl("init", dir, "a=h", "b=i", "--days=2", "--ca-days=100");

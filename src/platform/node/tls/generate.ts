@@ -89,12 +89,14 @@ export async function loadIssued(cert: string, key: string): Promise<Issued> {
 
 /**
  * A certificate with the key, names and usages of the PEM text `cert`, valid for `days` from now.
+ * `hosts`, if given, replace its addresses.
  * @throws Error unless `issuer` has signed `cert`.
  */
 export async function renewCertificate(
   cert: string,
   issuer: Issued,
   days: number,
+  hosts?: readonly string[],
 ): Promise<{ readonly cert: string; readonly notAfter: Date }> {
   const parsed = new X509Certificate(cert);
   if (!parsed.verify(new X509Certificate(issuer.cert).publicKey)) {
@@ -108,7 +110,11 @@ export async function renewCertificate(
     publicKey,
     signingKey: issuer.privateKey,
     signingAlgorithm: ALGORITHM,
-    extensions,
+    extensions: extensions.map((each) =>
+      hosts !== undefined && each instanceof x509.SubjectAlternativeNameExtension
+        ? addressExtension(hosts)
+        : each,
+    ),
   });
   return { cert: `${renewed.toString("pem")}\n`, notAfter: renewed.notAfter };
 }
@@ -129,13 +135,17 @@ function writeAtomically(file: string, text: string): void {
 function extensionsOf(request: CertificateRequest): x509.Extension[] {
   const { hosts = [], isAuthority = false, usages = ["serverAuth", "clientAuth"] } = request;
   const { digitalSignature, keyCertSign, cRLSign } = x509.KeyUsageFlags;
-  const names = hosts.map((host) =>
-    new x509.GeneralName(isIP(host) === 0 ? "dns" : "ip", host).toJSON(),
-  );
   return [
     new x509.BasicConstraintsExtension(isAuthority, undefined, true),
     new x509.KeyUsagesExtension(digitalSignature | (isAuthority ? keyCertSign | cRLSign : 0), true),
     new x509.ExtendedKeyUsageExtension(usages.map((usage) => x509.ExtendedKeyUsage[usage])),
-    ...(names.length > 0 ? [new x509.SubjectAlternativeNameExtension(names)] : []),
+    ...(hosts.length > 0 ? [addressExtension(hosts)] : []),
   ];
+}
+
+function addressExtension(hosts: readonly string[]): x509.Extension {
+  const names = hosts.map((host) =>
+    new x509.GeneralName(isIP(host) === 0 ? "dns" : "ip", host).toJSON(),
+  );
+  return new x509.SubjectAlternativeNameExtension(names);
 }
