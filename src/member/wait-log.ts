@@ -152,7 +152,8 @@ function mismatchRemedy(unreachable: readonly string[], start: Replica["start"])
   return (
     "Members must be created or restored with the same --initial-cluster and token. If this is " +
     "a new member that has never served, run skeinctl member add, move its data directory " +
-    "aside, and start it with --initial-cluster-state existing."
+    "aside, and start it with --initial-cluster-state existing. With a cluster folder, run " +
+    "skeinctl member provision instead, and start the folder that it writes."
   );
 }
 

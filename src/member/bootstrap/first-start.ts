@@ -76,9 +76,10 @@ function logOtherCluster(
     remedy:
       "This member has no data, and that peer may have the only copy. To join its cluster, start " +
       "this member with --rejoin. If that cluster has lost its majority, " +
-      `${majorityRecovery(config)}, and then add this member with skeinctl member add. To form ` +
-      "an empty cluster instead, give all new members the same --initial-cluster without that " +
-      `peer, or stop it for good and delete the file ${markPath(config.dataDir, "data-missing")}`,
+      `${majorityRecovery(config)}, and then add this member with skeinctl member add, or ` +
+      "member provision for a cluster folder. To form an empty cluster instead, give all new " +
+      "members the same --initial-cluster without that peer, or stop it for good and delete " +
+      `the file ${markPath(config.dataDir, "data-missing")}`,
   });
 }
 

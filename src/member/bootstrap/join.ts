@@ -123,7 +123,8 @@ function match({ config, reported }: BothSides, resolved: Resolved | Error): Joi
     new StartError(
       `error validating peerURLs: ${why}`,
       "--initial-cluster has to name exactly the members of the cluster, this one included: " +
-        "add it first (member add), and take what that prints.",
+        "add it first (member add), and take what that prints. With a cluster folder, use member " +
+        "provision instead, and start the folder that it writes.",
     );
   if (members.length !== initialCluster.length) return refuse("member count is unequal");
   const local = ({ peerUrls }: ClusterMember): InitialMember | undefined =>

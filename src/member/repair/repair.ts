@@ -117,7 +117,7 @@ function noMember(reason: string): StartError {
     "Only a member of the cluster can rejoin, at the peer URLs that skeinctl member list shows. " +
       "Check --initial-advertise-peer-urls. If it is not listed, add it with skeinctl member " +
       "add, move its data directory aside, and start it with the flags that this command " +
-      "prints, without --rejoin.",
+      "prints, without --rejoin. With a cluster folder, use skeinctl member provision instead.",
   );
 }
 

@@ -54,9 +54,10 @@ export function finalStopError({ dataDir }: Flags, stop: FinalStop, peer: string
   }
   const remedy =
     "Keep this data directory: it may have writes that the other cluster lacks. To join that " +
-    "cluster, move the directory aside, and add this member to it with skeinctl member add; if " +
-    "it still lists this peer URL, start with --rejoin instead. To continue with this data, stop " +
-    `all members of that cluster for good, and delete the file ${file}`;
+    "cluster, move the directory aside, and add this member to it with skeinctl member add, or " +
+    "member provision for a cluster folder; if it still lists this peer URL, start with --rejoin " +
+    "instead. To continue with this data, stop all members of that cluster for good, and delete " +
+    `the file ${file}`;
   if (stop === "removed") {
     return new RemovedError(
       `Member ${peer} says so: its cluster has removed this member, or has left it behind with ` +
