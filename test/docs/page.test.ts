@@ -39,7 +39,7 @@ for (const [name, page, expected] of CASES) {
 }
 
 test("a block that would silently not run is refused", () => {
-  for (const info of ["", "bash", "sh skip", "sh backgrond=a", "console"]) {
+  for (const info of ["", "bash", "sh skip", "sh backgrond=a", "console", "text follow=x"]) {
     assert.throws(() => stepsOf(block(info, "true")), /^Error: line 1: /, info);
   }
 });

@@ -51,10 +51,12 @@ function stepsOfBlock(
   if (attributes.get("skip") === "") refuse("skip needs a reason");
   if (attributes.has("skip")) return [];
   if (attributes.has("follow")) {
+    const which = attributes.get("follow") || "visible";
+    if (which !== "visible" && which !== "all") return refuse("write follow or follow=all");
     return text
       .trim()
       .split("\n")
-      .flatMap(stepsOfSection)
+      .flatMap((link) => stepsOfSection(link, which))
       .map((step) => ({ ...step, line }));
   }
   const kind = NAMED_KINDS.find((each) => attributes.has(each));
@@ -73,12 +75,12 @@ function stepsOfBlock(
   }));
 }
 
-/** The steps that a reader sees between the heading `PAGE#ANCHOR` and the next heading. */
-export function stepsOfSection(link: string): Step[] {
+/** The steps between the heading `PAGE#ANCHOR` and the next. Those in comments are not visible. */
+export function stepsOfSection(link: string, which: "visible" | "all" = "visible"): Step[] {
   const [page, anchor] = link.split("#");
   const sections = readFileSync(new URL(`../../${page}`, import.meta.url), "utf8").split(/^##+ /m);
-  const section = sections.find((each) => anchorOf(each.split("\n")[0]!) === anchor);
-  const steps = stepsOf(section?.replaceAll(/<!--[^]*?-->/g, "") ?? "");
+  const section = sections.find((each) => anchorOf(each.split("\n")[0]!) === anchor) ?? "";
+  const steps = stepsOf(which === "all" ? section : section.replaceAll(/<!--[^]*?-->/g, ""));
   if (steps.length === 0) throw new Error(`${link} has no steps`);
   return steps;
 }

@@ -7,7 +7,16 @@ step() {
   [ "$(wc -l < steps)" -ne "$FAIL_AT" ]
 }
 
-data_dir_of() { [[ $* =~ --data-dir[\ =]([^ ]+) ]] && echo "${BASH_REMATCH[1]}"; }
+data_dir_of() {
+  if [[ $* =~ --config-file\ ([^ ]+)/skein.yml ]]; then
+    echo "${BASH_REMATCH[1]}/data"
+  elif [[ $* =~ --data-dir[\ =]([^ ]+) ]]; then
+    echo "${BASH_REMATCH[1]}"
+  fi
+}
+
+# For `flock -n --verbose FILE COMMAND...`. The real one would not call the stand-ins.
+flock() { command flock "${@:1:3}" true && "${@:4}"; }
 
 mv() { step mv && command mv "$@"; }
 cp() { step cp && command cp "$@"; }
@@ -18,7 +27,7 @@ skeinctl() { [[ $* != *disarm* ]] || step disarm; }
 # It refuses while the member holds its lock, and keeps the old data.
 apply_restore_file() {
   [ -e "$1" ] && step apply || return
-  [ ! -e "$2/member/snap/db" ] || flock -n "$2/member/snap/db" true || return
+  [ ! -e "$2/member/snap/db" ] || command flock -n "$2/member/snap/db" true || return
   [ ! -e "$2/member" ] || command mv "$2/member" "$2/member.before"
   mkdir -p "$2/member" && echo restored > "$2/member/data"
 }

@@ -5,7 +5,15 @@
  */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { existsSync, globSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  globSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+} from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { anchorOf } from "../../scripts/check/tidy/markdown.ts";
@@ -13,7 +21,7 @@ import { ROOT, withTempDir } from "../integration/program.ts";
 import { type Step, stepsOfSection } from "./page.ts";
 
 const REPLACES_DATA =
-  /(snapshot|backup|--rm) restore|restore apply|force-new-cluster|set_aside|\bmv |\brm -r/;
+  /(snapshot|backup|--rm) restore|restore (prepare|apply)|force-new-cluster|\bmv |\brm -r/;
 const RUNBOOK = "docs/guides/runbook.md";
 const BACKUP_GUIDE = "docs/guides/backup-restore.md";
 const PROGRAMS = path.join(import.meta.dirname, "recipe-programs.sh");
@@ -24,23 +32,26 @@ interface Recipe {
   readonly old: readonly string[];
   /** The data of each member that the recipe starts, if nothing fails. */
   readonly starts: readonly ("old" | "restored" | "joining")[];
+  /** The recipe starts nothing if the disks are lost. */
+  readonly needsOld?: true;
   /** The later blocks of the section replace nothing, and follow a check by the reader. */
   readonly isOneBlock?: true;
 }
 
-const MEMBERS = ["a.data", "b.data", "c.data"];
+const MEMBERS = ["prod/a/data", "prod/b/data", "prod/c/data"];
 const RECIPES: Readonly<Record<string, Recipe>> = {
   [`${BACKUP_GUIDE}#restore-to-a-point-in-time`]: { old: [], starts: ["restored"] },
-  [`${BACKUP_GUIDE}#restore-a-cluster`]: {
-    old: MEMBERS,
-    starts: ["restored", "restored", "restored"],
-  },
+  [`${BACKUP_GUIDE}#restore-a-cluster`]: { old: MEMBERS, starts: [] },
   "docs/guides/hosts.md#back-up-and-restore": { old: ["var/lib/skein"], starts: ["restored"] },
   "docs/guides/hosts.md#three-members-with-compose": { old: ["volume"], starts: ["restored"] },
-  [`${RUNBOOK}#replace-a-failed-member`]: { old: MEMBERS, starts: ["joining"] },
-  [`${RUNBOOK}#a-member-has-lost-its-data`]: { old: MEMBERS, starts: ["joining"] },
-  [`${RUNBOOK}#the-corrupt-alarm-is-raised`]: { old: MEMBERS, starts: ["joining"] },
-  [`${RUNBOOK}#the-quorum-is-lost`]: { old: MEMBERS, starts: ["old"], isOneBlock: true },
+  [`${RUNBOOK}#set-data-aside`]: { old: MEMBERS, starts: [] },
+  [`${RUNBOOK}#the-corrupt-alarm-is-raised`]: { old: MEMBERS, starts: ["joining"], needsOld: true },
+  [`${RUNBOOK}#the-quorum-is-lost`]: {
+    old: MEMBERS,
+    starts: ["old"],
+    needsOld: true,
+    isOneBlock: true,
+  },
   "docs/guides/shards.md#into-shards": { old: [], starts: ["restored"] },
   "docs/guides/shards.md#out-of-shards": { old: [], starts: ["restored"] },
 };
@@ -50,7 +61,7 @@ const OTHERS: Readonly<Record<string, string>> = {
   "docs/guides/etcd-does-not-start.md": "it moves only manifests; see test/hosts",
   "docs/guides/kubeadm.md": "its commands need a kubelet; see test/hosts",
   "docs/guides/kubernetes.md": "its commands need a kubelet; see test/hosts",
-  [`${RUNBOOK}#set-up-your-shell`]: "it only defines functions",
+  [`${BACKUP_GUIDE}#from-a-snapshot-file`]: "it only prepares a file",
   "docs/guides/shards.md#after-losing-a-majority": "it moves nothing, and starts no member",
   "docs/guides/encryption.md#rotate-the-key": "the new file has all old keys",
   "docs/guides/corruption.md#try-it": "it damages an example on purpose",
@@ -66,9 +77,7 @@ function replacingSteps(section: string): Step[] {
 /** The commands of a recipe, with relative paths in place of those of the host. */
 function scriptOf(section: string, recipe: Recipe): string {
   const own = replacingSteps(section).slice(0, recipe.isOneBlock ? 1 : undefined);
-  const usesRunbookShell = section.startsWith(RUNBOOK) || section.startsWith(BACKUP_GUIDE);
-  const setUp = usesRunbookShell ? stepsOfSection(`${RUNBOOK}#set-up-your-shell`) : [];
-  const commands = [...setUp, ...own].filter(({ kind }) => kind !== "output");
+  const commands = own.filter(({ kind }) => kind !== "output");
   const script = commands.map(({ text }) => text.replaceAll(" /var/", " var/")).join("\n");
   assert.doesNotMatch(script, /[\s=][/~]\w/, "the recipe would touch a file of this machine");
   return script;
@@ -90,7 +99,7 @@ function paste(script: string, recipe: Recipe, accident: Accident) {
     // A lost disk leaves its empty mount point.
     for (const dir of recipe.old) mkdirSync(path.join(cwd, dir), { recursive: true });
     for (const dir of old) {
-      mkdirSync(path.join(cwd, dir, "member"));
+      mkdirSync(path.join(cwd, dir, "member/snap"), { recursive: true });
       writeFileSync(path.join(cwd, dir, "member/data"), `old ${dir}\n`);
     }
     for (const file of ["steps", "started"]) writeFileSync(path.join(cwd, file), "");
@@ -106,7 +115,8 @@ function paste(script: string, recipe: Recipe, accident: Accident) {
       const others = started.filter((data) => data !== "restored");
       assert.deepEqual(others, [], `the recipe went on: ${when}`);
     }
-    const kept = globSync("**/data", { cwd }).flatMap(linesOf);
+    const isFile = (file: string): boolean => statSync(path.join(cwd, file)).isFile();
+    const kept = globSync("**/data", { cwd }).filter(isFile).flatMap(linesOf);
     for (const dir of old) {
       assert.ok(kept.includes(`old ${dir}`), `the data of ${dir} is gone: ${when}`);
       if (failed !== "restore") continue;
@@ -127,7 +137,8 @@ for (const [section, recipe] of Object.entries(RECIPES)) {
         failure: "error",
         disks,
       });
-      const canSucceed = disks === "intact" || !recipe.starts.includes("old");
+      if (disks === "intact") assert.notDeepEqual(steps, [], "the recipe has done nothing");
+      const canSucceed = disks === "intact" || !recipe.needsOld;
       assert.deepEqual(started, canSucceed ? recipe.starts : [], `with ${disks} disks`);
       for (const [at, step] of steps.entries()) {
         const failAt = at + 1;
@@ -138,21 +149,23 @@ for (const [section, recipe] of Object.entries(RECIPES)) {
   });
 }
 
-test("no recipe of the runbook's shell moves the data of a running member", { skip }, async () => {
+test("no recipe for a cluster folder touches the data of a running member", { skip }, async () => {
   for (const [section, recipe] of Object.entries(RECIPES)) {
+    if (recipe.old !== MEMBERS) continue;
     const script = scriptOf(section, recipe);
-    if (!script.includes("set_aside") || recipe.old.length === 0) continue;
     await withTempDir(async (cwd) => {
-      // A member that `stop` has missed still holds the lock on its database.
+      // A member that was not stopped still holds the lock on its database.
       const locks = MEMBERS.map((dir, at) => {
         mkdirSync(path.join(cwd, dir, "member/snap"), { recursive: true });
-        return `exec ${7 + at}> ${dir}/member/snap/db; flock ${7 + at}`;
+        return `exec ${7 + at}> ${dir}/member/snap/db; command flock ${7 + at}`;
       });
       const commands = [`source '${PROGRAMS}'`, ...locks, script, "wait"].join("\n");
       spawnSync("bash", ["-c", commands], { cwd, env: { ...process.env, FAIL_AT: "0" } });
       for (const dir of MEMBERS) {
         assert.ok(existsSync(path.join(cwd, dir, "member/snap/db")), `${section} has moved ${dir}`);
+        assert.deepEqual(readdirSync(path.join(cwd, dir)), ["member"], section);
       }
+      assert.ok(!existsSync(path.join(cwd, "started")), `${section} has started a member`);
     });
   }
 });

@@ -166,10 +166,12 @@ async function failRunbookRestore(box: Box): Promise<void> {
   const { stdout, output } = await box.outcomeOf(`
     mkdir practice; cd practice
     ${section("runbook.md#set-up-your-shell")}
-    ${section("runbook.md#practise-on-one-machine")}
+    skeinutl init prod a=127.0.0.1 b=127.0.0.2 c=127.0.0.3
+    for name in a b c; do skein --config-file prod/$name/skein.yml --log-outputs $name.log & done
+    skein backup --to backups 2> backup.log & backup=$!
     until skeinctl put key kept; do sleep 1; done
     until grep 'stored a snapshot' backup.log; do sleep 1; done
-    stop backup
+    kill $backup; wait $backup
     (cd backups; ${SPOILED_BACKUPS["damaged"]})
     ${section("backup-restore.md#restore-a-cluster")}
     skeinctl --command-timeout 60s get key --print-value-only`);
