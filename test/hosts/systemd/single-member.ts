@@ -48,7 +48,7 @@ export async function singleMemberScenarios(lan: Lan, guide: Guide): Promise<voi
   await scenario("the backup starts while the member is stopped, and waits for it", async () => {
     await stopCleanly(box, "skein");
     const startMember = async (): Promise<void> => {
-      await box.until("journalctl --unit skein-backup | grep -q 'the member is down'", PATIENCE_MS);
+      await box.until("journalctl --unit skein-backup | grep -q 'operation failed'", PATIENCE_MS);
       assert.equal(await propertyOf(box, "skein-backup", "ActiveState"), "activating");
       await box.run("systemctl start skein");
     };
