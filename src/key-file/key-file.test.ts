@@ -144,17 +144,26 @@ test("an ambiguous or damaged file is refused with the cause, and without its va
   }
 });
 
-test("a new prefix keeps folders as folders, or is refused", async () => {
+test("a new prefix replaces exactly the old one, or is refused", async () => {
+  for (const [prefix, key, to] of [
+    ["f/", "f/bin", "copy"],
+    ["f", "f/bin", "copy/"],
+    ["f:", "f:bin", "copy"],
+    ["", "bin", "copy"],
+    ["", "/bin", "/copy/"],
+  ] as const) {
+    const file = await open(await exported(prefix, [entry(key)]));
+    assert.throws(() => renamed(file, null, to), /would turn .* with a separator, or neither/);
+  }
   for (const [prefix, key, to, expected] of [
-    ["f/", "f/bin", "copy", "copy/bin"],
+    ["app:", "app:/x", "app:", "app:/x"],
+    ["app:", "app:/x", "new/", "new//x"],
     ["f/", "f/bin", "copy/", "copy/bin"],
-    ["f", "f/bin", "copy/", "copy/bin"],
+    ["f/", "f/bin", "", "bin"],
     ["f", "f/bin", "copy", "copy/bin"],
-    ["f:", "f:bin", "copy", "copy:bin"],
     ["f/", "f/bin", "copy-", "copy-bin"],
     ["v1", "v1-bin", "v2", "v2-bin"],
-    ["", "bin", "copy", "copy/bin"],
-    ["", "/bin", "/copy/", "/copy/bin"],
+    ["", "bin", "copy/", "copy/bin"],
   ] as const) {
     const file = await open(await exported(prefix, [entry(key)]));
     assert.deepEqual(await pairsOf(renamed(file, null, to)), [`${expected}=v`]);
@@ -163,7 +172,7 @@ test("a new prefix keeps folders as folders, or is refused", async () => {
   assert.deepEqual(await pairsOf(renamed(file, "staging/", "prod/")), ["prod/name="]);
   assert.throws(() => renamed(file, null, "prod/"), /All its keys are in "staging\/"/);
   assert.throws(() => renamed(file, "test/", "prod/"), /not all keys begin/);
-  assert.throws(() => renamed(file, "stag", "prod/"), /is not a folder/);
+  assert.throws(() => renamed(file, "stag", "prod/"), /with a separator, or neither/);
 });
 
 async function importInto(target: ImportTarget) {

@@ -23,26 +23,27 @@ function recordedPrefix(file: KeyFile): ByteString {
 
 /**
  * The file with its prefix `from` replaced by `to`. A null `from` is the prefix that was exported.
- * A folder stays a folder: from `f/` or `f` to `copy` or `copy/`, `f/bin` becomes `copy/bin`.
- * @throws KeyFileError if the new names are not certain.
+ * The rest of each key stays as it is, byte for byte.
+ * @throws KeyFileError if that would drop or double a separator, as from `f/` to `copy`.
  */
 export function renamed(file: KeyFile, from: ByteString | null, to: ByteString): KeyFile {
   if (file.count === 0) return file;
-  let oldPrefix = from ?? recordedPrefix(file);
+  const oldPrefix = from ?? recordedPrefix(file);
   if (!file.commonPrefix.startsWith(oldPrefix)) {
     throw new KeyFileError(`not all keys begin with the old prefix ${quoted(oldPrefix)}`);
   }
-  if (!oldPrefix.endsWith("/") && file.commonPrefix[oldPrefix.length] === "/") oldPrefix += "/";
-  const isOpenEnded = OPEN_ENDED.test(oldPrefix);
-  if (isOpenEnded && to.endsWith("/")) {
-    const cause = `the old prefix ${quoted(oldPrefix)} is not a folder, but ${quoted(to)} is`;
-    throw new KeyFileError(`${cause}. End both with a slash, or neither`);
+  const rename = (key: ByteString): ByteString => to + key.slice(oldPrefix.length);
+  const doublesSlash = oldPrefix === "" && to.endsWith("/") && file.commonPrefix.startsWith("/");
+  if (doublesSlash || OPEN_ENDED.test(oldPrefix) !== OPEN_ENDED.test(to)) {
+    const example = `${file.commonPrefix}...`;
+    throw new KeyFileError(
+      `replacing ${quoted(oldPrefix)} with ${quoted(to)} would turn ${quoted(example)} into ` +
+        `${quoted(rename(example))}. End both the old prefix (--from-prefix) and the new one ` +
+        "with a separator, or neither",
+    );
   }
-  const lacksSeparator = !isOpenEnded && OPEN_ENDED.test(to);
-  const prefix = lacksSeparator ? to + (oldPrefix.at(-1) ?? "/") : to;
-  const rename = (key: ByteString): ByteString => prefix + key.slice(oldPrefix.length);
   return {
-    prefix,
+    prefix: to,
     commonPrefix: rename(file.commonPrefix),
     count: file.count,
     async *entries() {

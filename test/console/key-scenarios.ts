@@ -136,7 +136,7 @@ async function exportAndImport(world: World): Promise<void> {
     await press(page, "Import");
     await page.getByLabel("File", { exact: true }).setInputFiles(file);
     await page.getByLabel("Overwrite").setChecked(overwrites);
-    await submit(page, { "New prefix": "to" });
+    await submit(page, { "New prefix": "to/" });
     await see(page, overwrites ? "To overwrite (1)" : "To create (450)");
     await page.getByRole("cell", { name: "to/7", exact: true }).waitFor();
     assert.equal(await world.get("to/7"), "kept");

@@ -88,7 +88,7 @@ function fileTests(rig: Rig): void {
     await rig.put(Buffer.from("x/from/\xff", "latin1"), Buffer.alloc(1_000_000, 0xfe));
     assert.match((await rig.run(`export x/from/ -o ${dir}/ö`)).err, /^Exported 303 keys/);
     if (has("POSIX file modes")) assert.equal(statSync(`${dir}/ö`).mode & 0o777, 0o600);
-    assert.match(await rig.out(`import ${dir}/ö --to-prefix x/copy`), /303 created/);
+    assert.match(await rig.out(`import ${dir}/ö --to-prefix x/copy/`), /303 created/);
     assert.equal(await rig.out("diff x/from/ x/copy/"), "");
     writeFileSync(`${dir}/get.json`, await rig.out("get x/from/ --prefix -w json"));
     const again = `import ${dir}/get.json --from-prefix x/from/ --to-prefix x/copy/`;
