@@ -79,7 +79,9 @@ export class WatchProgress {
 
   requestEvery(intervalMs: number): void {
     this.#intervalTimer = this.#platform.startTimer(intervalMs, () => {
-      if (!this.#isReportDue) this.requestProgress();
+      // A member ignores requests until its first write after the watch's start, however late.
+      if (this.#isReportDue) this.#call?.send(PROGRESS_REQUEST);
+      else this.requestProgress();
       this.requestEvery(intervalMs);
     });
   }

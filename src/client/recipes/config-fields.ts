@@ -3,9 +3,7 @@ import { REDACTED, redactUrls } from "../../base/secrets.ts";
 import { trimAscii } from "../../base/text.ts";
 import { describe, jsonText, toBytes, wrongType } from "../arguments.ts";
 import { jsonBytes } from "../json.ts";
-import { parseJson } from "../key-value.ts";
-import { exactJson, frozenCopy } from "./values.ts";
-import { refusalOf } from "./verdict.ts";
+import { exactJson, frozenCopy, parseExactJson } from "./values.ts";
 
 /** Text that begins like this is taken for JSON with a mistake. `[::1]:80` is an address. */
 const JSON_START = /^[\t-\r ]*(["{\ufeff]|\[(?![\da-f]*:))/i;
@@ -55,9 +53,7 @@ export class ConfigFields {
 
   constructor(prefix: string, rules: FieldRules) {
     const { schema, defaults = schema && {} } = rules;
-    if (schema !== undefined && typeof schema?.["~standard"]?.validate !== "function") {
-      throw wrongType("schema", "a Standard Schema, such as one of zod", schema);
-    }
+    checkSchema(schema);
     if (kindOf(defaults) !== "an object") throw wrongType("defaults", "an object", defaults);
     jsonText(defaults, "defaults");
     this.defaults = new Map(Object.entries(frozenCopy({ ...defaults })));
@@ -86,11 +82,19 @@ export class ConfigFields {
   parse(stored: ReadonlyMap<string, Uint8Array>, writing?: Writing): object {
     const input = new Map(this.defaults);
     const retries = new Map<string, unknown>();
+    const refused = new Map<string, string>();
     for (const [field, bytes] of stored) {
       if (this.schema === undefined && !this.defaults.has(field)) continue;
+      const isOpen = this.schema !== undefined && isUntyped(this.defaults.get(field));
       try {
         input.set(field, this.#decode(field, bytes));
       } catch (error) {
+        // JSON would round a number in it, but the schema may accept it as text.
+        if (isOpen && error instanceof RangeError) {
+          refused.set(field, error.message);
+          input.set(field, textOf(bytes));
+          continue;
+        }
         if (writing === undefined) throw error;
         input.set(field, Reflect.get(writing.lastGood, field));
       }
@@ -98,16 +102,13 @@ export class ConfigFields {
       if (!mayBeText) continue;
       const value = input.get(field);
       const text = textOf(bytes);
-      const isOpen = this.schema !== undefined && isUntyped(this.defaults.get(field));
       const isTextFirst = isOpen && isLossy(value, text);
       if (isTextFirst) input.set(field, text);
       retries.set(field, isTextFirst ? value : text);
     }
-    const config = frozenCopy(this.#applySchema(input, retries));
-    const refusal = refusalOf(synchronous("validate", this.validate?.(config as never)), config);
-    if (refusal === null) return config;
-    const reason = refusal && `: ${withoutValues(refusal, config)}`;
-    throw new RangeError(`validate refused the configuration${reason} (to accept, return nothing)`);
+    const config = frozenCopy(this.#applySchema(input, retries, refused));
+    checkVerdict(synchronous("validate", this.validate?.(config as never)), config);
+    return config;
   }
 
   #decode(field: string, bytes: Uint8Array): unknown {
@@ -126,7 +127,7 @@ export class ConfigFields {
       if (this.schema !== undefined || !MISTYPED.test(trimAscii(text))) return text;
       throw new SyntaxError(`${name} is not JSON; if it is meant as text, put it in double quotes`);
     }
-    const value = parseJson(bytes, toBytes(key));
+    const value = parseExactJson(text, key);
     checkKind(name, value, fallback, kindOf);
     return value;
   }
@@ -134,10 +135,14 @@ export class ConfigFields {
   /**
    * A Standard Schema does not tell its types, and a stored `1234` may be a port or a PIN. So a
    * field that the schema refuses gets a second chance with its other reading, in `retries`.
+   * `refused` has the reason why the first reading of a field has failed.
    */
-  #applySchema(input: Map<string, unknown>, retries: Map<string, unknown>): object {
+  #applySchema(
+    input: Map<string, unknown>,
+    retries: Map<string, unknown>,
+    refused: Map<string, string>,
+  ): object {
     if (this.schema === undefined) return Object.fromEntries(input);
-    const refused = new Map<string, string>();
     for (;;) {
       const given = Object.fromEntries([...input].filter(([, value]) => value !== undefined));
       const verdict = synchronous("schema", this.schema["~standard"].validate(given));
@@ -145,10 +150,8 @@ export class ConfigFields {
         if (kindOf(verdict.value) === "an object") return verdict.value as object;
         throw wrongType("the output of the schema", "an object", verdict.value);
       }
-      const issues = Array.from(verdict.issues, ({ message, path = [] }) => {
-        const names = Array.from(path, (step) =>
-          String(typeof step === "object" ? step.key : step),
-        );
+      const issues = Array.from(verdict.issues, ({ message, path }) => {
+        const names = namesOf(path);
         const field = names[0] ?? "";
         const place = `"${this.#prefix}${names.join(".")}"`;
         return { field, place, message: withoutValues(message, given[field] ?? given) };
@@ -165,6 +168,40 @@ export class ConfigFields {
       retries.delete(retried.field);
     }
   }
+}
+
+/** @throws TypeError unless `schema` is a Standard Schema or undefined. */
+export function checkSchema(schema: StandardSchema | undefined): void {
+  if (schema === undefined || typeof schema?.["~standard"]?.validate === "function") return;
+  throw wrongType("schema", "a Standard Schema, such as one of zod", schema);
+}
+
+/** The output of `schema` for the value of `key`. @throws RangeError if it refuses the value. */
+export function applySchema(schema: StandardSchema, value: unknown, key: string): unknown {
+  const verdict = synchronous("schema", schema["~standard"].validate(value));
+  if (verdict.issues === undefined) return verdict.value;
+  const reasons = Array.from(verdict.issues, ({ message, path }) => {
+    const place = namesOf(path).join(".");
+    return `${place && `${place}: `}${withoutValues(message, value)}`;
+  });
+  throw new RangeError(`the schema refused the value of "${key}": ${reasons.join("; ")}`);
+}
+
+function namesOf(path: Issue["path"] = []): string[] {
+  return Array.from(path, (step) => String(typeof step === "object" ? step.key : step));
+}
+
+/** @throws unless `verdict`, the result of `validate`, accepts the configuration. */
+function checkVerdict(verdict: unknown, config: object): void {
+  if (verdict === true || verdict === undefined) return;
+  if (verdict === false || (typeof verdict === "string" && verdict !== "")) {
+    const reason = verdict === false ? "" : `: ${withoutValues(verdict, config)}`;
+    throw new RangeError(`validate refused the configuration${reason} (to accept, return nothing)`);
+  }
+  throw new TypeError(
+    `validate returned ${verdict === "" ? "an empty string" : kindOf(verdict)}; return true or ` +
+      "nothing to accept, and false or a message to refuse, or use the option schema",
+  );
 }
 
 /** Schema libraries quote what they refuse, and a configuration holds secrets. */

@@ -1,4 +1,4 @@
-import { describe, string } from "../arguments.ts";
+import { describe } from "../arguments.ts";
 import { prefixEnd } from "../keys.ts";
 import { compare, ops } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
@@ -6,8 +6,8 @@ import { waitingFor, within } from "../transport/within.ts";
 import type { PutOptions } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { ConfigFields, type FieldRules, type StandardSchema } from "./config-fields.ts";
-import { type Keys, keysUnder } from "./follow.ts";
-import { type BackgroundOptions, Live, type LiveStart, reporter } from "./live.ts";
+import { type Keys, keysUnder, timedRead } from "./follow.ts";
+import { type BackgroundOptions, Live, type LiveStart, reporter, withSeparator } from "./live.ts";
 import type { Immutable, Json } from "./values.ts";
 import { limitOptionsOf, callOptionsOf } from "../transport/options.ts";
 
@@ -24,10 +24,11 @@ export interface ConfigOptions<T> extends BackgroundOptions, CallOptions {
    */
   readonly defaults: T;
   /**
-   * Refuses a configuration by throwing, or by returning false, an error, a message, a list of
-   * these, or a result such as `{ success: false }`. To accept, return nothing. It is synchronous.
+   * Accepts a configuration by returning true or nothing. Refuses it by returning false or a
+   * message, or by throwing. Any other result is a TypeError: pass a library's validator as
+   * `schema` instead. It is synchronous.
    */
-  readonly validate?: (config: T) => unknown;
+  readonly validate?: (config: T) => boolean | string | undefined | void;
 }
 
 type OptionalNonText<T> = {
@@ -107,8 +108,7 @@ export class Config<T extends object, Input = T> extends Live<Immutable<T>> {
       validate: "function",
       onError: "function",
     });
-    const hasSeparator = /(^|[/.:_-])$/.test(string(prefix, "prefix"));
-    const source = keysUnder(client, hasSeparator ? prefix : `${prefix}/`);
+    const source = keysUnder(client, withSeparator(prefix));
     const fields = new ConfigFields(source.prefix, options);
     const report = reporter(client, { recipe: "Config", key: source.prefix }, options);
     let reported = new Set<string>();
@@ -125,7 +125,7 @@ export class Config<T extends object, Input = T> extends Live<Immutable<T>> {
       reportUnknown(keys, Object.keys(config));
       return config;
     };
-    const start = { source, view, first: await source.read(call) };
+    const start = { source, view, first: await timedRead(client, source, call) };
     return new Config<object>(client, start, fields, options);
   }
 

@@ -5,7 +5,7 @@ import type { CallOptions } from "../transport/channel.ts";
 import { within } from "../transport/within.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
-import type { WatchEvent } from "../watch.ts";
+import type { WatchBatch, WatchEvent } from "../watch.ts";
 import { checkLimitOptions, checkCallOptions } from "../transport/options.ts";
 
 /**
@@ -13,6 +13,8 @@ import { checkLimitOptions, checkCallOptions } from "../transport/options.ts";
  * below that.
  */
 const PROGRESS_INTERVAL_MS = ATTEMPT_MS / 2;
+/** The progress interval of a watch that `Freshness` monitors, in ms. */
+export const MONITORED_PROGRESS_MS = 2000;
 /** The most time for reading a whole prefix. The client moves a read away from a hung member. */
 const READ_MS_MAX = 64 * ATTEMPT_MS;
 
@@ -20,6 +22,10 @@ const READ_MS_MAX = 64 * ATTEMPT_MS;
 export interface Snapshot<T> {
   readonly state: T;
   readonly revision: number;
+  /** When `timedRead` began to read this state, in monotonic ms. Absent after a watch's batch. */
+  readonly askedAtMs?: number;
+  /** True if only the revision has advanced. */
+  readonly isProgress?: boolean;
 }
 
 /** How to read the state of a prefix, and keep it up to date. */
@@ -51,11 +57,24 @@ export function keysUnder(client: ClientView, prefix: string): Source<Keys> {
   };
 }
 
+/** Reads a source, and notes when the read began. */
+export async function timedRead<T>(
+  { platform }: ClientView,
+  source: Source<T>,
+  options: CallOptions,
+): Promise<Snapshot<T>> {
+  const askedAtMs = platform.monotonicMs();
+  return { ...(await source.read(options)), askedAtMs };
+}
+
 /**
  * Yields the state now and after each change, and outlasts outages, compactions and restores. It
  * continues from `first`, a read that has just ended, if that is given.
  * A yielded state is valid until the next is requested. Throws
  * EtcdError when `signal` aborts, the client closes, or the server refuses access.
+ *
+ * With `isMonitored` it also yields progress reports, and leaves it to the caller to end a silent
+ * watch. An idle etcd sends no reports, and a large prefix must not be read again for that.
  *
  * Invariant: every yielded state existed at its revision; no transaction is seen in part.
  */
@@ -64,19 +83,27 @@ export async function* follow<T>(
   source: Source<T>,
   signal: AbortSignal,
   first?: Snapshot<T>,
+  isMonitored = false,
 ): AsyncGenerator<Snapshot<T>, never, undefined> {
   const { platform } = client;
   const read = (): Promise<Snapshot<T>> =>
     within({ platform, signal }, (own) =>
-      retry(platform, own, (attempt) => source.read({ signal: attempt }), READ_MS_MAX),
+      retry(
+        platform,
+        own,
+        (attempt) => timedRead(client, source, { signal: attempt }),
+        READ_MS_MAX,
+      ),
     );
   for (let snapshot = first ?? (await read()); ; snapshot = await read()) {
     const point = readPoint(client, snapshot.revision);
     yield snapshot;
     const { state } = snapshot;
-    for await (const events of changes(client, source.prefix, point, signal)) {
+    const batches = batchesAfter(client, source.prefix, point, signal, isMonitored);
+    for await (const { events, revision } of batches) {
       if (!events.every((event) => source.apply(state, event))) break;
-      yield { state, revision: events.at(-1)!.kv.modRevision };
+      const isProgress = events.length === 0;
+      if (isMonitored || !isProgress) yield { state, revision, isProgress };
     }
   }
 }
@@ -91,13 +118,28 @@ export async function* changes(
   read: ReadPoint,
   signal: AbortSignal,
 ): AsyncGenerator<readonly WatchEvent[], void, undefined> {
-  const options = { prefix: true, progressIntervalMs: PROGRESS_INTERVAL_MS, signal };
+  for await (const { events } of batchesAfter(client, prefix, read, signal, false)) {
+    if (events.length > 0) yield events;
+  }
+}
+
+/** Like `changes`, but with the revision of each batch, and with empty batches for progress. */
+async function* batchesAfter(
+  client: ClientView,
+  prefix: string,
+  read: ReadPoint,
+  signal: AbortSignal,
+  isMonitored: boolean,
+): AsyncGenerator<Pick<WatchBatch, "events" | "revision">, void, undefined> {
+  const progressIntervalMs = isMonitored ? MONITORED_PROGRESS_MS : PROGRESS_INTERVAL_MS;
+  const options = { prefix: true, progressIntervalMs, signal };
+  const onIdle = isMonitored ? (): void => {} : undefined;
   let seen = read.revision;
-  for await (const batch of watchAfter(client, prefix, read, options)) {
-    if (batch.events.length > 0) yield batch.events;
+  for await (const batch of watchAfter(client, prefix, read, options, onIdle)) {
     // The member lags, or the cluster was restored from an older backup.
-    else if (batch.header.revision < seen) return;
+    if (batch.events.length === 0 && batch.header.revision < seen) return;
     seen = Math.max(seen, batch.revision);
+    yield { events: batch.events, revision: seen };
   }
 }
 

@@ -7,10 +7,10 @@ import type { CallOptions } from "../transport/channel.ts";
 import type { KeyValue } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { children } from "./children.ts";
-import { followChanges, type Keys, keysUnder, type Source } from "./follow.ts";
+import { followChanges, type Keys, keysUnder, type Source, timedRead } from "./follow.ts";
 import { type BackgroundOptions, Live, type LiveStart } from "./live.ts";
 import { type HealthOptions, Registration } from "./registration.ts";
-import { exactJson, type Json } from "./values.ts";
+import { exactJson, type Json, parseExactJson } from "./values.ts";
 import {
   limitOptionsOf,
   checkLimitOptions,
@@ -26,7 +26,7 @@ const FAILING = ".failing";
 export interface Instance<M = unknown> {
   readonly id: string;
   readonly address: string;
-  /** Null if it has none. */
+  /** Null if it has none. An integer too large for a number arrives as a string of its digits. */
   readonly metadata: M | null;
 }
 
@@ -110,7 +110,8 @@ export class Registry<M = unknown> {
   ): Promise<Service<M>> {
     const source = this.#source(service);
     const call = limitOptionsOf(options, { onError: "function" });
-    const start = { source, first: await source.read(call), view: instancesOf<M> };
+    const first = await timedRead(this.client, source, call);
+    const start = { source, first, view: instancesOf<M> };
     return new Service(this.client, start, { ...options, name: service });
   }
 
@@ -160,10 +161,8 @@ function instancesOf<M>(keys: Keys): Instance<M>[] {
 /** Null for a value of another format, which etcd's Go client skips too. */
 function parseInstance<M>(id: string, kv: KeyValue): Instance<M> | null {
   try {
-    const { Addr: address, Metadata: metadata = null } = kv.json<{
-      Addr?: unknown;
-      Metadata?: M;
-    }>();
+    const stored = parseExactJson(kv.text(), id, (digits) => digits);
+    const { Addr: address, Metadata: metadata = null } = stored as { Addr?: unknown; Metadata?: M };
     return typeof address === "string" ? { id, address, metadata } : null;
   } catch {
     return null;

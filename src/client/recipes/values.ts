@@ -1,5 +1,9 @@
 /** The values that recipes store and hand out: what is accepted reads back, and cannot change. */
-import { describe, jsonText } from "../arguments.ts";
+import { describe, jsonText, toBytes } from "../arguments.ts";
+import { parseJson } from "../key-value.ts";
+
+/** Only a number with 16 digits or with an exponent of three can be too large for a double. */
+const LARGE_NUMBER = /\d{16}|\de\+?\d{3}/i;
 
 type Scalar = string | number | boolean | null | undefined;
 type Callable = (...args: never[]) => unknown;
@@ -66,6 +70,39 @@ export function exactJson(value: unknown, name = "value"): string {
   // This refuses a cycle, on which `encode` would not end.
   jsonText(value, name);
   return encode(value, "");
+}
+
+/**
+ * Parses the value of `key`, but never rounds an integer. `onRounding` gets the digits of one that
+ * a number cannot hold, and returns what stands in for it.
+ * @throws SyntaxError if it is not JSON; by default, RangeError for such an integer.
+ */
+export function parseExactJson(
+  text: string,
+  key: string,
+  onRounding = (_digits: string): unknown => {
+    const remedy = "store it as a string, in double quotes";
+    throw new RangeError(`the value of "${key}" has a number too large to read exactly; ${remedy}`);
+  },
+): unknown {
+  const revive = (_name: string, value: unknown, context?: { source: string }): unknown =>
+    typeof value === "number" && isRounded(value, context!.source)
+      ? onRounding(context!.source)
+      : value;
+  try {
+    return JSON.parse(text, LARGE_NUMBER.test(text) ? revive : undefined);
+  } catch (error) {
+    // The parser's own message would quote the value. `parseJson` throws one that does not.
+    if (error instanceof SyntaxError) parseJson(toBytes(text), toBytes(key));
+    throw error;
+  }
+}
+
+/** Digits that `JSON.stringify` writes for a large number are not exact, but they read back. */
+function isRounded(value: number, source: string): boolean {
+  if (!Number.isFinite(value)) return true;
+  const digits = /^(-?\d{16,})(\.0+)?$/.exec(source)?.[1];
+  return digits !== undefined && digits !== String(value) && BigInt(digits) !== BigInt(value);
 }
 
 /** Copies and freezes plain objects and arrays, and copies dates. Other instances are shared. */

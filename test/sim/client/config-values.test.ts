@@ -11,22 +11,12 @@ const silent = (): void => {};
 type Same<A, B> =
   (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
 
-const sized = z.object({ size: z.number().min(1) });
-const VALIDATORS: Record<string, (config: { size: number }) => unknown> = {
-  parse: (config) => sized.parse(config),
-  safeParse: (config) => sized.safeParse(config),
-  "a standard result": (config) => sized["~standard"].validate(config),
-  "an error": (config) => sized.safeParse(config).error,
-  "a list of issues": (config) => sized.safeParse(config).error?.issues ?? [],
-  "a list of messages": ({ size }) => (size > 0 ? [] : ["too small"]),
-  "a list of objects": ({ size }) => (size > 0 ? [] : [{ path: "size", msg: "too small" }]),
-  "messages by field": ({ size }) => (size > 0 ? {} : { size: "too small" }),
-  "an unknown flag": ({ size }) => ({ isValid: size > 0 }),
-  "a message": ({ size }) => size > 0 || "too small",
-  success: ({ size }) => ({ success: size > 0 }),
-  ok: ({ size }) => ({ ok: size > 0 }),
-  valid: ({ size }) => ({ valid: size > 0 }),
-  "error and value": (value) => ({ value, error: value.size > 0 ? null : "too small" }),
+type Validator = (config: { size: number }) => boolean | string | undefined | void;
+const VALIDATORS: Record<string, Validator> = {
+  "an exception": (config) => void z.object({ size: z.number().min(1) }).parse(config),
+  "a boolean": ({ size }) => size > 0,
+  "true or a message": ({ size }) => size > 0 || "too small",
+  "nothing or a message": ({ size }) => (size > 0 ? undefined : "too small"),
 };
 
 scenario("config: a failure that validate returns never goes live", async ({ world, connect }) => {
@@ -43,22 +33,48 @@ scenario("config: a failure that validate returns never goes live", async ({ wor
   }
 });
 
-scenario("config: what a parser returns is no failure", async ({ connect }) => {
+scenario("config: any other result of validate is a TypeError", async ({ connect }) => {
   const client = connect();
-  const defaults = { success: false, error: "log", urls: ["pg://x"] };
-  const parsers: ((config: typeof defaults) => unknown)[] = [
-    (config) => structuredClone(config),
-    (config) => z.object({ success: z.boolean(), urls: z.array(z.string()) }).safeParse(config),
-    (config) => z.object({ urls: z.array(z.string()) }).parse(config),
-    ({ error }) => z.string().parse(error),
-    ({ urls }) => urls.map((url) => new URL(url)),
+  const validators: ((config: { url: string }) => unknown)[] = [
+    ({ url }) => url.match(/^https:/),
+    ({ url }) => URL.parse(url),
+    ({ url }) => url.length,
+    ({ url }) => [{ url }].find((each) => each.url === url),
+    (config) => z.object({ url: z.url() }).safeParse(config),
+    () => "",
   ];
-  for (const validate of parsers) {
-    assert.deepEqual((await Config.open(client, "c", { defaults, validate })).value, defaults);
+  for (const validate of validators) {
+    for (const url of ["https://db", "junk"]) {
+      // @ts-expect-error The type refuses it too.
+      const opening = Config.open(client, "c", { defaults: { url }, validate });
+      await assert.rejects(opening, { name: "TypeError", message: /use the option schema/ });
+    }
   }
-  // This cannot be told from a message.
-  const validate = (): string => new URL(defaults.urls[0]!).host;
-  await assert.rejects(Config.open(client, "c", { defaults, validate }), /: x .*return nothing/);
+});
+
+scenario("no recipe rounds a large integer", async ({ connect }) => {
+  const client = connect();
+  const id = "1234567890123456789";
+  const cases: [string, object][] = [
+    [`[${id}]`, { defaults: { ids: [] } }],
+    [id, { defaults: { ids: 0 } }],
+    [`{"a":[-${id}.0]}`, { defaults: { ids: null } }],
+    ["[1e999]", { defaults: { ids: [] } }],
+    [id, { schema: z.object({ ids: z.number() }) }],
+    [`[${id}]`, { schema: z.object({ ids: z.array(z.coerce.bigint()) }) }],
+  ];
+  for (const [stored, options] of cases) {
+    await client.kv.put("c/ids", stored);
+    const opening = Config.open(client, "c", options as { defaults: object });
+    await assert.rejects(opening, /"c\/ids" has a number too large/, stored);
+  }
+  const config = await Config.open(client, "d", { defaults: { ids: [] as unknown[] } });
+  await config.set({ ids: [2 ** 60, 1e300, id] });
+  const { value } = await Config.open(client, "d", { defaults: { ids: [] } });
+  assert.deepEqual(value.ids, [2 ** 60, 1e300, id]);
+
+  await client.kv.put("services/web/a", `{"Addr":"a:1","Metadata":{"id":${id}}}`);
+  assert.deepEqual((await new Registry(client).list("web"))[0]!.metadata, { id });
 });
 
 scenario("a value that would not read back is refused when it is written", async ({ connect }) => {
@@ -122,7 +138,7 @@ scenario("config: an error does not quote the stored value", async ({ connect })
     ["pg://app:hunter2@db", refusing((db) => `Invalid URL: Received "${db}"`)],
     [" hunter2", refusing((db) => `db must be a URL string (was "${db.trim()}")`)],
     ["hunter2\\", refusing((db) => `${JSON.stringify(db)} is too short`)],
-    ["hunter2", { defaults: { db: "" }, validate: () => ({ issues: ['bad db "hunter2"'] }) }],
+    ["hunter2", { defaults: { db: "" }, validate: () => 'bad db "hunter2"' }],
   ];
   for (const [stored, options] of cases) {
     await client.kv.put("c/db", stored);

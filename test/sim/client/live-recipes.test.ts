@@ -186,6 +186,7 @@ scenario("config: validate may refuse with false, but not with a promise", async
   await assert.rejects(config.set({ size: 0 }), /validate refused/);
   assert.equal(await client.kv.exists("c/size"), false);
   const validate = (): Promise<void> => Promise.reject(new Error("too late"));
+  // @ts-expect-error The type refuses it too.
   await assert.rejects(Config.open(client, "c/", { defaults, validate }), /must be synchronous/);
 });
 

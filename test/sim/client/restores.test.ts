@@ -8,6 +8,7 @@ import {
   Election,
   EtcdError,
   GrpcCode,
+  LiveMap,
   Mutex,
   Queue,
   ReadWriteLock,
@@ -51,6 +52,10 @@ const READERS: Record<string, Reader> = {
     const options = { defaults: { old: "", new: "" }, onError: () => {} };
     const config = await Config.open(client, "x", options);
     return () => Object.entries(config.value).flatMap(([name, value]) => (value ? [name] : []));
+  },
+  LiveMap: async (client) => {
+    const map = await LiveMap.open(client, "x");
+    return () => [...map.keys()];
   },
   observe: (client) => last(new Election(client, "x").observe(), ({ kv }) => kv.keyText().slice(2)),
   watchChildren: (client) => last(watchChildren(client, "x"), String),
