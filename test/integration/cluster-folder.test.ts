@@ -99,13 +99,37 @@ test("grant never hands out more than it was asked for", async () => {
   assert.match(await as("admin", "grant old old/"), /already has other roles/u);
   assert.match(await as("admin", "grant root x/"), /reserved/u);
   assert.match(await as("admin", "grant a x/"), /exists/u);
-  assert.match(await as("admin", "grant app app/"), /^Wrote/u);
-  fs.rmSync(at("app"), { recursive: true });
+  await as("admin", "role add app");
+  await as("admin", "role grant-permission app readwrite app/ --prefix");
   assert.match(await as("admin", "grant app app/ --read-only"), /has other permissions/u);
   assert.match(await as("admin", "grant app app/"), /^Wrote/u);
   assert.match(await as("app", "grant other x/"), /needs the admin folder/u);
   assert.match(await as("app", "get x --cert=other"), /has its own certificates/u);
   assert.deepEqual(fs.readdirSync(at()).sort(), ["a", "admin", "app", "b", "backup", "c"]);
+});
+
+test("a name is granted once, so that a leaked certificate never works again", async () => {
+  assert.match(await as("admin", "grant leaked app/"), /^Wrote/u);
+  fs.renameSync(at("leaked"), `${top}/leaked`);
+  await as("admin", "user delete leaked");
+  await as("admin", "role delete leaked");
+  for (const access of ["app/", "--root"]) {
+    assert.match(await as("admin", `grant leaked ${access}`), /already has a certificate/u);
+  }
+  assert.match(await as("../leaked", "get app/color"), /permission denied/u);
+});
+
+test("restore apply refuses the folder of another host", async () => {
+  const config = `${top}/other.yml`;
+  // This address is reserved for documentation, and is only tried with bind.
+  fs.writeFileSync(config, `data-dir: ${top}/other\nexpected-host: 192.0.2.1\n`);
+  let text = "";
+  const world = { ...realWorld(), env: {}, err: (part: string) => void (text += part) };
+  assert.equal(
+    await runUtl(["restore", "apply", "file", `--config-file=${config}`], world, "0"),
+    1,
+  );
+  assert.match(text, /is for the host 192\.0\.2\.1/u);
 });
 
 test("etcdctl and the client library use the prefix, and nothing else", async (t) => {
@@ -190,6 +214,13 @@ test("a replacement can be repeated after each of its steps", async () => {
   fs.symlinkSync("nowhere", blocker);
   assert.match(await provision(line), /repeat this command/u);
   assert.match(await provision(line), /^Added c as a learner/u);
+  // As if the address had been mistyped. The learner has no name yet, so its id is needed.
+  for (const replace of ["", " --replace c"]) {
+    const corrected = await provision(`e=127.0.0.1:1:2${replace}`);
+    assert.match(corrected, /has never started\. .* --replace [\da-f]{8,}/u);
+    assert.doesNotMatch(corrected, /not complete/u);
+  }
+  assert.equal(fs.existsSync(at(".e..part")), false);
   const key = pem("c/tls/peer.key");
   assert.match(await provision(line), /^Added c as a learner/u);
   assert.deepEqual(pem("c/tls/peer.key"), key);

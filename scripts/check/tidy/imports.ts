@@ -137,7 +137,13 @@ const ALLOWED: Readonly<Record<string, Allowance>> = {
     ],
   },
   "cli/utl": {
-    values: [...BELOW_OFFLINE, "offline", "cli/common", "cli/server/flags/report.ts"],
+    values: [
+      ...BELOW_OFFLINE,
+      "offline",
+      "cli/common",
+      "cli/server/flags/report.ts",
+      "cli/server/expected-host.ts",
+    ],
     types: ["raft", "replica"],
   },
   "cli/bench": { values: ["client", "base", "platform", "platform/node"] },

@@ -3,11 +3,15 @@ import { test } from "node:test";
 import { nodeCrypto } from "../../platform/node/crypto.ts";
 import { encodeBatch, type Repository } from "../../programs/backup/repository.ts";
 import { backupOf } from "../../programs/backup/testing/backups.ts";
+import {
+  createInternalRaftRequest,
+  encodeInternalRaftRequestToBytes,
+} from "../../proto/gen/etcdserverpb.ts";
 import { encodeConfChangeToBytes } from "../../proto/gen/raftpb.ts";
 import { ConfChangeType } from "../../raft/conf-change.ts";
 import { encodeMemberContext, encodePromoteContext } from "../../state/membership/membership.ts";
 import { isRelatedCluster } from "../../storage/restore/restored-ids.ts";
-import { membersAtEnd, membersText, newClusterOf } from "./members.ts";
+import { clusterAtEnd, membersText, newClusterOf } from "./members.ts";
 
 function member(id: number, isLearner = false) {
   return { id: BigInt(id), name: "", peerUrls: [`http://m${id}:1`], clientUrls: [], isLearner };
@@ -27,6 +31,10 @@ test("a restore has the voters at the end of the backup, not those of its snapsh
     const data = encodeConfChangeToBytes({ ...change, id: 1n });
     return { index: at + 1, term: 1, type: 1, data };
   });
+  const value = { memberID: 3n, memberAttributes: { name: "c", clientUrls: [] } };
+  const request = { case: "clusterMemberAttrSet", value } as const;
+  const data = encodeInternalRaftRequestToBytes({ ...createInternalRaftRequest(), request });
+  entries.push({ index: entries.length + 1, term: 1, type: 0, data });
   const batch = { entries, effects: [], revision: 0, timeMs: 0, completeMs: 0, isLive: true };
   const repository = {
     async *readEach() {
@@ -34,10 +42,11 @@ test("a restore has the voters at the end of the backup, not those of its snapsh
     },
   } as unknown as Repository;
   const backup = backupOf(1, 2);
-  const members = await membersAtEnd({ repository, backup }, [member(1), member(2)]);
+  const start = { members: [member(1), member(2)], hasAuth: false };
+  const { members } = await clusterAtEnd({ repository, backup }, start);
   const cluster = newClusterOf(nodeCrypto, { clusterId: "c1", members }, null);
-  assert.equal(membersText(cluster.members), "http://m1:1,http://m3:1");
-  assert.deepEqual(cluster.members, [member(1), member(3)]);
+  assert.equal(membersText(cluster.members), "c=http://m3:1,http://m1:1");
+  assert.deepEqual(cluster.members, [member(1), { ...member(3), name: "c" }]);
   assert.notEqual(cluster.clusterId, 0xc1n);
   assert.ok(isRelatedCluster("c1", cluster.clusterId));
 });

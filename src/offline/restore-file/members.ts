@@ -10,12 +10,14 @@ import { decodeBatches } from "../../programs/backup/repository.ts";
 import { decodeV1 } from "../../raft/conf-change-codec.ts";
 import { EntryType } from "../../raft/types.ts";
 import { replacesVoter } from "../../replica/repair/replacement-id.ts";
+import { authSwitchOf, readV2Effect } from "../../state/apply/v2-entry.ts";
 import { applyChange, refusalOfChange } from "../../state/membership/changes.ts";
 import { clusterId, memberId } from "../../state/membership/identity.ts";
 import { Membership } from "../../state/membership/membership.ts";
 import { CountedPages } from "../../storage/restore/counted-pages.ts";
 import { ReadOnlyBackend } from "../../storage/restore/read-only-backend.ts";
 import { clusterIdFor } from "../../storage/restore/restored-ids.ts";
+import { isAuthEnabled } from "../../storage/schema/auth.ts";
 import { type MemberRecord, readMembers } from "../../storage/schema/members.ts";
 import type { Rebuild } from "../backup/rebuild.ts";
 import type { RestorePlan } from "./format.ts";
@@ -30,27 +32,42 @@ export interface OldCluster {
   readonly members: readonly MemberRecord[];
 }
 
-/** The members in an open database. @throws BoltError, SchemaError, DiskError */
-export function membersIn(disk: Disk, file: FileId, path: string): MemberRecord[] {
-  return readMembers(new ReadOnlyBackend(new CountedPages(disk, file, path)));
+/** What a restore needs to know about a cluster at some time. */
+export interface ClusterFacts {
+  readonly members: readonly MemberRecord[];
+  readonly hasAuth: boolean;
 }
 
-/** The members at the end of a backup whose snapshot has `members`. @throws BackupError */
-export async function membersAtEnd(
+/** Reads an open database. @throws BoltError, SchemaError, DiskError */
+export function clusterIn(disk: Disk, file: FileId, path: string): ClusterFacts {
+  const backend = new ReadOnlyBackend(new CountedPages(disk, file, path));
+  return { members: readMembers(backend), hasAuth: isAuthEnabled(backend) };
+}
+
+/** The cluster at the end of a backup whose snapshot has `start`. @throws BackupError */
+export async function clusterAtEnd(
   { repository, backup }: Pick<Rebuild, "repository" | "backup">,
-  members: readonly MemberRecord[],
-): Promise<MemberRecord[]> {
+  start: ClusterFacts,
+): Promise<ClusterFacts> {
+  // A watch has only keys.
+  if (backup.isWatched) return start;
   const membership = new Membership();
-  for (const member of members) membership.add(member);
+  for (const member of start.members) membership.add(member);
+  let { hasAuth } = start;
   for await (const [, content] of repository.readEach(changesFiles(backup))) {
     for (const { type, data } of decodeBatches(content).flatMap(({ entries }) => entries)) {
-      if (type !== EntryType.confChange) continue;
-      const change = decodeV1(data);
-      // The log also has the changes that the cluster has refused.
-      if (refusalOfChange(membership, change, Infinity) === null) applyChange(membership, change);
+      if (type === EntryType.confChange) {
+        const change = decodeV1(data);
+        // The log also has the changes that the cluster has refused.
+        if (refusalOfChange(membership, change, Infinity) === null) applyChange(membership, change);
+      } else if (type === EntryType.normal && data.length > 0) {
+        hasAuth = authSwitchOf(data) ?? hasAuth;
+        const effect = readV2Effect(data);
+        if (effect?.kind === "publish") membership.publish(effect.memberId, effect.name, []);
+      }
     }
   }
-  return membership.list();
+  return { members: membership.list(), hasAuth };
 }
 
 /** True if two members have the same peer URLs, however they spell them. */

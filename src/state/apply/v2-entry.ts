@@ -80,6 +80,13 @@ export function lastOldEntryIndex(entries: readonly Entry[], appliedIndex: numbe
   return entries.findLast(isMatch)?.index ?? 0;
 }
 
+/** Whether an entry asks to enable or to disable authentication; null if it does neither. */
+export function authSwitchOf(bytes: Uint8Array): boolean | null {
+  if (readV2Entry(bytes) !== null) return null;
+  const request = requestAmong([RequestField.authEnable, RequestField.authDisable], bytes);
+  return request === undefined ? null : request.case === "authEnable";
+}
+
 /** Decodes a v3 request only if it is one of `fields`, because other requests can be large. */
 function requestAmong(fields: readonly number[], bytes: Uint8Array): LogRequest | undefined {
   const c = new Cursor(bytes, 0, bytes.length);

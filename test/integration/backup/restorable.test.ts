@@ -5,7 +5,7 @@ import { test, type TestContext } from "node:test";
 import { Changes } from "../../../src/client/admin/changes.ts";
 import { GrpcCode } from "../../../src/client/errors.ts";
 import { Maintenance } from "../../../src/client/admin/maintenance.ts";
-import { EtcdError } from "../../../src/client/index.ts";
+import { Client, EtcdError } from "../../../src/client/index.ts";
 import { startMember } from "../../../src/embed/embedded-member.ts";
 import { testMember } from "../../../src/embed/testing.ts";
 import type { BackupService } from "../../../src/programs/backup/backup-service.ts";
@@ -248,4 +248,30 @@ test("an etcd whose snapshots cannot be restored fails the health, and gives non
   const { running } = await rig.start(endpoints, { isOnce: true });
   assert.match(String(await running), /no snapshot was stored/);
   assert.equal((await rig.backups()).length, 1);
+});
+
+test("a restore file does not silently go back to before authentication was enabled", async (t) => {
+  const rig = new Rig(t);
+  const { client, endpoints } = await testMember(t);
+  await rig.start(endpoints);
+  await rig.put(client, "secret");
+  await client.auth.userAdd("root", "pw");
+  await client.auth.userGrantRole("root", "root");
+  await rig.stop();
+  await client.auth.enable();
+  const login = { auth: { username: "root", password: "pw" } };
+  using root = new Client({ endpoints, ...login });
+  const prepare = (name: string, ...flags: string[]) =>
+    rig.run("restore", "prepare", `${rig.dir}/${name}`, "--from", rig.location, ...flags);
+  // First the changes show it, and then the snapshot of a later backup.
+  for (const isOnce of [false, true]) {
+    const { running } = await rig.start(endpoints, { isOnce }, login);
+    await (isOnce ? running : rig.put(root, "later"));
+    await rig.stop();
+    const refused = await prepare("refused", "--to-revision=2");
+    assert.match(refused.err, /authentication is off.*--allow-auth-off/u);
+    assert.equal(refused.code, 1);
+  }
+  assert.equal((await prepare("allowed", "--to-revision=2", "--allow-auth-off")).code, 0);
+  assert.equal((await prepare("newest")).code, 0);
 });

@@ -1,4 +1,5 @@
 // `skeinctl grant`: a user, its role and its folder. An interrupted run can be repeated.
+// A certificate states only a name, so the admin folder's file `granted` lists the used names.
 
 import { existsSync, rmSync } from "node:fs";
 import path from "node:path";
@@ -10,7 +11,7 @@ import { rename } from "../../../platform/node/disk/posix.ts";
 import { UsageError } from "../../common/flags.ts";
 import { DAYS_FLAG, folderOf } from "../../utl/folder/admin-folder.ts";
 import { clientFiles } from "../../utl/folder/contents.ts";
-import { writeFolder } from "../../utl/folder/files.ts";
+import { replaceFiles, writeFolder } from "../../utl/folder/files.ts";
 import { checkName, refusal } from "../../utl/folder/member-address.ts";
 import { AUTH_GROUP } from "../auth/auth.ts";
 import type { Command, Invocation } from "../io.ts";
@@ -61,6 +62,14 @@ async function grant(admin: Admin, name: string, permission: Permission | null):
       `${dir} exists. Choose another name, or change what ${name} may do with skeinctl role`,
     );
   }
+  const record = path.join(admin.dir, "granted");
+  const granted = existsSync(record) ? readTextFile(record).split(/\r?\n/u).filter(Boolean) : [];
+  if (granted.includes(name)) {
+    throw refusal(
+      `${name} already has a certificate, which would get this access too. Choose another name, ` +
+        `such as ${name}2. To end the old certificate's access, run: skeinctl user delete ${name}`,
+    );
+  }
   if (!(await admin.client.auth.status({ timeoutMs: admin.session.timeoutMs })).enabled) {
     throw refusal(
       "authentication is off, so any certificate has full access. First run: skeinctl auth enable",
@@ -73,6 +82,7 @@ async function grant(admin: Admin, name: string, permission: Permission | null):
   writeFolder(draft, await clientFiles(admin.cas, name, endpoints, admin.days));
   try {
     await createUser(admin, name, permission);
+    replaceFiles({ [record]: `${[...granted, name].join("\n")}\n` });
     rename(draft, dir);
   } finally {
     rmSync(draft, { recursive: true, force: true });

@@ -27,6 +27,7 @@ import {
   parseMember,
   refusal,
 } from "../../utl/folder/member-address.ts";
+import { errorText } from "../command/session.ts";
 import type { Command, Invocation, Io } from "../io.ts";
 import { findMember } from "../member/names.ts";
 import { type Admin, withAdmin } from "./admin.ts";
@@ -43,13 +44,31 @@ interface Added {
 const UNHEALTHY_RETRIES = 16;
 const RETRY_MS = 500;
 
-async function whenHealthy<T>(io: Io, change: () => Promise<T>): Promise<T> {
+/** The answers after which a change of members has certainly not been made. */
+const REFUSALS: ReadonlySet<string> = new Set([
+  "Unhealthy",
+  "TooManyLearners",
+  "MemberNotEnoughStarted",
+  "PeerURLExist",
+  "PermissionDenied",
+]);
+
+/** A member has no name before its first start, as after a mistyped address. */
+function unstartedHint(members: readonly Member[]): string {
+  const member = members.find(({ name }) => name === "");
+  if (member === undefined) return "";
+  const finding = `The member at ${member.peerURLs.join()} has never started`;
+  return `. ${finding}. To replace it, give --replace ${member.id.toString(16)}`;
+}
+
+/** Repeats a change that is refused with "Unhealthy", or with the code `passing`. */
+async function whenHealthy<T>(io: Io, change: () => Promise<T>, passing?: string): Promise<T> {
   for (let retries = 0; ; retries++) {
     try {
       return await change();
     } catch (error) {
-      const isUnhealthy = error instanceof EtcdError && error.code === "Unhealthy";
-      if (!isUnhealthy || retries === UNHEALTHY_RETRIES) throw error;
+      const mayPass = error instanceof EtcdError && ["Unhealthy", passing].includes(error.code);
+      if (!mayPass || retries === UNHEALTHY_RETRIES) throw error;
       await io.sleep(RETRY_MS);
     }
   }
@@ -143,7 +162,7 @@ async function provision(admin: Admin, { args, flags, io }: Invocation): Promise
   if (replaced !== "" && old === undefined && pending === undefined && !isResumed) {
     throw refusal(
       `the cluster has no member ${lossyText(replaced)}. Check skeinctl member list. ` +
-        "If it is already removed, leave out --replace",
+        `If it is already removed, leave out --replace${unstartedHint(members)}`,
     );
   }
   checkFit(
@@ -162,16 +181,22 @@ async function provision(admin: Admin, { args, flags, io }: Invocation): Promise
       // Its certificates must not be renewed with the others.
       if (isName(old.name)) setAside(folderOf(admin.dir, old.name));
     }
+    const add = (): Promise<Added> => cluster.memberAdd([peerUrl], { ...options, isLearner: true });
+    // An id is made of the address and the current second, so it can be one that was just removed.
     const added =
       pending === undefined
-        ? await whenHealthy(io, () => cluster.memberAdd([peerUrl], { ...options, isLearner: true }))
+        ? await whenHealthy(io, add, "MemberNotFound")
         : { member: pending, members: staying };
     finishFolder(admin, draft, address, added);
   } catch (error) {
-    const isRefused = error instanceof EtcdError && !error.mayHaveApplied;
-    if (isRefused && !hasChanged) rmSync(draft, { recursive: true });
-    else io.err("The change is not complete. Remove the cause, and repeat this command.\n");
-    throw error;
+    const isRefused = error instanceof EtcdError && REFUSALS.has(error.code);
+    if (hasChanged || !isRefused) {
+      io.err("The change is not complete. Remove the cause, and repeat this command.\n");
+      throw error;
+    }
+    rmSync(draft, { recursive: true });
+    const remedy = "Nothing has changed. If a member is dead, name it in --replace";
+    throw refusal(`${errorText(error)}. ${remedy}${unstartedHint(staying)}`);
   }
   return `Added ${name} as a learner. It becomes a voter when it has caught up.
 Copy ${quoted(dir)} to ${host}, and start the member there: sudo sh ${name}/install.sh

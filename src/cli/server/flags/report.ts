@@ -30,6 +30,12 @@ export function readMemberConfig(argv: readonly string[], env: Environment): Mem
   return outcome.kind === "run" ? outcome.config : reportOf(outcome).refusal!;
 }
 
+/** The `expected-host` that a member without data would check; undefined if there is none. */
+export function expectedHostOf(argv: readonly string[], env: Environment): string | undefined {
+  const outcome = interpret(argv, { ...SURROUNDINGS, env, hasMember: () => false });
+  return outcome.kind === "run" ? outcome.expectedHost : undefined;
+}
+
 function interpretWithData(argv: readonly string[], env: Environment): Interpretation {
   return interpret(argv, { ...SURROUNDINGS, env, hasMember: () => true });
 }

@@ -11,7 +11,8 @@ import { checkMember } from "../../../storage/encryption/directory.ts";
 import { EncryptedDisk } from "../../../storage/encryption/encrypted-disk.ts";
 import { type MemberDirs, shardsDirOf } from "../../../storage/member-dirs.ts";
 import { type FlagSpec, UsageError } from "../../common/flags.ts";
-import { readMemberConfig } from "../../server/flags/report.ts";
+import { wrongHostProblem } from "../../server/expected-host.ts";
+import { expectedHostOf, readMemberConfig } from "../../server/flags/report.ts";
 import { type Command, type Invocation, textFlag } from "../invocation.ts";
 import { backupKeysOf, loadMasterKeys } from "../keys.ts";
 import { becomeOwnerOf } from "../other-owner.ts";
@@ -28,12 +29,17 @@ function refusal(text: string): ToolError {
 }
 
 /** The member's configuration, as its server would read it. @throws ToolError */
-function configOf({ args, flags, world }: Invocation): MemberConfig {
+async function configOf({ args, flags, world }: Invocation): Promise<MemberConfig> {
   const file = flags.changed("config-file")
     ? ["--config-file", textFlag(flags, "config-file")]
     : [];
-  const config = readMemberConfig([...file, ...args.slice(1)], world.env);
+  const argv = [...file, ...args.slice(1)];
+  const config = readMemberConfig(argv, world.env);
   if (typeof config === "string") throw refusal(`the member's configuration is wrong: ${config}`);
+  // The server checks this only while it has no data.
+  const host = expectedHostOf(argv, world.env);
+  const problem = host === undefined ? null : await wrongHostProblem(host);
+  if (problem !== null) throw refusal(problem);
   if (config.shards > 0 || world.disk.existsSync(shardsDirOf(config))) {
     throw refusal("this member is sharded. Use skeinutl backup restore --shards.");
   }
@@ -81,7 +87,7 @@ async function run(invocation: Invocation): Promise<number> {
   const { args, flags, world } = invocation;
   const [path] = args;
   if (path === undefined) throw new UsageError("name the file that restore prepare has made");
-  const config = configOf(invocation);
+  const config = await configOf(invocation);
   const dirs = dirsOf(world, config);
   const plainDisk = world.disk;
   using files = new DisposableStack();

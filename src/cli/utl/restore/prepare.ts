@@ -12,7 +12,12 @@ import { warnOfLoss } from "../../../offline/check.ts";
 import { newOutput } from "../../../offline/creations.ts";
 import { matchesKeys, refuseSharded, warnOfChecksums } from "../../../offline/open-database.ts";
 import type { RestorePlan } from "../../../offline/restore-file/format.ts";
-import { membersAtEnd, membersIn, membersText } from "../../../offline/restore-file/members.ts";
+import {
+  clusterAtEnd,
+  type ClusterFacts,
+  clusterIn,
+  membersText,
+} from "../../../offline/restore-file/members.ts";
 import {
   type Preparation,
   type PreparedState,
@@ -24,7 +29,6 @@ import { newProgress } from "../../../offline/world.ts";
 import { DamagedBackupError } from "../../../programs/backup/envelope.ts";
 import { BackupError } from "../../../programs/backup/target.ts";
 import { restore } from "../../../storage/restore/restore.ts";
-import type { MemberRecord } from "../../../storage/schema/members.ts";
 import { type FlagSet, type FlagSpec, UsageError } from "../../common/flags.ts";
 import { KEY_FLAGS } from "../../common/key-flags.ts";
 import { explainDamage, goalOf, reportState, STATE_FLAGS } from "../backup/restore.ts";
@@ -42,11 +46,17 @@ const FLAGS: readonly FlagSpec[] = [
     fallback: "",
     usage: "the new members, as NAME=PEER_URL,…; by default the voters in the newest backup",
   },
+  {
+    name: "allow-auth-off",
+    type: "bool",
+    fallback: "false",
+    usage: "accept a state from before authentication was enabled",
+  },
 ];
 
 /** The flags that only one kind of source can use. */
 const ONLY_WITH = {
-  from: ["backup", "to-revision", "to-time", "allow-gap"],
+  from: ["backup", "to-revision", "to-time", "allow-gap", "allow-auth-off"],
   snapshot: KEY_FLAGS.map(({ name }) => name),
 };
 
@@ -63,29 +73,42 @@ function checkFlags(flags: FlagSet): void {
   goalOf(flags, 0);
 }
 
-/** The members in the snapshot of a backup, which has been written to `path`. */
-function membersInFile({ world: { disk }, path }: Rebuild): MemberRecord[] {
+/** The cluster in the database of a backup, which has been written to `path`. */
+function clusterInFile({ world: { disk }, path }: Rebuild): ClusterFacts {
   const file = disk.openSync(path, {});
   try {
-    return membersIn(disk, file, path);
+    return clusterIn(disk, file, path);
   } finally {
     disk.closeSync(file);
   }
 }
 
-/** The members when the backups end. `work` has been rebuilt, perhaps from an earlier backup. */
-async function lastMembers(work: Rebuild, newest: Rebuild, target: Target) {
+/** The cluster when the backups end. `work` has been rebuilt, perhaps from an earlier backup. */
+async function lastCluster(work: Rebuild, newest: Rebuild, target: Target): Promise<ClusterFacts> {
   try {
-    if (newest.backup.id === work.backup.id) return await membersAtEnd(work, membersInFile(work));
+    if (newest.backup.id === work.backup.id) return await clusterAtEnd(work, clusterInFile(work));
     await download(newest);
-    const members = await membersAtEnd(newest, membersInFile(newest));
+    const cluster = await clusterAtEnd(newest, clusterInFile(newest));
     work.world.disk.unlinkSync(newest.path);
-    return members;
+    return cluster;
   } catch (error) {
     if (!(error instanceof DamagedBackupError)) throw error;
-    if (target.members !== null) return membersInFile(work);
+    if (target.members !== null) return clusterInFile(work);
     throw new BackupError(`${error.message}, so the members are unknown. List them in --members.`);
   }
+}
+
+/** @throws ToolError if the state that `work` has rebuilt would open a protected cluster. */
+function requireAuth(work: Rebuild, newest: Rebuild): void {
+  // The log also has attempts that failed, which the newest state disproves.
+  const isNewest = work.goal === END && work.backup.id === newest.backup.id;
+  if (isNewest || clusterInFile(work).hasAuth) return;
+  throw new ToolError(
+    Exit.error,
+    "authentication is off in that state, and was enabled later, so every client would get full " +
+      "access. Choose a later state. Or add --allow-auth-off, and keep the clients stopped until " +
+      "you have enabled it again.",
+  );
 }
 
 async function fromBackup(invocation: Invocation, target: Target): Promise<number> {
@@ -105,10 +128,11 @@ async function fromBackup(invocation: Invocation, target: Target): Promise<numbe
     const replaying = rebuild({ ...work, skipsHashes, mayCompact: true, appliesQueue: true });
     const rebuilt = await replaying.catch(explainDamage).finally(() => progress.end());
     const newest = { ...work, backup: source.newest, path: `${scratch}/newest.db` };
-    const members = await lastMembers(work, newest, target).finally(() => progress.end());
+    const last = await lastCluster(work, newest, target).finally(() => progress.end());
+    if (last.hasAuth && !flags.flag("allow-auth-off")) requireAuth(work, newest);
     return {
       rebuilt,
-      old: { clusterId: source.newest.clusterId, members },
+      old: { clusterId: source.newest.clusterId, members: last.members },
       bump: (revision) => beyond - revision,
       restore: (destination) => restore({ ...destination, source: work.path, skipDigest: true }),
     };
@@ -138,7 +162,7 @@ async function fromSnapshot(invocation: Invocation, target: Target): Promise<num
   const skipDigest = flags.flag("skip-hash-check");
   const nowMs = world.clock.wallMs();
   const state: Preparation["state"] = async () => ({
-    old: { clusterId: null, members: membersIn(world.disk, sourceFile, source) },
+    old: { clusterId: null, members: clusterIn(world.disk, sourceFile, source).members },
     bump: (revision) => revisionBeyond(revision, nowMs, nowMs) - revision,
     restore: (place) => restoreWithQueue(world, { ...place, source, sourceFile, skipDigest }),
   });
