@@ -7,6 +7,7 @@ import { Auth } from "./admin/auth.ts";
 import { Channel, closedError } from "./transport/channel.ts";
 import type { CallOptions, ChannelOptions, Credentials } from "./transport/channel.ts";
 import { Cluster } from "./admin/cluster.ts";
+import { LocalMutexes } from "./concurrency/local-mutex.ts";
 import type { ClientOptions } from "./client-options.ts";
 import {
   CERTIFICATE_CREDENTIALS,
@@ -255,6 +256,7 @@ export class Client implements ClientView, Disposable, AsyncDisposable {
       watches: this.#watches,
       platform,
       keepAlives,
+      turns: new LocalMutexes(),
       closed: this.closed,
       reconnections: () => pool.reconnections + keepAlives.recoveries,
       connectionErrors: () => pool.connectionErrors(),

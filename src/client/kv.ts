@@ -14,6 +14,7 @@ import {
 import type { CallOptions } from "./transport/channel.ts";
 import { type Method, METHODS } from "./transport/method.ts";
 import {
+  checkNamespace,
   deleteRequest,
   deleteResult,
   headerOf,
@@ -27,6 +28,7 @@ import {
   txnResult,
 } from "./ops.ts";
 import { checkLimits, integer, jsonText, positive, toBytes, valueBytes } from "./arguments.ts";
+import type { LocalMutexes } from "./concurrency/local-mutex.ts";
 import { EtcdError } from "./errors.ts";
 import type { Condition, Op, TxnParts } from "./ops.ts";
 import type { KeySpace } from "./key-space.ts";
@@ -131,11 +133,18 @@ export class Kv {
   #rpc: Rpc;
   #lease: Lease;
   #space: KeySpace;
+  #turns: LocalMutexes;
 
-  constructor(rpc: Rpc, lease: Lease, space: KeySpace) {
+  constructor(rpc: Rpc, lease: Lease, space: KeySpace, turns: LocalMutexes) {
     this.#rpc = rpc;
     this.#lease = lease;
     this.#space = space;
+    this.#turns = turns;
+  }
+
+  /** The turns of `transact`, which a client shares with its namespaces. */
+  static turnsOf(kv: Kv): LocalMutexes {
+    return kv.#turns;
   }
 
   /**
@@ -365,7 +374,9 @@ export class Kv {
 
   /** Runs a transaction given as data. */
   async runTxn(parts: TxnParts, options: CallOptions = {}): Promise<TxnResult> {
-    const txn = this.#space.txn(txnRequest(parts));
+    const request = txnRequest(parts);
+    checkNamespace(request, this.#space.prefix);
+    const txn = this.#space.txn(request);
     let method: Method = METHODS.txn;
     if (isReadOnly(txn)) method = isNested(txn) ? METHODS.nestedReadOnlyTxn : METHODS.readOnlyTxn;
     const reply = await this.#rpc.unary(method, encodeTxnRequestToBytes(txn), options);

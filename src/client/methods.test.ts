@@ -41,7 +41,7 @@ const READS: Row[] = [
   ["shards", "drainStatus", ID],
   ["election", "leader observe"],
   ["queue", "size"],
-  ["queue", "push", 1],
+  ["queue", "push pushOp", 1],
   ["registry", "services"],
   ["registry", "list watch discover", KEY],
   ["api", "children watchChildren", CLIENT, KEY],
@@ -96,7 +96,7 @@ const REQUIRED_OPTIONS: Record<string, object> = {
 };
 /** `election.run` never fails for an outage; test/sim/client/lost-leases.test.ts has its rules. */
 const WITHOUT_OPTIONS =
-  /constructor|kv.txn|election.(resume|run)|client.(closed?|namespace|login|on|off|request.*|(re)?connection.*)$/;
+  /constructor|kv.txn|election.(resume|run)|queue.jobs|client.(closed?|namespace|login|on|off|request.*|(re)?connection.*)$/;
 
 const METHODS = [READS, WRITES, REPEATABLE].flatMap((table) =>
   table.flatMap(([owner, names, ...args]) =>
@@ -182,6 +182,7 @@ test("an unknown option is refused before anything is sent", async () => {
     () => new api.ReadWriteLock(client, KEY, wrong),
     () => new api.Barrier(client, KEY, 1, wrong),
     () => new api.Queue(client, KEY, wrong),
+    () => new api.Queue(client, KEY).jobs(wrong),
     () => new api.Registry(client, wrong),
     () => client.auth.roleGrantPermission("a", wrong),
     () => client.settings.roleDenyDelete("a", wrong),

@@ -1,3 +1,4 @@
+import { byteText } from "../base/text.ts";
 import {
   CompareCompareResult,
   CompareCompareTarget,
@@ -70,8 +71,16 @@ const RESULTS = {
 /** A comparison operator. */
 export type Relation = keyof typeof RESULTS;
 
-/** One operation of a transaction; made by `ops`. */
-export type Op = RequestOp;
+/** One operation of a transaction; made by `ops`, or by a recipe. */
+export interface Op extends RequestOp {
+  /** What a recipe's operation needs of the transaction that has it. */
+  readonly needs?: {
+    /** The namespace of its keys. */
+    readonly prefix: Uint8Array;
+    /** They join the conditions of the transaction. */
+    readonly conditions: readonly Condition[];
+  };
+}
 
 /** One condition of a transaction; made by `compare`. */
 export type Condition = Compare;
@@ -134,7 +143,21 @@ export function txnRequest(parts: TxnParts): TxnRequest {
       throw wrongType("an operation", "made by `ops`, such as ops.put(key, value)", each);
     }
   }
-  return { compare: [...conditions], success: [...success], failure: [...failure] };
+  const all = [...conditions, ...success.flatMap(({ needs }) => needs?.conditions ?? [])];
+  return { compare: all, success: [...success], failure: [...failure] };
+}
+
+/** @throws TypeError if a recipe's operation would write its keys into another namespace. */
+export function checkNamespace(txn: TxnRequest, prefix: Uint8Array): void {
+  const operations: readonly Op[] = [...txn.success, ...txn.failure];
+  for (const { request, needs } of operations) {
+    if (needs !== undefined && byteText(needs.prefix) !== byteText(prefix)) {
+      throw new TypeError(
+        "the queue belongs to another namespace than the transaction; use the same one for both",
+      );
+    }
+    if (request?.case === "requestTxn") checkNamespace(request.value, prefix);
+  }
 }
 
 /** True if neither branch of the transaction can write. */

@@ -1,3 +1,4 @@
+import type { LocalMutexes } from "./concurrency/local-mutex.ts";
 import type { KeySpace } from "./key-space.ts";
 import { Kv } from "./kv.ts";
 import type { KeepAlives } from "./lease/keep-alives.ts";
@@ -35,6 +36,7 @@ export interface ViewParts {
   readonly watches: Watches;
   readonly platform: ClientPlatform;
   readonly keepAlives: KeepAlives;
+  readonly turns: LocalMutexes;
   readonly closed: AbortSignal;
   reconnections(): number;
   connectionErrors(): string;
@@ -54,7 +56,7 @@ export class Namespace implements ClientView {
     this.#space = space;
     this.platform = platform;
     this.lease = new Lease(parts, space);
-    this.kv = new Kv(rpc, this.lease, space);
+    this.kv = new Kv(rpc, this.lease, space, parts.turns);
   }
 
   get prefix(): Uint8Array {

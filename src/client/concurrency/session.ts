@@ -183,7 +183,10 @@ async function revokeWhenReachable(session: Session): Promise<void> {
 }
 
 /** Waits for `cleanup`, but for no longer than `CLEANUP_MS`. Never rejects. */
-async function waitForCleanup({ platform }: ClientView, cleanup: Promise<void>): Promise<void> {
+export async function waitForCleanup(
+  { platform }: ClientView,
+  cleanup: Promise<void>,
+): Promise<void> {
   const limits = { platform, timeoutMs: CLEANUP_MS };
   await within(limits, (signal) => orAborted(cleanup, signal)).catch(() => {});
 }

@@ -1,6 +1,6 @@
 import { byteText } from "../../base/text.ts";
-import { EtcdError } from "../errors.ts";
-import { jsonText, oneOf, toBytes, valueBytes } from "../arguments.ts";
+import { EtcdError, NotOwnerError } from "../errors.ts";
+import { jsonText, oneOf, toBytes, valueBytes, wrongType } from "../arguments.ts";
 import { parseJson, parseNumber, toText } from "../key-value.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition, Op } from "../ops.ts";
@@ -9,6 +9,13 @@ import type { Bytes, KeyValue, OpResult, PutOptions, ResponseHeader, Value } fro
 import type { ClientView } from "../view.ts";
 import { orAborted, waitingFor, within } from "../transport/within.ts";
 import { checkOptions, limitOptionsOf } from "../transport/options.ts";
+import { pause } from "../transport/pause.ts";
+import { Turn } from "./turn.ts";
+
+/** The longest backoff after the second conflict, in ms. It doubles with each further one. */
+const BACKOFF_MS = 8;
+/** A greater backoff would let newer transactions overtake an unlucky one for too long. */
+const BACKOFF_MS_MAX = 256;
 
 /**
  * Isolation levels, as in etcd's Go client:
@@ -36,6 +43,8 @@ export interface TransactOptions extends CallOptions {
   readonly isolation?: Isolation;
   /** Keys to prefetch in a single call. */
   readonly keys?: readonly Bytes[];
+  /** Conditions such as `leadership.isLeader()`, which must hold at the commit. */
+  readonly if?: readonly Condition[];
 }
 
 /** The transaction as its body uses it. */
@@ -59,6 +68,8 @@ export interface Transaction {
   putJson(key: Bytes, value: unknown, options?: Pick<PutOptions, "lease">): void;
   /** Buffers a deletion until the commit. */
   delete(key: Bytes): void;
+  /** Buffers operations from `queue.pushOp` and `job.ackOp` until the commit. */
+  add(...operations: readonly Op[]): void;
 }
 
 /** The body's return value and the header of the commit. */
@@ -76,8 +87,10 @@ interface Snapshot {
 /**
  * Software transactional memory: runs `body` and commits its writes atomically. On a conflict
  * `body` runs again, so it must have no side effects. If `body` throws, nothing is written.
+ * Conflicting calls of one client take turns, and a call that conflicts again backs off.
  *
- * Rejects with EtcdError. After `Unavailable`, the transaction may or may not have committed.
+ * Rejects with NotOwnerError if a condition of `options.if` fails, or an acknowledged job was lost.
+ * Rejects with EtcdError; after `Unavailable`, the transaction may or may not have committed.
  * @example
  * ```ts
  * await transact(client, async (txn) => {
@@ -91,29 +104,49 @@ export function transact<T>(
   options: TransactOptions = {},
 ): Promise<Transacted<T>> {
   const limits = {
-    ...limitOptionsOf(options, { isolation: "other", keys: "other" }),
+    ...limitOptionsOf(options, { isolation: "other", keys: "other", if: "other" }),
     call: "transact",
   };
-  const { isolation = "serializable-snapshot", keys = [] } = options;
+  const { isolation = "serializable-snapshot", keys = [], if: required = [] } = options;
   const explain = waitingFor("the transaction to commit", client);
   return within({ ...limits, platform: client.platform, explain }, async (signal) => {
     // A misspelled level would otherwise act as a weaker one.
     oneOf(ISOLATIONS, isolation, "isolation");
-    let before = keys.length === 0 ? null : await fetchAll(client, keys, signal);
-    for (;;) {
-      const attempt = new Attempt(client, { isolation, signal, before });
-      try {
-        const value = await orAborted(body(attempt), signal);
-        const { header, changed } = await attempt.commit();
-        if (changed === null) return { value, header };
-        before = changed;
-      } catch (error) {
-        // Start over if the snapshot revision was compacted.
-        if (!attempt.isCompacted) throw error;
-        before = null;
+    if (!Array.isArray(required)) throw wrongType("if", "an array of conditions", required);
+    const turn = new Turn(client);
+    let prefetch = keys;
+    try {
+      for (let conflicts = 0; ;) {
+        const before = prefetch.length === 0 ? null : await fetchAll(client, prefetch, signal);
+        const attempt = new Attempt(client, { isolation, signal, before });
+        try {
+          const value = await orAborted(body(attempt), signal);
+          // A newcomer lines up behind the calls that its commit would force to run again.
+          const taken =
+            conflicts === 0 ? attempt.updated.find((id) => turn.isTaken(id)) : undefined;
+          const outcome =
+            taken === undefined ? await attempt.commit(required) : { conflict: taken };
+          if ("header" in outcome) return { value, header: outcome.header };
+          await turn.take(outcome.conflict, signal);
+        } catch (error) {
+          // Start over if the snapshot revision was compacted.
+          if (!attempt.isCompacted) throw error;
+          prefetch = [];
+          continue;
+        }
+        conflicts += 1;
+        if (conflicts > 1) await backOff(client, conflicts, signal);
+        prefetch = attempt.readKeys;
       }
+    } finally {
+      turn.end();
     }
   });
+}
+
+function backOff({ platform }: ClientView, conflicts: number, signal: AbortSignal): Promise<void> {
+  const longestMs = Math.min(BACKOFF_MS * 2 ** (conflicts - 2), BACKOFF_MS_MAX);
+  return pause(platform, platform.random() * longestMs, signal);
 }
 
 async function fetchAll(
@@ -165,6 +198,9 @@ interface Write {
   readonly op: Op;
 }
 
+/** The header of a commit, or the id of a key that another transaction has changed. */
+type Outcome = { readonly header: ResponseHeader } | { readonly conflict: string };
+
 /** One run of the body. */
 class Attempt implements Transaction {
   /** True if a read failed because the snapshot revision was compacted. */
@@ -175,6 +211,7 @@ class Attempt implements Transaction {
   readonly #before: Snapshot | null;
   readonly #reads = new Map<string, Read>();
   readonly #writes = new Map<string, Write>();
+  readonly #added: Op[] = [];
   /** The revision of all reads, once the first is answered; null before. */
   #revision: Promise<number> | null;
 
@@ -245,18 +282,49 @@ class Attempt implements Transaction {
     this.#writes.set(idOf(key), { key, value: null, op: ops.delete(key) });
   }
 
-  /** Tries to commit. `changed` is null on success; on a conflict it has the current read set. */
-  async commit(): Promise<{ readonly header: ResponseHeader; readonly changed: Snapshot | null }> {
-    const reads = [...this.#reads.values()];
+  add(...operations: readonly Op[]): void {
+    for (const op of operations) {
+      // Other operations would escape the conflict check, and the body would not read their writes.
+      if (op?.needs === undefined) throw wrongType("an operation", "from pushOp or ackOp", op);
+      this.#added.push(op);
+    }
+  }
+
+  get readKeys(): readonly Bytes[] {
+    return [...this.#reads.values()].map(({ key }) => key);
+  }
+
+  /** The ids of the keys that are written, and must not have changed since they were read. */
+  get updated(): readonly string[] {
+    if (this.#isolation === "read-committed") return [];
+    return [...this.#writes.keys()].filter((id) => this.#reads.has(id));
+  }
+
+  /** Sends the commit once. Rejects with NotOwnerError if a condition of the caller fails. */
+  async commit(required: readonly Condition[]): Promise<Outcome> {
+    const fences = [...required, ...this.#added.flatMap(({ needs }) => needs!.conditions)];
+    // After a failure, this tells a failed condition from a conflict.
+    const recheck = fences.length === 0 ? [] : [ops.txn({ compare: fences })];
     const parts = {
-      compare: await this.#conditions(),
-      success: [...this.#writes.values()].map(({ op }) => op),
-      failure: reads.map(({ key }) => ops.get(key)),
+      compare: [...required, ...(await this.#conditions())],
+      success: [...[...this.#writes.values()].map(({ op }) => op), ...this.#added],
+      failure: [...this.readKeys.map((key) => ops.get(key, { keysOnly: true })), ...recheck],
     };
     const answer = await this.#client.kv.runTxn(parts, { signal: this.#signal });
     const { header, succeeded, responses } = answer;
-    const ids = [...this.#reads.keys()];
-    return { header, changed: succeeded ? null : snapshot(ids, header, responses) };
+    if (succeeded) return { header };
+    if (responses.some((each) => each.kind === "txn" && !each.result.succeeded)) {
+      throw new NotOwnerError(
+        "a condition of the transaction, such as isLeader() or isOwner(), does not hold; " +
+          "nothing was written",
+      );
+    }
+    const now = snapshot([...this.#reads.keys()], header, responses);
+    for (const [id, { kv }] of this.#reads) {
+      if ((await kv)?.modRevision !== now.kvs.get(id)?.modRevision) return { conflict: id };
+    }
+    // A key that was only written has changed.
+    return { conflict: [...this.#writes.keys()].find((id) => !this.#reads.has(id)) ?? "" };
   }
 
   async #conditions(): Promise<readonly Condition[]> {

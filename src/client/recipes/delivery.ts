@@ -11,22 +11,14 @@ import { EtcdError, isRefusal } from "../errors.ts";
 import { jsonBytes } from "../json.ts";
 import { compare, type Op, ops } from "../ops.ts";
 import type { KeyValue } from "../types.ts";
+import type { ItemKeys } from "./queue-keys.ts";
 
-/** The first retry is immediate, because a consumer that merely shuts down also returns its job. */
+/** The first retry is immediate, because a consumer that was killed also counts as a failure. */
 export const BACKOFF_FROM_ATTEMPTS = 2;
 /** The backoff doubles from 2 s up to this, so that a repaired job is not held up for long. */
 const BACKOFF_S_MAX = 60;
 /** Follows the count once the backoff after that attempt has begun. */
 const DELAYED = " delayed";
-
-/** The keys of one item. */
-export interface ItemKeys {
-  readonly id: string;
-  readonly item: string | Uint8Array;
-  readonly claim: string;
-  readonly attempts: string;
-  readonly dead: string;
-}
 
 /** The keys as they were right after the claim. */
 interface Claimed {
@@ -97,6 +89,15 @@ export class Delivery {
     return this.#delay(Math.min(2 ** (this.attempts - 1), BACKOFF_S_MAX), signal);
   }
 
+  /** Gives up the claim, and takes back the count of this delivery. */
+  async undo(signal: AbortSignal): Promise<void> {
+    const { claim, attempts } = this.keys;
+    const earlier = this.attempts - 1;
+    // Any backoff after the earlier attempts is over.
+    const recount = earlier === 0 ? ops.delete(attempts) : ops.put(attempts, earlier + DELAYED);
+    await this.#ifStillClaimed([recount, ops.delete(claim)], signal);
+  }
+
   async #delay(seconds: number, signal: AbortSignal): Promise<void> {
     const { client } = this.#session;
     const lease = await retry(client.platform, signal, (attempt) =>
@@ -109,11 +110,11 @@ export class Delivery {
 
   async #moveToDeadLetters(reason: string, signal: AbortSignal): Promise<void> {
     const { kv, platform } = this.#session.client;
-    const { id, item, claim, attempts, dead } = this.keys;
+    const { id, item, claim, attempts, dead, freeId } = this.keys;
     // Another producer may reuse an id, and its earlier dead letter must survive.
     const isTaken = await retry(platform, signal, (own) => kv.exists(dead, { signal: own }));
     const target = isTaken ? `${dead}-${this.item.modRevision}` : dead;
-    const removals = [item, claim, attempts].map((key) => ops.delete(key));
+    const removals = [...[item, claim, attempts].map((key) => ops.delete(key)), ...freeId];
     try {
       if (await this.#ifStillClaimed([ops.put(target, this.item.value), ...removals], signal)) {
         this.#policy.report(new Error(`item ${id} ${reason}, and was moved to "${target}"`));

@@ -1,27 +1,29 @@
-import { nonEmpty, positive } from "../arguments.ts";
-import { EtcdError, NotOwnerError } from "../errors.ts";
+import { nonEmpty, positive, wrongType } from "../arguments.ts";
 import { Ownership } from "../concurrency/ownership.ts";
-import { ATTEMPT_MS, isOutage, retry } from "../concurrency/retry.ts";
+import { isOutage, retry } from "../concurrency/retry.ts";
 import {
-  closeOwnSession,
   type Session,
   type TtlOptions,
+  waitForCleanup,
   withOwnSession,
 } from "../concurrency/session.ts";
 import { readPoint } from "../concurrency/watch-after.ts";
 import { prefixEnd } from "../keys.ts";
-import { compare, type Condition, type Op, ops } from "../ops.ts";
+import { compare, type Op, ops, type TxnParts } from "../ops.ts";
 import type { CallOptions } from "../transport/channel.ts";
 import { pause } from "../transport/pause.ts";
-import { within } from "../transport/within.ts";
-import type { KeyValue } from "../types.ts";
+import { orAborted } from "../transport/within.ts";
+import type { KeyValue, OpResult } from "../types.ts";
 import type { ClientView } from "../view.ts";
 import { keysOf } from "./create.ts";
-import { attemptsOf, BACKOFF_FROM_ATTEMPTS, Delivery, type ItemKeys } from "./delivery.ts";
-import { changes } from "./follow.ts";
+import { attemptsOf, BACKOFF_FROM_ATTEMPTS, Delivery } from "./delivery.ts";
+import { freeItems, type Listing } from "./free-items.ts";
+import { Job } from "./job.ts";
 import { type BackgroundOptions, reporter } from "./live.ts";
-import { exactJson, frozenCopy, type Immutable, type Json } from "./values.ts";
+import { type ItemKeys, QueueKeys } from "./queue-keys.ts";
+import { exactJson, type Immutable, type Json } from "./values.ts";
 import {
+  callOptionsOf,
   checkLimitOptions,
   checkCallOptions,
   checkOptions,
@@ -30,11 +32,18 @@ import {
 
 /** Digits of the largest revision, 2^53. */
 const REVISION_DIGITS = 16;
-/** Free items to read at once, so that a consumer that loses a race can try the next. */
-const CANDIDATES = 16;
+/** Free items to read at once, so that a consumer that loses a race can try another. */
+const CANDIDATES = 64;
+/** After this many lost races, the items that a consumer has read are probably all taken. */
+const RACES_MAX = 4;
+/** After a lost race, an idle consumer waits for up to this long before it claims an item. */
+const HESITATION_MS = 250;
+/** Each job that a consumer gets shortens its hesitation by this factor. */
+const HESITATION_DECAY = 0.75;
 const RADIX = 36;
-/** The value of a claim whose item has been acknowledged. */
-const DONE = "done";
+/** Digits of a producer's count of pushes, in `RADIX`. */
+const COUNT_DIGITS = 8;
+const MS_PER_S = 1000;
 /** The pause before a loop tries again during an outage, in ms. */
 const OUTAGE_PAUSE_MS = 500;
 
@@ -44,6 +53,14 @@ export interface QueueOptions extends TtlOptions, BackgroundOptions {
   readonly maxAttempts?: number;
 }
 
+/** How to push a value. */
+export interface PushOptions extends CallOptions {
+  /** While a job with this id waits or runs, the push changes nothing. */
+  readonly id?: string;
+  /** The least time until a consumer gets the job. It is a lease, so it has whole seconds. */
+  readonly delayMs?: number;
+}
+
 /**
  * A FIFO work queue of JSON values, with at-least-once delivery. An item stays in `NAME/items/`
  * until it is acknowledged. A consumer hides it from others with a leased key in `NAME/claims/`,
@@ -51,7 +68,8 @@ export interface QueueOptions extends TtlOptions, BackgroundOptions {
  * and for the items pushed meanwhile. An item that is not JSON moves to `NAME/dead/`.
  *
  * The backoff starts at 2 s and doubles up to 60 s. To retry a dead letter, push it again. Each
- * change wakes all idle consumers, and each `take` reads the claims of all failing items.
+ * `take` reads the claims of all failing and delayed items. A consumer that loses the race for the
+ * oldest item takes one of the next.
  * @example
  * ```ts
  * const queue = new Queue<string>(client, "mail");
@@ -63,12 +81,13 @@ export interface QueueOptions extends TtlOptions, BackgroundOptions {
 export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
   readonly #client: ClientView;
   readonly #name: string;
-  readonly #items: string;
-  readonly #claims: string;
-  readonly #attempts: string;
+  readonly #keys: QueueKeys;
   readonly #options: TtlOptions;
   readonly #maxAttempts: number;
   readonly #report: (error: unknown) => void;
+  /** Orders the items that get the same position, as those of one transaction do. */
+  #pushes = 0;
+  #hesitationMs = 0;
 
   /** All keys under `NAME/` belong to the queue. */
   constructor(client: ClientView, name: string, options: QueueOptions = {}) {
@@ -76,9 +95,7 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
     const { ttl, maxAttempts = Infinity } = options;
     this.#client = client;
     this.#name = nonEmpty(name, "name");
-    this.#items = `${name}/items/`;
-    this.#claims = `${name}/claims/`;
-    this.#attempts = `${name}/attempts/`;
+    this.#keys = new QueueKeys(name);
     this.#options = ttl === undefined ? {} : { ttl };
     this.#maxAttempts = maxAttempts === Infinity ? Infinity : positive(maxAttempts, "maxAttempts");
     this.#report = reporter(client, { recipe: "Queue", key: name }, options);
@@ -88,31 +105,82 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
    * Appends a value and returns its id. It comes after all values whose push has resolved. Rejects
    * with TypeError if the value would not read back from JSON, like a Date or NaN.
    */
-  async push(value: Immutable<T> & Json<T>, options: CallOptions = {}): Promise<string> {
-    checkCallOptions(options);
+  async push(value: Immutable<T> & Json<T>, options: PushOptions = {}): Promise<string> {
+    const { id, parts, call, delay } = await this.#prepare(value, options);
+    const { responses } = await this.#client.kv.runTxn(parts, call);
+    if (delay !== undefined && !hasPut(responses)) {
+      // If this fails, the lease of the duplicate expires.
+      await this.#client.lease.revoke(delay, call).catch(() => {});
+    }
+    return id;
+  }
+
+  /**
+   * Prepares a push as an operation, for `txn.add` in `transact`, `kv.txn().then` or `job.ack`.
+   * Use it once and without delay: its place in the queue and `delayMs` count from this call.
+   */
+  async pushOp(value: Immutable<T> & Json<T>, options: PushOptions = {}): Promise<Op> {
+    const { request } = ops.txn((await this.#prepare(value, options)).parts);
+    return { request, needs: { prefix: this.#client.prefix, conditions: [] } };
+  }
+
+  async #prepare(value: unknown, options: PushOptions) {
+    const call = callOptionsOf(options, { id: "string", delayMs: "number" });
+    const { id, delayMs = 0 } = options;
+    if (!(delayMs >= 0 && delayMs < Infinity)) throw wrongType("delayMs", "0 or more", delayMs);
+    const suffix = id === undefined ? "" : `/${nonEmpty(id, "id")}`;
     const text = exactJson(value);
+    const keys = this.#keys.of((await this.#nextName(call)) + suffix);
+    const writes = [ops.put(keys.item, text)];
+    const seconds = Math.ceil(delayMs / MS_PER_S);
+    const delay = seconds === 0 ? undefined : await this.#client.lease.grant(seconds, call);
+    // As for a backoff, a claim whose lease nobody renews hides the item.
+    if (delay !== undefined) writes.push(ops.put(keys.claim, "", { lease: delay }));
+    const parts = id === undefined ? { success: writes } : await this.#ifNew(keys, writes, call);
+    return { id: keys.id, parts, call, delay };
+  }
+
+  /** A transaction that applies `writes` unless a job with the item's id exists. */
+  async #ifNew(
+    { id, name }: ItemKeys,
+    writes: readonly Op[],
+    call: CallOptions,
+  ): Promise<TxnParts> {
+    const key = this.#keys.ids + id;
+    const success = [...writes, ops.put(key, name)];
+    const ifUnused = { compare: [compare.version(key, "=", 0)], success };
+    const earlier = await this.#client.kv.getText(key, call);
+    if (earlier === null) return ifUnused;
+    // The key outlives its item if an operator or an older consumer has removed that.
+    const isStale = [
+      compare.value(key, "=", earlier),
+      compare.version(this.#keys.items + earlier, "=", 0),
+    ];
+    return { compare: isStale, success, failure: [ops.txn(ifUnused)] };
+  }
+
+  async #nextName(options: CallOptions): Promise<string> {
     const { kv, platform } = this.#client;
+    const count = (this.#pushes++).toString(RADIX).padStart(COUNT_DIGITS, "0");
     // The revision orders the items without a counter that producers would contend for.
-    const { header } = await kv.range(this.#items, { ...options, countOnly: true });
+    const { header } = await kv.range(this.#keys.items, { ...options, countOnly: true });
     // Items that were copied from another cluster can be ahead of this cluster's revision.
-    const ahead = await kv.range(this.#items + digitsOf(header.revision), {
+    const ahead = await kv.range(this.#keys.items + digitsOf(header.revision), {
       ...options,
-      rangeEnd: `${this.#items}:`,
+      rangeEnd: `${this.#keys.items}:`,
       keysOnly: true,
       sortOrder: "descend",
       limit: 1,
     });
-    const last = ahead.kvs[0]?.keyText().slice(this.#items.length) ?? "";
+    const last = ahead.kvs[0]?.keyText().slice(this.#keys.items.length) ?? "";
     const position = /^\d{16}-/u.test(last) ? Number.parseInt(last, 10) + 1 : header.revision;
     const unique = Math.floor(platform.random() * Number.MAX_SAFE_INTEGER).toString(RADIX);
-    const id = `${digitsOf(position)}-${unique}`;
-    await kv.put(this.#items + id, text, options);
-    return id;
+    return `${digitsOf(position)}-${count}${unique}`;
   }
 
-  /** The number of items that wait or are being worked on. Dead letters do not count. */
+  /** The number of waiting, delayed and running items. Dead letters do not count. */
   async size(options: CallOptions = {}): Promise<number> {
-    return this.#client.kv.count(this.#items, checkCallOptions(options));
+    return this.#client.kv.count(this.#keys.items, checkCallOptions(options));
   }
 
   /** Waits for the oldest free item; there is no default timeout. Rejects with EtcdError. */
@@ -125,28 +193,51 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
     return this.#take(false, options);
   }
 
+  /** The same as `jobs()`. */
+  [Symbol.asyncIterator](): AsyncGenerator<Job<T>, void, undefined> {
+    return this.jobs();
+  }
+
   /**
-   * Takes one job after another, outlasts outages, and ends when the client closes. A job that is
-   * not acknowledged by the end of its iteration is released.
+   * Takes one job after another, and outlasts outages. Ends when the client closes, or after the
+   * running job when `signal` aborts.
+   *
+   * A job that is not acknowledged by the end of its iteration is released, as a failure. It is
+   * handed back instead if `signal` has aborted, or if you leave the loop without having read its
+   * `value`. An iterator cannot tell `break` from an exception, so after that read both count.
    */
-  async *[Symbol.asyncIterator](): AsyncGenerator<Job<T>, void, undefined> {
-    const { platform, closed } = this.#client;
-    while (!closed.aborted) {
+  jobs(options: { readonly signal?: AbortSignal } = {}): AsyncGenerator<Job<T>, void, undefined> {
+    const { closed } = this.#client;
+    const { signal = closed } = checkLimitOptions(checkOptions(options, { signal: "other" }));
+    const left = new AbortController();
+    const jobs = this.#jobs(AbortSignal.any([closed, signal, left.signal]), signal);
+    // A generator would run `return` only after it has yielded the next job.
+    const finish = jobs.return.bind(jobs);
+    jobs.return = (value) => {
+      left.abort();
+      return finish(value);
+    };
+    return jobs;
+  }
+
+  async *#jobs(end: AbortSignal, shutdown: AbortSignal): AsyncGenerator<Job<T>, void, undefined> {
+    while (!end.aborted) {
       let job: Job<T>;
       try {
-        job = await this.take();
+        job = await this.take({ signal: end });
       } catch (error) {
-        if (closed.aborted) return;
+        if (end.aborted) return;
         if (!isOutage(error)) throw error;
         this.#report(error);
-        await pause(platform, OUTAGE_PAUSE_MS, closed);
+        await pause(this.#client.platform, OUTAGE_PAUSE_MS, end);
         continue;
       }
       try {
-        yield job;
+        if (!end.aborted) yield job;
       } finally {
+        const isExcused = shutdown.aborted || (end.aborted && !Job.hasBegun(job));
         // If this fails, the lease expires.
-        await job.release().catch(() => {});
+        await (isExcused ? job.handBack() : job.release()).catch(() => {});
       }
     }
   }
@@ -165,68 +256,99 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
       { ...this.#options, ...checkLimitOptions(options, TTL_OPTIONS) },
       async (session, signal) => {
         for (;;) {
-          const { free, revision } = await retry(client.platform, signal, (attempt) =>
+          const { free, listing } = await retry(client.platform, signal, (attempt) =>
             this.#free(session, attempt),
           );
-          for (const keys of free) {
-            const job = await this.#claim(keys, session, signal);
-            if (job !== null) return job;
-          }
-          if (free.length > 0) continue;
-          if (!waits) return null;
-          const read = readPoint(client, revision);
-          for await (const _ of changes(client, `${this.#name}/`, read, signal)) break;
+          if (free.length === 0 && !waits) return null;
+          const job = await this.#claimAny(this.#spread(free), session, signal);
+          if (job !== null) return job;
+          if (!waits || listing === null) continue;
+          const waitMs = (): number => client.platform.random() * this.#hesitationMs;
+          const freed = freeItems(listing, session, waitMs, signal);
+          const later = await this.#claimAny(freed, session, signal);
+          if (later !== null) return later;
         }
       },
     );
   }
 
+  /** The oldest item, and then random ones from a growing range, so that the losers part ways. */
+  *#spread(free: readonly ItemKeys[]): Generator<ItemKeys, void, undefined> {
+    const rest = [...free];
+    for (let races = 0; races < RACES_MAX && rest.length > 0; races += 1) {
+      const range = Math.min(CANDIDATES ** (races / (RACES_MAX - 1)), rest.length);
+      yield rest.splice(Math.floor(this.#client.platform.random() * range), 1)[0]!;
+    }
+  }
+
+  async #claimAny(
+    candidates: Iterable<ItemKeys> | AsyncIterable<ItemKeys>,
+    session: Session,
+    signal: AbortSignal,
+  ): Promise<Job<T> | null> {
+    for await (const keys of candidates) {
+      signal.throwIfAborted();
+      // A claim counts an attempt. So it may finish after an abort, and is then taken back.
+      const claiming = this.#claim(keys, session, session.signal);
+      const job = await orAborted(claiming, signal).catch(async (error: unknown) => {
+        await waitForCleanup(
+          this.#client,
+          claiming.then((late) => late?.handBack()),
+        );
+        throw error;
+      });
+      this.#hesitationMs = job === null ? HESITATION_MS : this.#hesitationMs * HESITATION_DECAY;
+      if (job !== null) return job;
+    }
+    return null;
+  }
+
   /**
-   * The next items without a claim. If there is none, any later change may free one. A claim of
-   * `session` that has arrived after its attempt was given up comes first.
+   * The next items without a claim, and a listing if the whole queue was read. A claim of `session`
+   * that has arrived after its attempt was given up comes first.
    */
   async #free(
     session: Session,
     signal: AbortSignal,
-  ): Promise<{ free: ItemKeys[]; revision: number }> {
+  ): Promise<{ free: ItemKeys[]; listing: Listing | null }> {
+    const queue = this.#keys;
     const { kv } = this.#client;
     const [{ header, kvs: claims }, attempts] = await Promise.all([
-      kv.range(this.#claims, { prefix: true, signal }),
-      kv.range(this.#attempts, { prefix: true, signal }),
+      kv.range(queue.claims, { prefix: true, signal }),
+      kv.range(queue.attempts, { prefix: true, signal }),
     ]);
-    const { revision } = header;
+    const read = readPoint(this.#client, header.revision);
     const own = claims.find(({ lease }) => lease === session.id);
-    if (own !== undefined) return { free: [this.#keysOf(idOf(own, this.#claims))], revision };
-    const claimed = new Set(claims.map((claim) => idOf(claim, this.#claims)));
+    if (own !== undefined) return { free: [queue.of(nameOf(own, queue.claims))], listing: null };
+    const claimed = new Set(claims.map((claim) => nameOf(claim, queue.claims)));
     const failedAt = new Map(
       attempts.kvs
         .filter((record) => attemptsOf(record) >= BACKOFF_FROM_ATTEMPTS)
-        .map((record) => [idOf(record, this.#attempts), record.modRevision]),
+        .map((record) => [nameOf(record, queue.attempts), record.modRevision]),
     );
     const limit = claimed.size + failedAt.size + CANDIDATES;
-    const { kvs } = await kv.range(this.#items, { prefix: true, keysOnly: true, limit, signal });
-    const items = kvs
-      .map((item) => ({ item, id: idOf(item, this.#items) }))
-      .filter(({ id }) => !claimed.has(id));
+    const options = { prefix: true, keysOnly: true, limit, signal };
+    const { kvs, more } = await kv.range(queue.items, options);
+    const all = kvs.map((item) => ({
+      keys: queue.of(nameOf(item, queue.items), item.key),
+      createRevision: item.createRevision,
+    }));
+    const items = all.filter(({ keys }) => !claimed.has(keys.name));
     // A failing item goes behind those pushed before its last failure. With a backoff alone, two
     // slow failing items could take turns for ever.
-    const head = items.find(({ id }) => !failedAt.has(id))?.item.createRevision ?? 0;
-    items.sort((a, b) => (failedAt.get(a.id) ?? head) - (failedAt.get(b.id) ?? head));
-    return { free: items.map(({ id, item }) => this.#keysOf(id, item.key)), revision };
-  }
-
-  /** `item` is given as bytes where another program may have written a key that is not UTF-8. */
-  #keysOf(id: string, item: ItemKeys["item"] = this.#items + id): ItemKeys {
-    const dead = `${this.#name}/dead/${id}`;
-    return { id, item, claim: this.#claims + id, attempts: this.#attempts + id, dead };
+    const head = items.find(({ keys }) => !failedAt.has(keys.name))?.createRevision ?? 0;
+    items.sort((a, b) => (failedAt.get(a.keys.name) ?? head) - (failedAt.get(b.keys.name) ?? head));
+    const byName = new Map(all.map(({ keys }) => [keys.name, keys]));
+    const listing = more ? null : { queue, read, claimed, items: byName };
+    return { free: items.map(({ keys }) => keys), listing };
   }
 
   async #claim(keys: ItemKeys, session: Session, signal: AbortSignal): Promise<Job<T> | null> {
     const { kv, platform } = this.#client;
     // Invariant: a session has at most one claim, however late an earlier attempt arrives.
     const hasNoClaim = compare.withRange(
-      compare.lease(this.#claims, "!=", session),
-      prefixEnd(this.#claims),
+      compare.lease(this.#keys.claims, "!=", session),
+      prefixEnd(this.#keys.claims),
     );
     const countFirst = ops.txn({
       compare: [compare.version(keys.attempts, "=", 0)],
@@ -261,124 +383,16 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
   }
 }
 
-function idOf(kv: KeyValue, prefix: string): string {
+function nameOf(kv: KeyValue, prefix: string): string {
   return kv.keyText().slice(prefix.length);
+}
+
+function hasPut(responses: readonly OpResult[]): boolean {
+  return responses.some((each) =>
+    each.kind === "txn" ? hasPut(each.result.responses) : each.kind === "put",
+  );
 }
 
 function digitsOf(position: number): string {
   return String(position).padStart(REVISION_DIGITS, "0");
-}
-
-/** An item that this consumer has taken. Acknowledge it when it is done, or release it. */
-export class Job<T> implements AsyncDisposable {
-  readonly #claim: Ownership;
-  readonly #session: Session;
-  readonly #keys: ItemKeys;
-  readonly #delivery: Delivery;
-  #acknowledged: Promise<void> | null = null;
-  /** Separate from `#acknowledged`, so that `release` does not handle the caller's rejection. */
-  #removal: Promise<void> | null = null;
-  #setAside: Promise<void> | null = null;
-
-  constructor(claim: Ownership, delivery: Delivery) {
-    this.#claim = claim.watch();
-    this.#session = claim.session;
-    this.#keys = delivery.keys;
-    this.#delivery = delivery;
-  }
-
-  /** The id that `push` returned. It is the same on every delivery. */
-  get id(): string {
-    return this.#keys.id;
-  }
-
-  /** The pushed value, deeply frozen. */
-  get value(): Immutable<T> {
-    return frozenCopy(this.#delivery.item.json<Immutable<T>>());
-  }
-
-  /** How often any consumer has taken the item, including this time. */
-  get attempts(): number {
-    return this.#delivery.attempts;
-  }
-
-  /** Aborts when the job's claim or lease is gone. Another consumer may then take the item. */
-  get signal(): AbortSignal {
-    return this.#claim.signal;
-  }
-
-  /** A condition for `txn().if(…)` that holds while this consumer has the item. */
-  isOwner(): Condition {
-    return compare.lease(this.#keys.claim, "=", this.#session);
-  }
-
-  /**
-   * Removes the item, and applies `operations` in the same transaction, so that they happen exactly
-   * once. Idempotent. Rejects with NotOwnerError if the item was lost, and with EtcdError if the
-   * lease ended before the outcome was known.
-   */
-  ack(...operations: readonly Op[]): Promise<void> {
-    this.#acknowledged ??= this.#ackAndRelease(operations);
-    return this.#acknowledged;
-  }
-
-  async #ackAndRelease(operations: readonly Op[]): Promise<void> {
-    try {
-      this.#removal = this.#ack(operations);
-      await this.#removal;
-    } finally {
-      // If this fails, the lease expires.
-      await closeOwnSession(this.#session).catch(() => {});
-    }
-  }
-
-  async #ack(operations: readonly Op[]): Promise<void> {
-    const { client, signal } = this.#session;
-    const lost = new NotOwnerError(
-      `${this.#delivery.item.keyText()} is no longer held by this consumer`,
-    );
-    if (signal.aborted) throw lost;
-    // The claim stays until the lease is revoked. By its value, a repeated attempt knows whether
-    // the missing item is its own work, or was deleted by someone else.
-    const { item, claim, attempts } = this.#keys;
-    const once = ops.txn({
-      compare: [compare.version(item, ">", 0)],
-      success: [ops.delete(item), ops.put(claim, DONE, { lease: this.#session }), ...operations],
-    });
-    const parts = {
-      compare: [this.isOwner()],
-      success: [once, ops.get(claim), ops.delete(attempts)],
-    };
-    let doubt: EtcdError | undefined;
-    const { succeeded, responses } = await retry(client.platform, signal, (attempt) =>
-      client.kv.runTxn(parts, { signal: attempt }).catch((error: unknown) => {
-        if (error instanceof EtcdError && error.mayHaveApplied) doubt = error;
-        throw error;
-      }),
-    );
-    if (keysOf(responses[1])[0]?.text() === DONE) return;
-    // Without the claim, nothing shows whether an earlier attempt was applied.
-    throw succeeded ? lost : (doubt ?? lost);
-  }
-
-  /**
-   * Ends the attempt as a failure, unless the item was acknowledged. The item returns to the queue:
-   * at once the first time, and then after a backoff. After `maxAttempts` it becomes a dead letter.
-   * It waits for a pending `ack`. Idempotent.
-   */
-  async release(): Promise<void> {
-    await this.#removal?.catch(() => {});
-    if (this.#acknowledged === null && this.#delivery.isSetAsideOnFailure) {
-      const { client, signal } = this.#session;
-      const limits = { platform: client.platform, parent: signal, timeoutMs: ATTEMPT_MS };
-      // If this fails, the next consumer sets the item aside.
-      this.#setAside ??= within(limits, (own) => this.#delivery.setAside(own)).catch(() => {});
-      await this.#setAside;
-    }
-    await closeOwnSession(this.#session);
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.release();
-  }
 }

@@ -16,6 +16,7 @@ import { TestAuthority } from "../../../src/platform/node/testing/authority.ts";
 import { waitFor } from "../../until.ts";
 import { type Maker, type Process, ProcessCluster } from "../cluster/processes.ts";
 import { agree, ask, CALL_MS } from "../cluster/raft-snapshots.ts";
+import { shareQueues } from "./shared-queue.ts";
 import { STORED_DATA } from "./stored-data.ts";
 import { Traffic } from "./traffic.ts";
 
@@ -41,6 +42,7 @@ export async function run({ seed, size, args }: LongOptions): Promise<LongResult
     scenarios.set(name, (dir) => check("previous-skein", dir));
     scenarios.set(`oldest-${name}`, (dir) => check("oldest-skein", dir));
   }
+  scenarios.set("shared-queue", shareQueues);
   const fromEtcd = ROUTES.filter(({ from }) => from !== "previous-skein");
   const isSample = size === "ci" && args.length === 0;
   for (const route of ROUTES) {

@@ -198,12 +198,21 @@ for (const next of ["nothing", "another item", "a deletion"]) {
     await queue.push(1);
     const delays = [1000];
     delayWrites(world, client, () => delays.pop() ?? null);
+    let isLagging = false;
+    const watch = client.watch.bind(client);
+    client.watch = async function* (...args) {
+      for await (const batch of watch(...args)) {
+        if (isLagging) await world.sleep(2000);
+        yield batch;
+      }
+    };
     const taking = new Queue<number>(client, "q").take();
     await world.sleep(50);
     const first = await queue.take();
     if (next === "another item") await queue.push(2);
     await world.sleep(500);
     // The consumer must not notice the release before its claim arrives.
+    isLagging = true;
     const { range } = client.kv;
     client.kv.range = (...args) => world.sleep(2000).then(() => range.apply(client.kv, args));
     await first.release();
