@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { test, type TestContext } from "node:test";
+import { Client } from "../../src/client/index.ts";
 import { type ServerProgram, skeinProgram, startServer } from "../compat/ctl/servers.ts";
 import { needOracle } from "../compat/oracles/oracles.ts";
 import { cleanEnv, ROOT } from "./program.ts";
@@ -51,6 +52,11 @@ test("the docs show each example as it is, or link to it", () => {
 async function runExamples(t: TestContext, program: ServerProgram): Promise<void> {
   const server = await startServer(program);
   t.after(() => server.kill());
+  using client = new Client({ endpoints: server.endpoint });
+  const untilReported = async (): Promise<void> => {
+    const options = { prefix: true, startRevision: 1 };
+    for await (const { events } of client.watch("reports/", options)) if (events.length > 0) return;
+  };
   for (const [name, expected] of Object.entries(OUTPUT)) {
     const source = read(`examples/${name}`);
     assert.ok(source.includes("new Client()"), `${name} must use the default endpoint`);
@@ -63,7 +69,7 @@ async function runExamples(t: TestContext, program: ServerProgram): Promise<void
       stream.on("data", (chunk: Buffer) => {
         output += String(chunk);
         if (output.endsWith(INTERRUPT_AFTER)) child.kill("SIGINT");
-        if (output === "leading\n") child.kill("SIGTERM");
+        if (output === "leading\n") void untilReported().then(() => child.kill("SIGTERM"));
       });
     }
     const [code] = await once(child, "close");
