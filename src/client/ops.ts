@@ -83,7 +83,10 @@ export interface Op extends RequestOp {
 }
 
 /** One condition of a transaction; made by `compare`. */
-export type Condition = Compare;
+export interface Condition extends Compare {
+  /** A second comparison that must hold too, where one cannot express a recipe's condition. */
+  readonly and?: Compare;
+}
 
 /** A transaction as data, e.g. nested in another one. */
 export interface TxnParts {
@@ -144,7 +147,8 @@ export function txnRequest(parts: TxnParts): TxnRequest {
     }
   }
   const all = [...conditions, ...success.flatMap(({ needs }) => needs?.conditions ?? [])];
-  return { compare: all, success: [...success], failure: [...failure] };
+  const comparisons = all.flatMap((each) => (each.and === undefined ? each : [each, each.and]));
+  return { compare: comparisons, success: [...success], failure: [...failure] };
 }
 
 /** @throws TypeError if a recipe's operation would write its keys into another namespace. */

@@ -1,6 +1,6 @@
 import { compareBytes } from "../../base/text.ts";
 import { EtcdError, GrpcCode, NotOwnerError } from "../errors.ts";
-import { toBytes } from "../keys.ts";
+import { prefixEnd, toBytes } from "../keys.ts";
 import { sharedAbortController } from "../node-signal.ts";
 import { compare, ops } from "../ops.ts";
 import type { Condition } from "../ops.ts";
@@ -103,8 +103,15 @@ export class Ownership {
     return this;
   }
 
-  /** A transaction condition that holds while the key exists. */
+  /** A transaction condition that holds while the key exists, and is the oldest of its queue. */
   isHeld(): Condition {
+    const queue = this.#queue;
+    if (queue === undefined) return this.#exists();
+    const isNotOlder = compare.createRevision(queue, ">", this.revision - 1);
+    return { ...this.#exists(), and: compare.withRange(isNotOlder, prefixEnd(queue)) };
+  }
+
+  #exists(): Condition {
     return compare.createRevision(this.key, "=", this.revision);
   }
 
@@ -217,7 +224,7 @@ export class Ownership {
     if (this.#ownsSession) return closeOwnSession(this.session);
     const { signal } = this.session;
     const { kv, platform } = this.client;
-    const removal = { compare: [this.isHeld()], success: [ops.delete(this.key)] };
+    const removal = { compare: [this.#exists()], success: [ops.delete(this.key)] };
     let isRefused = false;
     try {
       await retry(platform, signal, (attempt) => kv.runTxn(removal, { signal: attempt }));

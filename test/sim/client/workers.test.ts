@@ -43,6 +43,24 @@ scenario("transact: a deposed leader neither writes nor pushes", async ({ connec
   assert.equal(await queue.size(), 1);
 });
 
+scenario("a leader is fenced when a restore brings its predecessor back", async (scene) => {
+  const { world, connect } = scene;
+  const client = connect().namespace("app/");
+  const election = new Election(client, "e");
+  const first = await election.campaign("first");
+  const campaigning = election.campaign("second");
+  await world.sleep(100);
+  const backup = world.backUp();
+  await first.resign();
+  const second = await campaigning;
+  const options = { if: [second.isLeader()] };
+  await transact(client, increment, options);
+  await world.restartMember(0, backup);
+  await world.sleep(2000);
+  assert.equal(await client.kv.exists(second.key), true);
+  await assert.rejects(transact(client, increment, options), NotOwnerError);
+});
+
 scenario("an acknowledgement commits with its transaction, once", async ({ connect }) => {
   const client = connect().namespace("app/");
   const queue = new Queue<number>(client, "q", { maxAttempts: 1 });
