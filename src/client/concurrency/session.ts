@@ -60,6 +60,7 @@ export class Session implements AsyncDisposable {
     this.done = new Promise((resolve) => (this.#settle = resolve));
     this.sweeper = new Sweeper(client, lease, this.#over.signal);
     lease.on("lost", (reason) => this.#end(reason, reason));
+    lease.on("closed", (reason) => this.#end(reason, reason));
     lease.released.addEventListener("abort", () =>
       this.#end(null, new EtcdError(GrpcCode.canceled, "session is closed")),
     );

@@ -78,7 +78,10 @@ export class KeptLease implements AsyncDisposable {
     keepAlives.join(this.id, this.#onEnd);
   }
 
-  /** Why the lease was lost; null while it is known to be alive, and after `release`. */
+  /**
+   * Why the lease must not be relied on any more, which is `Canceled` once the client is closed.
+   * Null while it is known to be alive, and after `release`.
+   */
   get lost(): EtcdError | null {
     // The process may have been suspended, and its timers with it.
     if (this.#platform.monotonicMs() >= this.#safeUntilMs) this.#expire();
@@ -91,15 +94,20 @@ export class KeptLease implements AsyncDisposable {
   }
 
   /**
-   * Calls `listener` once when the lease is lost: the server no longer has it, no renewal succeeded
-   * within the TTL, or the client was closed. If the lease is already lost, `listener` is called
-   * immediately. An exception in a listener becomes an uncaught exception.
+   * Calls `listener` once. `lost` means that the server no longer has the lease, or that no renewal
+   * succeeded within the TTL. `closed` means that the client was closed, which ends the renewals.
+   * If that has already happened, `listener` is called immediately. An exception in a listener
+   * becomes an uncaught exception.
    */
-  on(event: "lost", listener: (reason: EtcdError) => void): this {
-    const listeners = oneOf({ lost: this.#listeners }, event, "event");
+  on(event: "lost" | "closed", listener: (reason: EtcdError) => void): this {
+    const wantsClose = oneOf({ lost: false, closed: true }, event, "event");
+    const tell = (reason: EtcdError): void => {
+      const isClose = reason.code === "Canceled";
+      if (isClose === wantsClose) listener(reason);
+    };
     const { lost } = this;
-    if (lost === null) listeners.push(listener);
-    else listener(lost);
+    if (lost === null) this.#listeners.push(tell);
+    else tell(lost);
     return this;
   }
 

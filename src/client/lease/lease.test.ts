@@ -385,14 +385,18 @@ test("a renewal that a proxy cancels is retried", async () => {
   client.close();
 });
 
-test("closing the client loses its leases, and leaves no timer", async () => {
+test("closing the client ends its leases without the event lost, and leaves no timer", async () => {
   const world = await rig();
   const { cluster, client } = world;
   cluster.servers[0]!.behaviour = streaming(new Map(), () => 6);
   const [lease] = await keepMany(world, 1);
   await cluster.advance(3000);
+  const told: string[] = [];
+  lease!.on("lost", () => told.push("lost")).on("closed", () => told.push("closed"));
   client.close();
   await cluster.run();
+  lease!.on("lost", () => told.push("lost later"));
+  assert.deepEqual(told, ["closed"]);
   assert.equal(lease!.lost?.code, "Canceled");
   assert.equal(cluster.pending, 0);
 });
