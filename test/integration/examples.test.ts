@@ -18,6 +18,7 @@ const OUTPUT: Readonly<Record<string, string>> = {
   "ephemeral.ts": "created: true\nworkers/w-0000000001\n[]\n",
   "grpc.ts": "hello, Ann\n",
   "leader.ts": "leader: node-1\nnot the leader any more\n",
+  "live-map.ts": "ann was stored\nAnn true\n",
   "lock.ts": "written: true\n",
   "queue.ts": "mail to ann\nmail to bob\n",
   "read-write-lock.ts": "writer beside two readers: null\nreader beside a writer: null\n",

@@ -128,7 +128,8 @@ for (const seed of [1, 2, 3]) {
       assert.deepEqual(new Map(map), histories.at(-1)!.get(map.revision));
       assert.equal(map.isCurrent, true);
       assert.ok(shown.length > 20);
-      const textOf = (entries?: Map<string, number>) => entries && String([...entries].sort());
+      const textOf = (entries?: Map<string, number>) =>
+        entries && [...entries].map(String).sort().join(";");
       for (const { revision, entries } of shown) {
         const stored = histories.map((states) => textOf(states.get(revision)));
         assert.ok(stored.includes(textOf(entries)), `at revision ${revision}`);
