@@ -227,12 +227,15 @@ export const FEATURE_SCENARIOS: Record<string, () => Promise<void>> = {
     });
     pods.create(0);
     await pods.logged(0, /cannot GET .* at the Kubernetes API/);
-    await serveRecordUntilPatched(release);
+    const api = await serveRecordUntilPatched(release);
     await pods.destroy(0);
     pods.create(0);
     await pods.logged(0, /this release has had a cluster since/);
+    const recorded = once(api, "patched");
     await pods.exec(0, "node config/entry.mts bootstrap");
     await pods.ready(0);
+    // Until the record names the new cluster, a restart waits for the operator.
+    await recorded;
     process.kill(pods.processes(0)[0]!, "SIGTERM");
     await pods.logged(0, /closed etcd server[^]*ready to serve/);
   },
