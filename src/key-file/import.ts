@@ -1,7 +1,14 @@
 // Compares the keys of a file with a cluster, and writes those that the cluster lacks.
 
-import { type ByteString, isRefusal, type Kv, type Store } from "../remote-store/store.ts";
-import { isErrorNamed } from "../wire/grpc/error-names.ts";
+import {
+  type ByteString,
+  isRefusal,
+  type KeyRevision,
+  type Kv,
+  type Store,
+  type Write,
+} from "../remote-store/store.ts";
+import { isTooLarge, SizeLimit, writeIf } from "../remote-store/write.ts";
 import type { Entry } from "./fields.ts";
 import type { KeyFile } from "./open.ts";
 
@@ -10,13 +17,15 @@ const BATCH_KEYS_MAX = 128;
 /** A third of the default of --max-request-bytes. */
 const BATCH_BYTES_MAX = 512 * 1024;
 
-/** A cluster. Each call is one transaction, and touches only the keys that it is given. */
-export interface ImportTarget extends Pick<Store, "statusOf"> {
-  /** The current state of each key; undefined if it is absent. */
-  read(keys: readonly ByteString[]): Promise<readonly (Kv | undefined)[]>;
-  /** Puts all entries. With `onlyIfAbsent`, it puts none and returns false if one exists. */
-  write(entries: readonly Entry[], onlyIfAbsent: boolean): Promise<boolean>;
+/** A cluster. An import touches only the keys of its file. */
+export interface ImportTarget {
+  readonly store: Store;
+  /** Each key at `revision`, where 0 is the newest, in one call; undefined if it is absent. */
+  read(keys: readonly ByteString[], revision: number): Promise<readonly (Kv | undefined)[]>;
 }
+
+/** The import would no longer do what its preview has shown. */
+export class OutdatedPreviewError extends Error {}
 
 /** What happens to a key. With the last three, the cluster does not get the file's value. */
 export type Outcome = "created" | "overwritten" | "unchanged" | "conflict" | "leased" | "tooLarge";
@@ -27,6 +36,11 @@ export interface ImportOptions {
   /** Writes leased keys as permanent ones. A lock or a registration would then never expire. */
   readonly includesLeased: boolean;
   readonly isDryRun: boolean;
+  /**
+   * The revision that a dry run reads. The import that follows it stops with OutdatedPreviewError
+   * at a key that has another outcome by now, or whose newer value it would overwrite.
+   */
+  readonly previewRevision?: number;
   /** Stops the import before its next transaction. */
   readonly signal: AbortSignal;
   /** Called once for each key, when its outcome is certain. */
@@ -50,6 +64,22 @@ function outcomeOf(entry: Entry, current: Kv | undefined, options: ImportOptions
   return options.overwrites ? "overwritten" : "conflict";
 }
 
+/** The current state of the keys, or in a dry run that of the preview. */
+async function readBatch(batch: readonly Entry[], options: ImportOptions) {
+  const { target, isDryRun, previewRevision = 0 } = options;
+  const keys = batch.map(({ key }) => key);
+  const previewed = await target.read(keys, previewRevision);
+  if (isDryRun || previewRevision === 0) return previewed;
+  const current = await target.read(keys, 0);
+  for (const [at, entry] of batch.entries()) {
+    const outcome = outcomeOf(entry, current[at], options);
+    const isNewer = current[at]?.modRevision !== previewed[at]?.modRevision;
+    const differs = outcome !== outcomeOf(entry, previewed[at], options);
+    if (differs || (isNewer && outcome === "overwritten")) throw new OutdatedPreviewError();
+  }
+  return current;
+}
+
 async function* batchesOf(file: KeyFile): AsyncGenerator<readonly Entry[]> {
   let batch: Entry[] = [];
   let bytes = 0;
@@ -68,21 +98,33 @@ async function* batchesOf(file: KeyFile): AsyncGenerator<readonly Entry[]> {
 
 /** Imports a file. It does not reject, because a failure can follow successful writes. */
 export async function importKeys(file: KeyFile, options: ImportOptions): Promise<ImportResult> {
-  const { target, overwrites, isDryRun, signal } = options;
+  const { overwrites, isDryRun, previewRevision, signal } = options;
+  const { store } = options.target;
+  const limit = new SizeLimit(store);
   const counts = { created: 0, overwritten: 0, unchanged: 0, conflict: 0, leased: 0, tooLarge: 0 };
   const result: ImportResult = { counts, uncertain: 0, error: null };
 
-  /** Resolves with null, having written nothing, if another client has just created a key. */
+  /** Resolves with null, having written nothing, if another client has just written a key. */
   const attempt = async (batch: readonly Entry[]): Promise<readonly Outcome[] | null> => {
     signal.throwIfAborted();
-    const current = await target.read(batch.map(({ key }) => key));
+    const current = await readBatch(batch, options);
     const outcomes = batch.map((entry, at) => outcomeOf(entry, current[at], options));
-    const writes = batch.filter((_, at) => ["created", "overwritten"].includes(outcomes[at]!));
+    const expected: KeyRevision[] = [];
+    const writes: Write[] = [];
+    for (const [at, { key, value }] of batch.entries()) {
+      if (outcomes[at] !== "created" && outcomes[at] !== "overwritten") continue;
+      if (await limit.allows(key, value)) {
+        expected.push({ key, modRevision: current[at]?.modRevision ?? 0 });
+        writes.push({ key, past: { value, lease: null } });
+      } else outcomes[at] = "tooLarge";
+    }
     if (isDryRun || writes.length === 0) return outcomes;
+    const replacesAnything = overwrites && previewRevision === undefined;
     try {
-      return (await target.write(writes, !overwrites)) ? outcomes : null;
+      const { succeeded } = await writeIf(store, replacesAnything ? [] : expected, writes);
+      return succeeded ? outcomes : null;
     } catch (error) {
-      if (!isTooLarge(error) && !isRefusal(target, error)) result.uncertain = writes.length;
+      if (!isTooLarge(error) && !isRefusal(store, error)) result.uncertain = writes.length;
       throw error;
     }
   };
@@ -111,8 +153,4 @@ export async function importKeys(file: KeyFile, options: ImportOptions): Promise
     result.error = error as Error;
   }
   return result;
-}
-
-function isTooLarge(error: unknown): boolean {
-  return isErrorNamed(error, "TooManyOps", "RequestTooLarge", "MessageTooLarge");
 }

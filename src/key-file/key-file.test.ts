@@ -3,8 +3,9 @@ import { test } from "node:test";
 import { fc } from "../base/testing/fast-check.ts";
 import { byteText, toByteString } from "../base/text.ts";
 import type { Kv } from "../remote-store/store.ts";
+import { MemoryStore, refusal } from "../undo/testing/memory-store.ts";
 import type { Entry } from "./fields.ts";
-import { importKeys, type ImportTarget } from "./import.ts";
+import { importKeys, type ImportOptions, OutdatedPreviewError } from "./import.ts";
 import { writeKeyFile } from "./lines.ts";
 import { type KeyFile, openKeyFile } from "./open.ts";
 import { renamed } from "./rename.ts";
@@ -132,9 +133,9 @@ test("an ambiguous or damaged file is refused with the cause, and without its va
     [own('{"key":"a","value":"","ttl":5}'), /line 2 may have only/],
     [own(line("a")) + own(line("b")), /line 4 follows/],
     [own().replace(":1", ":2"), /version/],
-    [Buffer.from(own(line("é")), "latin1"), /not UTF-8/],
-    [Buffer.from(`\ufeff${own(line("a"))}`, "utf16le"), /not UTF-8/],
-    [Buffer.from('{"a":"b"}', "utf16le"), /UTF-8/],
+    [Buffer.from(own(line("é")), "latin1"), /^the file is not UTF-8/],
+    [Buffer.from(`\ufeff${own(line("a"))}`, "utf16le"), /^the file is UTF-16/],
+    [Buffer.from('{"a":"b"}', "utf16le"), /^the file is UTF-16/],
   ] as const) {
     await assert.rejects(open(contents), ({ message }: Error) => {
       assert.match(message, cause);
@@ -175,27 +176,42 @@ test("a new prefix replaces exactly the old one, or is refused", async () => {
   assert.throws(() => renamed(file, "stag", "prod/"), /with a separator, or neither/);
 });
 
-async function importInto(target: ImportTarget) {
-  const options = { overwrites: false, includesLeased: false, isDryRun: false, onKey: () => {} };
-  const { signal } = new AbortController();
-  return importKeys(await open('{"a":"1","b":"2"}'), { ...options, target, signal });
+async function importInto(store: MemoryStore, changes: Partial<ImportOptions> = {}) {
+  const read = async (keys: readonly string[], revision: number) =>
+    keys.map((key) => store.states.at(revision || -1)!.get(key));
+  return importKeys(await open('{"a":"1","b":"2"}'), {
+    target: { store, read },
+    overwrites: false,
+    includesLeased: false,
+    isDryRun: false,
+    signal: new AbortController().signal,
+    onKey: () => {},
+    ...changes,
+  });
 }
 
 test("a key that another client creates during the import is kept", async () => {
-  const written: string[] = [];
-  let other: Kv | undefined;
-  const { counts } = await importInto({
-    read: async () => [other, undefined],
-    async write(entries, onlyIfAbsent) {
-      other = kvOf(entry("a", "theirs"));
-      if (onlyIfAbsent && entries.some(({ key }) => key === "a")) return false;
-      written.push(...entries.map(({ key }) => key));
-      return true;
-    },
-    statusOf: () => undefined,
-  });
-  assert.deepEqual(written, ["b"]);
+  const store = new MemoryStore();
+  store.beforeTxn = () => store.write({ a: "theirs" });
+  const { counts } = await importInto(store);
+  assert.deepEqual(store.commits, ["b"]);
   assert.equal(counts.conflict, 1);
+});
+
+test("an import stops if its preview is no longer true, and only then", async () => {
+  for (const [before, change, overwrites, isOutdated] of [
+    ["1", "other", false, true],
+    ["1", null, false, true],
+    ["old", "other", true, true],
+    [null, "other", true, true],
+    ["old", "other", false, false],
+    ["1", "1", true, false],
+  ] as const) {
+    const store = new MemoryStore({ a: before }, { a: change });
+    const { error } = await importInto(store, { overwrites, previewRevision: 1 });
+    assert.equal(error instanceof OutdatedPreviewError, isOutdated);
+    assert.deepEqual(store.commits, isOutdated ? [] : ["b"]);
+  }
 });
 
 test("a failed write is not repeated, and is in doubt unless it was refused", async () => {
@@ -203,12 +219,12 @@ test("a failed write is not repeated, and is in doubt unless it was refused", as
     [4, 2],
     [7, 0],
   ] as const) {
+    const store = new MemoryStore();
     let writes = 0;
-    const result = await importInto({
-      read: async () => [],
-      write: () => Promise.reject(new Error(`write ${++writes}`)),
-      statusOf: () => status,
-    });
+    store.beforeTxn = () => {
+      throw refusal(`write ${++writes}`, status);
+    };
+    const result = await importInto(store);
     assert.equal(result.error?.message, "write 1");
     assert.equal(result.uncertain, uncertain);
     assert.equal(result.counts.created, 0);

@@ -9,6 +9,8 @@ import { readLines, SIGNATURE } from "./lines.ts";
 const READ_BYTES = 64 * 1024;
 /** The signature is within this many bytes, even after a BOM and blank lines. */
 const SIGNATURE_BYTES = 256;
+/** Its BOM, or an opening brace of two bytes. */
+const UTF_16 = /^(\xff\xfe|\xfe\xff|\{\0|\0\{)/;
 /** A document is parsed as one string, and V8 has none above 512 MiB. */
 const DOCUMENT_BYTES_MAX = 500 * 2 ** 20;
 
@@ -33,7 +35,8 @@ async function* textOf(read: ReadAt, bytesMax = Infinity): AsyncGenerator<string
     try {
       return decoder.decode(bytes, { stream: bytes.length > 0 });
     } catch {
-      throw new KeyFileError("the file is truncated, or is not UTF-8. Save it as UTF-8");
+      if (bytes.length === 0) throw new KeyFileError("the file is truncated. Export it again");
+      throw new KeyFileError("the file is not UTF-8. Save it as UTF-8");
     }
   };
   for (let offset = 0; offset <= bytesMax;) {
@@ -57,7 +60,9 @@ async function refuseDuplicates(entries: ReturnType<KeyFile["entries"]>): Promis
 export async function openKeyFile(read: ReadAt): Promise<KeyFile> {
   let prefix: ByteString | null = null;
   let entries: KeyFile["entries"] = () => readLines(textOf(read), (found) => (prefix = found));
-  if (!SIGNATURE.test(byteText(await read(0, SIGNATURE_BYTES)))) {
+  const start = byteText(await read(0, SIGNATURE_BYTES));
+  if (UTF_16.test(start)) throw new KeyFileError("the file is UTF-16, not UTF-8. Save it as UTF-8");
+  if (!SIGNATURE.test(start)) {
     let text = "";
     for await (const piece of textOf(read, DOCUMENT_BYTES_MAX)) text += piece;
     const document = readDocument(text);

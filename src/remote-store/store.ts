@@ -1,5 +1,5 @@
-// The part of etcd's API that an undo needs. skeinctl implements it with gRPC, and the console
-// with the JSON gateway.
+// The part of etcd's API that undo and import need. skeinctl implements it with gRPC, and the
+// console with the JSON gateway.
 
 import { isErrorNamed } from "../wire/grpc/error-names.ts";
 
@@ -49,10 +49,13 @@ export interface KeyEvent extends KeyRevision {
   readonly isDeletion: boolean;
 }
 
+/** What a put stores under its key. */
+export type Contents = Pick<Kv, "value" | "lease">;
+
 /** Puts the value and lease of `past`, or deletes the key if `past` is undefined. */
 export interface Write {
   readonly key: ByteString;
-  readonly past: Kv | undefined;
+  readonly past: Contents | undefined;
 }
 
 /** The result of `Store.txn`. */
@@ -95,6 +98,13 @@ export interface Store {
   hasLease(id: string): Promise<boolean>;
   /** Applies `writes` if all keys are as `expected`. It is never repeated after a time-out. */
   txn(expected: readonly KeyRevision[], writes: readonly Write[]): Promise<TxnOutcome>;
+  /** A plain put, which only `writeIf` calls. Resolves with its revision. */
+  put(key: ByteString, contents: Contents): Promise<number>;
+  /**
+   * Compares `key` with `padding`, in a transaction whose only operation is an empty transaction.
+   * That changes nothing, but the server applies the size limit of writes to it.
+   */
+  probe(key: ByteString, padding: ByteString): Promise<unknown>;
   /** The gRPC status of an error of these methods, if it has one. */
   statusOf(error: unknown): number | undefined;
 }

@@ -35,6 +35,7 @@ test("an undo restores the past in as few transactions as the server allows", as
     const store = afterMistake(opsMax);
     assert.deepEqual(await apply(await store.plan()), {
       written: 3,
+      deleted: 1,
       uncertain: 0,
       revisions: opsMax === 3 ? [3] : [3, 4, 5],
       skipped: NONE,
@@ -103,6 +104,45 @@ test("an atomic plan is split only with consent, and an oversized key is skipped
     assert.equal(told, expected);
     assert.equal(error !== null, isAtomic && !maySplit);
   }
+});
+
+test("a value that only fits a plain put is restored, and replaces no other write", async () => {
+  for (const when of ["never", "before the comparison", "before the put"]) {
+    const store = Object.assign(new MemoryStore({ a: "full" }, { a: null }), { valueBytesMax: 4 });
+    const plan = await store.plan({ goal: "undelete" });
+    store.beforeTxn = () => {
+      store.beforeTxn = () => {};
+      if (when !== "never") store.write({ a: "mine@7" });
+    };
+    if (when === "before the comparison") store.beforeTxn([]);
+    const { told } = await apply(plan);
+    assert.equal(told.replace(/^from \d, /, ""), when === "never" ? "wrote 1" : "a changed");
+    assert.deepEqual(store.values, { a: when === "never" ? "full" : "mine@7" });
+  }
+});
+
+test("a plain put that cannot be checked afterwards is uncertain", async () => {
+  const store = Object.assign(new MemoryStore({ a: "full" }, { a: null }), { valueBytesMax: 4 });
+  const plan = await store.plan();
+  store.beforeTxn = () => {
+    store.scan = () => {
+      throw refusal("etcdserver: permission denied", 7);
+    };
+  };
+  const { uncertain, error } = await apply(plan);
+  assert.equal(uncertain, 1);
+  assert.match(error!.message, /revision 3 may have replaced/);
+});
+
+test("a preview names the keys that are too large, or that were created again", async () => {
+  const past = { a: "1", b: "x".repeat(20_001), c: "x".repeat(20_000), d: "1" };
+  const gone = { a: null, b: null, c: null, d: null };
+  const store = new MemoryStore(past, gone, { a: "new", d: "1" });
+  store.valueBytesMax = 20_000;
+  const { notes, writes } = await store.plan({ goal: "undelete" });
+  const reasons = notes.leftOut.map(({ kv, reason }) => `${kv.key}: ${reason}`);
+  assert.match(reasons.join("\n"), /^a: it was created again.*\nb: its value is too large.*$/);
+  assert.equal(writes, 1);
 });
 
 test("a failed transaction is never repeated, and is uncertain unless it was refused", async () => {

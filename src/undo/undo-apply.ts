@@ -1,12 +1,13 @@
 // The second half of an undo: writes the changes of a plan.
 //
-// Invariant: a key is written only by a transaction that compares its revision with the preview's.
+// Invariant: a key is written only if its revision is that of the preview; see `writeIf`.
 
 import { assert } from "../base/assert.ts";
 import { isErrorNamed } from "../wire/grpc/error-names.ts";
 import { firstOf } from "../remote-store/scan.ts";
 import { type ByteString, isRefusal, oneKey } from "../remote-store/store.ts";
-import { isTooLarge, TXN_BYTES_MAX, txnBytesOf, type UndoPlan } from "./undo-plan.ts";
+import { isTooLarge, writeIf } from "../remote-store/write.ts";
+import { TXN_BYTES_MAX, txnBytesOf, type UndoPlan } from "./undo-plan.ts";
 import { type Change, UndoError } from "./undo-types.ts";
 
 /** Why a key does not have its past value after the undo. */
@@ -26,6 +27,8 @@ export interface UndoObserver {
 export interface UndoResult {
   /** The number of keys whose write was acknowledged. */
   written: number;
+  /** How many of those writes were deletions. */
+  deleted: number;
   /** The number of keys in a last transaction whose outcome is unknown. */
   uncertain: number;
   /** The revision of each acknowledged transaction, in ascending order. */
@@ -45,6 +48,7 @@ class UndoWriter {
   readonly #observer: UndoObserver;
   readonly #result: UndoResult = {
     written: 0,
+    deleted: 0,
     uncertain: 0,
     revisions: [],
     skipped: { changed: 0, leaseGone: 0, tooLarge: 0, collected: 0 },
@@ -132,7 +136,7 @@ class UndoWriter {
     const keys = batch.map(({ key }) => key);
     let outcome;
     try {
-      outcome = await concurrent.except(keys, () => store.txn(expected, batch));
+      outcome = await concurrent.except(keys, () => writeIf(store, expected, batch));
     } catch (error) {
       if (isTooLarge(error)) return this.#split(batch, error);
       if (isErrorNamed(error, "LeaseNotFound")) return this.#dropExpired(batch, error);
@@ -142,6 +146,7 @@ class UndoWriter {
     }
     if (outcome.succeeded) {
       this.#result.revisions.push(outcome.revision);
+      this.#result.deleted += batch.filter(({ kind }) => kind === "delete").length;
       for (const { key, isDependent } of batch) if (isDependent) this.#dependents.push(key);
       return this.#observer.onProgress((this.#result.written += batch.length));
     }

@@ -1,12 +1,12 @@
 // The first half of an undo: which writes lead from the current keys to the past ones.
 
-import { isErrorNamed } from "../wire/grpc/error-names.ts";
 import { type ChangedKeys, ConcurrentWrites, unwatchedKeys } from "./concurrent-writes.ts";
 import { parseKubernetesKey, REGISTRY_PREFIX } from "../kubernetes/keys.ts";
 import { isStoredObject } from "../kubernetes/recognize.ts";
 import type { ObjectPlanner } from "./objects/plan.ts";
 import { byKey, join } from "../remote-store/scan.ts";
 import type { KeyRange, Kv, Store, Write } from "../remote-store/store.ts";
+import { isTooLarge, SizeLimit } from "../remote-store/write.ts";
 import { type Change, newNotes, type UndoNotes, type UndoOptions } from "./undo-types.ts";
 
 /** The default of --max-txn-ops. */
@@ -28,6 +28,8 @@ const WRITTEN_SINCE =
   "another client has written it since the undo. To discard that too, add --force";
 const HELD_BY_LEASE =
   "a live lease holds it, so it may be a lock or a registration. To undo it anyway, add --force";
+const CREATED_AGAIN = "it was created again after the deletion, and keeps its new value";
+const TOO_LARGE = "its value is too large; see --max-request-bytes";
 
 /** The garbage collector acts within some tens of milliseconds, unless it is far behind. */
 const CONTROLLERS_DELAY_MS = 2000;
@@ -63,11 +65,6 @@ export function txnBytesOf({ key, past }: Write): number {
   return 3 * key.length + (past?.value.length ?? 0) + FRAMING_BYTES;
 }
 
-/** True if a request was refused for its size or for its number of operations. */
-export function isTooLarge(error: unknown): boolean {
-  return isErrorNamed(error, "TooManyOps", "RequestTooLarge", "MessageTooLarge");
-}
-
 /** Compares the selected keys with the past ones, at one revision of the cluster. */
 class Comparison {
   readonly notes: UndoNotes;
@@ -76,6 +73,7 @@ class Comparison {
   readonly #options: UndoOptions;
   readonly #revision: number;
   readonly #leases = new Map<string, boolean>();
+  readonly #limit: SizeLimit;
   #objects: ObjectPlanner | undefined;
   /** Only the first pass plans the objects, and fills in the notes. */
   #isFirstPass = true;
@@ -85,6 +83,7 @@ class Comparison {
     this.#options = options;
     this.#revision = revision;
     this.store = options.store;
+    this.#limit = new SizeLimit(options.store);
     this.notes = structuredClone(options.notes) ?? newNotes();
   }
 
@@ -106,7 +105,12 @@ class Comparison {
         if (this.#isFirstPass) objects.add(past, current);
       } else if (this.#keepsLaterWrite(past, current)) {
         this.#leaveOut((past ?? current)!, WRITTEN_SINCE);
-      } else if (!keepsExisting || current === undefined) {
+      } else if (keepsExisting && current !== undefined) {
+        const isNew = !isEqual && current.createRevision !== past!.createRevision;
+        if (isNew && !onlyCreates) this.#leaveOut(current, CREATED_AGAIN, true);
+      } else if (past !== undefined && !(await this.#limit.allows(past.key, past.value))) {
+        this.#leaveOut(past, TOO_LARGE, true);
+      } else {
         const kind = await this.#kindOf(past, current);
         const change = { kind, key: (past ?? current)!.key, past, current };
         if (this.#keepsLease(change)) this.#leaveOut(current!, HELD_BY_LEASE);
@@ -136,10 +140,10 @@ class Comparison {
     return takesFromLease(change);
   }
 
-  #leaveOut(kv: Kv, reason: string): void {
+  #leaveOut(kv: Kv, reason: string, isFinal = false): void {
     if (!this.#isFirstPass) return;
     // Without the values, the notes stay small also for a large range.
-    this.notes.leftOut.push({ kv: { ...kv, value: "" }, reason });
+    this.notes.leftOut.push({ kv: { ...kv, value: "" }, reason, isFinal });
   }
 
   /** Null for a plain key. Only an undo that meets Kubernetes loads its rules and schemas. */

@@ -12,6 +12,7 @@ export class UndoError extends Error {
 /** A key whose value or lease differs. With `leaseGone`, the undo leaves the key as it is. */
 export interface Change extends Write {
   readonly kind: "create" | "update" | "delete" | "leaseGone";
+  readonly past: Kv | undefined;
   readonly current: Kv | undefined;
   /** True if it should be in the same transaction as the change before it. */
   readonly joinsPrevious?: boolean;
@@ -24,6 +25,8 @@ export interface LeftOut {
   readonly kv: Kv;
   /** A clause, such as "its volume data was deleted". Sentences with a remedy may follow it. */
   readonly reason: string;
+  /** True if `isForced` would not write it either. */
+  readonly isFinal?: boolean;
 }
 
 /** What the user needs to know about Kubernetes objects, besides the changes. */

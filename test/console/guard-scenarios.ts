@@ -109,7 +109,7 @@ async function undoOfDeletion(world: World): Promise<void> {
   await page.keyboard.press("Escape");
 
   await press(page, "Deleted keys");
-  await press(page, "Undo the deletion", "a-old/119");
+  await press(page, "Undo the deletion", "a-old/10");
   await see(page, "120 to create, 0 to update, 0 to delete.");
   await press(page, "Bring back");
   await see(page, "Put back 120 keys, skipped 0.");
@@ -121,7 +121,7 @@ async function undoOfDeletion(world: World): Promise<void> {
   await go(page, `keys?tab=undo&to=${revision}`);
   await press(page, `Undo to revision ${revision}`);
   await confirm(page, { Type: "ROLLBACK" });
-  await see(page, "Put back 2 keys");
+  await see(page, "Put back 1 key, deleted 1");
   assert.equal(await world.get("prod/db"), "old");
 }
 
@@ -213,8 +213,80 @@ async function importAfterChange(world: World): Promise<void> {
   await see(page, String.raw`D:\x64/name`);
   await world.put(String.raw`D:\x64/name`, "newer");
   await submit(page);
-  await see(page, "A key has changed since the preview");
+  await see(page, "The preview was out of date");
+  await see(page, "To overwrite (1)");
   assert.equal(await world.get(String.raw`D:\x64/name`), "newer");
+  await confirm(page);
+
+  await chooseFile(page, JSON.stringify({ "same/a": "v", "same/b": "v", "same/c": "v" }));
+  await world.putAll(["same/a", "same/b", "same/c"]);
+  await submit(page);
+  await see(page, "Already up to date (3)");
+  await world.put("same/a", "theirs");
+  await world.call("kv/deleterange", { key: base64("same/b") });
+  await submit(page);
+  await see(page, "Already up to date (1)");
+  assert.equal(await world.get("same/b"), undefined);
+  await world.look(page, "import-outdated");
+  await submit(page);
+  await see(page, "Wrote 1 key, left out 1, 1 unchanged.");
+  await page.keyboard.press("Escape");
+
+  await press(page, "中文");
+  await press(page, "导入");
+  const utf16 = { ...file, buffer: Buffer.from("\ufeff{}", "utf16le") };
+  await page.locator("input[type=file]").setInputFiles(utf16);
+  await submit(page);
+  await see(page, "文件的编码是 UTF-16");
+}
+
+async function chooseFile(page: Page, contents: string): Promise<void> {
+  await press(page, "Import");
+  const file = { name: "a.json", mimeType: "text/plain", buffer: Buffer.from(contents) };
+  await page.getByLabel("File", { exact: true }).setInputFiles(file);
+}
+
+async function valuesAtLimit(world: World): Promise<void> {
+  const limit = 1.5 * 2 ** 20;
+  // The request also has the key, and the name of the user.
+  const full = "x".repeat(limit - 45);
+  const page = await world.open("keys?prefix=L");
+  const values = { L: full, "L-above": "x".repeat(limit), "L-huge": "x".repeat(3 * limit) };
+  await chooseFile(page, JSON.stringify(values));
+  for (const text of ["To create (1)", "Wrote 1 key, left out 2"]) {
+    await submit(page);
+    await see(page, text);
+    await see(page, "Left out: too large (2)");
+    await page.getByRole("dialog").getByText("L-above").waitFor();
+  }
+  await world.look(page, "import-result");
+  await page.keyboard.press("Escape");
+  assert.ok((await world.get("L")) === full);
+  await world.call("kv/deleterange", { key: base64("L") });
+  for (const name of ["Deleted keys", "Undo the deletion", "Bring back"]) await press(page, name);
+  await see(page, "Put back 1 key, skipped 0.");
+  assert.ok((await world.get("L")) === full);
+  await world.call("kv/deleterange", { key: base64("L") });
+}
+
+async function olderDeletion(world: World): Promise<void> {
+  await world.putAll(Array.from({ length: 6 }, (_, at) => `two/old/${at}`));
+  await world.putAll(Array.from({ length: 300 }, (_, at) => `two/new/${at}`));
+  for (const folder of ["two/old", "two/new"])
+    await world.call("kv/deleterange", { key: base64(folder), range_end: base64(`${folder}0`) });
+  await world.put("two/old/3", "again");
+  const page = await world.open("keys?folder=two/&tab=deleted");
+  await see(page, "306 deletions found");
+  await press(page, "Show more");
+  await see(page, "Only 106 are listed");
+  await press(page, "Undo the deletion", "two/old/0");
+  await see(page, "It was created again after the deletion");
+  await press(page, "Bring back");
+  await see(page, "Put back 5 keys, skipped 1.");
+  await lookTwice(world, page, "undo-created-again");
+  for (const name of ["Take back these writes", "Take back"]) await press(page, name);
+  await see(page, "Deleted 5 keys, skipped 0.");
+  assert.equal(await world.get("two/old/3"), "again");
 }
 
 /** One of them rolls back the whole store, so the cluster must have no other writer. */
@@ -225,4 +297,6 @@ export const GUARD_SCENARIOS: readonly Scenario[] = [
   { name: "typed names are literal", run: literalNames },
   { name: "the diff of a conflict follows the editor", run: mergedConflict },
   { name: "an import overwrites nothing that its preview did not show", run: importAfterChange },
+  { name: "values at the size limit are imported and undone", run: valuesAtLimit },
+  { name: "an older deletion is found, undone and taken back", run: olderDeletion },
 ].map((scenario) => ({ ...scenario, isInCi: true }));

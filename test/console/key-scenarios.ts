@@ -84,6 +84,9 @@ async function browseAndEdit(world: World): Promise<void> {
   await submit(page);
   await see(page, "Nothing was deleted");
   assert.equal(await world.get(key), "newer");
+  await page.getByRole("dialog").locator("ins").getByText("newer").waitFor();
+  await confirm(page);
+  assert.equal(await world.get(key), undefined);
 }
 
 async function createAndDelete(world: World): Promise<void> {
@@ -119,6 +122,11 @@ async function createAndDelete(world: World): Promise<void> {
   await press(page, "Delete prefix");
   await see(page, "2 keys under made/ will be lost");
   await world.look(page, "delete-prefix");
+  await world.put("made/d", "v");
+  await submit(page, { Type: "made/" });
+  await see(page, "3 keys under made/ will be lost");
+  assert.equal(await world.get("made/b"), "v");
+  await world.look(page, "delete-prefix-conflict");
   await confirm(page, { Type: "made/" });
   assert.equal(await world.get("made/b"), undefined);
   assert.equal(await world.get("made0"), "v");
@@ -141,8 +149,9 @@ async function exportAndImport(world: World): Promise<void> {
     await page.getByRole("cell", { name: "to/7", exact: true }).waitFor();
     assert.equal(await world.get("to/7"), "kept");
     await world.look(page, "import-preview");
-    await confirm(page);
+    await submit(page);
     await see(page, overwrites ? "Wrote 1 key, left out 0" : "Wrote 450 keys, left out 1");
+    if (!overwrites) await page.keyboard.press("Escape");
     assert.equal(await world.get("to/7"), overwrites ? "v" : "kept");
   }
   assert.equal(await world.get(Buffer.from("to/\xff", "latin1")), "\0\xff");

@@ -168,7 +168,7 @@ async function undoOfObjects(world: World): Promise<void> {
   assert.equal(await world.get(claim), objects[claim]);
   assert.equal(await world.get(oldSecret), undefined);
   for (const name of ["Take back these writes", "Take back"]) await press(page, name);
-  await see(page, "Put back 3 keys, skipped 0.");
+  await see(page, "Deleted 3 keys, skipped 0.");
   assert.equal(await world.get(namespace), undefined);
 }
 

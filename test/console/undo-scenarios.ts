@@ -48,7 +48,7 @@ async function undoPrefix(world: World): Promise<void> {
   await lookTwice(world, page, "undo-preview");
   const before = (await world.put("app/raced", "newer")).header.revision;
   await press(page, `Undo to revision ${revision}`);
-  await see(page, "Put back 153 keys, skipped 2.");
+  await see(page, "Put back 152 keys, deleted 1, skipped 2.");
   await see(page, "changed meanwhile app/raced");
   await see(page, `came after revision ${before}.`);
   await world.look(page, "undo-result");
@@ -57,7 +57,7 @@ async function undoPrefix(world: World): Promise<void> {
   assert.deepEqual(await Promise.all(keys.map((key) => world.get(key))), values);
   assert.equal((await world.call("kv/range", { key: base64(binary) })).kvs![0]!.lease, alive);
   for (const name of ["Take back these writes", "Take back"]) await press(page, name);
-  await see(page, "Put back 153 keys, skipped 0.");
+  await see(page, "Put back 2 keys, deleted 151, skipped 0.");
   const takenBack = [
     '{"replicas":0}',
     "v",

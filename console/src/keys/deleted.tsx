@@ -13,7 +13,9 @@ import { KeyLink, Table, Unavailable } from "../ui/parts.tsx";
 import { UndoDeletion } from "./undo.tsx";
 
 /** As many rows as a browser draws without delay. */
-const DELETIONS_MAX = 200;
+const FIRST_ROWS = 200;
+/** One revision fills at most this share of the rows, so that it hides no older deletion. */
+const REVISION_SHARE = 0.1;
 
 export interface Deletions {
   /** Newest first. Only `key` and `modRevision` are set. */
@@ -27,7 +29,7 @@ export interface Deletions {
 const NONE: Deletions = { newest: [], count: 0, since: 1 };
 
 /** The deletions in `ranges` since the last compaction. A hidden tab gives its connection back. */
-export function useDeletions(ranges: readonly KeyRange[]): Deletions {
+export function useDeletions(ranges: readonly KeyRange[], rowsMax = FIRST_ROWS): Deletions {
   const [found, setFound] = useState(NONE);
   const isActive = isVisible.value && isConnected.value && ranges.length > 0;
   useEffect(() => {
@@ -38,7 +40,10 @@ export function useDeletions(ranges: readonly KeyRange[]): Deletions {
       setFound(({ newest, count, since }) => ({
         newest: [...events.map(({ kv }) => decodeKv(kv)), ...newest]
           .sort((a, b) => b.modRevision - a.modRevision)
-          .slice(0, DELETIONS_MAX),
+          .filter(
+            (kv, at, all) => all[at - rowsMax * REVISION_SHARE]?.modRevision !== kv.modRevision,
+          )
+          .slice(0, rowsMax),
         count: count + events.length,
         since,
       }));
@@ -51,11 +56,11 @@ export function useDeletions(ranges: readonly KeyRange[]): Deletions {
     setFound(NONE);
     void keepWatching(stop.signal, () => watch(ranges, next, stop.signal, add, ["NOPUT"]), onError);
     return () => stop.abort();
-  }, [JSON.stringify(ranges), isActive]);
+  }, [JSON.stringify(ranges), isActive, rowsMax]);
   return found;
 }
 
-export function DeletionCount({ count, since, error }: Deletions) {
+export function DeletionCount({ newest, count, since, error }: Deletions) {
   if (error !== undefined) return <Unavailable error={error} />;
   return (
     <p class="muted">
@@ -63,14 +68,15 @@ export function DeletionCount({ count, since, error }: Deletions) {
         count,
         since: String(since),
       })}{" "}
-      {count > DELETIONS_MAX && t("Only {count} are listed.", { count: DELETIONS_MAX })}
+      {count > newest.length && t("Only {count} are listed.", { count: newest.length })}
     </p>
   );
 }
 
 export function DeletedKeys({ ranges }: { ranges: readonly KeyRange[] }) {
   const [chosen, setChosen] = useState<Kv | null>(null);
-  const deletions = useDeletions(chosen === null ? ranges : []);
+  const [rowsMax, setRowsMax] = useState(FIRST_ROWS);
+  const deletions = useDeletions(chosen === null ? ranges : [], rowsMax);
   if (chosen !== null) {
     const keys = ranges.find((each) => covers([each], singleKey(chosen.key)))!;
     return (
@@ -96,6 +102,11 @@ export function DeletedKeys({ ranges }: { ranges: readonly KeyRange[] }) {
             </tr>
           ))}
         </Table>
+      )}
+      {deletions.count > deletions.newest.length && (
+        <button class="quiet more" onClick={() => setRowsMax(5 * rowsMax)}>
+          {t("Show more")}
+        </button>
       )}
     </>
   );

@@ -24,13 +24,13 @@ import { hexId, number, size, t } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
 import { openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
-import { Badge, Choice, download, Empty, Loaded, shortened } from "../ui/parts.tsx";
+import { Badge, Choice, download, Empty, Loaded, Notice, shortened } from "../ui/parts.tsx";
 import { DeletedKeys } from "./deleted.tsx";
 import type { Edit, EditorOptions } from "./editor.tsx";
 import { History } from "./history.tsx";
 import { exportPrefix } from "./transfer.tsx";
 import { RestoreVersion, UndoDeletion, UndoPrefix } from "./undo.tsx";
-import { Value } from "./value.tsx";
+import { Diff, Value } from "./value.tsx";
 
 function Facts({ facts }: { facts: readonly (readonly [string, ComponentChildren])[] }) {
   return (
@@ -45,17 +45,30 @@ function Facts({ facts }: { facts: readonly (readonly [string, ComponentChildren
   );
 }
 
-async function remove(keys: KeyRange, revision: number): Promise<string> {
-  if (await deleteUnchanged(keys, revision)) return t("Deleted");
-  throw new Error(t("Conflict: another client has written here meanwhile. Nothing was deleted."));
+function Conflict() {
+  return (
+    <Notice
+      tone="warn"
+      title={t("Conflict: another client has written here meanwhile. Nothing was deleted.")}
+    >
+      {t("This is the current state. Confirm again to delete it.")}
+    </Notice>
+  );
 }
 
-function deleteKey({ key, modRevision }: Kv): void {
+/** After a conflict, it asks again. `outdated` is then the version that the user had seen. */
+function deleteKey(kv: Kv, outdated?: Kv): void {
+  const { key } = kv;
   openDialog({
     title: t("Delete key"),
     loss: t("The key {key} and its value will be lost.", { key: shortened(key) }),
+    body: outdated && [<Conflict />, <Diff ofKey={key} before={outdated.value} after={kv.value} />],
     action: t("Delete"),
-    submit: () => remove(singleKey(key), modRevision),
+    async submit() {
+      if (await deleteUnchanged(singleKey(key), kv.modRevision)) return t("Deleted");
+      const current = await get(key);
+      return current === null ? t("This key does not exist") : deleteKey(current, kv);
+    },
   });
 }
 
@@ -205,7 +218,7 @@ function PrefixSummary({ prefix, ranges }: { prefix: ByteString; ranges: readonl
     return { count, revision: Math.min(...parts.map(({ revision }) => revision)) };
   };
   const query = useQuery(load, [prefix], { isLive: true });
-  const deleteAll = (count: number, revision: number): void =>
+  const deleteAll = (count: number, revision: number, hadConflict = false): void =>
     openDialog({
       title: t("Delete prefix"),
       loss: t("{count|key|keys} under {prefix} will be lost.", {
@@ -214,7 +227,12 @@ function PrefixSummary({ prefix, ranges }: { prefix: ByteString; ranges: readonl
       }),
       confirmation: displayed(prefix),
       action: t("Delete"),
-      submit: () => remove(prefixRange(prefix), revision),
+      body: hadConflict && <Conflict />,
+      async submit() {
+        if (await deleteUnchanged(prefixRange(prefix), revision)) return t("Deleted");
+        const fresh = await load();
+        return deleteAll(fresh.count, fresh.revision, true);
+      },
     });
   return (
     <Loaded query={query}>

@@ -1,10 +1,10 @@
-/** The cluster as `src/undo` sees it, which the console shares with skeinctl. */
+/** The cluster as undo and import see it. The console shares their code with skeinctl. */
 import { scanPages } from "../../../src/remote-store/scan.ts";
-import type { KeyEvent, Store, Write } from "../../../src/remote-store/store.ts";
+import type { Contents, KeyEvent, Store, Write } from "../../../src/remote-store/store.ts";
 import { ApiError, call, Code, hasCode } from "../api/gateway.ts";
 import { decodeKv, type Kv, lease, type WireKv, wireRange } from "../api/kv.ts";
 import { watch, type WatchEvent } from "../api/watch.ts";
-import type { KeyRange } from "../lib/bytes.ts";
+import type { ByteString, KeyRange } from "../lib/bytes.ts";
 
 /** A browser cannot refuse a large response, and large values may follow small ones. */
 const PAGE_VALUES_MAX = 500;
@@ -22,9 +22,13 @@ export function scan(keys: KeyRange, revision: number, keysOnly = false): AsyncG
   });
 }
 
+function putOf(key: ByteString, { value, lease: id }: Contents): object {
+  return { key: btoa(key), value: btoa(value), lease: id ?? "0" };
+}
+
 function operationOf({ key, past }: Write): object {
   if (past === undefined) return { request_delete_range: { key: btoa(key) } };
-  return { request_put: { key: btoa(key), value: btoa(past.value), lease: past.lease ?? "0" } };
+  return { request_put: putOf(key, past) };
 }
 
 /** See `Store.history`. The watch ends at its first event from `last` on. */
@@ -83,5 +87,12 @@ export const STORE: Store = {
     const found = responses.map((each) => Number(each.response_range?.kvs?.[0]?.mod_revision ?? 0));
     return { succeeded, revision: Number(header.revision), found };
   },
+  put: async (key, contents) =>
+    Number((await call("kv/put", putOf(key, contents))).header.revision),
+  probe: (key, padding) =>
+    call("kv/txn", {
+      compare: [{ key: btoa(key), target: "VALUE", value: btoa(padding) }],
+      success: [{ request_txn: {} }],
+    }),
   statusOf: (error) => (error instanceof ApiError ? error.code : undefined),
 };

@@ -2,60 +2,44 @@
 import type { Entry } from "../../../src/key-file/fields.ts";
 import type { ImportResult, ImportTarget, Outcome } from "../../../src/key-file/import.ts";
 import type { KeyFile } from "../../../src/key-file/open.ts";
-import { scanPages } from "../../../src/remote-store/scan.ts";
+import { firstOf, scanPages } from "../../../src/remote-store/scan.ts";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
-import { ApiError, call, Code } from "../api/gateway.ts";
+import { call } from "../api/gateway.ts";
 import { decodeKv, type Kv, range, type WireKv } from "../api/kv.ts";
 import { type ByteString, displayed, type KeyRange, unescaped } from "../lib/bytes.ts";
-import { number, t, type Text } from "../lib/i18n.ts";
+import { number, t, type Text, translatedMessage } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
 import { NameInput } from "../ui/name-input.tsx";
-import { download, Field, Table } from "../ui/parts.tsx";
+import { download, Field, Notice, Table } from "../ui/parts.tsx";
+import { STORE } from "./gateway-store.ts";
 
 /** Values can be large, and each response must fit in one string. */
 const EXPORT_PAGE_KEYS = 200;
 /** The preview shows this many keys of each outcome, so that new keys hide no overwritten one. */
 const PREVIEW_KEYS = 20;
+/** The user has to act on the keys that are left out, so far more of them are named. */
+const LEFT_OUT_KEYS = 1000;
 const PREVIEW_VALUE_BYTES = 200;
 /** In the order of the preview. */
 const HEADINGS: Readonly<Record<Outcome, Text>> = {
   overwritten: "To overwrite",
   created: "To create",
+  tooLarge: "Left out: too large",
   conflict: "Left out: exists with another value or a lease",
   leased: "Left out: had a lease",
-  tooLarge: "Left out: too large",
   unchanged: "Already up to date",
 };
+const LEFT_OUT: readonly Outcome[] = ["tooLarge", "conflict", "leased"];
 
-function explain(error: Error): never {
-  if (!isErrorNamed(error, "Compacted")) throw error;
-  throw new ApiError(Code.precondition, t("A compaction has outdated the preview. Start again."));
-}
-
-/** The cluster as the preview saw it: reads stay at one revision, and newer keys refuse a write. */
-function previewedTarget(): ImportTarget {
-  let revision = 0;
-  return {
-    async read(keys) {
-      const success = keys.map((key) => ({ request_range: { key: btoa(key), revision } }));
-      type Result = { responses: { response_range: { kvs?: WireKv[] } }[] };
-      const { header, responses } = await call<Result>("kv/txn", { success }).catch(explain);
-      revision ||= Number(header.revision);
-      return responses.map((each) => each.response_range.kvs?.map(decodeKv)[0]);
-    },
-    async write(entries) {
-      const puts = entries.map(({ key, value }) => ({ key: btoa(key), value: btoa(value) }));
-      const unchanged = { target: "MOD", result: "LESS", mod_revision: revision + 1 };
-      const { succeeded = false } = await call<{ succeeded?: boolean }>("kv/txn", {
-        compare: puts.map(({ key }) => ({ key, ...unchanged })),
-        success: puts.map((put) => ({ request_put: put })),
-      });
-      if (succeeded) return true;
-      throw new ApiError(Code.precondition, t("A key has changed since the preview. Start again."));
-    },
-    statusOf: (error) => (error instanceof ApiError ? error.code : undefined),
-  };
-}
+const TARGET: ImportTarget = {
+  store: STORE,
+  async read(keys, revision) {
+    const success = keys.map((key) => ({ request_range: { key: btoa(key), revision } }));
+    type Result = { responses: { response_range: { kvs?: WireKv[] } }[] };
+    const { responses } = await call<Result>("kv/txn", { success });
+    return responses.map((each) => each.response_range.kvs?.map(decodeKv)[0]);
+  },
+};
 
 async function* kvsOf(ranges: readonly KeyRange[], revision: number): AsyncGenerator<Kv> {
   for (const keys of ranges) {
@@ -137,47 +121,71 @@ function Sample(props: { outcome: Outcome; entries: readonly Entry[]; count: num
   );
 }
 
-/** Shows what an import would write, in a dialog that then writes it. */
-async function preview(choices: Form): Promise<void> {
-  const { importKeys } = await import("../../../src/key-file/import.ts");
-  const file = await chosenFile(choices);
-  const target = previewedTarget();
-  const samples: Partial<Record<Outcome, Entry[]>> = {};
-  const run = (form: Form, isDryRun: boolean): Promise<ImportResult> => {
+/**
+ * Shows what an import would write, in a dialog that then writes it. `stopped` is the result of an
+ * import whose preview was outdated.
+ */
+async function preview(choices: Form, file: KeyFile, stopped?: ImportResult): Promise<void> {
+  const { importKeys, OutdatedPreviewError } = await import("../../../src/key-file/import.ts");
+  const first = await firstOf(file.entries());
+  const previewRevision = first === undefined ? 0 : await STORE.revision(first.key);
+  const run = async (form: Form, isDryRun: boolean) => {
+    const samples: Partial<Record<Outcome, Entry[]>> = {};
     let count = 0;
-    return importKeys(file, {
-      target,
+    const result = await importKeys(file, {
+      target: TARGET,
       overwrites: choices.text("overwrite") !== "",
       includesLeased: choices.text("leased") !== "",
       isDryRun,
+      previewRevision,
       signal: form.signal,
       onKey(entry, outcome) {
         const sample = (samples[outcome] ??= []);
-        if (isDryRun && sample.length < PREVIEW_KEYS) sample.push(entry);
+        const keysMax = LEFT_OUT.includes(outcome) ? LEFT_OUT_KEYS : PREVIEW_KEYS;
+        if (sample.length < keysMax) sample.push(entry);
         if (++count % 100 === 0) form.progress(t("{count|key|keys}", { count }));
       },
     });
+    const list = (outcome: Outcome) => (
+      <Sample outcome={outcome} entries={samples[outcome] ?? []} count={result.counts[outcome]} />
+    );
+    return { result, list };
   };
-  const { counts, error } = await run(choices, true);
-  if (error !== null) throw error;
+  const previewed = await run(choices, true);
+  if (previewed.result.error !== null) throw previewed.result.error;
   choices.signal.throwIfAborted();
-  const submit = async (form: Form): Promise<string> => {
-    const result = await run(form, false);
-    if (result.error === null) return summaryOf(result);
-    form.progress(summaryOf(result));
-    throw result.error;
+  const submit = async (form: Form): Promise<string | void> => {
+    const { result, list } = await run(form, false);
+    const { error, counts } = result;
+    if (error !== null) {
+      form.progress(summaryOf(result));
+      if (!(error instanceof OutdatedPreviewError || isErrorNamed(error, "Compacted"))) throw error;
+      return preview({ ...form, text: (name) => choices.text(name) }, file, result);
+    }
+    if (LEFT_OUT.every((outcome) => counts[outcome] === 0)) return summaryOf(result);
+    const report = [<p>{summaryOf(result)}</p>, ...LEFT_OUT.map(list)];
+    openDialog({ title: t("Import finished"), body: report });
   };
   const body = (
     <>
-      {(Object.keys(HEADINGS) as Outcome[]).map((outcome) => (
-        <Sample outcome={outcome} entries={samples[outcome] ?? []} count={counts[outcome]} />
-      ))}
+      {stopped && (
+        <Notice tone="warn" title={t("The preview was out of date. Check this new one.")}>
+          {t("The import stopped after writing {count|key|keys}.", {
+            count: stopped.counts.created + stopped.counts.overwritten,
+          })}
+        </Notice>
+      )}
+      {(Object.keys(HEADINGS) as Outcome[]).map(previewed.list)}
       <p class="muted">
         {t("Keys are written in batches. If the import stops, the keys written so far remain.")}
       </p>
     </>
   );
   openDialog({ title: t("Import"), body, action: t("Import"), submit });
+}
+
+function refuseFile(error: Error): never {
+  throw new Error(translatedMessage(error.message));
 }
 
 export function importPrefix(example: ByteString): void {
@@ -206,7 +214,7 @@ export function importPrefix(example: ByteString): void {
     title: t("Import"),
     body,
     action: t("Preview"),
-    submit: preview,
+    submit: async (form) => preview(form, await chosenFile(form).catch(refuseFile)),
     isCancellable: true,
   });
 }

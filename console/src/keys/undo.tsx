@@ -8,7 +8,7 @@ import { requireSameServer, revision } from "../api/gateway.ts";
 import type { Kv } from "../api/kv.ts";
 import { isReadOnly } from "../api/server.ts";
 import { type ByteString, type KeyRange, prefixRange, singleKey } from "../lib/bytes.ts";
-import { hexId, t } from "../lib/i18n.ts";
+import { hexId, t, type Text, translatedMessage } from "../lib/i18n.ts";
 import { mayLeave, param, setParams, useLeaveWarning } from "../lib/route.ts";
 import { openDialog } from "../ui/dialog.tsx";
 import { useAction, useQuery } from "../ui/hooks.ts";
@@ -72,7 +72,7 @@ function LeftOut({ notes: { leftOut } }: { notes: UndoNotes }) {
           <p>
             <Label of="leftOut" /> <span class="mono">{shortened(kv.key)}</span>
             <br />
-            <span class="muted">{sentence(`${reason}.`)}</span>
+            <span class="muted">{sentence(translatedMessage(`${reason}.`))}</span>
           </p>
         ))}
       </div>
@@ -159,14 +159,21 @@ function Preview({ plan, changes }: { plan: UndoPlan; changes: ChangeList }) {
   );
 }
 
+function summaryOf({ written, deleted }: UndoResult): Text {
+  if (deleted === 0) return "Put back {putBack|key|keys}, skipped {count}.";
+  if (deleted === written) return "Deleted {deleted|key|keys}, skipped {count}.";
+  return "Put back {putBack|key|keys}, deleted {deleted}, skipped {count}.";
+}
+
 function Result(props: { report: Report; notes: UndoNotes; onTakeBack: () => void }) {
-  const { written, uncertain, skipped, error, listed, spans } = props.report;
+  const { written, deleted, uncertain, skipped, error, listed, spans } = props.report;
   const count = skipped.changed + skipped.leaseGone + skipped.tooLarge + skipped.collected;
   return (
     <>
       <strong role="status">
-        {t("Put back {written|key|keys}, skipped {count}.", {
-          written,
+        {t(summaryOf(props.report), {
+          putBack: written - deleted,
+          deleted,
           count: count + props.notes.leftOut.length,
         })}{" "}
         {uncertain > 0 &&
@@ -335,7 +342,7 @@ function Attempt(props: AttemptProps) {
         {!work.isBusy && plan.counts.leaseGone > 0 && props.mayDropLeases && (
           <button onClick={() => props.onDrop(lostLeases)}>{t("Restore without a lease")}</button>
         )}
-        {!work.isBusy && (isForced || plan.notes.leftOut.length > 0) && (
+        {!work.isBusy && (isForced || plan.notes.leftOut.some(({ isFinal }) => !isFinal)) && (
           <button onClick={() => props.onForce(!isForced)}>
             {t(isForced ? "Preview with the checks" : "Preview with --force")}
           </button>

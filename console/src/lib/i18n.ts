@@ -1,6 +1,7 @@
 /** Language and theme, and the formats of numbers. */
 import { effect, signal, type Signal } from "@preact/signals";
 import { humanBytes } from "../../../src/base/units.ts";
+import { inChinese } from "./messages.ts";
 import chinese from "./zh.json" with { type: "json" };
 
 /** An English text. The compiler refuses one that has no translation. */
@@ -29,6 +30,11 @@ effect(() => {
 
 export function translated(text: Text): string {
   return language.value === "zh" ? chinese[text] : text;
+}
+
+/** For a message of the code that skeinctl shares. An unknown one stays English. */
+export function translatedMessage(message: string): string {
+  return language.value === "zh" ? inChinese(message) : message;
 }
 
 /** Translates a text and fills in `{name}`. `{count|key|keys}` adds the singular or plural. */

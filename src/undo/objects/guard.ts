@@ -86,6 +86,9 @@ export async function guardedStore(
     syncWatch: async (revision) => store.syncWatch?.(revision),
     history: (...args) => store.history(...args),
     hasLease: (id) => store.hasLease(id),
+    // A put follows a transaction that has passed the checks, and was refused for its size.
+    put: (...args) => store.put(...args),
+    probe: (...args) => store.probe(...args),
     statusOf: (error) => store.statusOf(error),
     async txn(expected, writes) {
       // The planner asks with such a transaction how many operations the server accepts.

@@ -1,4 +1,5 @@
 import type {
+  Contents,
   KeyEvent,
   KeyRange,
   KeyRevision,
@@ -30,6 +31,8 @@ export class MemoryStore implements Store {
   /** The keys of each transaction that has written. */
   readonly commits: string[] = [];
   opsMax = 128;
+  /** The largest value of a put. A transaction has room for one byte less. */
+  valueBytesMax = Infinity;
   /** Runs before each transaction with writes. */
   beforeTxn: (writes: readonly Write[]) => void = () => {};
   /** Ends the watch, with an error if one is given. */
@@ -114,7 +117,25 @@ export class MemoryStore implements Store {
     return this.leases.has(id);
   }
 
+  async put(key: string, past: Contents): Promise<number> {
+    this.#checkSize(past.value.length);
+    return this.#commit([], [{ key, past }]).revision;
+  }
+
+  async probe(_: string, padding: string): Promise<void> {
+    this.#checkSize(padding.length + 10);
+  }
+
   async txn(expected: readonly KeyRevision[], writes: readonly Write[]): Promise<TxnOutcome> {
+    for (const { past } of writes) this.#checkSize((past?.value.length ?? 0) + 1);
+    return this.#commit(expected, writes);
+  }
+
+  #checkSize(bytes: number): void {
+    if (bytes > this.valueBytesMax) throw refusal("etcdserver: request is too large", 3);
+  }
+
+  #commit(expected: readonly KeyRevision[], writes: readonly Write[]): TxnOutcome {
     for (const { key } of expected) this.#checkKey(key);
     if (expected.length > this.opsMax)
       throw refusal("etcdserver: too many operations in txn request", 3);
@@ -154,6 +175,6 @@ export class MemoryStore implements Store {
   }
 }
 
-function textOf({ value, lease }: Kv): string {
+function textOf({ value, lease }: Contents): string {
   return lease === null ? value : `${value}@${lease}`;
 }

@@ -110,7 +110,7 @@ test("a plan that does not fit in memory is read again, at the preview's revisio
     yesAfter(() => client.kv.compact(4)),
   );
   const user = yesAfter(() => client.kv.put("p/9", "newer"));
-  await expect("undo --prefix p/ --to-revision 4", 6, /Put back 33 keys/, user);
+  await expect("undo --prefix p/ --to-revision 4", 6, /Deleted 33 keys/, user);
   assert.deepEqual(await keys(), ["p/9"]);
 });
 
@@ -338,7 +338,7 @@ test("an undo that stops halfway prints a command that takes back its part", asy
     "undo --prefix p/ --take-back 6-7",
   ]);
   await expect(`${commands[0]} --user u:x --yes`, 1, /revisions 6-7 \(1 key each\)/);
-  await expect(`${commands[1]} --user u:x --yes`, 0, /Put back 2 keys/);
+  await expect(`${commands[1]} --user u:x --yes`, 0, /Deleted 2 keys/);
   await expect("auth disable --user root:x", 0, /./);
   assert.deepEqual(await keys(), ["p/c"]);
 });

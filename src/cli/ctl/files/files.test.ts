@@ -63,6 +63,20 @@ test("an import adapts to the server's limits, and a truncated file writes nothi
   assert.deepEqual(await kv.getAllText("b/"), {});
 });
 
+test("the largest value that a put can store is imported and undone, and no larger", async (t) => {
+  const { kv, run } = await cluster(t, { "max-request-bytes": 20_000 });
+  let value = "v".repeat(20_000);
+  while (!(await kv.put("a", value).then(Boolean, () => false))) value = value.slice(1);
+  await kv.delete("a");
+  assert.match(await run("undo a --yes", 0), /Put back 1 key/);
+  assert.equal((await kv.getAllText("a"))["a"], value);
+  assert.match(await run("undo a --take-back=4 --yes", 0), /\nDeleted 1 key\.\n$/);
+  const file = JSON.stringify({ a: value, b: `${value}v` });
+  for (const line of ["import - --dry-run", "import -"])
+    assert.match(await run(line, 6, file), /^! b is above.*\n.* 1 created.* 1 left out/m);
+  assert.deepEqual(await kv.getAllText(""), { a: value });
+});
+
 test("an export is of one revision, and equal keys give equal files", async (t) => {
   const { kv, run } = await cluster(t);
   await kv.put("a", "1");

@@ -5,7 +5,7 @@ import { setV8Option } from "../../../platform/node/assets.ts";
 import { Exit, ToolError } from "../../../base/terminal/exit.ts";
 import { ProgressBar } from "../../../base/terminal/progress.ts";
 import { byteBuffer, fromByteString, toByteString } from "../../../base/text.ts";
-import { type Client, compare, EtcdError, ops } from "../../../client/index.ts";
+import { type Client, EtcdError, ops } from "../../../client/index.ts";
 import { type Entry, KeyFileError } from "../../../key-file/fields.ts";
 import {
   importKeys,
@@ -15,13 +15,14 @@ import {
 } from "../../../key-file/import.ts";
 import { type KeyFile, openKeyFile } from "../../../key-file/open.ts";
 import { renamed } from "../../../key-file/rename.ts";
+import { UncheckedPutError } from "../../../remote-store/write.ts";
 import { endpointsOfOneCluster } from "../command/one-cluster.ts";
 import { errorText, type Session, withErrorTexts, withSession } from "../command/session.ts";
 import { RESPONSE_BYTES_MAX, word } from "../explore/scan.ts";
 import { SHOW_SECRETS_FLAG, ValuePrinter } from "../explore/values.ts";
 import type { Command, Invocation } from "../io.ts";
 import { unsupported } from "../print/printer.ts";
-import { kvOf } from "../undo/client-store.ts";
+import { clientStore, kvOf } from "../undo/client-store.ts";
 import { openInput } from "./input.ts";
 
 /** The exit code if some keys do not get the file's value, as for `undo`. */
@@ -36,29 +37,22 @@ const LEFT_OUT: Readonly<Partial<Record<Outcome, string>>> = {
 
 function clientTarget(client: Client, timeoutMs: number): ImportTarget {
   return {
-    async read(keys) {
-      const success = keys.map((key) => ops.get(byteBuffer(key)));
+    store: clientStore(client, timeoutMs),
+    async read(keys, revision) {
+      const success = keys.map((key) => ops.get(byteBuffer(key), { revision }));
       const { responses } = await client.kv.runTxn({ success }, { timeoutMs });
       return responses.map((each) => {
         const kv = each.kind === "range" ? each.result.kvs[0] : undefined;
         return kv && kvOf(kv);
       });
     },
-    async write(entries, onlyIfAbsent) {
-      const absent = onlyIfAbsent ? entries : [];
-      const parts = {
-        compare: absent.map(({ key }) => compare.modRevision(byteBuffer(key), "=", 0)),
-        success: entries.map(({ key, value }) => ops.put(byteBuffer(key), byteBuffer(value))),
-      };
-      return (await client.kv.runTxn(parts, { timeoutMs })).succeeded;
-    },
-    statusOf: (error) => (error instanceof EtcdError ? error.grpcCode : undefined),
   };
 }
 
 /** The text of an expected failure. It throws any other error again. */
 function causeOf(error: unknown): string {
   if (error instanceof EtcdError) return errorText(error);
+  if (error instanceof UncheckedPutError) return error.message;
   const isFromSystem = error instanceof Error && "syscall" in error;
   if (error instanceof KeyFileError || isFromSystem) return toByteString(error.message);
   throw error;

@@ -127,6 +127,14 @@ export function clientStore(client: Client, timeoutMs: number): Store {
       );
       return { succeeded, revision: header.revision, found };
     },
+    async put(key, { value, lease: id }) {
+      const options = { lease: BigInt(id ?? 0), timeoutMs };
+      return (await kv.put(byteBuffer(key), byteBuffer(value), options)).header.revision;
+    },
+    probe(key, padding) {
+      const condition = compare.value(byteBuffer(key), "=", byteBuffer(padding));
+      return kv.runTxn({ compare: [condition], success: [ops.txn({})] }, { timeoutMs });
+    },
     statusOf: (error) => (error instanceof EtcdError ? error.grpcCode : undefined),
   };
 }

@@ -141,9 +141,12 @@ export function planText({ keys, counts, writes, leased, isAtomic, notes }: Undo
 }
 
 /** What was written, and what was not. */
-export function resultText({ written, uncertain, skipped, error }: UndoResult): string {
+export function resultText({ written, deleted, uncertain, skipped, error }: UndoResult): string {
+  const putBack = written - deleted;
   const sentences = [
-    error === null ? `Put back ${keysText(written)}.` : `Stopped after ${keysText(written)}.`,
+    error !== null && `Stopped after ${keysText(written)}.`,
+    error === null && (putBack > 0 || deleted === 0) && `Put back ${keysText(putBack)}.`,
+    error === null && deleted > 0 && `Deleted ${keysText(deleted)}.`,
     uncertain > 0 &&
       `The outcome of the last transaction, with ${keysText(uncertain)}, is unknown.`,
     skipped.changed > 0 && `Skipped ${keysText(skipped.changed)} that changed meanwhile.`,
