@@ -4,7 +4,6 @@ import { isErrorNamed } from "../wire/grpc/error-names.ts";
 import { firstOf } from "./scan.ts";
 import {
   type ByteString,
-  isRefusal,
   type KeyRevision,
   oneKey,
   type Store,
@@ -41,7 +40,8 @@ export class SizeLimit {
       await this.#store.probe(key, "\0".repeat(Math.max(0, value.length - framingBytes)));
     } catch (error) {
       if (isTooLarge(error)) return false;
-      if (!isRefusal(this.#store, error)) throw error;
+      // A server that takes no probe, such as a snapshot's, leaves the question to the write.
+      if (this.#store.statusOf(error) === undefined) throw error;
     }
     this.#acceptedBytes = key.length + value.length;
     return true;

@@ -145,6 +145,12 @@ test("a preview names the keys that are too large, or that were created again", 
   assert.equal(writes, 1);
 });
 
+test("a server that does not answer a probe of its size limit gets the write", async () => {
+  const store = new MemoryStore({ a: "x".repeat(20_000) }, { a: null });
+  store.probe = () => Promise.reject(refusal("not implemented", 12));
+  assert.equal((await apply(await store.plan())).written, 1);
+});
+
 test("a failed transaction is never repeated, and is uncertain unless it was refused", async () => {
   for (let status = 1; status <= 16; status += 1) {
     const store = afterMistake();
