@@ -30,6 +30,8 @@ export interface CommandNode<Invocation> {
   /** The arguments in the usage line, for example `<key> [range_end]`. */
   readonly args?: string;
   readonly summary: string;
+  /** The lines under "Examples" in the help text. A comment has its own line, and begins with #. */
+  readonly examples?: readonly string[];
   /** The heading under which the help text of the tool lists it. */
   readonly group?: string;
   readonly flags?: readonly FlagSpec[];
@@ -315,6 +317,8 @@ export async function usageText(path: readonly Command[]): Promise<string> {
     const args = command.args === undefined ? "" : ` ${command.args}`;
     text += `  ${words}${args}${specs.length > 0 ? " [flags]" : ""}\n`;
   }
+  const examples = command.examples?.map((line) => (line === "" ? "\n" : `  ${line}\n`));
+  if (examples !== undefined) text += `\nExamples:\n${examples.join("")}`;
   if (specs.length > 0) text += `\nFlags:\n${flagTable(specs)}`;
   if (command.children !== undefined) {
     text += `\nUse "${words} [command] --help" for more about a command.\n`;

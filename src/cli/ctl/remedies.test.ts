@@ -42,6 +42,21 @@ test("each command that a remedy names exists, with its flags", async () => {
   }
 });
 
+test("each example in a help text names its own command, and flags that exist", async () => {
+  const withExamples: string[] = [];
+  for (const command of commandsBelow(await loadAll(rootCommand("")))) {
+    const help = await onTerminal(`${command} --help`);
+    const [, examples = ""] = help.out.split("\nExamples:\n");
+    for (const [, line] of examples.matchAll(/^ {2}skeinctl (.*?)( -- .*)?$/gm)) {
+      assert.deepEqual(await onTerminal(`${line} --help`), help, line);
+      withExamples.push(command);
+    }
+  }
+  for (const command of ["put", "get", "del", "txn", "watch", "lock", "lease grant"]) {
+    assert.ok(withExamples.includes(command), command);
+  }
+});
+
 test("a refusal by the server ends with its remedy, also while an endpoint is down", async (t) => {
   const { endpoints } = await testMember(t);
   const flags = `--endpoints=${endpoints[0]},127.0.0.1:1 --command-timeout=5m --dial-timeout=5m`;

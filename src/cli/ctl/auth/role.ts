@@ -153,6 +153,7 @@ export const ROLE: Command = {
       name: "grant-permission",
       args: "<role> <read|write|readwrite> <key> [range_end]",
       summary: "Gives a role access to a key or range",
+      examples: ["skeinctl role grant-permission app readwrite app/ --prefix"],
       flags: RANGE_FLAGS,
       argsMax: 4,
       run: runGrant,

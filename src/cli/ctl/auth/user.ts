@@ -160,6 +160,7 @@ export const USER: Command = {
       name: "passwd",
       args: "<user>",
       summary: "Sets a user's password",
+      examples: ["skeinctl user passwd ann --user root"],
       flags: [INTERACTIVE],
       run: runPasswd,
     },

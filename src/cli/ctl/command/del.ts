@@ -64,6 +64,7 @@ export const DEL: Command = {
   name: "del",
   args: "[options] <key> [range_end]",
   summary: "Deletes a key or the keys of [key, range_end)",
+  examples: ["skeinctl del color", "skeinctl del app/ --prefix"],
   group: "Key-value commands",
   flags: DEL_FLAGS,
   run: runDel,

@@ -169,6 +169,12 @@ export const ENDPOINT: Command = {
       argsMax: 0,
       run: runHealth,
     },
-    { name: "status", summary: "Shows the state of the endpoints", argsMax: 0, run: runStatus },
+    {
+      name: "status",
+      summary: "Shows the state of the endpoints",
+      examples: ["skeinctl endpoint status --cluster -w table"],
+      argsMax: 0,
+      run: runStatus,
+    },
   ],
 };

@@ -183,6 +183,12 @@ export const GET: Command = {
   name: "get",
   args: "[options] <key> [range_end]",
   summary: "Shows a key or a range of keys",
+  examples: [
+    "skeinctl get color",
+    "skeinctl get app/ --prefix",
+    "# List all keys.",
+    'skeinctl get "" --prefix --keys-only',
+  ],
   group: "Key-value commands",
   flags: [
     ...GET_FLAGS,

@@ -90,6 +90,11 @@ export const PUT: Command = {
   name: "put",
   args: "[options] <key> <value> (without <value>: standard input)",
   summary: "Stores a value under a key",
+  examples: [
+    "skeinctl put color blue",
+    'skeinctl put session "logged in" --ttl 60',
+    "skeinctl put temperature -- -5",
+  ],
   group: "Key-value commands",
   flags: [
     ...PUT_FLAGS,

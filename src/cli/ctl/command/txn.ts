@@ -103,6 +103,19 @@ export const TXN: Command = {
   name: "txn",
   args: "[options]",
   summary: "Runs a transaction read from standard input: comparisons, then two lists of requests",
+  examples: [
+    "# Type three lists, and end each with an empty line: the comparisons, the requests",
+    "# to run if all of them hold, and the requests to run otherwise.",
+    "# Compare value, version, create or mod with =, !=, < or >, and quote both sides.",
+    "# A request is a get, put or del, with its flags.",
+    "skeinctl txn --interactive",
+    'value("color") = "blue"',
+    "",
+    "put color green",
+    "",
+    "get color",
+    "",
+  ],
   group: "Key-value commands",
   flags: [
     {

@@ -50,6 +50,12 @@ export const LOCK: Command = {
   name: "lock",
   args: "<lockname> [-- program arg1 arg2 ...]",
   summary: "Holds a named lock until it is interrupted, or while a program runs",
+  examples: [
+    "# Hold the lock until Ctrl-C.",
+    "skeinctl lock job",
+    "# Hold it while a program runs.",
+    "skeinctl lock job -- ./backup.sh",
+  ],
   group: "Concurrency commands",
   flags: [
     {

@@ -139,7 +139,13 @@ export const LEASE: Command = {
   summary: "Commands about leases",
   group: "Concurrency commands",
   children: [
-    { name: "grant", args: "<ttl>", summary: "Grants a lease (TTL in seconds)", run: runGrant },
+    {
+      name: "grant",
+      args: "<ttl>",
+      summary: "Grants a lease (TTL in seconds)",
+      examples: ["skeinctl lease grant 60"],
+      run: runGrant,
+    },
     {
       name: "keep-alive",
       args: "[options] <lease id>",

@@ -149,6 +149,7 @@ export const SNAPSHOT: Command = {
       name: "save",
       args: "<filename>",
       summary: "Saves a member's database to a file",
+      examples: ["skeinctl snapshot save backup.db"],
       run: runSave,
     },
     extension("restore", async () => (await import("./offline.ts")).SNAPSHOT_RESTORE),

@@ -138,6 +138,7 @@ export const MEMBER_ADD: Command = {
   name: "add",
   args: "<name>",
   summary: "Adds a member, to be started afterwards",
+  examples: ["skeinctl member add d --peer-urls https://10.0.0.4:2380 --learner"],
   flags: [
     PEER_URLS,
     { name: "learner", type: "bool", fallback: "false", usage: "add it as a non-voting learner" },

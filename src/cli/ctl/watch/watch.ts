@@ -119,6 +119,7 @@ export const WATCH: Command = {
   name: "watch",
   args: "[options] [key or prefix] [range_end] [-- program arg1 arg2 ...]",
   summary: "Shows changes of keys as they happen, and runs a program for each",
+  examples: ["skeinctl watch color", "skeinctl watch app/ --prefix --prev-kv"],
   group: "Key-value commands",
   flags: WATCH_FLAGS,
   run: runWatch,
