@@ -8,7 +8,12 @@ import type { Hint, MemberView } from "../shared/view.ts";
 
 const QUOTED_WORD = /(?<!\S)("([^"\\]|\\.)*"|'[^']*')(?!\S)/g;
 /** The start of `color = blue`, `color=blue` or `color: blue`. */
-const ASSIGNMENT = /^(\S+?)\s*(?:[=＝]|[:：](?!\S))\s*/;
+export const ASSIGNMENT = /^(\S+?)\s*(?:[=＝]|[:：](?!\S))\s*/;
+/** A put with a word such as `-5`: what precedes it, the rest of the arguments, and the flags. */
+const NEGATIVE_PUT = /^(put\b.*?)(?<! --) (-\d.*?)( --\w.*)?$/;
+/** A TTL with a unit, as in `lease grant 10s` or `--ttl=5m`. */
+const TTL_WITH_UNIT = /(?<=^lease +grant +| --ttl[ =])(\d+) ?(s|m(?!s)|h)[a-z]*(?!\S)/;
+const UNIT_SECONDS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600 };
 
 export function hint(text: Hint["text"], values: Hint["values"] = {}): Hint {
   return { text, values };
@@ -52,6 +57,17 @@ export function mistakeIn(line: string, { name, args, flags }: Request): Hint | 
   if (/[^\S \t]/.test(bare)) {
     return hint("Use an ordinary space between words, not a full-width or no-break space.");
   }
+  if (TTL_WITH_UNIT.test(bare)) {
+    const example = line.replace(
+      TTL_WITH_UNIT,
+      (_, count, unit) => `${count * UNIT_SECONDS[unit]}`,
+    );
+    return hint("A TTL is a number of seconds: {example}", { example });
+  }
+  if (name === "" && NEGATIVE_PUT.test(line)) {
+    const example = line.replace(NEGATIVE_PUT, "$1$3 -- $2").replace(/ = -- /, " -- ");
+    return hint("Type -- before a value that begins with a minus: {example}", { example });
+  }
   if (name === "" || args.length === 0) return null;
   const unquoted = bare.split(/\s+/);
   if (unquoted.some((word) => /[“”‘「」『』＂＇]|^’|’$/.test(word))) {
@@ -67,7 +83,12 @@ export function mistakeIn(line: string, { name, args, flags }: Request): Hint | 
     const [start, key] = match && unquoted.includes(signed) ? match : [`${args[0]} `, args[0]];
     if (args.length === 2 && start === `${key} `) return null;
     const value = text.slice(start.length).replace(/^(["'])(.*)\1$/, "$2");
-    const example = joinWords([name, key, value || "blue"]);
+    const example = joinWords([
+      name,
+      key,
+      ...(value.startsWith("-") ? ["--"] : []),
+      value || "blue",
+    ]);
     return hint("Nothing was written. put takes a key and one value: {example}", { example });
   }
   const example = joinWords([name, args.join(" ")]);

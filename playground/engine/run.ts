@@ -97,7 +97,7 @@ export class Run {
       nowMs: this.world.nowMs,
       members: this.cluster.members(),
       messages: this.cluster.messages(),
-      contacts: { ...this.world.net.contacts },
+      contacts: Object.fromEntries(this.world.contacts),
       terminals: [...this.#terminals.values()].map((terminal) => terminal.view()),
       writer: this.#writer.view(),
       task: this.#task,

@@ -2,32 +2,22 @@ import { panic } from "../../src/base/assert.ts";
 import { lossyText, toByteString } from "../../src/base/text.ts";
 import { maskControls } from "../../src/base/terminal/escape.ts";
 import { ToolError } from "../../src/base/terminal/exit.ts";
-import { loadAll } from "../../src/cli/common/command-tree.ts";
-import { nearest } from "../../src/cli/common/nearest.ts";
 import { rootCommand } from "../../src/cli/ctl/command/root.ts";
 import { splitWords } from "../../src/cli/ctl/command/txn-language.ts";
 import type { Command, Io } from "../../src/cli/ctl/io.ts";
 import { runCtl } from "../../src/cli/ctl/run.ts";
-import { virtualPlatform } from "../../src/sim/world/client-platform.ts";
 import { ProcessClock } from "../../src/sim/world/process-clock.ts";
 import { withoutProgram } from "../shared/actions.ts";
 import type { Hint, TerminalLine, TerminalView } from "../shared/view.ts";
 import type { Cluster } from "./cluster.ts";
-import { faultOf, hint, isEndless, joinWords, mistakeIn, requestOf } from "./hints.ts";
+import { faultOf, hint, isEndless, mistakeIn, requestOf } from "./hints.ts";
+import { mistakeInTxn, unknownCommand } from "./suggestions.ts";
 import { CLIENT_PORT, type World } from "./world.ts";
 
 /** The commands of skeinctl that the playground has. `build.ts` leaves the others out. */
 const COMMANDS = "put get del txn watch lease lock compaction member endpoint help options".split(
   " ",
 );
-/** What a visitor means by the commands of shells, of Redis and of etcd's v2 API. */
-const MEANINGS: readonly (readonly [RegExp, (args: string) => string])[] = [
-  [/^(set|mk|update|write|add|create|insert)$/, (args) => `put ${args || "color blue"}`],
-  [/^(ls|list|keys|dir|scan|tree)$/, (args) => `get ${args || '""'} --prefix`],
-  [/^(rm|delete|remove|unset)$/, (args) => `del ${args || "color"}`],
-  [/^(cat|read|show)$/, (args) => `get ${args || "color"}`],
-  [/^(status|health|cluster-health)$/, () => "endpoint status"],
-];
 /** The screen keeps this many lines, and this much of each. */
 const LINES_MAX = 200;
 const SHOWN_CHARS_MAX = 1000;
@@ -41,7 +31,15 @@ const NO_VERSION = "";
 /** Loads skeinctl's code. A lazy import during a run would take real time. */
 export async function loadCommands(): Promise<Command> {
   await import("../../src/cli/ctl/remedies.ts");
-  return loadAll(rootCommand(NO_VERSION, COMMANDS));
+  const root = rootCommand(NO_VERSION, COMMANDS);
+  return { ...root, children: await Promise.all(root.children!.map(loadCommand)) };
+}
+
+/** `build.ts` leaves out the subcommands that load on their own, such as `member provision`. */
+async function loadCommand(placeholder: Command): Promise<Command> {
+  const command = (await placeholder.load?.()) ?? placeholder;
+  const children = command.children?.filter((child) => child.load === undefined);
+  return children === undefined ? command : { ...command, children };
 }
 
 /** One run of skeinctl. */
@@ -113,8 +111,8 @@ export class Terminal {
     const { members, text } = this.#typed.shift()!;
     if (process === null) return void this.#run(members, text);
     this.#print("input", text);
-    // The requests of a transaction invite the same mistakes as commands.
-    const mistake = mistakeIn(text, requestOf(text, this.#root));
+    const prompt = this.#lines.findLast(({ kind }) => kind === "output")?.text ?? "";
+    const mistake = mistakeInTxn(text, prompt, this.#root);
     if (mistake !== null) {
       this.#hint(mistake, "error");
       return this.#takeLine();
@@ -127,12 +125,13 @@ export class Terminal {
     const clock = new ProcessClock(this.#world.clock);
     const process: Process = { clock, interruption: null, reader: null, isEndless: false };
     this.#process = process;
+    this.#world.contacts.delete(this.#name);
     this.#print("input", `${members.length === 1 ? members[0] : ""}$ ${text}`);
     try {
       const line = withoutProgram(text);
       const words = splitWords(toByteString(line));
       const refusal =
-        mistakeIn(line, requestOf(line, this.#root)) ?? refusalOf(words.map(lossyText));
+        mistakeIn(line, requestOf(line, this.#root)) ?? refusalOf(words.map(lossyText), this.#root);
       if (refusal !== null) this.#hint(refusal, "error");
       else if (text.trim() !== "") await this.#execute(process, line, argvOf(words, members));
     } catch (error) {
@@ -178,7 +177,6 @@ export class Terminal {
 
   #ioOf(process: Process): Io {
     const { clock } = process;
-    const { net, prng } = this.#world;
     const printer = (kind: "output" | "error") => (bytes: string) => {
       if (this.#process === process && bytes !== "") this.#print(kind, lossyText(bytes));
     };
@@ -191,7 +189,7 @@ export class Terminal {
       isTerminal: false,
       isReadByPerson: true,
       env: {},
-      clientPlatform: virtualPlatform({ clock, net, prng }, this.#name),
+      clientPlatform: this.#world.platformOf(this.#name, clock),
       readLine: () =>
         new Promise((resolve) => {
           process.reader = resolve;
@@ -225,15 +223,10 @@ export class Terminal {
 }
 
 /** Why the first word is no command here, and what may have been meant. Null if it is one. */
-function refusalOf([word = "", ...args]: readonly string[]): Hint | null {
+function refusalOf(words: readonly string[], root: Command): Hint | null {
+  const [word = ""] = words;
   if (word.startsWith("-") || COMMANDS.some((name) => name.startsWith(word))) return null;
-  const lower = word.toLowerCase();
-  const example = MEANINGS.find(([pattern]) => pattern.test(lower))?.[1](joinWords(args));
-  if (example === undefined && isLeftOut(word)) {
-    return hint("The playground lacks this command. Type help for a list.");
-  }
-  const meant = example ?? nearest(lower, COMMANDS) ?? "help";
-  return hint(`Error: unknown command "{word}". Try '{meant}'.`, { word, meant });
+  return unknownCommand(words, root, isLeftOut(word));
 }
 
 /** True for a command that only the installed skeinctl has. */
@@ -251,6 +244,8 @@ function advisesWhatIsLeftOut(text: string): boolean {
 }
 
 function argvOf(words: readonly string[], members: readonly string[]): readonly string[] {
+  // The command `help` would load subcommands that are left out.
+  if (words[0] === "help") return ["--help", ...words.slice(1)];
   // No file can be piped into a transaction here, so it always prompts for its lines.
   const all = words[0] === "txn" ? [...words, "--interactive"] : words;
   if (words.some((word) => word.startsWith("--endpoints"))) return all;

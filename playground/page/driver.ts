@@ -27,6 +27,8 @@ export const speed = signal(1);
 export const isPaused = signal(false);
 /** Counts the runs, so that a note about one can end with it. */
 export const runNumber = signal(0);
+/** Counts the actions that the worker has performed. */
+export const actionCount = signal(0);
 /** An exception in the worker, after which nothing runs. */
 export const failure = signal<string | null>(null);
 /** True once the visitor has changed this run, other than through a lesson. A read is no change. */
@@ -59,6 +61,7 @@ function ask(request: Request): Promise<Reply> {
   const send = (resolve: (reply: Reply) => void): void => {
     worker.onmessage = ({ data }: MessageEvent<Reply>) => {
       batch(() => show(data));
+      if (request.kind === "act") actionCount.value += 1;
       resolve(data);
     };
     worker.postMessage(request);

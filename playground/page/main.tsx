@@ -7,6 +7,7 @@ import { joinFragment, splitFragment } from "../shared/lessons.ts";
 import { fragmentOf, parseFragment, type Setup } from "../shared/link.ts";
 import { ClusterCard } from "./cluster.tsx";
 import {
+  actionCount,
   failure,
   hasVisitorActed,
   isOver,
@@ -40,7 +41,8 @@ const REPLAYS = {
 const replay = part("replay");
 const task = part("task");
 /** What the visitor should know about a link. */
-const linkNote = signal<{ readonly text: Text; readonly url?: string } | null>(null);
+type LinkNote = { readonly text: Text; readonly url?: string };
+const linkNote = signal<LinkNote | null>(null);
 
 /** The first screen has only the lessons and the picture. The rest appears at the first choice. */
 const isFirstScreen = signal(true);
@@ -66,13 +68,27 @@ function startFromAddress(): void {
   if (typeof run === "string") linkNote.value = { text: LINK_PROBLEMS[run] };
 }
 
-async function share(): Promise<void> {
+async function noteWithLink(): Promise<LinkNote> {
   const fragment = fragmentOf(await record(), VERSION);
-  const url = new URL(`#${joinFragment(progress.value, fragment ?? "")}`, location.href).href;
-  linkNote.value =
-    fragment === null
-      ? { text: "This run is too long or too busy for a link. Start a new cluster to share one." }
-      : { text: "This link replays your run up to now, exactly:", url };
+  if (fragment === null) {
+    return {
+      text: "This run is too long or too busy for a link. Start a new cluster to share one.",
+    };
+  }
+  const url = new URL(`#${joinFragment(progress.value, fragment)}`, location.href).href;
+  return { text: "This link replays your run exactly, including your latest step:", url };
+}
+
+async function share(): Promise<void> {
+  linkNote.value = await noteWithLink();
+}
+
+/** Keeps a link that is on the screen up to date. */
+async function refreshLink(): Promise<void> {
+  if (linkNote.peek()?.url === undefined) return;
+  const note = await noteWithLink();
+  // The visitor may have closed the note, or started another run, in the meantime.
+  if (linkNote.peek()?.url !== undefined) linkNote.value = note;
 }
 
 function Header() {
@@ -210,6 +226,8 @@ effect(() => {
     isFirstScreen.value = false;
 });
 runNumber.subscribe(() => (linkNote.value = null));
+actionCount.subscribe(() => void refreshLink());
+progress.subscribe(() => void refreshLink());
 addEventListener("hashchange", startFromAddress);
 startFromAddress();
 render(<App />, document.body);

@@ -117,7 +117,7 @@ function Client({ terminal: { name, state, lines } }: { terminal: TerminalView }
   );
 }
 
-/** A line from each client to the member that it has talked to last. */
+/** A line from each client to the member that has got its latest request. */
 function ClientLinks() {
   return Object.entries(contacts.value).map(([host, name]) => {
     if (!members.value.some((member) => member.name === name)) return null;

@@ -75,10 +75,12 @@ function Terminal({ terminal }: { terminal: TerminalView }) {
   const names = memberNames.value.split(" ");
   const member = names.includes(wanted) ? wanted : "";
   const screen = useRef<HTMLDivElement>(null);
-  // The output of a finished command is read from its beginning, and that of a watch at its end.
+  // A finished command is read from its error or else its beginning, and a watch at its end.
   useLayoutEffect(() => {
     const command = [...screen.current!.querySelectorAll<HTMLElement>(".input")].at(-1);
-    const top = state === "idle" && command ? command.offsetTop : screen.current!.scrollHeight;
+    const start =
+      screen.current!.querySelector<HTMLElement>(".error:not(:has(~ .input))") ?? command;
+    const top = state === "idle" && start ? start.offsetTop : screen.current!.scrollHeight;
     screen.current!.scrollTo(0, top);
   }, [lines, state]);
   const focusInput = (): void => {

@@ -129,7 +129,7 @@ export interface View {
   readonly nowMs: number;
   readonly members: readonly MemberView[];
   readonly messages: readonly MessageView[];
-  /** For the host of each client, the member to which it has sent its latest packet. */
+  /** For the host of each client, the member that has got the latest attempt of its call. */
   readonly contacts: Readonly<Partial<Record<string, string>>>;
   readonly terminals: readonly TerminalView[];
   readonly writer: WriterView;

@@ -239,11 +239,12 @@ test("an unknown command says so, and suggests the right one", async () => {
     'set 颜色 "b c"': /Try 'put 颜色 "b c"'/,
     ls: /unknown command "ls". Try 'get "" --prefix'/,
     "etcdctl rm a": /unknown command "rm". Try 'del a'/,
-    "gte a --prefix": /unknown command "gte". Try 'get'/,
-    "PUT a b": /Try 'put'/,
+    "gte a --prefix": /unknown command "gte". Try 'get a --prefix'/,
+    "PUT a b": /Try 'put a b'/,
     你好: /unknown command "你好"/,
     "-w json set a b": /unknown command "set"/,
     "lease grnat 5": /Did you mean this\?\s+grant/,
+    "member provision": /unknown command "provision"/,
     defrag: /lacks this command/,
     etcdctl: /Usage:/,
     "$ ETCDCTL_API=3 etcdctl put a b": /^\nOK$/,
@@ -291,6 +292,64 @@ test("a likely mistake gets a hint, and writes nothing", async () => {
   const screen = await type(run, "txn", "", "put color dark blue", "", "");
   assert.match(screen, /: put color "dark blue"\n.*SUCCESS/s);
   assert.equal(leaderOf(run.view().members)!.raft!.revision, 2);
+});
+
+test("a suggested line works when it is typed", async () => {
+  const run = await Run.start(LESSON_SETUP, settle);
+  const suggestions = {
+    "SET color=blue": "put color blue",
+    "PUT color dark blue": 'put color "dark blue"',
+    "color = blue": "put color blue",
+    "put temp -5": "put temp -- -5",
+    "put temp = -5": "put temp -- -5",
+    "put temp -0.5 --ttl 60": "put temp --ttl 60 -- -0.5",
+    "set temp=-5": "put temp -- -5",
+    "set temp -5": "put temp -- -5",
+    "lease grant 10s": "lease grant 10",
+    "put a b --ttl=2min": "put a b --ttl=120",
+    "ls -l": 'get "" --prefix',
+    "rm -f a": "del a",
+    leader: "endpoint status",
+  };
+  for (const [line, suggestion] of Object.entries(suggestions)) {
+    const answer = await answerTo(run, line);
+    assert.ok(answer.endsWith(`: ${suggestion}`) || answer.endsWith(`'${suggestion}'.`), answer);
+    await type(run, suggestion);
+    assert.equal(run.view().terminals[0].lines.at(-1)!.kind, "output", suggestion);
+  }
+  assert.match(await answerTo(run, "unlock job"), /^To release a lock, press Ctrl-C/);
+  assert.match(await answerTo(run, "kill m1"), /^To break or heal a member, click it/);
+});
+
+test("txn gives an example for a wrong line, and its help has one that runs", async () => {
+  const run = await Run.start(LESSON_SETUP, settle);
+  await type(run, "put color blue", "txn");
+  assert.match(await type(run, "color = blue"), /: value\("color"\) = "blue"$/);
+  assert.match(await type(run, "version(a) == 0"), /: version\("a"\) = "0"$/);
+  assert.match(await type(run, 'value("color") = "blue"', "", "size = 5"), /: put size 5$/);
+  assert.match(await type(run, "put size 5", "", ""), /SUCCESS\s+OK$/);
+  const [example] = /skeinctl txn --interactive[^]*(?=\n\nFlags)/.exec(
+    await answerTo(run, "txn --help"),
+  )!;
+  assert.match(await type(run, ...example.split("\n")), /SUCCESS\s+OK$/);
+  assert.equal(await answerTo(run, "get color"), "color\ngreen");
+});
+
+test("the picture names the member that has answered, never one that is cut off", async () => {
+  for (const name of ["m1", "m2", "m3"]) {
+    const run = await startWriting();
+    await run.act(["isolate", name]);
+    await run.advance(5000);
+    for (let round = 0; round < 4; round++) {
+      assert.match(await answerTo(run, "put color red"), /OK$/);
+      assert.notEqual(run.view().contacts["A"] ?? name, name);
+    }
+    await type(run, "put color");
+    assert.equal(run.view().contacts["A"], undefined, "a refused line has asked no member");
+    await run.act(["type", "B", "m2", "watch color"]);
+    await run.advance(100);
+    assert.equal(run.view().contacts["B"], "m2");
+  }
 });
 
 test("a line that only resembles a mistake runs", async () => {

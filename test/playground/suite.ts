@@ -195,6 +195,19 @@ async function minority({ page, look }: Visit): Promise<void> {
   assert.equal(await page.locator(".row:has(.stale) .absent").count(), 1, "its log is shorter");
   assert.equal(await page.locator('.client[data-name="B"] strong').innerText(), "color blue");
   await look("3-minority");
+  const cutOff = await page
+    .locator(".member", { hasText: "Cut off" })
+    .locator("strong")
+    .innerText();
+  await page.getByLabel("Member for terminal A").selectOption("");
+  await expectOutput(page, "put color red", /OK/);
+  const label = await page.locator('.client[data-name="A"] small').innerText();
+  assert.match(
+    label,
+    new RegExp(`→ (?!${cutOff})m`),
+    "the arrow leads to the member that answered",
+  );
+  await look("3-any-member");
   await page.locator(".member").first().click();
   await press(page, "Heal all");
   await press(page, "Continue the lesson");
@@ -208,7 +221,12 @@ async function minority({ page, look }: Visit): Promise<void> {
 }
 
 async function watch({ page, look }: Visit): Promise<void> {
-  await openLesson(page, "A watch replays history", 2);
+  await openLesson(page, "A watch replays history", 1);
+  await press(page, "Share");
+  const link = page.getByLabel("Link", { exact: true });
+  assert.match(await link.inputValue(), /done=1/);
+  await doStep(page);
+  await eventually(async () => assert.match(await link.inputValue(), /done=2/));
   await see(page, "rev 3");
   assert.equal(await output(page, "B"), "PUT\ncolor\nblue\nPUT\ncolor\ngreen");
   await doStep(page);
@@ -219,6 +237,32 @@ async function watch({ page, look }: Visit): Promise<void> {
   await page.getByLabel("Command in terminal B").press("Control+c");
   await page.getByLabel("Member for terminal B").waitFor();
   await expectOutput(page, "get color --rev=2", /^color\nblue$/);
+  const before = await link.inputValue();
+  await expectOutput(page, "SET color=blue", /Try 'put color blue'/);
+  await eventually(async () => assert.notEqual(await link.inputValue(), before));
+  await mistakes(page);
+  await look("4-mistakes");
+}
+
+async function mistakes(page: Page): Promise<void> {
+  await expectOutput(page, "unlock job", /press Ctrl-C/);
+  await expectOutput(page, "kill m1", /click it in the picture/);
+  await expectOutput(page, "leader", /Try 'endpoint status'/);
+  await expectOutput(page, "lease grant 10s", /: lease grant 10$/);
+  await expectOutput(page, "put temp -5", /: put temp -- -5$/);
+  await expectOutput(page, "help member", /Shows the members/);
+  await expectOutput(page, "txn --help", /value\("color"\) = "blue"/);
+  await expectOutput(page, "txn", /compares:/);
+  await expectOutput(page, "color = blue", /: value\("color"\) = "blue"$/);
+  await page.getByLabel("Command in terminal A").press("Control+c");
+  await expectOutput(page, "member lsit", /Did you mean/);
+  const screen = page.getByRole("log", { name: "Terminal A" });
+  await eventually(async () => {
+    const frame = (await screen.boundingBox())!;
+    const error = (await screen.getByText('unknown command "lsit"').boundingBox())!;
+    assert.ok(error.y >= frame.y - 1, "the error is not above the screen");
+    assert.ok(error.y + error.height <= frame.y + frame.height, "nor below it");
+  });
 }
 
 async function lease({ page, look }: Visit): Promise<void> {
