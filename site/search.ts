@@ -15,13 +15,13 @@ export const SEARCH = {
       return [...chinese, ...(text.match(/[a-z\d]+/gi) ?? [])];
     },
     /**
-     * A section must have every word of a query. So this drops the words that only make a
-     * question, and gives one form to a plural and its singular, and to common synonyms.
+     * Drops the words that only make a question, and gives one form to synonyms, and to the
+     * inflections of an English word: "change", "changes" and "changing" all become "chang".
      */
     processTerm: (term: string): string | null => {
       const word = term.toLowerCase();
       const isFiller =
-        /^(a|an|the|how|what|why|is|are|do|does|can|i|my|to|of)$/.test(word) ||
+        /^(a|an|the|how|what|why|is|are|do|does|can|i|my|to|of|in|for)$/.test(word) ||
         /^(如何|怎么|怎样|怎么办|什么|为什么|是|的|了|吗|我|一个)$/.test(word);
       if (isFiller) return null;
       const synonyms = [
@@ -29,17 +29,29 @@ export const SEARCH = {
         ["get", "getting", "读取", "获取", "查看", "查询"],
         ["delete", "remove", "删除", "移除"],
         ["member", "node"],
+        ["failed", "dead", "broken", "crashed"],
+        ["change", "reset"],
+        ["rotate", "renew"],
+        ["certificate", "cert"],
         ["成员", "节点"],
+        ["修改", "重置", "更改", "改"],
+        ["密码", "口令"],
+        ["恢复", "还原"],
+        ["替换", "更换"],
+        ["添加", "增加"],
+        ["故障", "宕机"],
         ["所有", "全部"],
         ["变更", "变化"],
         ["运行", "部署", "搭建"],
       ];
       const singular = word.replace(/(?<=[a-z]{2}[^siu])s$/, "");
-      return synonyms.find((group) => group.includes(singular))?.[0] ?? singular;
+      const usual = synonyms.find((group) => group.includes(singular))?.[0] ?? singular;
+      return usual.replace(/(?<=[a-z]{4})(e|ed|ing)$/, "");
     },
   },
   searchOptions: {
-    combineWith: "AND" as const,
+    /** A section may lack some words. Its score is multiplied by the number that it has. */
+    combineWith: "OR" as const,
     /** Only in a long English word is one other character likely to be a typing error. */
     fuzzy: (term: string): number | false => (/^[a-z]{5}/.test(term) ? 0.2 : false),
     /** Pages for beginners come first. The id is a section's path, with the site's base. */

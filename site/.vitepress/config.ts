@@ -1,3 +1,4 @@
+import path from "node:path";
 import { defineConfig, type MarkdownRenderer } from "vitepress";
 import { repositoryUrl } from "../../scripts/repository.ts";
 import { INDEXES, sidebarOf } from "../navigation.ts";
@@ -7,6 +8,8 @@ import { SEARCH } from "../search.ts";
 const API = { text: "Node API", link: "/api/", target: "_self" };
 /** `site/build.ts` adds this page after VitePress has run. */
 const playground = (lang: string) => ({ link: `/playground/#lang=${lang}`, target: "_self" });
+/** The address at which `npm run playground` serves it. */
+const LOCAL_PLAYGROUND = "http://127.0.0.1:2390/playground/";
 
 /** The link to the repository, if its address is known. */
 function codeLinks(text: string): { text: string; link: string }[] {
@@ -29,6 +32,20 @@ function keepBraces({ renderer: { rules } }: MarkdownRenderer): void {
   rules.code_inline = (...args) => render(...args).replace("<code", "<code v-pre");
 }
 
+/** Makes a link to the playground of a clone lead to the site's own, in the page's language. */
+function linkOwnPlayground({ renderer: { rules } }: MarkdownRenderer): void {
+  const render = rules.link_open!;
+  rules.link_open = (tokens, at, options, env: { relativePath: string }, self) => {
+    if (tokens[at].attrGet("href") === LOCAL_PLAYGROUND) {
+      const { link, target } = playground(env.relativePath.startsWith("zh/") ? "zh" : "en");
+      const root = path.posix.relative(path.posix.dirname(env.relativePath), ".");
+      tokens[at].attrSet("href", root + link);
+      tokens[at].attrSet("target", target);
+    }
+    return render(tokens, at, options, env, self);
+  };
+}
+
 // oxlint-disable-next-line import/no-default-export -- VitePress requires it.
 export default defineConfig({
   title: "Skein",
@@ -43,7 +60,7 @@ export default defineConfig({
     linkify: false,
     attrs: { disable: true },
     anchor: { slugify },
-    config: keepBraces,
+    config: (markdown) => markdown.use(keepBraces).use(linkOwnPlayground),
   },
   // The search index is one large chunk, which loads only when the reader searches.
   vite: { build: { chunkSizeWarningLimit: 2000 } },

@@ -124,6 +124,12 @@ async function visit(root: string): Promise<void> {
     const text = await page.locator("body").innerText();
     if (!text.includes(`git clone ${REPOSITORY} `)) problems.push(`/${route} lacks the address`);
   }
+  for (const [language, folder] of Object.entries(FOLDERS)) {
+    await page.goto(`${root}${folder}tutorial/playground.html`);
+    await page.locator('.vp-doc a[href*="playground/#"]').click();
+    await page.locator(".member").first().waitFor();
+    assert.match((await page.locator("html").getAttribute("lang"))!, new RegExp(`^${language}`));
+  }
   problems.push(...(await missedQueries(page, root)));
   const lessonPages = Object.values(lessons).flatMap(({ en, zh }) => [en.page, zh.page]);
   const starts = [root, ...lessonPages.map((route) => root + route)];

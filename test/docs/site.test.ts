@@ -59,8 +59,8 @@ test("the page that a lesson links to explains the lesson's words", () => {
 });
 
 test("only a Chinese page links to the Chinese site's copy of an untranslated page", () => {
-  assert.equal(routeFrom("/zh/index.md", "docs/guides/users.md"), "/zh/guides/users.md");
-  assert.equal(routeFrom("/index.md", "docs/guides/users.md"), "/guides/users.md");
+  assert.equal(routeFrom("/zh/index.md", "docs/guides/audit.md"), "/zh/guides/audit.md");
+  assert.equal(routeFrom("/index.md", "docs/guides/audit.md"), "/guides/audit.md");
   assert.equal(routeFrom("/zh/index.md", "docs/concepts/raft.md"), "/concepts/raft.md");
 });
 
