@@ -86,7 +86,7 @@ function Login() {
         <Field label={t("Password")}>
           <input name="password" type="password" required autocomplete="current-password" />
         </Field>
-        <Failure error={action.error} />
+        <Failure error={action.error} isChange={false} />
         <button class="primary" aria-busy={action.isBusy}>
           {t("Log in")}
         </button>

@@ -14,6 +14,7 @@ import {
   downloaded,
   eventually,
   go,
+  logIn,
   PASSWORD,
   press,
   type Scenario,
@@ -154,6 +155,13 @@ async function membership(world: World): Promise<void> {
   await see(page, `${newcomer.id}=${newcomer.peerUrl}`);
   await press(page, "Close");
   await see(page, "Not started");
+  await page.reload();
+  const added = page.getByRole("row").filter({ hasText: newcomer.peerUrl });
+  await added.getByText(newcomer.id, { exact: true }).waitFor();
+  await world.look(page, "not-started");
+  await press(page, "Start flags");
+  await see(page, `${newcomer.id}=${newcomer.peerUrl}`);
+  await press(page, "Close");
   world.cluster.join(newcomer, voters(world));
   await press(page, "Promote", newcomer.endpoint);
   await submitUntil({}, (list) => assert.doesNotMatch(list, /isLearner/));
@@ -183,6 +191,11 @@ async function leaderLoss(world: World): Promise<void> {
   await world.cluster.end(other, "SIGKILL");
   await see(page, "Writes through this member fail");
   await world.look(page, "no-leader");
+  const visitor = await world.open("overview", null);
+  await logIn(visitor, "root", PASSWORD);
+  await see(visitor, "The member has no leader");
+  await world.look(visitor, "login-without-leader");
+  await visitor.close();
   await world.cluster.end(world.home, "SIGKILL");
   await see(page, "Disconnected");
   await world.look(page, "disconnected");

@@ -12,6 +12,7 @@ import {
   type Scenario,
   see,
   submit,
+  WAIT_MS,
   type World,
 } from "./world.ts";
 
@@ -32,6 +33,7 @@ async function cancel(world: World): Promise<void> {
   assert.ok(await page.getByRole("button", { name: "Cancel" }).isDisabled());
   for (let count = 0; count < 3; count++) await page.keyboard.press("Escape");
   await page.mouse.click(1, 1);
+  await go(page, "keys");
   assert.ok(await page.getByText("This can no longer be cancelled").isVisible());
   released.resolve();
   await see(page, "Done");
@@ -43,7 +45,51 @@ async function noRoleIsPreselected(world: World): Promise<void> {
   const page = await world.open("access?name=newcomer");
   await press(page, "Grant role", "newcomer");
   assert.equal(await page.getByRole("dialog").getByLabel("Role").inputValue(), "");
+  await see(page, "Grant role: newcomer");
   await world.call("auth/user/delete", { name: "newcomer" });
+}
+
+async function rolesAndRoot(world: World): Promise<void> {
+  await world.addUser("starred", { key: base64("/x*") });
+  const perm = { key: base64("/x"), range_end: base64("/y") };
+  await world.call("auth/role/grant", { name: "starred", perm });
+  const page = await world.open("access");
+  await see(page, "starred");
+  const row = page.getByRole("row").filter({ hasText: "starred" });
+  const scopes = await row.locator(".permission .mono").allTextContents();
+  assert.deepEqual(scopes.sort(), ["/x*", "/x* (one key)"]);
+  await press(page, "Delete", "root");
+  await submit(page);
+  await see(page, "the user root and its role root must stay");
+  await world.look(page, "root-stays");
+}
+
+async function leaseTimes(world: World): Promise<void> {
+  await world.grant(650);
+  const page = await world.open("leases", null);
+  await see(page, "≥ 10 min");
+  // Only the page's clock runs ahead, so the lease is like one that its client renews.
+  const reread = page.waitForResponse("**/lease/timetolive");
+  await page.evaluate(`const now = performance.now.bind(performance);
+    void (performance.now = () => now() + 660_000)`);
+  await reread;
+  await page.waitForResponse("**/lease/leases");
+  await see(page, /≥ (9|10) min/);
+}
+
+async function fullOnOnePage(world: World, cluster: ProcessCluster): Promise<void> {
+  const page = await world.browser.newPage({ locale: "en-US" });
+  page.setDefaultTimeout(WAIT_MS);
+  await page.goto(`http://${cluster.members[0]!.endpoint}/console/#/operations`);
+  for (const action of ["Compact", "Defragment"]) {
+    await press(page, action);
+    await confirm(page);
+  }
+  await go(page, "overview");
+  await press(page, "Disarm alarm");
+  await page.getByRole("dialog").getByText("Still at or near the quota: m1, m2.").waitFor();
+  await world.look(page, "still-full");
+  await page.close();
 }
 
 async function addMember(world: World): Promise<void> {
@@ -130,8 +176,9 @@ async function fullThenDown(world: World, maker: Maker): Promise<void> {
     const { members } = await world.call("cluster/member/list");
     for (const { ID: memberID } of members as { ID: string }[])
       await world.call("maintenance/alarm", { action: "ACTIVATE", alarm: "NOSPACE", memberID });
+    if (maker === "skein") await fullOnOnePage(world, cluster);
     const page = await world.open("operations");
-    for (const action of ["Compact", "Defragment"]) {
+    for (const action of maker === "skein" ? ["Defragment"] : ["Compact", "Defragment"]) {
       await press(page, action);
       await confirm(page);
     }
@@ -177,6 +224,11 @@ export const OPERATOR_SCENARIOS: readonly Scenario[] = [
   { name: "Cancel is offered only while it cancels", isPortable: true, isInCi: true, run: cancel },
   { name: "no role is preselected", isPortable: true, isInCi: true, run: noRoleIsPreselected },
   { name: "a name in use, and a second voter", isPortable: true, isInCi: true, run: addMember },
+  { name: "a key with a star, and the user root", isInCi: true, run: rolesAndRoot },
+  {
+    name: "the time of a lease is a lower bound, and follows renewals",
+    run: (world) => world.withOwnMember(() => leaseTimes(world)),
+  },
   { name: "a pause loses nothing to a compaction", run: pause },
   { name: "old sizes are marked", run: oldSizes },
   { name: "a member stops: events stay, roles go", run: serverStops },

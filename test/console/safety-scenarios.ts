@@ -14,6 +14,8 @@ import {
   press,
   type Scenario,
   see,
+  submit,
+  WAIT_MS,
   type World,
 } from "./world.ts";
 
@@ -137,6 +139,22 @@ async function portTakenOver(world: World): Promise<void> {
   }
 }
 
+// A reload aborts the check that the server is still the same, which must not end the login.
+async function reloadKeepsLogin(world: World): Promise<void> {
+  await using running = await startConsole(`--endpoints=${world.cluster.members[0]!.endpoint}`);
+  await using page = await world.browser.newPage({ locale: "en-US" });
+  page.setDefaultTimeout(WAIT_MS);
+  await page.goto(`${running.base}/console/`);
+  await logIn(page, "root", PASSWORD);
+  await see(page, "Members reachable");
+  const held = Promise.withResolvers<unknown>();
+  await page.route("**/console/server", (route) => held.resolve(route), { times: 1 });
+  await held.promise;
+  await page.reload();
+  assert.ok(await page.evaluate(`"skein.login" in sessionStorage`));
+  await see(page, "Members reachable");
+}
+
 async function permissions(world: World): Promise<void> {
   await world.putAll(["team/a/1", "team/a/2", "team/b/1"]);
   await world.addUser("ann");
@@ -178,7 +196,11 @@ async function permissions(world: World): Promise<void> {
   await confirm(admin);
   assert.equal((await world.call("auth/role/get", { role: "ann" }))["perm"], undefined);
   await press(admin, "Change password", "ann");
-  await confirm(admin, { Password: "other" });
+  await see(admin, "Change password: ann");
+  await submit(admin, { Password: "other", Repeat: "otter" });
+  await see(admin, "The passwords differ");
+  await world.look(admin, "password");
+  await confirm(admin, { Repeat: "other" });
   await see(page, "Your session has ended");
 }
 
@@ -187,5 +209,6 @@ export const SAFETY_SCENARIOS: readonly Scenario[] = [
   { name: "a page of another origin", isInCi: true, run: otherOrigin },
   { name: "another site and a member without authentication", run: withoutAuthentication },
   { name: "another user takes the port of skeinctl console", isInCi: true, run: portTakenOver },
+  { name: "a reload keeps the login at skeinctl console", isInCi: true, run: reloadKeepsLogin },
   { name: "grant a permission; a read-only user is refused", run: permissions },
 ];

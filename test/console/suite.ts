@@ -10,6 +10,7 @@ import { KUBERNETES_SCENARIOS } from "./kubernetes-scenarios.ts";
 import { OPERATOR_SCENARIOS } from "./operator-scenarios.ts";
 import { UNDO_SCENARIOS } from "./undo-scenarios.ts";
 import { SAFETY_SCENARIOS } from "./safety-scenarios.ts";
+import { SCREEN_SCENARIOS } from "./screen-scenarios.ts";
 import { TRUTH_SCENARIOS } from "./truth-scenarios.ts";
 import {
   confirm,
@@ -32,6 +33,7 @@ const SCENARIOS = [
   ...KEY_SCENARIOS,
   ...UNDO_SCENARIOS,
   ...EDITOR_SCENARIOS,
+  ...SCREEN_SCENARIOS,
   ...KUBERNETES_SCENARIOS,
   ...TRUTH_SCENARIOS,
   ...INSIGHT_SCENARIOS,
@@ -57,14 +59,14 @@ async function firstVisit(world: World): Promise<void> {
   }
   await page.keyboard.type("gu");
   await press(page, "Add user");
-  await confirm(page, { Name: "root", Password: PASSWORD });
+  await confirm(page, { Name: "root", Password: PASSWORD, Repeat: PASSWORD });
   await press(page, "Grant role");
   await page.getByRole("dialog").getByLabel("Role").selectOption("root");
   await confirm(page);
   await press(page, "Enable authentication");
   await confirm(page);
   await logIn(page, "root", "wrong");
-  await see(page, "authentication failed");
+  await see(page, "The user name or the password is wrong");
   await world.look(page, "login");
   await logIn(page, "root", PASSWORD);
   await see(page, "Add role");

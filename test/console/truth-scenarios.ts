@@ -53,7 +53,11 @@ async function recipes(world: World): Promise<void> {
   await uploads.acquire();
   await new Election(client, "q/cron").campaign("node-a");
   await new Election(client, "q/numbered").campaign("2");
+  for (const name of ["q/jobs", "q/jobs/nightly", "q/db/write"])
+    await new Mutex(client, name).lock();
   const page = await world.open("locks");
+  for (const name of ["q/jobs", "q/jobs/nightly", "q/db/write"])
+    await seeBadges(page, name, "Lock", "Holder");
   await seeBadges(page, "q/deploy", "Lock", "Holder");
   const waiter = uploads.acquire();
   for (let count = 0; count < 2; count++) await new ReadWriteLock(client, "q/catalog").readLock();

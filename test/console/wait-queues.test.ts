@@ -58,3 +58,28 @@ scenario(
     }
   },
 );
+
+scenario("the console names the holders of nested locks", async ({ world, connect }) => {
+  const client = connect();
+  const held: string[] = [];
+  for (const name of ["a", "a/nightly", "b/nightly", "b", "db/write", "log/read"]) {
+    // One that still waits fails when the client closes.
+    new Mutex(client, name).lock().then(
+      ({ key }) => held.push(key),
+      () => {},
+    );
+    await world.sleep(200);
+  }
+  const keys = (await client.kv.range("", { prefix: true })).kvs.map((kv) => ({
+    key: kv.keyText(),
+    value: kv.text(),
+    createRevision: kv.createRevision,
+    lease: String(kv.lease),
+  }));
+  const countBelow = (folder: string) => keys.filter(({ key }) => key.startsWith(folder)).length;
+  const shown = waitQueues(keys, countBelow).flatMap(({ folder, waiters, holders }) => {
+    assert.notEqual(holders, null, folder);
+    return waiters.slice(0, holders!).map(({ key }) => key);
+  });
+  assert.deepEqual(shown.sort(), held.sort());
+});

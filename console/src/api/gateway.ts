@@ -76,7 +76,13 @@ function changeUser(next: Login | null): void {
 
 export async function logIn(user: string, secret: string): Promise<void> {
   const request = { name: user, password: secret };
-  const response = await post("auth/authenticate", request, AbortSignal.timeout(TIMEOUT_MS), {});
+  const authenticate = (headers: RequestHeaders) =>
+    post("auth/authenticate", request, AbortSignal.timeout(TIMEOUT_MS), headers);
+  // The first call waits for an election. The second makes a member without a leader say so.
+  const response = await authenticate({}).catch((error: Error) => {
+    if (!isTimeout(error)) throw error;
+    return authenticate({ "Grpc-Metadata-Hasleader": "true" });
+  });
   const { token } = (await response.json()) as { token: string };
   const previous = currentUser.peek();
   if (previous === undefined ? hasRead : previous !== user) return changeUser({ user, token });
@@ -129,8 +135,12 @@ export async function consoleRoute<T>(
 export async function requireSameServer(): Promise<void> {
   const instance = server.peek()?.instance;
   if (instance === undefined) return;
-  const now = await fetch("server", { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" })
-    .then((response) => response.json() as Promise<Server | null>)
+  const init = { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" } as const;
+  const ask = async () => (await (await fetch("server", init)).json()) as Server | null;
+  // A reload aborts the first call. Then the second succeeds, or the page ends before its timer.
+  const askAgain = () => new Promise((resolve) => setTimeout(resolve)).then(ask);
+  const now = await ask()
+    .catch(askAgain)
     .catch(() => null);
   if (now?.instance === instance) return;
   // A reload would run that server's script.
@@ -243,6 +253,11 @@ export function stream<T>(
 
 export function hasCode(error: unknown, code: number): boolean {
   return error instanceof ApiError && error.code === code;
+}
+
+/** True if the member or skeinctl gave up waiting. */
+export function isTimeout(error: Error): boolean {
+  return /timed out|deadline/.test(error.message);
 }
 
 /** True for the answer of etcd to a call that only Skein has. */

@@ -41,7 +41,7 @@ export class FoundKeys {
 
   /** The number of keys of any kind below `folder`; undefined unless all of it was searched. */
   countBelow(folder: ByteString): number | undefined {
-    return covers(this.ranges, prefixRange(folder)) ? this.#counts.get(folder) : undefined;
+    return covers(this.ranges, prefixRange(folder)) ? (this.#counts.get(folder) ?? 0) : undefined;
   }
 
   /** Notes that a key of any kind was created or deleted. */

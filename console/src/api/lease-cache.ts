@@ -1,12 +1,15 @@
-/** The leases on the screen. Each is read once, and again only when its set of keys changes. */
+/** The leases on the screen. The keys of each are read once, and again only when they change. */
 import { prefixRange } from "../lib/bytes.ts";
 import { readableParts, readableRanges } from "./auth.ts";
 import { mapCalls, revision } from "./gateway.ts";
 import { lease, type Lease } from "./kv.ts";
 import { keepWatching, watch, type WatchEvent } from "./watch.ts";
 
+/** Clients renew a lease after a third of its TTL, so its time is read again that often. */
+const RENEWALS_PER_TTL = 3;
+
 interface Entry {
-  readonly lease: Lease;
+  lease: Lease;
   readonly keys: ReadonlySet<string>;
 }
 
@@ -21,10 +24,7 @@ export class LeaseCache {
   /** The leases that have not expired. It forgets all others. @throws ApiError */
   async read(ids: readonly string[]): Promise<Lease[]> {
     for (const id of this.#entries.keys()) if (!ids.includes(id)) this.#entries.delete(id);
-    const leases = await mapCalls(
-      ids,
-      async (id) => this.#entries.get(id)?.lease ?? this.#load(id),
-    );
+    const leases = await mapCalls(ids, (id) => this.#current(id));
     return leases.filter(({ ttl }) => ttl >= 0);
   }
 
@@ -38,6 +38,15 @@ export class LeaseCache {
       await watch(ranges, next, signal, (events) => this.#invalidate(events));
     };
     return keepWatching(signal, attempt, (error) => (this.error = error));
+  }
+
+  async #current(id: string): Promise<Lease> {
+    const entry = this.#entries.get(id);
+    if (!entry) return this.#load(id);
+    const { readMs, grantedTtl, keys } = entry.lease;
+    if (performance.now() - readMs >= (1000 * grantedTtl) / RENEWALS_PER_TTL)
+      entry.lease = { ...(await lease(id, false)), keys };
+    return entry.lease;
   }
 
   async #load(id: string): Promise<Lease> {

@@ -4,7 +4,7 @@ import { range } from "../api/kv.ts";
 import { isReadOnly } from "../api/server.ts";
 import { type ByteString, escaped, type KeyRange, unescaped } from "../lib/bytes.ts";
 import { t } from "../lib/i18n.ts";
-import { mayLeave, param, setParams } from "../lib/route.ts";
+import { hasUnfinishedWork, mayLeave, param, setParams } from "../lib/route.ts";
 import { useQuery } from "../ui/hooks.ts";
 import { Loaded, Page, Search } from "../ui/parts.tsx";
 import { KeyDetail, LazyEditor, PrefixDetail, rangesToRead } from "./detail.tsx";
@@ -30,6 +30,12 @@ function select({ path, isFolder }: Pick<Child, "path" | "isFolder">): void {
     tab,
     to: "",
   });
+}
+
+/** The panel follows a new search, unless it has unfinished work or a key that still matches. */
+function selectionAfterSearch(prefix: string): Record<string, string> {
+  const isKept = hasUnfinishedWork() || (param("key") !== "" && param("key").startsWith(prefix));
+  return isKept ? {} : { key: "", folder: "", tab: "", to: "" };
 }
 
 function FindField() {
@@ -79,7 +85,7 @@ function Browser({ allowed }: { allowed: readonly KeyRange[] }) {
     <Page title={t("Keys")} tools={tools}>
       <div class="split">
         <section class="card">
-          <Search name="prefix" label={t("Search by prefix")} />
+          <Search name="prefix" label={t("Search by prefix")} otherParams={selectionAfterSearch} />
           <FindField />
           {param("find") === "" ? (
             <Tree tree={tree} selected={selected} onSelect={select} />

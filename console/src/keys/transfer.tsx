@@ -4,7 +4,7 @@ import type { ImportResult, ImportTarget, Outcome } from "../../../src/key-file/
 import type { KeyFile } from "../../../src/key-file/open.ts";
 import { firstOf, scanPages } from "../../../src/remote-store/scan.ts";
 import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
-import { call } from "../api/gateway.ts";
+import { call, requireSameServer } from "../api/gateway.ts";
 import { decodeKv, type Kv, range, type WireKv } from "../api/kv.ts";
 import { type ByteString, displayed, type KeyRange, unescaped } from "../lib/bytes.ts";
 import { number, t, type Text, translatedMessage } from "../lib/i18n.ts";
@@ -29,6 +29,7 @@ const HEADINGS: Readonly<Record<Outcome, Text>> = {
   leased: "Left out: had a lease",
   unchanged: "Already up to date",
 };
+const OUTCOMES = Object.keys(HEADINGS) as Outcome[];
 const LEFT_OUT: readonly Outcome[] = ["tooLarge", "conflict", "leased"];
 
 const TARGET: ImportTarget = {
@@ -54,6 +55,7 @@ async function* kvsOf(ranges: readonly KeyRange[], revision: number): AsyncGener
 /** Exports `ranges`, the readable parts of `prefix`, at one revision. */
 export function exportPrefix(prefix: ByteString, ranges: readonly KeyRange[]): void {
   const submit = async (form: Form): Promise<string> => {
+    await requireSameServer();
     const { writeKeyFile } = await import("../../../src/key-file/lines.ts");
     const { revision } = await range(ranges[0]!, { count_only: true });
     const parts: Blob[] = [];
@@ -97,12 +99,21 @@ function summaryOf({ counts, uncertain }: ImportResult): string {
   return `${summary} ${doubt}`;
 }
 
+function headingOf(outcome: Outcome, count: number): string {
+  return `${t(HEADINGS[outcome])} (${number(count)})`;
+}
+
+function totalsOf({ counts }: ImportResult): string {
+  const outcomes = OUTCOMES.filter((outcome) => counts[outcome] > 0);
+  return outcomes.map((outcome) => headingOf(outcome, counts[outcome])).join(" · ");
+}
+
 function Sample(props: { outcome: Outcome; entries: readonly Entry[]; count: number }) {
   const { outcome, entries, count } = props;
   if (count === 0) return null;
   return (
     <section>
-      <h3>{`${t(HEADINGS[outcome])} (${number(count)})`}</h3>
+      <h3>{headingOf(outcome, count)}</h3>
       <Table head={[t("Key"), t("Value")]}>
         {entries.map(({ key, value }) => (
           <tr class="mono" style={{ overflowWrap: "anywhere" }}>
@@ -163,8 +174,11 @@ async function preview(choices: Form, file: KeyFile, stopped?: ImportResult): Pr
       return preview({ ...form, text: (name) => choices.text(name) }, file, result);
     }
     if (LEFT_OUT.every((outcome) => counts[outcome] === 0)) return summaryOf(result);
-    const report = [<p>{summaryOf(result)}</p>, ...LEFT_OUT.map(list)];
-    openDialog({ title: t("Import finished"), body: report });
+    openDialog({
+      title: t("Import finished"),
+      summary: summaryOf(result),
+      body: LEFT_OUT.map(list),
+    });
   };
   const body = (
     <>
@@ -175,13 +189,14 @@ async function preview(choices: Form, file: KeyFile, stopped?: ImportResult): Pr
           })}
         </Notice>
       )}
-      {(Object.keys(HEADINGS) as Outcome[]).map(previewed.list)}
+      {OUTCOMES.map(previewed.list)}
       <p class="muted">
         {t("Keys are written in batches. If the import stops, the keys written so far remain.")}
       </p>
     </>
   );
-  openDialog({ title: t("Import"), body, action: t("Import"), submit });
+  const summary = totalsOf(previewed.result);
+  openDialog({ title: t("Import"), summary, body, action: t("Import"), submit });
 }
 
 function refuseFile(error: Error): never {
@@ -214,7 +229,10 @@ export function importPrefix(example: ByteString): void {
     title: t("Import"),
     body,
     action: t("Preview"),
-    submit: async (form) => preview(form, await chosenFile(form).catch(refuseFile)),
+    async submit(form) {
+      await requireSameServer();
+      await preview(form, await chosenFile(form).catch(refuseFile));
+    },
     isCancellable: true,
   });
 }

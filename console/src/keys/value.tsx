@@ -16,6 +16,9 @@ type Format = "text" | "json" | "yaml" | "hex";
 const SHOWN_CHARACTERS_MAX = 64 * 1024;
 const DIFF_TIMEOUT_MS = 300;
 const CONTEXT_LINES = 3;
+/** A longer stretch of equal characters could push the difference out of view. */
+const EQUAL_CHARACTERS_MAX = 400;
+const CONTEXT_CHARACTERS = 40;
 /** A longer run of changed lines is one element with one sign, which is quick to draw. */
 const SIGNED_LINES_MAX = 500;
 /** Splits into plain text, a name, a string, and a literal, in turn. */
@@ -132,9 +135,27 @@ export function Value({ ofKey, value }: { ofKey: ByteString; value: ByteString }
 
 /** Keeps only the lines near a change. */
 function context(text: string): string {
-  const lines = text.split("\n");
-  if (lines.length <= 3 * CONTEXT_LINES) return text;
+  const lines = text
+    .split("\n")
+    .map((line) =>
+      line.length > EQUAL_CHARACTERS_MAX ? `${line.slice(0, CONTEXT_CHARACTERS)}…` : line,
+    );
+  if (lines.length <= 3 * CONTEXT_LINES) return lines.join("\n");
   return [...lines.slice(0, CONTEXT_LINES), "⋯", ...lines.slice(-CONTEXT_LINES - 1)].join("\n");
+}
+
+/** Shortens a long start and a long end that two texts have in common. */
+function differingParts(from: string, to: string): string[] {
+  const length = Math.min(from.length, to.length);
+  let start = 0;
+  let end = 0;
+  while (start < length && from[start] === to[start]) start++;
+  while (start + end < length && from.at(-1 - end) === to.at(-1 - end)) end++;
+  const head = start > EQUAL_CHARACTERS_MAX ? start - CONTEXT_CHARACTERS : 0;
+  const tail = end > EQUAL_CHARACTERS_MAX ? end - CONTEXT_CHARACTERS : 0;
+  return [from, to].map(
+    (text) => (head > 0 ? "…" : "") + text.slice(head, text.length - tail) + (tail > 0 ? "…" : ""),
+  );
 }
 
 async function changes(key: ByteString, before: ByteString, after: ByteString, isHidden: boolean) {
@@ -150,25 +171,39 @@ async function changes(key: ByteString, before: ByteString, after: ByteString, i
     { value: from, added: false, removed: true },
     { value: to, added: true, removed: false },
   ];
-  return diffLines(from, to, { timeout: DIFF_TIMEOUT_MS }) ?? whole;
+  const parts = diffLines(from, to, { timeout: DIFF_TIMEOUT_MS }) ?? whole;
+  for (const [at, part] of parts.entries()) {
+    const next = parts[at + 1];
+    if (part.removed && next?.added)
+      [part.value, next.value] = differingParts(part.value, next.value);
+  }
+  return parts;
 }
 
 function DiffLines({ parts }: { parts: Awaited<ReturnType<typeof changes>> }) {
+  const [isWhole, setWhole] = useState(false);
   if (!parts.some(({ added, removed }) => added || removed)) {
     return <p class="muted">{t("The values differ only in formatting or in hidden fields.")}</p>;
   }
+  const isCut = (text: string) => !isWhole && text.length > SHOWN_CHARACTERS_MAX;
   return (
-    <pre class="value diff" tabIndex={0}>
-      {parts.map(({ value, added, removed }) => {
-        const Tag = added ? "ins" : removed ? "del" : "span";
-        const text = Tag === "span" ? context(value) : value;
-        const isCut = text.length > SHOWN_CHARACTERS_MAX;
-        const shown = isCut ? `${text.slice(0, SHOWN_CHARACTERS_MAX)}…` : text;
-        const lines = shown.split(/(?<=\n)/);
-        // One element for each line gives each its sign.
-        return (lines.length > SIGNED_LINES_MAX ? [shown] : lines).map((line) => <Tag>{line}</Tag>);
-      })}
-    </pre>
+    <>
+      <pre class="value diff" tabIndex={0}>
+        {parts.map(({ value, added, removed }) => {
+          const Tag = added ? "ins" : removed ? "del" : "span";
+          const text = Tag === "span" ? context(value) : value;
+          const shown = isCut(text) ? `${text.slice(0, SHOWN_CHARACTERS_MAX)}…` : text;
+          const lines = shown.split(/(?<=\n)/);
+          // One element for each line gives each its sign.
+          return (lines.length > SIGNED_LINES_MAX ? [shown] : lines).map((line) => (
+            <Tag>{line}</Tag>
+          ));
+        })}
+      </pre>
+      {parts.some(({ value, added, removed }) => (added || removed) && isCut(value)) && (
+        <button onClick={() => setWhole(true)}>{t("Only the start is shown. Show all")}</button>
+      )}
+    </>
   );
 }
 

@@ -28,6 +28,9 @@ export interface WaitQueue {
   readonly holders: number | null;
 }
 
+/** The number of all keys below a folder, if that is known. */
+type CountBelow = (folder: ByteString) => number | undefined;
+
 const NAME_END = /\/(permit-|read\/rw-|write\/rw-|)(-?[1-9a-f][\da-f]{0,18})$/;
 
 /** The end of the name, if it could be the id of a lease. */
@@ -52,9 +55,17 @@ export function isWriter(waiter: WaiterKey): boolean {
   return markOf(waiter) === "write/rw-";
 }
 
+/** Whether a read-write lock without marks could have these keys, and other holders than a lock. */
+function mayBeShared(folder: ByteString, waiters: number, countBelow: CountBelow): boolean {
+  const [, name, side] = /^(.*\/)(read|write)\/$/s.exec(folder) ?? [];
+  if (side === "write") return countBelow(`${name}read/`) !== 0;
+  return side === "read" && (waiters > 1 || countBelow(`${name}write/`) !== 0);
+}
+
 function interpret(
   folder: ByteString,
   waiters: readonly WaiterKey[],
+  countBelow: CountBelow,
 ): Pick<WaitQueue, "kind" | "holders"> {
   const unknown = { kind: "Unknown", holders: null } as const;
   const { value } = waiters[0]!;
@@ -70,25 +81,29 @@ function interpret(
   // Registries and elections of other libraries both use decimal ids.
   if (waiters.some(({ key, lease }) => key !== folder + spellingsOf(lease!)[0])) return unknown;
   // Barriers look like this, and so do semaphores and read-write locks without marks.
-  if (hasOneNumber || /\/(read|write)\/$/.test(folder)) return unknown;
+  if (hasOneNumber || mayBeShared(folder, waiters.length, countBelow)) return unknown;
   if (hasOneValue && value === "") return { kind: "Lock", holders: 1 };
   return waiters.every((each) => each.value !== "") ? { kind: "Election", holders: 1 } : unknown;
 }
 
 /**
  * Groups keys that pass `isWaiter`, sorted by name. A waiter waits for every older key in its
- * folder, so `countBelow` must give the number of all keys there, if that is known.
+ * folder, also for those of a nested name: `jobs` waits for `jobs/nightly`.
  */
-export function waitQueues(
-  kvs: readonly WaiterKey[],
-  countBelow: (folder: ByteString) => number | undefined,
-): WaitQueue[] {
+export function waitQueues(kvs: readonly WaiterKey[], countBelow: CountBelow): WaitQueue[] {
   const oldestFirst = kvs.toSorted((a, b) => a.createRevision - b.createRevision);
-  return [...Map.groupBy(oldestFirst, ({ key }) => key.replace(NAME_END, "/"))]
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .map(([folder, waiters]) => {
-      const { kind, holders } = interpret(folder, waiters);
-      const isAlone = countBelow(folder) === waiters.length;
-      return { folder, waiters, kind, holders: isAlone ? holders : null };
-    });
+  const groups = [...Map.groupBy(oldestFirst, ({ key }) => key.replace(NAME_END, "/"))];
+  groups.sort(([a], [b]) => (a < b ? -1 : 1));
+  return groups.map(([folder, waiters], at) => {
+    const { kind, holders } = interpret(folder, waiters, countBelow);
+    let end = at + 1;
+    while (groups[end]?.[0].startsWith(folder)) end++;
+    const nested = groups.slice(at + 1, end).flatMap(([, keys]) => keys);
+    if (holders === null || countBelow(folder) !== waiters.length + nested.length)
+      return { folder, waiters, kind, holders: null };
+    const last = waiters.slice(0, holders).at(-1)!;
+    const isBehind = nested.some((each) => each.createRevision < last.createRevision);
+    const holdersIfBehind = kind === "Lock" || kind === "Election" ? 0 : null;
+    return { folder, waiters, kind, holders: isBehind ? holdersIfBehind : holders };
+  });
 }

@@ -22,6 +22,8 @@ export interface DialogOptions {
   readonly loss?: string;
   /** Text that the user must type to go ahead. */
   readonly confirmation?: string;
+  /** Totals, which stay in view while `body` scrolls. */
+  readonly summary?: string;
   readonly body?: ComponentChildren;
   /** The label of the button. Without it, the dialog only informs. */
   readonly action?: string;
@@ -57,19 +59,31 @@ export function Overlays() {
   );
 }
 
-function Dialog({ options }: { options: DialogOptions }) {
-  const { title, loss, confirmation, body, action, submit } = options;
+/** Opens the dialog `element`. Unless `isLocked`, it closes when the address changes. */
+function useModal(options: DialogOptions, isLocked: boolean) {
   const element = useRef<HTMLDialogElement>(null);
   const closed = useRef(new AbortController()).current;
-  const work = useAction();
-  const isLocked = work.isBusy && !options.isCancellable;
   useLayoutEffect(() => {
     element.current!.showModal();
+    element.current!.querySelector<HTMLElement>("input, select")?.focus();
     return () => {
       closed.abort();
       if (current.peek() === options) current.value = null;
     };
   }, []);
+  useLayoutEffect(() => {
+    const leave = () => isLocked || element.current!.close();
+    addEventListener("hashchange", leave);
+    return () => removeEventListener("hashchange", leave);
+  }, [isLocked]);
+  return { element, closed };
+}
+
+function Dialog({ options }: { options: DialogOptions }) {
+  const { title, loss, summary, confirmation, body, action, submit } = options;
+  const work = useAction();
+  const isLocked = work.isBusy && !options.isCancellable;
+  const { element, closed } = useModal(options, isLocked);
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();
     const data = new FormData(event.target as HTMLFormElement);
@@ -101,7 +115,8 @@ function Dialog({ options }: { options: DialogOptions }) {
       <form onSubmit={onSubmit}>
         <h2 id="dialog-title">{title}</h2>
         {loss && <p class="notice bad">{loss}</p>}
-        {body}
+        {summary && <strong>{summary}</strong>}
+        {body && <div class="stack dialog-body">{body}</div>}
         {confirmation && (
           <Field label={t("Type {text} to confirm", { text: confirmation })}>
             <input name="confirmation" required autocomplete="off" spellcheck={false} />
@@ -112,7 +127,13 @@ function Dialog({ options }: { options: DialogOptions }) {
           <span class="muted grow" role="status">
             {progress.value} {isLocked && t("This can no longer be cancelled.")}
           </span>
-          <button type="button" disabled={isLocked} onClick={() => element.current!.close()}>
+          {/* Otherwise a table would get the focus, and scroll past its heading. */}
+          <button
+            type="button"
+            autofocus
+            disabled={isLocked}
+            onClick={() => element.current!.close()}
+          >
             {action === undefined ? t("Close") : t("Cancel")}
           </button>
           {action && (

@@ -2,11 +2,11 @@
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { isConnected } from "../api/cluster.ts";
-import { Code, currentUser, hasCode, needsSkein, revision } from "../api/gateway.ts";
+import { Code, currentUser, hasCode, isTimeout, needsSkein, revision } from "../api/gateway.ts";
 import { type ByteString, displayed, escaped, unescaped } from "../lib/bytes.ts";
-import { t } from "../lib/i18n.ts";
+import { t, type Text } from "../lib/i18n.ts";
 import { link, param, setParams } from "../lib/route.ts";
-import { isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
+import { type ErrorName, isErrorNamed } from "../../../src/wire/grpc/error-names.ts";
 import { Badge, Notice, type Parent, type Tone } from "./basics.tsx";
 import type { Query } from "./hooks.ts";
 import { Icon, type IconName } from "./icon.tsx";
@@ -21,6 +21,16 @@ const FIRST_ROWS = 5;
 const TYPING_PAUSE_MS = 200;
 /** The search fields whose parameter in the address is the escaped part of a key. */
 const KEY_PARAMS = new Set(["prefix", "find"]);
+/** What to show for the errors whose own text does not say what is wrong, or what to do. */
+const EXPLANATIONS: readonly (readonly [ErrorName, Text])[] = [
+  ["NoLeader", "The member has no leader. Check that a majority of the members runs."],
+  ["AuthFailed", "The user name or the password is wrong."],
+  ["InvalidAuthMgmt", "While authentication is on, the user root and its role root must stay."],
+  ["RootUserNotExist", "First add the user root, with the role root."],
+  ["RootRoleNotExist", "First add the user root, with the role root."],
+];
+/** How Chromium, Firefox and Safari report a script that did not load. */
+const LOAD_FAILURE = /dynamically imported module|Importing a module script failed/;
 
 export function shortened(bytes: ByteString, bytesMax = SHOWN_KEY_BYTES_MAX): string {
   return displayed(bytes.slice(0, bytesMax)) + (bytes.length > bytesMax ? "…" : "");
@@ -121,7 +131,7 @@ function remedyOf(error: Error, isChange: boolean): string {
   if (isErrorNamed(error, "NoSpace")) return t("The database is full. See the overview.");
   if (isErrorNamed(error, "PrefixQuotaExceeded"))
     return t("Nothing was changed. See the overview.");
-  if (!hasCode(error, Code.network) && !/timed out|deadline/.test(error.message)) return "";
+  if (!hasCode(error, Code.network) && !isTimeout(error)) return "";
   return isChange
     ? t("The change may still have been applied. Check before you try again.")
     : t("Check that the member runs and has a leader.");
@@ -129,15 +139,20 @@ function remedyOf(error: Error, isChange: boolean): string {
 
 function messageOf(error: Error): string {
   if (needsSkein(error)) return t("This view needs Skein");
+  if (LOAD_FAILURE.test(error.message))
+    return t("A part of the console did not load. Check the connection, and reload the page.");
+  const explanation = EXPLANATIONS.find(([name]) => isErrorNamed(error, name));
+  if (explanation !== undefined) return t(explanation[1]);
   return hasCode(error, Code.network) ? t("The member does not respond") : error.message;
 }
 
-/** The error of a change, if there is one. */
-export function Failure({ error }: { error: Error | undefined }) {
+/** The error of an action, if there is one. */
+export function Failure(props: { error: Error | undefined; isChange?: boolean }) {
+  const { error, isChange = true } = props;
   if (error === undefined) return null;
   return (
     <Notice tone="bad" title={messageOf(error)}>
-      {remedyOf(error, true)}
+      {remedyOf(error, isChange)}
     </Notice>
   );
 }
@@ -190,13 +205,20 @@ export function KeyLink({ name }: { name: ByteString }) {
 }
 
 /** A search field for a parameter of the address. The key `/` focuses it. */
-export function Search({ name, label }: { name: string; label: string }) {
+export function Search(props: {
+  name: string;
+  label: string;
+  /** The other parameters that a search for `text` changes. */
+  otherParams?: (text: string) => Record<string, string>;
+}) {
+  const { name, label, otherParams } = props;
   const value = param(name);
   const [text, setText] = useState(value);
   useEffect(() => setText(value), [value]);
   useEffect(() => {
     if (text === value) return undefined;
-    const timer = setTimeout(() => setParams({ [name]: text }, "replace"), TYPING_PAUSE_MS);
+    const search = () => setParams({ ...otherParams?.(text), [name]: text }, "replace");
+    const timer = setTimeout(search, TYPING_PAUSE_MS);
     return () => clearTimeout(timer);
   }, [text]);
   const input = { type: "search", "aria-label": label, placeholder: label } as const;

@@ -31,7 +31,7 @@ const ACCESS = { READ: "Read", WRITE: "Write", READWRITE: "Read and write" } as 
 /** Makes a button that opens a dialog, sends the request that it yields, and reloads the view. */
 type Ask = (
   label: string,
-  options: Partial<DialogOptions> & { look?: string; text?: ComponentChildren },
+  options: Partial<DialogOptions> & { subject?: string; look?: string; text?: ComponentChildren },
   path: string,
   request: (form: Form) => object,
 ) => ComponentChildren;
@@ -68,12 +68,22 @@ function NameField() {
   );
 }
 
-function PasswordField() {
+function PasswordFields() {
   return (
-    <Field label={t("Password")}>
-      <input name="password" type="password" required autocomplete="new-password" />
-    </Field>
+    <>
+      <Field label={t("Password")}>
+        <input name="password" type="password" required autocomplete="new-password" />
+      </Field>
+      <Field label={t("Repeat the password")}>
+        <input name="repeated" type="password" required autocomplete="new-password" />
+      </Field>
+    </>
   );
+}
+
+function passwordOf(form: Form): string {
+  if (form.text("password") !== form.text("repeated")) throw new Error(t("The passwords differ."));
+  return form.text("password");
 }
 
 function roleField(roleNames: readonly string[], held: readonly string[]) {
@@ -91,24 +101,20 @@ function roleField(roleNames: readonly string[], held: readonly string[]) {
   );
 }
 
-function Users({ users, roleNames, ask }: Data) {
-  const add = ask(
-    t("Add user"),
-    {
-      body: (
-        <>
-          <NameField />
-          <PasswordField />
-        </>
-      ),
-      look: "",
-    },
-    "user/add",
-    (form) => ({
-      name: form.text("name"),
-      password: form.text("password"),
-    }),
+function addUserButton(ask: Ask) {
+  const body = (
+    <>
+      <NameField />
+      <PasswordFields />
+    </>
   );
+  return ask(t("Add user"), { body, look: "" }, "user/add", (form) => ({
+    name: form.text("name"),
+    password: passwordOf(form),
+  }));
+}
+
+function Users({ users, roleNames, ask }: Data) {
   const rows = users.map(({ name, roles }) => (
     <tr key={name}>
       <td>
@@ -128,14 +134,24 @@ function Users({ users, roleNames, ask }: Data) {
         ))}
       </td>
       <td class="right">
-        {ask(t("Grant role"), { body: roleField(roleNames, roles) }, "user/grant", (form) => ({
-          user: name,
-          role: form.text("role"),
-        }))}
-        {ask(t("Change password"), { body: <PasswordField /> }, "user/changepw", (form) => ({
-          name,
-          password: form.text("password"),
-        }))}
+        {ask(
+          t("Grant role"),
+          { subject: name, body: roleField(roleNames, roles) },
+          "user/grant",
+          (form) => ({
+            user: name,
+            role: form.text("role"),
+          }),
+        )}
+        {ask(
+          t("Change password"),
+          { subject: name, body: <PasswordFields /> },
+          "user/changepw",
+          (form) => ({
+            name,
+            password: passwordOf(form),
+          }),
+        )}
         {ask(
           t("Delete"),
           {
@@ -148,7 +164,7 @@ function Users({ users, roleNames, ask }: Data) {
     </tr>
   ));
   return (
-    <Card title={t("Users")} tools={add}>
+    <Card title={t("Users")} tools={addUserButton(ask)}>
       {rows.length === 0 ? (
         <Empty icon="access" title={t("No users")} />
       ) : (
@@ -199,16 +215,18 @@ function permissionOf(form: Form): object {
   const scope = form.text("scope");
   const start = unescaped(form.text("key"));
   const end = unescaped(form.text("end"));
+  if (scope === "range" && end <= start && end !== "\0")
+    throw new Error(t("The end of the range must come after its start."));
   const keys =
     scope === "key" ? singleKey(start) : scope === "range" ? { start, end } : prefixRange(start);
   return { permType: form.text("access"), ...wireRange(keys) };
 }
 
-/** A key range in short: `key`, `prefix*` or `[start, end)`. */
+/** A key range in short: `key (one key)`, `prefix*` or `[start, end)`. */
 export function scopeOf(keys: Pick<Permission, "key" | "range_end">): string {
   const { start, end } = rangeOf(keys);
   if (start === "" && end === "") return t("All keys");
-  if (end === singleKey(start).end) return shortened(start);
+  if (end === singleKey(start).end) return t("{key} (one key)", { key: shortened(start) });
   if (end === prefixRange(start).end) return `${shortened(start)}*`;
   return `[${shortened(start)}, ${shortened(end) || "∞"})`;
 }
@@ -245,10 +263,15 @@ function Roles({ roles, ask }: Data) {
       </td>
       <td class="right">
         {role !== "root" &&
-          ask(t("Grant permission"), { body: <PermissionFields /> }, "role/grant", (form) => ({
-            name: role,
-            perm: permissionOf(form),
-          }))}
+          ask(
+            t("Grant permission"),
+            { subject: role, body: <PermissionFields /> },
+            "role/grant",
+            (form) => ({
+              name: role,
+              perm: permissionOf(form),
+            }),
+          )}
         {ask(
           t("Delete"),
           {
@@ -276,13 +299,14 @@ function Roles({ roles, ask }: Data) {
 export function Access() {
   const search = param("name");
   const query = useQuery(() => load(search), [search]);
-  const ask: Ask = (label, { look, text, ...options }, path, request) => {
+  const ask: Ask = (label, { subject, look, text, ...options }, path, request) => {
     const submit = async (form: Form): Promise<string> => {
       await call(`auth/${path}`, request(form));
       query.reload();
       return t("Done");
     };
-    const open = () => openDialog({ title: label, action: label, submit, ...options });
+    const title = subject === undefined ? label : `${label}: ${subject}`;
+    const open = () => openDialog({ title, action: label, submit, ...options });
     const style = look ?? (text ? "cross" : options.loss ? "quiet danger" : "quiet");
     return (
       <button class={style} disabled={isReadOnly.value} aria-label={label} onClick={open}>

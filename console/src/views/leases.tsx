@@ -14,19 +14,21 @@ const REFRESH_MS = 2000;
 /** Each lease takes a call when it first appears. */
 const PAGE_LEASES = 20;
 const SHOWN_KEYS = 3;
-/** A lease that is still listed this long after its time has run out was renewed. */
-const EXPIRY_DELAY_S = 3;
+
+/** Rounds down to the unit that `duration` shows. */
+function atLeast(seconds: number): string {
+  const unit = seconds < 120 ? 1 : seconds < 7200 ? 60 : 3600;
+  return `≥ ${duration(seconds - (seconds % unit))}`;
+}
 
 /** No watch reports renewals. They only add time, so the countdown is a lower bound. */
 function TimeLeft({ of, nowMs }: { of: Lease; nowMs: number }) {
   if (!isConnected.value) return <>{t("Unknown")}</>;
   const seconds = of.ttl - Math.max(0, Math.floor((nowMs - of.readMs) / 1000));
-  const isRenewed = seconds < -EXPIRY_DELAY_S;
   return (
     <span class="nowrap">
-      {isRenewed ? t("Still alive") : `≥ ${duration(Math.max(0, seconds))}`}{" "}
-      <span class="muted">/ {duration(of.grantedTtl)}</span>
-      {!isRenewed && <Meter fraction={seconds / of.grantedTtl} />}
+      {atLeast(Math.max(0, seconds))} <span class="muted">/ {duration(of.grantedTtl)}</span>
+      <Meter fraction={seconds / of.grantedTtl} />
     </span>
   );
 }

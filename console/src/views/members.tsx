@@ -1,12 +1,30 @@
 import type { ComponentChildren } from "preact";
 import { quoted } from "../../../src/base/terminal/shell.ts";
-import { isConnected, memberName, type MemberStatus, status } from "../api/cluster.ts";
+import {
+  isConnected,
+  type Member,
+  memberName,
+  type MemberStatus,
+  memberStatuses,
+  status,
+} from "../api/cluster.ts";
 import { isSkeinctl } from "../api/server.ts";
 import { hexId, size, t } from "../lib/i18n.ts";
-import { Badge, Meter, Table } from "../ui/parts.tsx";
+import { useQuery } from "../ui/hooks.ts";
+import { Badge, Loaded, Meter, Table } from "../ui/parts.tsx";
 
 /** Above this part of the quota, there is little time left to compact and defragment. */
 const QUOTA_WARNING_FRACTION = 0.8;
+
+/** The cluster learns a member's name only when it starts. Until then, the browser keeps it. */
+export function rememberName({ ID }: Member, name: string): void {
+  localStorage.setItem(`skein.member.${ID}`, name);
+}
+
+/** The member's name, or the one that it was given when this browser added it. */
+export function plannedName(member: Member): string {
+  return member.name ?? localStorage.getItem(`skein.member.${member.ID}`) ?? memberName(member);
+}
 
 /** True for an etcd member whose URL skeinctl cannot use, so that its state is unknown. */
 export function isUnasked({ endpoint }: MemberStatus): boolean {
@@ -41,6 +59,31 @@ export function ConsoleCommand({ members }: { members: readonly MemberStatus[] }
       </pre>
     </>
   );
+}
+
+function isFull({ status: own }: MemberStatus): boolean {
+  const quota = Number(own?.dbSizeQuota ?? 0);
+  return quota > 0 && Number(own?.dbSize) / quota > QUOTA_WARNING_FRACTION;
+}
+
+/** Names the members that would raise the alarm NOSPACE again. */
+export function FullMembers() {
+  const show = (members: readonly MemberStatus[]) => {
+    const names = members
+      .filter(isFull)
+      .map(({ member }) => memberName(member))
+      .join(", ");
+    if (names === "") return null;
+    return (
+      <>
+        <strong>
+          {t("Still at or near the quota: {names}. Compact and defragment first.", { names })}
+        </strong>
+        <ConsoleCommand members={members} />
+      </>
+    );
+  };
+  return <Loaded query={useQuery(memberStatuses, [])}>{show}</Loaded>;
 }
 
 function Role(each: MemberStatus) {
@@ -96,7 +139,7 @@ export function MemberTable(props: {
           <tr key={member.ID}>
             <td class="nowrap">
               <span class="member-name">
-                <strong>{memberName(member)}</strong>{" "}
+                <strong>{plannedName(member)}</strong>{" "}
                 {member.ID === status.value?.header.member_id && (
                   <small class="muted">{t("this member")}</small>
                 )}
@@ -108,7 +151,8 @@ export function MemberTable(props: {
               <Role {...each} />
             </td>
             <td class="mono">
-              <Urls urls={member.clientURLs ?? []} />
+              {!member.clientURLs && <small class="muted line">{t("Peer URLs")}</small>}
+              <Urls urls={member.clientURLs ?? member.peerURLs ?? []} />
             </td>
             <td class="right nowrap">{own ? t("{lag|entry|entries}", { lag }) : "–"}</td>
             <td class="nowrap">

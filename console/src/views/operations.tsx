@@ -14,7 +14,15 @@ import { size, t, type Text } from "../lib/i18n.ts";
 import { type Form, openDialog } from "../ui/dialog.tsx";
 import { useQuery } from "../ui/hooks.ts";
 import { Card, download, Field, Loaded, Page } from "../ui/parts.tsx";
-import { ConsoleCommand, isDown, isUnasked, MemberTable, quorumProblem } from "./members.tsx";
+import {
+  ConsoleCommand,
+  isDown,
+  isUnasked,
+  MemberTable,
+  plannedName,
+  quorumProblem,
+  rememberName,
+} from "./members.tsx";
 
 const REFRESH_MS = 2000;
 /** Compaction and defragmentation take as long as the database is large. */
@@ -71,13 +79,29 @@ async function promoteMember(ID: string): Promise<string> {
   return perform("cluster/member/promote", { ID });
 }
 
+function showStartFlags(member: Member, all: readonly Member[]): void {
+  const cluster = all.flatMap((each) => each.peerURLs!.map((url) => `${plannedName(each)}=${url}`));
+  const flags = [
+    `--name ${plannedName(member)}`,
+    `--initial-advertise-peer-urls ${member.peerURLs!.join()}`,
+    `--initial-cluster ${cluster.join()}`,
+    "--initial-cluster-state existing",
+  ];
+  const body = (
+    <pre class="value" tabIndex={0}>
+      {flags.join(" \\\n")}
+    </pre>
+  );
+  openDialog({ title: t("Start the new member with these flags"), body });
+}
+
 function addMember(): void {
   const submit = async (form: Form): Promise<void> => {
     const name = form.text("name");
     const peerURLs = urlsOf(form);
     const request = { peerURLs, isLearner: form.text("learner") !== "" };
     const members = await memberStatuses();
-    if (members.some(({ member }) => member.name === name))
+    if (members.some(({ member }) => plannedName(member) === name))
       throw new Error(t("A member named {name} already exists.", { name }));
     const grown = [...members, { member: { ID: "", ...request } }];
     const down = members.filter((each) => !each.member.isLearner && isDown(each));
@@ -88,23 +112,8 @@ function addMember(): void {
     const added = await call<Added>("cluster/member/add", request).catch((error: Error) => {
       throw repair && isErrorNamed(error, "Unhealthy") ? new Error(repair) : error;
     });
-    const cluster = added.members.flatMap((each) =>
-      each.peerURLs!.map(
-        (url) => `${each.ID === added.member.ID ? name : memberName(each)}=${url}`,
-      ),
-    );
-    const flags = [
-      `--name ${name}`,
-      `--initial-advertise-peer-urls ${peerURLs.join()}`,
-      `--initial-cluster ${cluster.join()}`,
-      "--initial-cluster-state existing",
-    ];
-    const body = (
-      <pre class="value" tabIndex={0}>
-        {flags.join(" \\\n")}
-      </pre>
-    );
-    openDialog({ title: t("Start the new member with these flags"), body });
+    rememberName(added.member, name);
+    showStartFlags(added.member, added.members);
   };
   const body = (
     <>
@@ -134,7 +143,8 @@ async function moveLeader(targetID: string): Promise<string> {
 function MemberActions({ each, all }: { each: MemberStatus; all: readonly MemberStatus[] }) {
   const { member } = each;
   const { ID } = member;
-  const name = memberName(member);
+  const name = plannedName(member);
+  const members = all.map((other) => other.member);
   const cutOff = [...without(all, ID), { member }];
   const isNeeded = all.length > 1 && !isDown(each) && quorumProblem(cutOff) !== null;
   const ask = (action: string, options: Omit<Parameters<typeof openDialog>[0], "title">) => (
@@ -148,6 +158,11 @@ function MemberActions({ each, all }: { each: MemberStatus; all: readonly Member
   );
   return (
     <>
+      {member.name === undefined && (
+        <button class="quiet" onClick={() => showStartFlags(member, members)}>
+          {t("Start flags")}
+        </button>
+      )}
       {!isDown(each) &&
         !member.isLearner &&
         ID !== status.value?.leader &&

@@ -25,7 +25,7 @@ import { Badge, Card, Loaded, Notice, Page, Unavailable } from "../ui/parts.tsx"
 import { Charts } from "./activity.tsx";
 import { Findings, type FindingsProps, NoSpaceRemedy, NotChecked } from "./findings.tsx";
 import { HashComparison, withHashes } from "./hashes.tsx";
-import { ConsoleCommand, isDown, isUnasked, MemberTable } from "./members.tsx";
+import { ConsoleCommand, FullMembers, isDown, isUnasked, MemberTable } from "./members.tsx";
 import { leaderless, ShardMap, ShardNotice } from "./shard-map.tsx";
 import { SpacePicture, useSpace } from "./space.tsx";
 
@@ -51,7 +51,8 @@ function Alarm(props: {
   const disarm = (): void =>
     openDialog({
       title: t("Disarm alarm"),
-      loss: t("The cluster will accept writes again. Remove the cause first."),
+      loss: t("Remove the cause first, or the alarm will return."),
+      body: alarm === "NOSPACE" && <FullMembers />,
       action: t("Disarm alarm"),
       submit: async () => {
         for (const memberID of memberIds)
