@@ -79,6 +79,8 @@ export interface Op extends RequestOp {
     readonly prefix: Uint8Array;
     /** They join the conditions of the transaction. */
     readonly conditions: readonly Condition[];
+    /** The key of the job's id, which no other operation may use. */
+    readonly idKey?: string | undefined;
   };
 }
 
@@ -146,9 +148,23 @@ export function txnRequest(parts: TxnParts): TxnRequest {
       throw wrongType("an operation", "made by `ops`, such as ops.put(key, value)", each);
     }
   }
+  checkJobOps(success, failure);
   const all = [...conditions, ...success.flatMap(({ needs }) => needs?.conditions ?? [])];
   const comparisons = all.flatMap((each) => (each.and === undefined ? each : [each, each.and]));
   return { compare: comparisons, success: [...success], failure: [...failure] };
+}
+
+/** @throws TypeError if a push could be lost, or an acknowledgement could lack its condition. */
+function checkJobOps(success: readonly Op[], failure: readonly Op[]): void {
+  if (failure.some(({ needs }) => needs !== undefined && needs.conditions.length > 0)) {
+    throw new TypeError("an else branch cannot acknowledge a job; invert the condition");
+  }
+  for (const branch of [success, failure]) {
+    const keys = branch.flatMap(({ needs }) => needs?.idKey ?? []);
+    const repeated = keys.find((key, at) => keys.indexOf(key) !== at);
+    if (repeated === undefined) continue;
+    throw new TypeError(`a transaction has two operations for the job ${repeated}; use a new id`);
+  }
 }
 
 /** @throws TypeError if a recipe's operation would write its keys into another namespace. */

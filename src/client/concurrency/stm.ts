@@ -121,6 +121,7 @@ export function transact<T>(
         const attempt = new Attempt(client, { isolation, signal, before });
         try {
           const value = await orAborted(body(attempt), signal);
+          attempt.hasReturned = true;
           // A newcomer lines up behind the calls that its commit would force to run again.
           const taken =
             conflicts === 0 ? attempt.updated.find((id) => turn.isTaken(id)) : undefined;
@@ -203,6 +204,8 @@ type Outcome = { readonly header: ResponseHeader } | { readonly conflict: string
 
 /** One run of the body. */
 class Attempt implements Transaction {
+  /** True once the body has returned. A later write would be lost, so it throws. */
+  hasReturned = false;
   /** True if a read failed because the snapshot revision was compacted. */
   isCompacted = false;
   readonly #client: ClientView;
@@ -264,6 +267,7 @@ class Attempt implements Transaction {
   }
 
   put(key: Bytes, value: Value, options: Pick<PutOptions, "lease"> = {}): void {
+    this.#requireOpen();
     this.#writes.set(idOf(key), {
       key,
       value: valueBytes(value),
@@ -279,15 +283,22 @@ class Attempt implements Transaction {
     if (typeof options === "object") {
       throw new TypeError("transact deletes single keys; for a range, use kv.txn() and ops.delete");
     }
+    this.#requireOpen();
     this.#writes.set(idOf(key), { key, value: null, op: ops.delete(key) });
   }
 
   add(...operations: readonly Op[]): void {
+    this.#requireOpen();
     for (const op of operations) {
       // Other operations would escape the conflict check, and the body would not read their writes.
       if (op?.needs === undefined) throw wrongType("an operation", "from pushOp or ackOp", op);
       this.#added.push(op);
     }
+  }
+
+  #requireOpen(): void {
+    if (!this.hasReturned) return;
+    throw new TypeError("the function of transact has already returned; await each step in it");
   }
 
   get readKeys(): readonly Bytes[] {

@@ -22,18 +22,12 @@ export class Job<T> implements AsyncDisposable {
   /** Separate from `#acknowledged`, so that `release` does not handle the caller's rejection. */
   #removal: Promise<void> | null = null;
   #returned: Promise<void> | null = null;
-  #isValueRead = false;
 
   constructor(claim: Ownership, delivery: Delivery) {
     this.#claim = claim.watch();
     this.#session = claim.session;
     this.#keys = delivery.keys;
     this.#delivery = delivery;
-  }
-
-  /** False until the consumer reads `value`, before which it cannot have worked on the job. */
-  static hasBegun<T>(job: Job<T>): boolean {
-    return job.#isValueRead;
   }
 
   /** The id that `push` returned. It is the same on every delivery. */
@@ -43,7 +37,6 @@ export class Job<T> implements AsyncDisposable {
 
   /** The pushed value, deeply frozen. */
   get value(): Immutable<T> {
-    this.#isValueRead = true;
     return frozenCopy(this.#delivery.item.json<Immutable<T>>());
   }
 
@@ -78,11 +71,13 @@ export class Job<T> implements AsyncDisposable {
    * once. Afterwards, release the job or continue the loop, which ends its lease.
    */
   ackOp(): Op {
-    const { item, claim, attempts, freeId } = this.#keys;
+    const { item, claim, attempts, freeId, idKey } = this.#keys;
     const conditions = [this.isOwner(), compare.version(item, ">", 0)];
-    const success = [...[item, claim, attempts].map((key) => ops.delete(key)), ...freeId];
+    // Deleting the claim would abort `signal`, perhaps before the transaction has been answered.
+    const markDone = ops.put(claim, DONE, { lease: this.#session });
+    const success = [ops.delete(item), markDone, ops.delete(attempts), ...freeId];
     const { request } = ops.txn({ compare: conditions, success });
-    return { request, needs: { prefix: this.#session.client.prefix, conditions } };
+    return { request, needs: { prefix: this.#session.client.prefix, conditions, idKey } };
   }
 
   async #ackAndRelease(operations: readonly Op[]): Promise<void> {

@@ -13,6 +13,8 @@ export interface ItemKeys {
   readonly claim: string;
   readonly attempts: string;
   readonly dead: string;
+  /** The key in `NAME/ids/`, if the producer has given the item an id. */
+  readonly idKey: string | undefined;
   /** What removes the key in `NAME/ids/`, if the item has one. */
   readonly freeId: readonly Op[];
 }
@@ -45,6 +47,7 @@ export class QueueKeys {
       claim: this.claims + name,
       attempts: this.attempts + name,
       dead: `${this.prefix}dead/${name}`,
+      idKey: id === undefined ? undefined : this.ids + id,
       freeId: id === undefined ? [] : [deleteIfOwn(this.ids + id)],
     };
   }

@@ -120,8 +120,9 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
    * Use it once and without delay: its place in the queue and `delayMs` count from this call.
    */
   async pushOp(value: Immutable<T> & Json<T>, options: PushOptions = {}): Promise<Op> {
-    const { request } = ops.txn((await this.#prepare(value, options)).parts);
-    return { request, needs: { prefix: this.#client.prefix, conditions: [] } };
+    const { parts, idKey } = await this.#prepare(value, options);
+    const { request } = ops.txn(parts);
+    return { request, needs: { prefix: this.#client.prefix, conditions: [], idKey } };
   }
 
   async #prepare(value: unknown, options: PushOptions) {
@@ -137,7 +138,7 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
     // As for a backoff, a claim whose lease nobody renews hides the item.
     if (delay !== undefined) writes.push(ops.put(keys.claim, "", { lease: delay }));
     const parts = id === undefined ? { success: writes } : await this.#ifNew(keys, writes, call);
-    return { id: keys.id, parts, call, delay };
+    return { id: keys.id, idKey: keys.idKey, parts, call, delay };
   }
 
   /** A transaction that applies `writes` unless a job with the item's id exists. */
@@ -203,8 +204,8 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
    * running job when `signal` aborts.
    *
    * A job that is not acknowledged by the end of its iteration is released, as a failure. It is
-   * handed back instead if `signal` has aborted, or if you leave the loop without having read its
-   * `value`. An iterator cannot tell `break` from an exception, so after that read both count.
+   * handed back instead if `signal` has aborted. An iterator cannot tell `break` from an exception,
+   * so call `handBack` before you leave the loop with a job that you have not begun.
    */
   jobs(options: { readonly signal?: AbortSignal } = {}): AsyncGenerator<Job<T>, void, undefined> {
     const { closed } = this.#client;
@@ -232,10 +233,11 @@ export class Queue<T = unknown> implements AsyncIterable<Job<T>> {
         await pause(this.#client.platform, OUTAGE_PAUSE_MS, end);
         continue;
       }
+      const isYielded = !end.aborted;
       try {
-        if (!end.aborted) yield job;
+        if (isYielded) yield job;
       } finally {
-        const isExcused = shutdown.aborted || (end.aborted && !Job.hasBegun(job));
+        const isExcused = shutdown.aborted || !isYielded;
         // If this fails, the lease expires.
         await (isExcused ? job.handBack() : job.release()).catch(() => {});
       }

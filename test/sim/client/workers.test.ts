@@ -5,6 +5,7 @@ import {
   type Client,
   Election,
   EtcdError,
+  type Job,
   type Leadership,
   NotOwnerError,
   ops,
@@ -159,29 +160,68 @@ scenario("queue: stopping at any moment costs no attempt", async ({ world, conne
   assert.equal((await next).done, true);
   const id = await queue.push(1);
   for (const step of upTo(30)) {
-    const jobs = queue.jobs();
-    void jobs.next();
-    await world.sleep(step / 2);
-    await jobs.return();
-    assert.deepEqual(await client.kv.keys("q/"), [`q/items/${id}`]);
+    for (const usesSignal of [true, false]) {
+      const stop = new AbortController();
+      const jobs = queue.jobs({ signal: stop.signal });
+      const taken: Job<unknown>[] = [];
+      void jobs.next().then(({ value }) => value && taken.push(value));
+      await world.sleep(step / 2);
+      // Without the signal, a job that has been yielded must be handed back.
+      if (usesSignal) stop.abort();
+      else if (taken.length > 0) await taken[0]!.handBack();
+      await jobs.return();
+      assert.deepEqual(await client.kv.keys("q/"), [`q/items/${id}`]);
+    }
   }
 });
 
-scenario("queue: break and handBack cost no attempt, but an exception does", async (scene) => {
+scenario("queue: handBack costs no attempt, but an exception does", async (scene) => {
   const client = scene.connect();
   const queue = new Queue<string>(client, "q", { maxAttempts: 3, onError: silent });
   const id = await queue.push("poison");
   for (const attempts of [1, 2, 3]) {
-    for await (const _ of queue) break;
+    for await (const job of queue) {
+      await job.handBack();
+      break;
+    }
     await (await queue.tryTake())!.handBack();
     await assert.rejects(
       async () => {
-        for await (const job of queue) throw new Error(`${job.value} ${job.attempts}`);
+        for await (const job of queue) throw new Error(`${job.id} ${job.attempts}`);
       },
-      new Error(`poison ${attempts}`),
+      new Error(`${id} ${attempts}`),
     );
   }
   assert.deepEqual(await client.kv.keys("q/"), [`q/dead/${id}`]);
+});
+
+scenario("an operation that a transaction would lose is refused", async ({ connect }) => {
+  const client = connect();
+  const queue = new Queue(client, "q");
+  await queue.push("first", { id: "x" });
+  await using job = await queue.take();
+  const again = await queue.pushOp("again", { id: "x" });
+  const both = async () => client.kv.runTxn({ success: [again, job.ackOp()] });
+  await assert.rejects(both, /two operations for the job q\/ids\/x/);
+  await assert.rejects(async () => client.kv.runTxn({ failure: [job.ackOp()] }), /else branch/);
+  const { value: ended } = await transact(client, async (txn) => txn);
+  assert.throws(() => ended.add(again), /has already returned/);
+  assert.throws(() => ended.put("k", "v"), /has already returned/);
+  assert.throws(() => ended.delete("k"), /has already returned/);
+  assert.equal(await queue.size(), 1);
+});
+
+scenario("a job's own acknowledgement does not abort its signal", async ({ world, connect }) => {
+  const client = connect();
+  const queue = new Queue(client, "q");
+  await queue.push("job");
+  const job = await queue.take();
+  await world.sleep(1000);
+  await transact(client, async (txn) => txn.add(job.ackOp()), { signal: job.signal });
+  await world.sleep(1000);
+  assert.equal(job.signal.aborted, false);
+  await job.release();
+  assert.deepEqual(await client.kv.keys("q/"), []);
 });
 
 scenario("queue: a delayed job waits, and holds up no other", async ({ world, connect }) => {
