@@ -134,9 +134,7 @@ async function revokeAndUndo(world: World): Promise<void> {
   await submit(page);
   await see(page, "The keys of this lease have changed");
   assert.equal(await world.get("leased/two"), "v");
-  await press(page, "Cancel");
-  await see(page, "leased/two");
-  await press(page, "Revoke");
+  await see(page, "This deletes 2 keys");
   await confirm(page);
 
   await go(page, "keys?prefix=leased/");

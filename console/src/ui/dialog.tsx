@@ -40,6 +40,8 @@ const progress = signal("");
 
 export function openDialog(options: DialogOptions): void {
   progress.value = "";
+  // An earlier success could be taken for the result of this dialog.
+  toast.value = null;
   current.value = options;
 }
 

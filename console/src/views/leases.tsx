@@ -48,17 +48,18 @@ function SomeKeys({ of: { keys } }: { of: Lease }) {
   );
 }
 
-function revoke(target: Lease): void {
+function revoke(target: Lease, hadConflict = false): void {
+  const conflict = <Notice tone="warn" title={t("The keys of this lease have changed.")} />;
   openDialog({
     title: t("Revoke lease {id}", { id: hexId(target.id) }),
     loss: t("This deletes {count|key|keys}. The client loses its locks and registrations.", {
       count: target.keys.length,
     }),
-    body: <SomeKeys of={target} />,
+    body: [hadConflict && conflict, <SomeKeys of={target} />],
     action: t("Revoke"),
     async submit() {
-      if (JSON.stringify((await lease(target.id)).keys) !== JSON.stringify(target.keys))
-        throw new Error(t("The keys of this lease have changed. Start again."));
+      const fresh = await lease(target.id);
+      if (JSON.stringify(fresh.keys) !== JSON.stringify(target.keys)) return revoke(fresh, true);
       await call("lease/revoke", { ID: target.id });
       return t("Done");
     },
