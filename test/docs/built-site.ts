@@ -111,6 +111,16 @@ async function missedQueries(page: Page, root: string): Promise<string[]> {
   return missed;
 }
 
+/** The playground remembers its language, so this comes after the English lesson. */
+async function openPlaygroundFromItsPage(page: Page, root: string): Promise<void> {
+  for (const [language, folder] of Object.entries(FOLDERS)) {
+    await page.goto(`${root}${folder}tutorial/playground.html`);
+    await page.locator('.vp-doc a[href*="playground/#"]').click();
+    await page.locator(".member").first().waitFor();
+    assert.match((await page.locator("html").getAttribute("lang"))!, new RegExp(`^${language}`));
+  }
+}
+
 async function visit(root: string): Promise<void> {
   await using browser = await launchChromium();
   const page = await browser.newPage({ locale: "en-US" });
@@ -124,16 +134,11 @@ async function visit(root: string): Promise<void> {
     const text = await page.locator("body").innerText();
     if (!text.includes(`git clone ${REPOSITORY} `)) problems.push(`/${route} lacks the address`);
   }
-  for (const [language, folder] of Object.entries(FOLDERS)) {
-    await page.goto(`${root}${folder}tutorial/playground.html`);
-    await page.locator('.vp-doc a[href*="playground/#"]').click();
-    await page.locator(".member").first().waitFor();
-    assert.match((await page.locator("html").getAttribute("lang"))!, new RegExp(`^${language}`));
-  }
   problems.push(...(await missedQueries(page, root)));
   const lessonPages = Object.values(lessons).flatMap(({ en, zh }) => [en.page, zh.page]);
   const starts = [root, ...lessonPages.map((route) => root + route)];
   problems.push(...(await brokenLinks(root, [...starts, ...(await doLesson(page, root))])));
+  await openPlaygroundFromItsPage(page, root);
   assert.deepEqual(problems, []);
 }
 
