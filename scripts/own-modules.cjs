@@ -1,5 +1,5 @@
-// Lets Node find and read the server's five hundred modules in half the time (decision 0016). They
-// name each other by relative paths, so there is no package and no link to look for on the way.
+// Lets Node find and read the server's five hundred modules in half the time. They name
+// each other by relative paths, so there is no package and no link to look for on the way.
 "use strict";
 const { readFileSync } = require("node:fs");
 const { registerHooks } = require("node:module");

@@ -23,10 +23,10 @@ const SCRATCH: Record<"sectors" | "words", Int32Array> = {
 
 /**
  * The checksum of a page with its overflow pages: XXH32 (seed 0) over the XXH32 of each sector,
- * padded with zeros to a multiple of 16 bytes; 0 becomes 1. A CRC would take several times as long
- * (decision 0006), and this is computed for every page that is read. Damage within one aligned word
- * of four bytes is always noticed; other damage is missed in one of 2^32 cases. The length of
- * `page` must be a multiple of 16 bytes.
+ * padded with zeros to a multiple of 16 bytes; 0 becomes 1. A CRC would take several times as long,
+ * and this is computed for every page that is read. Damage within one aligned word of four bytes is
+ * always noticed; other damage is missed in one of 2^32 cases. The length of `page` must be a
+ * multiple of 16 bytes.
  */
 export function pageChecksum(page: Uint8Array): number {
   const { buffer, byteOffset, length } = page;
