@@ -29,7 +29,7 @@ async function longDialog(world: World): Promise<void> {
     await page.getByLabel("Overwrite").check();
     await submit(page);
     const heading = dialog.getByRole("heading", { name: "To overwrite (25)" });
-    assert.ok(await isInView(heading), `the first heading at ${width} px`);
+    await eventually(async () => assert.ok(await isInView(heading), `the heading at ${width} px`));
     const cell = await dialog.getByRole("cell").first().boundingBox();
     assert.ok(cell!.width > 200, `the keys have ${cell!.width} px`);
     await world.look(page, `tall-dialog-${width}`);
