@@ -68,7 +68,8 @@ test("the tarball of npm pack installs globally, and serves a put", OPTIONS, asy
 });
 
 test("a Git URL installs the programs, the imports and their types", OPTIONS, async () => {
-  const project = await newProject("from-git", "--no-ignore-scripts", `git+file://${CLONE}`);
+  const asInReadme = ["--allow-git=root", `git+file://${CLONE}`];
+  const project = await newProject("from-git", "--no-ignore-scripts", ...asInReadme);
   await servePut(path.join(project, "node_modules/.bin"));
   const imports = Object.keys(exports)
     .filter((name) => name !== "./package.json")
