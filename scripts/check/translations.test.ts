@@ -7,6 +7,7 @@ import { checkTranslations } from "./translations.ts";
 
 for (const [english, chinese] of [
   ["README.md", "README.zh-CN.md"],
+  ["docs/a.md", "docs/zh/a.md"],
   ["docs/guides/a.md", "docs/zh/guides/a.md"],
 ] as const) {
   test(`a change of ${english} warns, and fails a release, until it is translated`, (t) => {
@@ -35,3 +36,20 @@ for (const [english, chinese] of [
     assert.equal(run(), "0 warning", "an earlier record no longer counts");
   });
 }
+
+test("a translation links to a translation where there is one", (t) => {
+  const root = mkdtempSync(path.join(tmpdir(), "skein-translations-"));
+  t.after(() => rmSync(root, { recursive: true }));
+  mkdirSync(path.join(root, "docs/zh"), { recursive: true });
+  for (const page of ["a.md", "b.md", "untranslated.md", "zh/b.md"]) {
+    writeFileSync(path.join(root, "docs", page), "");
+  }
+  const exitCodeWithLinkTo = (target: string): number => {
+    writeFileSync(path.join(root, "docs/zh/a.md"), `[链接](${target})\n`);
+    return checkTranslations(root, [], () => {});
+  };
+  assert.equal(exitCodeWithLinkTo("../b.md#heading"), 1);
+  assert.equal(exitCodeWithLinkTo("b.md"), 0);
+  assert.equal(exitCodeWithLinkTo("../untranslated.md"), 0);
+  assert.equal(exitCodeWithLinkTo("../a.md"), 0, "its own original");
+});
