@@ -208,7 +208,8 @@ describe("success means that the work was done", () => {
     await rig.stop();
     const before = { ...backup.start, timeMs: Date.now() + 3_600_000 };
     const backups = [{ ...backup, start: before }, backup];
-    await (await rig.repository()).write("catalog", Buffer.from(JSON.stringify({ backups })));
+    const catalog = Buffer.from(JSON.stringify({ writer: "", backups }));
+    await (await rig.repository()).write("catalog", catalog);
     const undo = [`--endpoints=${endpoints[0]}`, "undo", "a", `--from=${rig.location}`, "--yes"];
     assert.match(await ctl(...undo, "--to-time=0s"), /^1 Error: a clock is or was wrong/);
     assert.match(await ctl(...undo, `--to-revision=${backup.end.revision}`), /^0 /);
