@@ -32,6 +32,8 @@ export const TOOLS: readonly Tool[] = [
     may: "create",
     also: "missing",
   },
+  { line: "skeinutl restore prepare @ --snapshot ./snap.db", may: "create" },
+  { line: `skeinutl restore prepare @ ${FROM}`, may: "create" },
   { line: "skeinutl recover --data-dir ./stopped @", may: "create" },
   { line: "skeinutl shard export --data-dir ./sharded @", may: "create" },
   { line: "skeinctl snapshot save @", may: "replace" },
@@ -78,6 +80,8 @@ export const SERVICES: readonly Service[] = [
 
 /** The other commands that take a file or a directory, with the reason why they have no row. */
 export const OTHERS: Readonly<Record<string, string>> = {
+  "skeinutl restore apply":
+    "finds its directories as the server does; test/sim/cluster/restore-file.test.ts has its faults",
   "skeinctl defrag": "runs skeinutl defrag, and waits ten seconds for each lock",
   "skeinctl import": "only reads",
   "skeinctl migrate plan": "only prints",
