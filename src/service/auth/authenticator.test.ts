@@ -49,6 +49,10 @@ test("a lagging member accepts a JWT for the new password, but not from another 
   assert.equal(accepts(NEW, { ...OLD, sharesUsers: true }), false);
 });
 
+test("members accept each other's JWTs if etcd 3.4 has given them different salts", () => {
+  assert.equal(accepts(OLD, { ...OLD, passwordHash: "another salt" }), true);
+});
+
 test("other users get etcd's claims, unless other clusters accept the JWT", () => {
   const plain = { ...OLD, isRoot: false };
   assert.equal(member(plain).passwordClaimOf("ann"), undefined);

@@ -131,10 +131,11 @@ export class Authenticator {
     const { user, passwordId, authRevision } = credential;
     if (!credential.use()) return false;
     if (passwordId === undefined || passwordId === this.#passwordIdOf(user)) return true;
-    // This member may not have applied the new password yet. Another cluster's auth revision
-    // proves nothing, since that cluster may have been wiped.
+    // This member may not have applied the new password yet, or has it from etcd 3.4, which salts
+    // it anew on each member. Another cluster's auth revision proves nothing, as it may have been
+    // wiped.
     const { authStore, sharesUsers } = this.#options;
-    return (authRevision ?? 0) > authStore.revision && !sharesUsers();
+    return (authRevision ?? 0) >= authStore.revision && !sharesUsers();
   }
 
   #identityOf(credential: Credential): Identity {
