@@ -121,6 +121,8 @@ test("a misspelt or outdated variable is refused if its protection would be miss
   assert.equal(outcomeOf(`${HTTPS} ${MUTUAL}`, "", { ETCD_CA_FILE: "ca", ...peerCa }), "run");
   assert.equal(outcomeOf("--name=a", "", { ETCD_CA_FILE: "ca", ETCD_PORT: "tcp://a:1" }), "run");
   assert.equal(outcomeOf(`${HTTPS} ${CERT}`, "", { ETCD_CA_FILE: "" }), "run");
+  assert.equal(outcomeOf(`${HTTPS} ${MUTUAL}`, "", { ETCD_CLIENT_CA_FILE: "ca" }), "run");
+  assert.equal(outcomeOf(`${HTTPS} ${CERT}`, "", { ETCD_CLIENT_CERT_PATH: "/a.crt" }), "run");
   const bitnami = { ETCD_CA_FILE: "ca", BITNAMI_ROOT_DIR: "/opt/bitnami" };
   assert.equal(outcomeOf(`${HTTPS} ${CERT}`, "", bitnami), "run");
 });

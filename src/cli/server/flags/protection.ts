@@ -102,7 +102,7 @@ function settingMeantBy(path: string): FlagSyntax | undefined {
   const leaf = path.slice(path.lastIndexOf(".") + 1).slice(0, KEY_LENGTH_MAX);
   // etcd 3.3 and older also called the CA file `ca-file`.
   const name = leaf.replaceAll("_", "-").replace(/^etcd-/u, "");
-  const key = name.replace(/^(peer-)?ca-file$/u, "$1trusted-ca-file");
+  const key = name.replace(/^(?:(peer-)|client-)?ca-file$/u, "$1trusted-ca-file");
   // The blocks of both roles have the same keys, so the path must decide between them.
   const otherBlock = path.includes("peer") ? /^client(-transport|TLS)/u : /^peer(-transport|TLS)/iu;
   const bySpelling = new Map<string, FlagSyntax>();
@@ -126,6 +126,8 @@ export function misspeltProtection(settings: Settings, env: Environment): string
     const flag = variable.startsWith("ETCD_") ? settingMeantBy(variable.toLowerCase()) : undefined;
     if (flag === undefined || envName(flag.name) === variable) continue;
     if (!lacks(settings, flag.name) || asksForNothing(flag, text)) continue;
+    // A path, as in ETCD_CLIENT_CERT_PATH, is not meant for a switch.
+    if (/[./]/u.test(text) && "error" in parseValue(flag, text)) continue;
     // Without TLS on that port, such a variable is likely to be meant for a client.
     const isPeer = flag.name.startsWith("peer-");
     if (!flag.name.startsWith("encryption") && !listens(isPeer ? "peer" : "client")) continue;
