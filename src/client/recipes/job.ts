@@ -71,11 +71,10 @@ export class Job<T> implements AsyncDisposable {
    * once. Afterwards, release the job or continue the loop, which ends its lease.
    */
   ackOp(): Op {
-    const { item, claim, attempts, freeId, idKey } = this.#keys;
+    const { item, attempts, freeId, idKey } = this.#keys;
     const conditions = [this.isOwner(), compare.version(item, ">", 0)];
-    // Deleting the claim would abort `signal`, perhaps before the transaction has been answered.
-    const markDone = ops.put(claim, DONE, { lease: this.#session });
-    const success = [ops.delete(item), markDone, ops.delete(attempts), ...freeId];
+    // The claim stays. Deleting it would abort `signal`, perhaps before the transaction's response.
+    const success = [ops.delete(item), ops.delete(attempts), ...freeId];
     const { request } = ops.txn({ compare: conditions, success });
     return { request, needs: { prefix: this.#session.client.prefix, conditions, idKey } };
   }

@@ -220,6 +220,7 @@ scenario("a job's own acknowledgement does not abort its signal", async ({ world
   await transact(client, async (txn) => txn.add(job.ackOp()), { signal: job.signal });
   await world.sleep(1000);
   assert.equal(job.signal.aborted, false);
+  await assert.rejects(job.ack(ops.put("again", "")), NotOwnerError);
   await job.release();
   assert.deepEqual(await client.kv.keys("q/"), []);
 });
