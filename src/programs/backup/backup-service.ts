@@ -4,7 +4,7 @@ import { pause } from "../common/pause.ts";
 import { foreignClusterProblem, versionProblem } from "./admission.ts";
 import { type Backup, changesFiles, isAhead, latestMs, link, manifestFile } from "./catalog.ts";
 import { CatalogWriter } from "./catalog-writer.ts";
-import { type CompareKeys, judgeGaps } from "./gaps.ts";
+import { type CompareKeys, judgeGaps, retainedSinceMs } from "./gaps.ts";
 import { addAnchor, relationAt, relationOf, relationUpTo } from "./history.ts";
 import { confirmedRead, type Member, type Members, type Session } from "./members.ts";
 import {
@@ -223,7 +223,9 @@ export class BackupService {
         if (isStored && this.#current?.recorder.backup.isWatched) this.#hashedMs = Date.now();
         else if (isStored) await this.#hash();
         if (isStored && !this.#current?.recorder.gap) this.#downloads = 0;
-        await this.#runOrReport("retention", () => this.#prune());
+        // Only a download shows that the endpoints belong to the target's cluster.
+        if (isStored || this.#downloads > 0)
+          await this.#runOrReport("retention", () => this.#prune());
       } else if (hashInMs <= 0) await this.#hash();
       else await this.#scheduleDue.wait(Math.min(snapshotInMs, hashInMs, SLEEP_MAX_MS), signal);
     }
@@ -591,9 +593,4 @@ export class BackupService {
 
 function onceError(outcome: string): BackupError {
   return new BackupError(`${outcome}; the warnings above give the reason`);
-}
-
-/** The oldest time that must stay restorable, in ms since the Unix epoch. */
-function retainedSinceMs({ retentionMs }: BackupServiceOptions): number {
-  return retentionMs === 0 ? 0 : Date.now() - retentionMs;
 }

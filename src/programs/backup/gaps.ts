@@ -10,6 +10,11 @@ import { BackupError } from "./target.ts";
  */
 export type CompareKeys = (previous: Backup, next: Backup) => Promise<boolean>;
 
+/** The oldest time that must stay restorable, in ms since the Unix epoch. */
+export function retainedSinceMs({ retentionMs }: { readonly retentionMs: number }): number {
+  return retentionMs === 0 ? 0 : Date.now() - retentionMs;
+}
+
 /**
  * Judges each gap that keeps an outdated backup from expiring, and logs the backups that stay.
  * The verdicts are stored with the next catalog.
