@@ -12,6 +12,7 @@ import path from "node:path";
 import type { Worker, WorkerOptions } from "node:worker_threads";
 
 const IS_BUNDLE = !import.meta.filename.endsWith(".ts");
+const MANIFEST = IS_BUNDLE ? "dist/package.json" : "package.json";
 
 /** The root of the clone or installed package. In the executable, no such folder exists. */
 export const PACKAGE_ROOT = path.join(import.meta.dirname, IS_BUNDLE ? ".." : "../../..");
@@ -67,9 +68,14 @@ export function readAsset(name: string): Buffer | undefined {
 
 /** Skein's version. A package or executable also knows the commit that it was built from. */
 export function ownManifest(): { readonly version: string; readonly gitHead?: string } {
-  return JSON.parse(String(readAsset(IS_BUNDLE ? "dist/package.json" : "package.json"))) as {
+  return JSON.parse(String(readAsset(MANIFEST))) as {
     version: string;
   };
+}
+
+/** Skein's version, or "" inside a user's bundle, which has no manifest. */
+export function ownVersion(): string {
+  return readAsset(MANIFEST) === undefined ? "" : ownManifest().version;
 }
 
 /** The file in `dist` of a source file or library: `src/a/b.ts` is in `a-b.cjs`. */

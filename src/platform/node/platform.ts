@@ -10,7 +10,7 @@ import { NodeDisk, type NodeDiskOptions } from "./disk.ts";
 import type { IoThreads } from "./io/io-threads.ts";
 import { openLogFile } from "./log-file.ts";
 import { NodeNetwork, type SocketTraffic } from "./network.ts";
-import { ownManifest } from "./assets.ts";
+import { ownVersion } from "./assets.ts";
 import { maxDescriptors, registerProcessMetrics } from "./process-metrics.ts";
 import { NodeRandom } from "./random.ts";
 import { NodeResolver } from "./resolver.ts";
@@ -102,7 +102,7 @@ export function nodePlatform(
   const clock = new NodeClock();
   registerProcessMetrics(metrics, clock);
   // It is read now, because an upgrade may replace the package while this process runs.
-  const skeinVersion = ownManifest().version;
+  const skeinVersion = ownVersion();
   const help = "Always 1; the label has the version of Skein.";
   metrics.collected({ name: "skein_version", help, type: "gauge", labels: ["version"] }, (emit) =>
     emit(1, [skeinVersion]),
