@@ -25,6 +25,7 @@ const DIRECTORY_GONE: Refusal = {
   message: `${CAUSE}. ${REMEDY}`,
   refusesReads: true,
   refusesSerializableReads: true,
+  forbidsRestart: true,
   explainsNoLeader: true,
 };
 /** `skeinctl snapshot save` recognizes this text, and then does not doubt the snapshot. */

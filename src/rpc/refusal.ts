@@ -22,6 +22,8 @@ export interface Refusal {
   readonly refusesOnlyMaintenance?: boolean;
   /** True if even serializable reads are refused. */
   readonly refusesSerializableReads?: boolean;
+  /** True if a restart could destroy the last copy of the data, so no liveness probe may fail. */
+  readonly forbidsRestart?: boolean;
   /** True if it is why the member has no leader. `/health` then names it instead. */
   readonly explainsNoLeader?: boolean;
 }

@@ -99,8 +99,10 @@ export class Health {
     if (alarm !== undefined) {
       return this.#unhealthy(`ALARM ${KNOWN_ALARMS.has(alarm) ? alarm : "UNKNOWN"}`, respond);
     }
-    if (!serializable) {
-      const refusals = this.#source.refusals();
+    const refusals = this.#source.refusals();
+    if (serializable) {
+      excluded.push(...refusals.filter((each) => each.forbidsRestart).map(({ name }) => name));
+    } else {
       const reason = describe(refusals, excluded);
       // Without open storage there is never a leader, and the reason says more.
       const isExplained = reason !== null && this.#source.isOpening();

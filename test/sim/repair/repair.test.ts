@@ -331,7 +331,7 @@ test("a lone member is not healthy while its database file is deleted", () => {
   const { world, hosts } = started({}, 1);
   deleteDatabase(hosts[0]);
   world.clock.runFor(10_000);
-  assert.match(healthOf(world, hosts[0]), /^503.*DAMAGED_FILE.*was deleted.*snapshot save/u);
+  assert.match(healthOf(world, hosts[0]), /^503.*DIRECTORY_GONE.*was deleted.*snapshot save/u);
   assert.match(healthOf(world, hosts[0], "?serializable=true"), /^200/u, "no probe restarts it");
 });
 
