@@ -68,7 +68,7 @@ services:
     environment:
       ETCDCTL_ENDPOINTS: a:2379,b:2379,c:2379
     # Retention replays backups in /tmp, to compare them across a gap.
-    volumes: ["backups:/var/lib/skein-backup", "/tmp"]
+    volumes: ["backups:/var/lib/skein-backup", "backup-tmp:/tmp"]
   restore:
     <<: *container
     profiles: [restore]
@@ -105,6 +105,7 @@ services:
 
 # Compose takes a name of one letter for a Windows drive.
 volumes:
+  backup-tmp:
   backups:
   data-a:
   data-b:
