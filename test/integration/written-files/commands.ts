@@ -81,7 +81,7 @@ export const SERVICES: readonly Service[] = [
 /** The other commands that take a file or a directory, with the reason why they have no row. */
 export const OTHERS: Readonly<Record<string, string>> = {
   "skeinutl restore apply":
-    "finds its directories as the server does; test/sim/cluster/restore-file.test.ts has its faults",
+    "finds its directories as the server does; restore-file.test.ts injects its faults",
   "skeinctl defrag": "runs skeinutl defrag, and waits ten seconds for each lock",
   "skeinctl import": "only reads",
   "skeinctl migrate plan": "only prints",
