@@ -72,8 +72,8 @@ export async function clusterAtEnd(
 
 /** True if two members have the same peer URLs, however they spell them. */
 export function hasSameUrls(urls: readonly string[], others: readonly string[]): boolean {
-  const [first, second] = [urls, others].map((each) => each.map(comparableUrl).sort().join());
-  return first === second;
+  const textOf = (list: readonly string[]): string => list.map(comparableUrl).sort().join();
+  return textOf(urls) === textOf(others);
 }
 
 /** The members as in `--initial-cluster`. One without a name has only its URL. */
